@@ -272,6 +272,7 @@ async fn whoever_is_asked_for_confirmation_may_press_ctrl_c() {
         ("rm db", "no\n", 6, "db"),
         ("rm db", "db\n", 0, ""),
         ("set new", "\u{3}", 130, ""),
+        ("set new", "\u{4}", 1, ""),
         ("set new", "hidden\n", 0, "new"),
     ] {
         let command = format!(

@@ -1,10 +1,11 @@
 //! `infrakit secret`: the values of `secret://NAME` in specs.
 
-use std::io::IsTerminal;
+use std::io::{BufRead, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use api::proto as pb;
 use clap::Subcommand;
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
 
 use super::{client, confirm, interrupted, read_file, request_id};
@@ -76,32 +77,53 @@ async fn read_value(file: &Path, name: &str) -> Result<Vec<u8>, Failure> {
     Ok(without_line_ending(value))
 }
 
+/// A terminal drops what a line has beyond so many bytes, its ending included (termios(3)).
+const LONGEST_LINE: usize = 4096;
+
 /// What is typed without being shown.
+#[allow(clippy::print_stderr)]
 pub(super) async fn typed(prompt: String) -> Result<Vec<u8>, Failure> {
-    let cannot = |why: String| Failure::new("the terminal cannot be read").cause(why);
-    let before = rustix::termios::tcgetattr(std::io::stdin()).map_err(|error| cannot(error.to_string()))?;
+    let cannot = |why: std::io::Error| Failure::new("the terminal cannot be read").cause(why.to_string());
     let interrupted = interrupted()?;
-    // What is typed as soon as the prompt is there is not shown either.
-    let mut silent = before.clone();
-    silent.local_modes.remove(rustix::termios::LocalModes::ECHO);
-    rustix::termios::tcsetattr(std::io::stdin(), rustix::termios::OptionalActions::Now, &silent)
-        .map_err(|error| cannot(error.to_string()))?;
-    let reading = tokio::task::spawn_blocking(|| rpassword::prompt_password(prompt));
-    let value = tokio::select! {
+    let _silence = Silence::begin().map_err(cannot)?;
+    eprint!("{prompt}");
+    // This thread outlives an interruption, so it must leave the modes of the terminal alone.
+    let reading = tokio::task::spawn_blocking(|| {
+        let mut line = Vec::new();
+        std::io::stdin().lock().read_until(b'\n', &mut line).map(|_| line)
+    });
+    let line = tokio::select! {
         biased;
         () = interrupted => Err(Failure::new("interrupted; nothing was changed").exit(report::INTERRUPTED)),
-        value = reading => match value {
-            Ok(Ok(value)) => Ok(value.into_bytes()),
-            Ok(Err(error)) if error.kind() == std::io::ErrorKind::Interrupted => {
-                Err(Failure::new("interrupted; nothing was changed").exit(report::INTERRUPTED))
-            }
-            Ok(Err(error)) => Err(cannot(error.to_string())),
-            Err(error) => Err(cannot(error.to_string())),
-        },
+        line = reading => line.unwrap_or_else(|error| Err(error.into())).map_err(cannot),
     };
-    // Whoever is interrupted still sees what is typed next.
-    let _ = rustix::termios::tcsetattr(std::io::stdin(), rustix::termios::OptionalActions::Now, &before);
-    value
+    eprintln!();
+    match line? {
+        line if line.is_empty() => Err(Failure::new("the input has ended; nothing was changed")),
+        line if line.len() >= LONGEST_LINE => Err(Failure::new("the value is too long for a terminal")
+            .remedy("give it through a pipe; nothing was changed")),
+        line => Ok(without_line_ending(line)),
+    }
+}
+
+/// The terminal does not show what is typed until this is dropped. It has the modes of before.
+struct Silence(Termios);
+
+impl Silence {
+    fn begin() -> std::io::Result<Self> {
+        let before = tcgetattr(std::io::stdin())?;
+        let mut silent = before.clone();
+        silent.local_modes.remove(LocalModes::ECHO | LocalModes::ECHONL);
+        tcsetattr(std::io::stdin(), OptionalActions::Now, &silent)?;
+        Ok(Self(before))
+    }
+}
+
+impl Drop for Silence {
+    fn drop(&mut self) {
+        // It fails when the terminal is gone.
+        let _ = tcsetattr(std::io::stdin(), OptionalActions::Now, &self.0);
+    }
 }
 
 /// Shells and editors end a text with one, which is no part of it.
