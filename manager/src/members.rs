@@ -49,6 +49,8 @@ pub(crate) struct Members {
     gate: CallGate,
     dial: Secure,
     changes: tokio::sync::Mutex<()>,
+    /// Held from the choice of a step until it is applied: Raft shows a membership before that is agreed on.
+    stepping: tokio::sync::Mutex<()>,
 }
 
 impl Members {
@@ -59,7 +61,8 @@ impl Members {
         gate: CallGate,
         dial: Secure,
     ) -> Self {
-        Self { replica, role, clock, gate, dial, changes: tokio::sync::Mutex::default() }
+        let (changes, stepping) = Default::default();
+        Self { replica, role, clock, gate, dial, changes, stepping }
     }
 
     fn me(&self) -> NodeId {
@@ -110,6 +113,7 @@ impl Members {
     }
 
     async fn keep_once(&self, term: Term, watched_since: Instant) -> Result<(), raft::Error> {
+        let _step = self.stepping.lock().await;
         let state = self.replica.published().state;
         if state.cluster.is_none() {
             return Ok(());
@@ -173,6 +177,7 @@ impl Members {
     /// state does not have. False after a timeout.
     pub(crate) async fn until_role(&self, nodes: &[NodeId], role: MemberRole) -> bool {
         let has_role = || {
+            let Ok(_between_steps) = self.stepping.try_lock() else { return false };
             let (members, state) = (self.replica.members(), self.replica.published().state);
             let votes = |node: &NodeId| members.iter().find(|it| it.node == *node).map(|it| it.voter);
             !self.replica.is_changing()
