@@ -16,6 +16,7 @@ mod records;
 mod recovery;
 mod report;
 mod rollout;
+mod roster;
 mod secrets;
 mod settings;
 mod settle;
@@ -43,8 +44,9 @@ use crate::time::Timestamp;
 pub use group::{Accepted, GroupState, Lifecycle, Paused, Recorded, TemplateRecord};
 pub use invariants::Broken;
 pub use records::{StoredSecret, Variable};
+pub use roster::Roster;
 pub use settings::{RESERVED, setting_defaults};
-pub use slot::{Incarnation, Member, Occupied, Roster, Verdict};
+pub use slot::{Incarnation, Member, Occupied, Verdict};
 
 /// Everything the managers agree on.
 #[derive(Debug, Clone, PartialEq, Default)]

@@ -6,7 +6,8 @@ use std::fmt;
 
 use super::State;
 use super::group::GroupState;
-use super::slot::{Incarnation, Roster};
+use super::roster::Roster;
+use super::slot::Incarnation;
 use crate::ids::{GroupId, IntentId, Slot};
 use crate::intent::Task;
 use crate::limits::{HEAVIEST_HISTORY, MOST_OPEN, MOST_REVISIONS};

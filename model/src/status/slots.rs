@@ -1,0 +1,220 @@
+//! The status of single slots.
+
+use crate::ids::{Generation, InstanceId, Revision, Slot};
+use crate::observed::{Health, HealthSample, InstanceState, Observed, RunStatus};
+use crate::plan::Plan;
+use crate::remediation::{Asked, Mark};
+use crate::spec::Allocation;
+use crate::state::{GroupState, Incarnation, Lifecycle, Member, Occupied, Verdict};
+use crate::time::Timestamp;
+
+/// One slot of a group.
+#[derive(Debug, Clone, PartialEq)]
+pub struct SlotStatus {
+    pub slot: Slot,
+    pub generation: Generation,
+    pub instance: Option<InstanceId>,
+    pub state: SlotState,
+    /// The revision of its instance's template; 0 when it is unknown.
+    pub template: Revision,
+    pub since: Option<Timestamp>,
+    pub message: String,
+    /// It replaces the current instance of the slot.
+    pub incoming: bool,
+}
+
+/// The states of a slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SlotState {
+    Pending,
+    Creating,
+    Booting,
+    Ready,
+    Unhealthy,
+    /// Its plugin lists it as stopped, paused or failed.
+    Stopped,
+    Paused,
+    Failed,
+    /// It has no work, by an operator's word.
+    Drained,
+    Deleting,
+    Gone,
+    Unknown,
+}
+
+impl SlotState {
+    fn of(state: &InstanceState) -> Self {
+        match state.status {
+            RunStatus::Stopped => SlotState::Stopped,
+            RunStatus::Paused => SlotState::Paused,
+            RunStatus::Failed => SlotState::Failed,
+            RunStatus::Starting => SlotState::Booting,
+            RunStatus::Running | RunStatus::Unknown => SlotState::Unhealthy,
+        }
+    }
+
+    pub const ALL: [SlotState; 12] = [
+        SlotState::Pending,
+        SlotState::Creating,
+        SlotState::Booting,
+        SlotState::Ready,
+        SlotState::Unhealthy,
+        SlotState::Stopped,
+        SlotState::Paused,
+        SlotState::Failed,
+        SlotState::Drained,
+        SlotState::Deleting,
+        SlotState::Gone,
+        SlotState::Unknown,
+    ];
+
+    /// Its instance is there, and is of no use.
+    pub(super) fn is_sick(self) -> bool {
+        use SlotState::{Failed, Paused, Stopped, Unhealthy};
+        matches!(self, Unhealthy | Stopped | Paused | Failed)
+    }
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            SlotState::Pending => "Pending",
+            SlotState::Creating => "Creating",
+            SlotState::Booting => "Booting",
+            SlotState::Ready => "Ready",
+            SlotState::Unhealthy => "Unhealthy",
+            SlotState::Stopped => "Stopped",
+            SlotState::Paused => "Paused",
+            SlotState::Failed => "Failed",
+            SlotState::Drained => "Drained",
+            SlotState::Deleting => "Deleting",
+            SlotState::Gone => "Gone",
+            SlotState::Unknown => "Unknown",
+        }
+    }
+}
+
+pub(super) fn slot_status(
+    slot: &Slot,
+    incarnation: &Incarnation,
+    incoming: bool,
+    group: &GroupState,
+    seen: Option<(&Observed, &Plan)>,
+) -> SlotStatus {
+    let generation = group.roster.get(slot).map_or(Generation(0), |member| member.generation);
+    let base = SlotStatus {
+        slot: slot.clone(),
+        generation,
+        instance: None,
+        state: SlotState::Pending,
+        template: group.target,
+        since: None,
+        message: String::new(),
+        incoming,
+    };
+    match incarnation {
+        Incarnation::Pending(id) => {
+            let intent = group.intents.get(id);
+            let unsure = seen.and_then(|(observed, _)| observed.unsure.get(id));
+            let unknown = seen.is_some_and(|(observed, _)| !observed.in_flight.contains(id));
+            SlotStatus {
+                state: if unknown { SlotState::Unknown } else { SlotState::Creating },
+                template: intent.map_or(group.target, |intent| intent.task.template()),
+                since: intent.map(|intent| intent.since),
+                message: unsure.map_or_else(String::new, |unsure| unsure.message.clone()),
+                ..base
+            }
+        }
+        Incarnation::Occupied(it) => {
+            let plugin = &group.template_of(it.template).template.instance.plugin;
+            let listed = seen.and_then(|(observed, _)| observed.views.get(plugin)?.seen.get(&it.instance.id));
+            let not_running = listed.and_then(|listed| listed.not_running());
+            let sample = seen.and_then(|(observed, _)| observed.health.get(&it.instance));
+            let gone = seen.is_some_and(|(_, plan)| plan.gone.iter().any(|(_, lost)| *lost == it.instance));
+            let overdue = seen.is_some_and(|(_, plan)| plan.overdue.contains(&it.instance));
+            let mark = group.care.mark(&it.instance);
+            let drained = mark.drained.filter(|_| it.terminating.is_none());
+            let (state, since) = match state_of(it, not_running, sample) {
+                _ if drained.is_some() => (SlotState::Drained, drained.unwrap_or(it.since)),
+                _ if gone => (SlotState::Gone, it.since),
+                _ if overdue => (SlotState::Failed, it.since),
+                told => told,
+            };
+            SlotStatus {
+                generation: it.generation,
+                instance: Some(it.instance.id.clone()),
+                state,
+                template: it.template,
+                since: Some(since),
+                message: match (not_running, sample) {
+                    (Some(state), _) => state.to_string(),
+                    (None, Some(sample)) if !sample.message.is_empty() => sample.message.clone(),
+                    (None, _) => said_of(mark),
+                },
+                ..base
+            }
+        }
+    }
+}
+
+/// What an operator said of a member.
+fn said_of(mark: Mark) -> String {
+    let words = [
+        (mark.protected, "protected"),
+        (mark.ignored, "its health is ignored"),
+        (matches!(mark.asked, Some(Asked::Replace)), "to be replaced"),
+        (matches!(mark.asked, Some(Asked::Restart)), "to be restarted"),
+        (mark.asked.is_some_and(Asked::ends), "to be destroyed"),
+        (matches!(mark.asked, Some(Asked::Drain)), "to be drained"),
+        (matches!(mark.asked, Some(Asked::Activate)), "to get work again"),
+        (mark.is_updating(), "is being updated"),
+    ];
+    let said: Vec<&str> = words.iter().filter(|(holds, _)| *holds).map(|(_, word)| *word).collect();
+    said.join(", ")
+}
+
+/// The state of a member, and since when. Only one that runs, and whose latest health sample agrees with its verdict, is
+/// called ready.
+fn state_of(
+    it: &Occupied,
+    not_running: Option<&InstanceState>,
+    sample: Option<&HealthSample>,
+) -> (SlotState, Timestamp) {
+    match (it.health, sample.map(|sample| sample.health)) {
+        _ if it.terminating.is_some() => (SlotState::Deleting, it.since),
+        (Verdict::Unhealthy { since }, _) => (not_running.map_or(SlotState::Unhealthy, SlotState::of), since),
+        _ if not_running.is_some() => (not_running.map_or(SlotState::Unhealthy, SlotState::of), it.since),
+        // Whoever boots serves nobody yet: that is no illness before its deadline.
+        (Verdict::Ready, Some(Health::Unhealthy)) => {
+            (SlotState::Unhealthy, sample.map_or(it.since, |sample| sample.since))
+        }
+        (Verdict::Ready, _) => (SlotState::Ready, it.since),
+        (Verdict::Booting, _) => (SlotState::Booting, it.since),
+    }
+}
+
+/// Desired slots without an instance.
+pub(super) fn unfilled(group: &GroupState, observed: Option<&Observed>) -> Vec<SlotStatus> {
+    let empty = |slot: &Slot| group.roster.get(slot).is_none_or(Member::is_free);
+    let slots: Vec<Slot> = match &group.spec.allocation {
+        _ if matches!(group.lifecycle, Lifecycle::Destroying | Lifecycle::Releasing) => Vec::new(),
+        Allocation::LogicalIds(ids) => ids.iter().cloned().map(Slot::Logical).filter(empty).collect(),
+        Allocation::Size(size) => {
+            let missing = (*size as usize).saturating_sub(group.roster.present());
+            (0..).map(Slot::Ordinal).filter(empty).take(missing).collect()
+        }
+    };
+    let pending = |slot: Slot| {
+        let failed = observed.and_then(|observed| observed.backoff.get(&slot));
+        let failed = failed.filter(|it| it.template == group.target);
+        SlotStatus {
+            generation: group.roster.get(&slot).map_or(Generation(0), |member| member.generation),
+            slot,
+            instance: None,
+            state: SlotState::Pending,
+            template: group.target,
+            since: failed.map(|it| it.since),
+            message: failed.map_or_else(String::new, |it| it.message.clone()),
+            incoming: false,
+        }
+    };
+    slots.into_iter().map(pending).collect()
+}
