@@ -4,7 +4,7 @@ use model::event::Event;
 use model::next::{Acts, Next};
 use model::spec::{Canary, Healing, HealthGate, Majors, OnFailure, SpecError, Window, Windows};
 use model::state::Lifecycle;
-use model::status::{Condition, GroupStatus};
+use model::status::{Condition, GroupStatus, SlotStatus};
 use model::{
     Allocation, GroupId, GroupSpec, LogicalId, Millis, Opaque, Part, PluginName, RequestId, Revision,
     Template, Updating, Wait,
@@ -167,8 +167,8 @@ fn windows(spec: &pb::Spec) -> Result<Windows, Error> {
 }
 
 /// A group's status as a message.
-pub fn group(status: &GroupStatus, template: &Template, with_slots: bool) -> pb::Group {
-    let slot = |slot: &model::status::SlotStatus| pb::Slot {
+pub fn group(status: &GroupStatus, template: &Template, slots: &[SlotStatus]) -> pb::Group {
+    let slot = |slot: &SlotStatus| pb::Slot {
         slot: slot.slot.to_string(),
         generation: slot.generation.0,
         instance: slot.instance.as_ref().map(|id| id.to_string()).unwrap_or_default(),
@@ -200,7 +200,8 @@ pub fn group(status: &GroupStatus, template: &Template, with_slots: bool) -> pb:
         updated: status.updated as u64,
         converged: status.converged,
         summary: status.summary.clone(),
-        slots: if with_slots { status.slots.iter().map(slot).collect() } else { Vec::new() },
+        slots: slots.iter().map(slot).collect(),
+        next_page_token: String::new(),
         waits: status.waits.iter().map(|it| wait(it, next)).collect(),
         more_waits: status.more_waits as u64,
         state: status.state.as_str().to_owned(),

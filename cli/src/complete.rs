@@ -103,7 +103,7 @@ async fn names(noun: Noun) -> Result<Vec<String>, Failure> {
     let asked = || -> Result<Client, Failure> { Ok(client(&global)?.with_deadline(PATIENCE)) };
     Ok(match noun {
         Noun::Group => {
-            let list = asked()?.call(async |c| c.groups().list(pb::ListRequest {}).await).await?;
+            let list = asked()?.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?;
             list.groups.into_iter().map(|it| it.id).collect()
         }
         Noun::Node => asked()?.status().await?.nodes.into_iter().map(|it| it.name).collect(),

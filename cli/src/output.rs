@@ -61,6 +61,39 @@ pub(crate) fn table(
     if text.is_empty() { Ok(()) } else { block(&text) }
 }
 
+/// Such a table, printed in parts. Its columns never get narrower.
+pub(crate) struct Growing {
+    format: Format,
+    /// The header at first, and then the widest cell of each column.
+    widest: Vec<String>,
+    has_begun: bool,
+}
+
+impl Growing {
+    pub(crate) fn new(format: Format, header: &[&str]) -> Self {
+        Self { format, widest: header.iter().map(|it| (*it).to_owned()).collect(), has_begun: false }
+    }
+
+    pub(crate) fn print(&mut self, rows: Vec<Vec<String>>) -> Result<(), Failure> {
+        let header: Vec<&str> = self.widest.iter().map(String::as_str).collect();
+        if self.format == Format::Name {
+            return table(self.format, &header, rows);
+        }
+        let text = aligned(&header, rows.clone());
+        for row in rows {
+            for (widest, cell) in self.widest.iter_mut().zip(row.iter().map(|it| escape::line(it))) {
+                if cell.chars().count() > widest.chars().count() {
+                    *widest = cell;
+                }
+            }
+        }
+        match std::mem::replace(&mut self.has_begun, true) {
+            false => block(&text),
+            true => text.split_once('\n').map_or(Ok(()), |(_, rows)| block(rows)),
+        }
+    }
+}
+
 /// The lines of such a table.
 pub(crate) fn rows_of(
     format: Format,

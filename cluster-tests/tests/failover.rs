@@ -96,7 +96,8 @@ async fn any_manager_answers_any_command() {
             ..Default::default()
         };
         client.call(async |c| c.groups().commit(request.clone()).await).await.expect("it is accepted");
-        let listed = client.call(async |c| c.groups().list(pb::ListRequest {}).await).await.expect("a list");
+        let listed =
+            client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await.expect("a list");
         assert_eq!(listed.groups.len(), i + 1, "a read after a write sees it, whoever is asked");
         let watch = pb::GroupRequest { group: name.clone(), ..Default::default() };
         let stream = client.call(async |c| c.groups().watch(watch.clone()).await).await;
@@ -160,4 +161,35 @@ async fn a_paused_leader_that_wakes_up_does_no_harm() {
     cluster.settles("web", 6).await;
     cluster.history().shows_nothing_twice();
     assert_eq!(cluster.history().made("web"), 6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_have_everything_once_and_their_tokens_are_for_one_call_and_one_leader() {
+    let mut cluster = Cluster::of(3).await;
+    let client = cluster.client();
+    let names: Vec<String> = (0..510).map(|n| format!("g{n:03}")).collect();
+    for some in names.chunks(170) {
+        let files: Vec<String> =
+            some.iter().map(|it| group(it, if it == "g000" { 7 } else { 0 }, "v1")).collect();
+        Cluster::commit_all_by(&client, &files).await.expect("they are accepted");
+    }
+    let table = String::from_utf8(cluster.run(&["group", "ls"], b"").stdout).expect("text");
+    assert_eq!(table.lines().skip(1).map(|it| &it[..4]).collect::<Vec<_>>(), names);
+
+    let whole = cluster.settles("g000", 7).await;
+    let page = async |group: &str, token: &str| {
+        let (group, page_token) = (group.to_owned(), token.to_owned());
+        let request = pb::GroupRequest { group, page_size: 4, page_token, ..Default::default() };
+        client.call(async |c| c.groups().describe(request.clone()).await).await.map_err(|error| error.code)
+    };
+    let first = page("g000", "").await.expect("the first page");
+    let token = &first.next_page_token;
+    let last = page("g000", token).await.expect("the last page");
+    assert_eq!((first.slots.len(), last.next_page_token.as_str()), (4, ""));
+    assert_eq!([first.slots, last.slots].concat(), whole.slots);
+    assert_eq!(page("g001", token).await, Err(api::Code::Invalid));
+    assert_eq!(page("g000", "?").await, Err(api::Code::Invalid));
+    cluster.kill(cluster.leader().await);
+    cluster.leader().await;
+    assert_eq!(page("g000", token).await, Err(api::Code::Conflict));
 }

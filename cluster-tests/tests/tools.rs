@@ -116,7 +116,9 @@ async fn a_group_is_declared_scaled_and_destroyed_by_the_socket_though_the_leade
     done("Controller.Commit", change("db", 2, 0)).await;
     cluster.settles("db", 2).await;
     done("Controller.Commit", change("db", 2, 1)).await;
-    let gone = async || cluster.client().call(async |c| c.groups().list(pb::ListRequest {}).await).await.ok();
+    let gone = async || {
+        cluster.client().call(async |c| c.groups().list(pb::ListRequest::default()).await).await.ok()
+    };
     until("it is destroyed", async || gone().await?.groups.is_empty().then_some(())).await;
 }
 
@@ -270,7 +272,9 @@ async fn the_lines_of_old_scripts_drive_a_cluster_and_its_plugins() {
         assert!(output.status.code() == Some(code) && why.contains(told), "{line}: {output:?}");
     }
     assert_eq!(said("group/web destroy", ""), "Destroy web initiated");
-    let gone = async || cluster.client().call(async |c| c.groups().list(pb::ListRequest {}).await).await.ok();
+    let gone = async || {
+        cluster.client().call(async |c| c.groups().list(pb::ListRequest::default()).await).await.ok()
+    };
     until("it is destroyed", async || gone().await?.groups.is_empty().then_some(())).await;
 }
 

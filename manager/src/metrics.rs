@@ -248,7 +248,7 @@ impl Export<'_> {
             of("breaker_open", "Whether too many members are ill for any to be replaced", registry);
         let ages = of("provider_listing_age_seconds", "Seconds since the last listing of a plugin", registry);
         let up = of("plugin_up", "Whether a plugin answers", registry);
-        for (id, group) in &state.groups {
+        for (id, group) in state.groups.iter() {
             let assessment = self.assessments.of(id);
             let seen = assessment.as_ref().map(|it| (&it.observed, &it.plan));
             let status: GroupStatus = status(id, group, seen, self.now);
@@ -264,11 +264,9 @@ impl Export<'_> {
             open.get_or_create(&labels).set(group.intents.len() as f64);
             for state in SlotState::ALL {
                 let labels = vec![("group", id.to_string()), ("state", state.as_str().to_owned())];
-                instances.get_or_create(&labels).set(0.0);
-            }
-            for slot in &status.slots {
-                let labels = vec![("group", id.to_string()), ("state", slot.state.as_str().to_owned())];
-                instances.get_or_create(&labels).inc();
+                instances
+                    .get_or_create(&labels)
+                    .set(status.by_state.get(&state).copied().unwrap_or(0) as f64);
             }
             conditions
                 .get_or_create(&labels)

@@ -18,7 +18,7 @@ use model::secret::redacted;
 use model::state::TemplateRecord;
 use model::{ClusterId, Description, GroupSpec, Health, InstanceId, Outcome, Part, PluginName, Template};
 use raft::Published;
-use spi::{Call, Class, Client, Directory, Flavors, Hello, Instances, interface};
+use spi::{Call, Class, Client, Directory, Flavors, Follower, Hello, Instances, interface};
 use tokio::sync::watch;
 
 use crate::lease::Lease;
@@ -32,6 +32,8 @@ pub(crate) struct Plugins {
     directory: Directory,
     known: Mutex<BTreeMap<String, PluginSession>>,
     streams: Mutex<BTreeMap<PluginName, Events>>,
+    /// The latest listings.
+    followers: Mutex<BTreeMap<PluginName, Follower>>,
     secrets: watch::Receiver<Published>,
     metrics: Metrics,
 }
@@ -45,28 +47,46 @@ struct PluginSession {
     client: Client,
     hello: Arc<Hello>,
     pace: Arc<Pace>,
+    /// Health checks have their own: they neither wait behind a group that grows, nor hold it up.
+    checks: Arc<Pace>,
 }
 
 impl Plugins {
     /// `secrets` has the values of the references in properties.
     pub(crate) fn new(directory: Directory, secrets: watch::Receiver<Published>, metrics: Metrics) -> Self {
-        Self { directory, known: Mutex::default(), streams: Mutex::default(), secrets, metrics }
+        Self {
+            directory,
+            known: Mutex::default(),
+            streams: Mutex::default(),
+            followers: Mutex::default(),
+            secrets,
+            metrics,
+        }
     }
 
     fn known(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, PluginSession>> {
         self.known.lock().expect("nobody panics while holding the plugins")
     }
 
+    fn followers(&self) -> std::sync::MutexGuard<'_, BTreeMap<PluginName, Follower>> {
+        self.followers.lock().expect("nobody panics while holding the listings")
+    }
+
+    /// Frees the memory of the latest listings.
+    pub(crate) fn forget_listings(&self) {
+        self.followers().clear();
+    }
+
     /// The plugin after a new handshake. Its connections are reused while its address is the same.
     async fn greet(&self, name: &PluginName, call: &Call) -> Result<PluginSession, spi::Error> {
         let found = self.directory.find(name)?;
         let before = self.known().get(name.lookup()).filter(|known| known.found == found).cloned();
-        let (client, pace) = match before {
-            Some(known) => (known.client, known.pace),
-            None => (found.client(), Arc::default()),
+        let (client, pace, checks) = match before {
+            Some(known) => (known.client, known.pace, known.checks),
+            None => (found.client(), Arc::default(), Arc::default()),
         };
         let hello = Arc::new(client.hello_as(call).await?);
-        let known = PluginSession { found, client, hello, pace };
+        let known = PluginSession { found, client, hello, pace, checks };
         self.known().insert(name.lookup().to_owned(), known.clone());
         Ok(known)
     }
@@ -145,7 +165,19 @@ impl Plugins {
         if !known.hello.serves(interface::INSTANCE, plugin.subtype()) {
             return Err(known.hello.lacks(interface::INSTANCE, plugin.subtype()));
         }
-        let items = known.client.listing(plugin.subtype()).await.map_err(|error| error.message)?;
+        let mut follower = self.followers().get(plugin).cloned().unwrap_or_default();
+        let by_changes = match known.hello.serves(interface::CHANGES, plugin.subtype()) {
+            true => Some(follower.catch_up(&known.client, plugin.subtype()).await),
+            false => None,
+        };
+        let items = match by_changes {
+            None | Some(Err(spi::Error { class: Class::Conflict, .. })) => {
+                follower.list(&known.client, plugin.subtype()).await
+            }
+            Some(items) => items,
+        };
+        self.followers().insert(plugin.clone(), follower);
+        let items = items.map_err(|error| error.message)?;
         let guarantees = Guarantees {
             class: known.hello.class(),
             lists_within: known.hello.lists_within(),
@@ -260,7 +292,7 @@ impl World for Plugins {
     async fn health(&self, flavor: &Part, instance: &Description) -> (Health, String) {
         let ask = async {
             let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
-            let _turn = known.pace.turn().await;
+            let _turn = known.checks.turn().await;
             let resolved = self.resolve(flavor)?;
             let plugin = known.client.flavors(flavor.plugin.subtype());
             let verdict = plugin.healthy(&resolved.part.properties, instance).await;

@@ -61,7 +61,7 @@ pub(crate) async fn run<W: World>(
     let mut known = Arc::new(State::default());
     loop {
         let latest = states.borrow_and_update().state.clone();
-        for id in changed_groups(&known, &latest) {
+        for id in latest.groups.changed_since(&known.groups) {
             match running.get(id) {
                 Some(changed) => changed.notify_one(),
                 None if latest.groups.contains_key(id) => {
@@ -88,22 +88,6 @@ pub(crate) async fn run<W: World>(
             }
         }
     }
-}
-
-/// The groups that were declared, changed or removed between two states. Only their addresses are compared: members are many.
-fn changed_groups<'a>(before: &'a State, now: &'a State) -> Vec<&'a GroupId> {
-    let (mut old, mut changed) = (before.groups.iter().peekable(), Vec::new());
-    for (id, group) in &now.groups {
-        while let Some((gone, _)) = old.next_if(|(it, _)| *it < id) {
-            changed.push(gone);
-        }
-        let was = old.next_if(|(it, _)| *it == id);
-        if was.is_none_or(|(_, was)| !Arc::ptr_eq(was, group)) {
-            changed.push(id);
-        }
-    }
-    changed.extend(old.map(|(gone, _)| gone));
-    changed
 }
 
 /// A panic in one group must not stop the others: its reconciler is started again after a pause.

@@ -11,6 +11,7 @@ mod kept;
 mod member;
 mod mux;
 mod node;
+mod pages;
 mod rollout;
 mod secret;
 mod strays;

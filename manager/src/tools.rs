@@ -223,7 +223,7 @@ impl spi::Groups for Cluster {
     }
 
     async fn inspect(&self) -> Result<Vec<(GroupId, Opaque)>, Error> {
-        let all = ask!(self.groups.list(pb::ListRequest {})).map_err(told)?;
+        let all = ask!(self.groups.list(pb::ListRequest::default())).map_err(told)?;
         let mut specs = Vec::new();
         for group in &all.groups {
             let id = GroupId::new(&group.id);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use model::failpoints::{Protection, is_left_out};
 use model::intent::{Intent, Reason, Task};
+use model::observed::Items;
 use model::plugin::Guarantees;
 use model::state::TemplateRecord;
 use model::tags::Tags;
@@ -24,7 +25,7 @@ const DRAIN_PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a plugin shows when it is looked at.
 pub struct Listed {
-    pub items: Vec<Arc<Description>>,
+    pub items: Items,
     pub guarantees: Guarantees,
 }
 

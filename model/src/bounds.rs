@@ -20,6 +20,8 @@ pub struct Bounds {
     pub hosts: Hosts,
     /// Everybody whom the group's flavor is asked about is unhealthy, in all groups.
     pub probes_fail: bool,
+    /// How many groups there are.
+    pub groups: usize,
     /// The last applied entry: no token is from a later one.
     pub index: LogIndex,
     /// The last entry of the lineage before this one; 0 when this is the first.
@@ -35,6 +37,11 @@ impl Hosts {
     pub fn manager_on(&self, instance: &InstanceRef) -> Option<&str> {
         let all = self.0.get(&instance.id)?;
         all.iter().find(|(machine, _)| machine.may_be(instance)).map(|(_, manager)| manager.as_str())
+    }
+
+    /// The ids of all these machines.
+    pub fn ids(&self) -> impl Iterator<Item = &InstanceId> {
+        self.0.keys()
     }
 
     pub fn has(&self, instance: &InstanceRef) -> bool {
@@ -68,6 +75,7 @@ impl Default for Bounds {
             overfull: false,
             hosts: Hosts::default(),
             probes_fail: false,
+            groups: 1,
             index: LogIndex(u64::MAX),
             since: LogIndex(0),
         }

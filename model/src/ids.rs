@@ -143,7 +143,7 @@ impl InstanceRef {
 
     /// The instance of this id, whatever its plugin.
     pub fn of_any_plugin(id: &InstanceId) -> Self {
-        Self { id: id.clone(), plugin: PluginName::new("") }
+        Self { id: id.clone(), plugin: PluginName(Arc::default()) }
     }
 
     /// The same machine, if this is how a selector lists an instance of one of its choices: as `CHOICE::ID`.

@@ -6,7 +6,10 @@
 
 pub mod access;
 pub mod answer;
+mod awake;
 pub mod bounds;
+#[cfg(test)]
+mod chance;
 pub mod command;
 pub mod draft;
 pub mod event;

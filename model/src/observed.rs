@@ -1,6 +1,7 @@
 //! What was last seen at the providers. Never replicated: the provider alone knows, and is asked again.
 
 mod backoff;
+mod compared;
 mod health;
 mod listing;
 mod view;
@@ -9,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::bounds::Bounds;
-use crate::ids::{InstanceRef, IntentId, PluginName, Revision, Slot};
+use crate::ids::{InstanceRef, IntentId, LogIndex, PluginName, Revision, Slot};
 use crate::time::Timestamp;
 
 pub use backoff::{Absence, Backoff, Trouble, Unsure};
 pub use health::{Health, HealthSample};
-pub use listing::{Description, InstanceState, Listing, ListingHistory, RunStatus};
-pub use view::{Seen, View};
+pub use listing::{Description, InstanceState, Item, Items, Listing, ListingHistory, RunStatus};
+pub use view::{Scope, Seen, View};
 
 /// A listing that may show all that a group had before it was declared again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +45,9 @@ pub struct Observed {
     pub in_flight: BTreeSet<IntentId>,
     pub unsure: BTreeMap<IntentId, Unsure>,
     pub backoff: BTreeMap<Slot, Backoff>,
-    /// Members that this leader has seen listed, of plugins whose listings may lag behind.
+    /// The last change of the roster when each view was taken: who was recorded until then was listed as a member.
+    pub seen_with: BTreeMap<PluginName, LogIndex>,
+    /// Members that this leader has seen listed before a listing lacked them, of plugins whose listings may lag behind.
     pub listed_once: BTreeSet<InstanceRef>,
     /// Members that the latest look at their plugin did not show.
     pub missing: BTreeMap<InstanceRef, Absence>,

@@ -13,6 +13,7 @@ mod remediate;
 mod rollout;
 mod settle;
 mod steps;
+mod taken;
 mod waiting;
 
 use planner::Planner;

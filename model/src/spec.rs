@@ -6,7 +6,9 @@ mod updating;
 mod window;
 
 use crate::ids::{GroupId, ObjectKey};
-use crate::limits::{BOOTS_WITHIN, HEALTH_AT_REST, ILL_AT_ONCE, NAMED_GONE, UNHEALTHY_FOR};
+use crate::limits::{
+    BOOTS_WITHIN, GROUPS_ASKED_AT_REST, HEALTH_AT_REST, ILL_AT_ONCE, NAMED_GONE, UNHEALTHY_FOR,
+};
 use crate::part::Part;
 use crate::time::Millis;
 
@@ -108,9 +110,9 @@ impl Healing {
         self.max_unhealthy.map_or_else(|| (size / 5).max(ILL_AT_ONCE), |most| most.rounded_down(size).max(1))
     }
 
-    /// How often members at rest are asked how they are.
-    pub fn asked_every(&self) -> Millis {
-        self.check_every.unwrap_or(HEALTH_AT_REST)
+    /// How often members at rest are asked how they are, in a cluster of so many groups.
+    pub fn asked_every(&self, groups: usize) -> Millis {
+        self.check_every.unwrap_or(HEALTH_AT_REST.max(Millis(1000 * groups as u64 / GROUPS_ASKED_AT_REST)))
     }
 }
 

@@ -6,7 +6,9 @@
 mod access;
 mod admission;
 mod context;
+mod destroyed;
 mod group;
+mod groups;
 mod in_place;
 mod invariants;
 mod members;
@@ -17,6 +19,7 @@ mod recovery;
 mod report;
 mod rollout;
 mod roster;
+mod runs;
 mod secrets;
 mod settings;
 mod settle;
@@ -41,7 +44,9 @@ use crate::secret::SecretName;
 use crate::terraform::{Kept, StateName};
 use crate::time::Timestamp;
 
+pub use destroyed::Destroyed;
 pub use group::{Accepted, GroupState, Lifecycle, Paused, Recorded, TemplateRecord};
+pub use groups::Groups;
 pub use invariants::Broken;
 pub use records::{StoredSecret, Variable};
 pub use roster::Roster;
@@ -56,7 +61,7 @@ pub struct State {
     pub lineages: Lineages,
     /// The latest time in an applied entry, by the clocks of proposers. Never runs backwards.
     pub time: Timestamp,
-    pub groups: OrdMap<GroupId, Arc<GroupState>>,
+    pub groups: Groups,
     /// Revision numbers outlive their object: one that is declared again goes on counting, so
     /// that an old `--if-revision` never fits by accident.
     pub revisions: OrdMap<ObjectKey, Revision>,

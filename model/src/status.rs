@@ -2,8 +2,10 @@
 
 mod slots;
 
+use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::awake::Awake;
 use crate::ids::{GroupId, InstanceId, Revision};
 use crate::limits::STALLED_AFTER;
 use crate::observed::{Backoff, Observed};
@@ -11,9 +13,9 @@ use crate::plan::{Anomaly, Plan, Wait, is_own_stray};
 use crate::rollout::{Cause, Phase};
 use crate::state::{GroupState, Lifecycle, Paused};
 use crate::time::Timestamp;
-use slots::{slot_status, unfilled};
+use slots::{of_member, unfilled};
 
-pub use slots::{SlotState, SlotStatus};
+pub use slots::{SlotPage, SlotState, SlotStatus, slots};
 
 /// The status of a group at one moment.
 #[derive(Debug, Clone, PartialEq)]
@@ -38,7 +40,8 @@ pub struct GroupStatus {
     pub converged: bool,
     /// One sentence.
     pub summary: String,
-    pub slots: Vec<SlotStatus>,
+    /// How many of its [`slots`] are in each state that occurs.
+    pub by_state: BTreeMap<SlotState, usize>,
     /// Why the plan does not proceed: the first waits, and how many more there are.
     pub waits: Vec<Wait>,
     pub more_waits: usize,
@@ -217,19 +220,15 @@ pub fn status(
     seen: Option<(&Observed, &Plan)>,
     now: Timestamp,
 ) -> GroupStatus {
-    let mut slots: Vec<SlotStatus> = group
-        .roster
-        .iter()
-        .flat_map(|(slot, member)| {
-            let both = [(member.current.as_ref(), false), (member.incoming.as_deref(), true)];
-            both.into_iter().filter_map(move |(it, incoming)| Some((slot, it?, incoming)))
-        })
-        .map(|(slot, it, incoming)| slot_status(slot, it, incoming, group, seen))
-        .collect();
-    slots.extend(unfilled(group, seen.map(|(observed, _)| observed)));
+    let Awake { slots, resting } = Awake::of(group, seen.map(|(observed, _)| observed));
+    let slots: Vec<SlotStatus> =
+        slots.iter().flat_map(|it| of_member(it.slot, it.member, group, seen)).collect();
+    let mut by_state = BTreeMap::from([(SlotState::Ready, resting), (SlotState::Pending, unfilled(group).1)]);
+    slots.iter().for_each(|it| *by_state.entry(it.state).or_default() += 1);
+    by_state.retain(|_, slots| *slots > 0);
     // A slot counts by all that is there in it: while the old one goes, the new one serves already. It is updated when
     // nobody else stays.
-    let (mut running, mut ready, mut drained, mut updated) = (0, 0, 0, 0);
+    let (mut running, mut ready, mut drained, mut updated) = (resting, resting, 0, resting);
     for both in slots.chunk_by(|one, other| one.slot == other.slot) {
         let is_there = |slot: &&SlotStatus| {
             use SlotState::{Booting, Drained, Ready, Unhealthy};
@@ -252,7 +251,7 @@ pub fn status(
     let all = seen.map_or(&[][..], |(_, plan)| &plan.waits[..]);
     let waits: Vec<Wait> = all.iter().take(MOST_REASONS).cloned().collect();
     let observed_at = seen.and_then(|(observed, _)| observed.views.values().map(|view| view.taken_at).min());
-    let conditions = conditions(group, &slots, converged, seen, now);
+    let conditions = conditions(group, &slots, &by_state, converged, seen, now);
     let stands_still = |it: &Condition| matches!(it.kind, ConditionType::Stalled | ConditionType::Degraded);
     let is_stalled = conditions.iter().any(stands_still);
     GroupStatus {
@@ -271,7 +270,7 @@ pub fn status(
         converged,
         summary: summary(group, (running, ready, updated), converged),
         conditions,
-        slots,
+        by_state,
         more_waits: all.len() - waits.len(),
         waits,
         strays: seen.map_or_else(Vec::new, |(_, plan)| plan.strays.iter().map(|it| it.id.clone()).collect()),
@@ -288,6 +287,7 @@ pub fn status(
 fn conditions(
     group: &GroupState,
     slots: &[SlotStatus],
+    by_state: &BTreeMap<SlotState, usize>,
     converged: bool,
     seen: Option<(&Observed, &Plan)>,
     now: Timestamp,
@@ -300,7 +300,7 @@ fn conditions(
     let sick: Vec<&SlotStatus> = slots.iter().filter(|it| it.state.is_sick()).collect();
     let (status, reason) = match (sick.len(), seen) {
         (0, None) => (None, Reason::NotObserved),
-        (0, Some(_)) if slots.iter().any(|it| !matches!(it.state, SlotState::Ready | SlotState::Drained)) => {
+        (0, Some(_)) if by_state.keys().any(|it| !matches!(it, SlotState::Ready | SlotState::Drained)) => {
             (None, Reason::InProgress)
         }
         (0, Some(_)) => (Some(true), Reason::AllHealthy),
@@ -361,13 +361,15 @@ fn stalled(
     });
     // While the next attempt is under way, the plan waits for its call.
     let failing = || {
-        let due = slots.iter().filter(|it| it.state != SlotState::Ready);
-        due.filter_map(|it| Some((&it.slot, observed.backoff.get(&it.slot)?)))
-            .find(|(_, it)| it.template == group.target && it.failures > 1 && is_long(&it.since))
+        let lasts = |it: &Backoff| it.template == group.target && it.failures > 1 && is_long(&it.since);
+        let (last, _) = observed.backoff.iter().rfind(|(_, it)| lasts(it))?;
+        let due = slots.iter().filter(|it| it.state != SlotState::Ready).map(|it| it.slot.clone());
+        due.chain(unfilled(group).0.take_while(|it| it <= last))
+            .find_map(|slot| observed.backoff.get(&slot).filter(|it| lasts(it)).map(|it| (slot, it)))
     };
     waits.or_else(|| {
         let (slot, Backoff { since, until, message, .. }) = failing()?;
-        Some((Wait::Backoff { slot: slot.clone(), until: *until, message: message.clone() }, Some(*since)))
+        Some((Wait::Backoff { slot, until: *until, message: message.clone() }, Some(*since)))
     })
 }
 

@@ -27,6 +27,71 @@ pub const GENERATION: &str = "infrakit.generation";
 /// The value of [`CONFIG_HASH`] on a manually created machine that is to be adopted (semantics §2.8).
 pub const BOOTSTRAP: &str = "bootstrap";
 
+/// Tags in one piece of memory, a seventh of what [`Tags`] take: a leader keeps those of every instance.
+///
+/// Keys and values follow each other, each with [`END`] behind it. A key of [`COMMON`] is one byte.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct Packed(Box<[u8]>);
+
+/// No text in UTF-8 has this byte.
+const END: u8 = 0xff;
+/// No text in UTF-8 begins with these bytes.
+const COMMON: [(&str, &[u8]); 7] = [
+    (GROUP, &[0x80]),
+    (CONFIG_HASH, &[0x81]),
+    (LOGICAL_ID, &[0x82]),
+    (OWNER, &[0x83]),
+    (INTENT, &[0x84]),
+    (SLOT, &[0x85]),
+    (GENERATION, &[0x86]),
+];
+
+fn packed_key(key: &str) -> &[u8] {
+    COMMON.iter().find(|(common, _)| *common == key).map_or(key.as_bytes(), |(_, short)| short)
+}
+
+impl Packed {
+    pub fn get(&self, key: &str) -> Option<&str> {
+        let key = packed_key(key);
+        str::from_utf8(self.pairs().find(|(it, _)| *it == key)?.1).ok()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// In bytes.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub fn unpack(&self) -> Tags {
+        let text = |bytes: &[u8]| match COMMON.iter().find(|(_, short)| *short == bytes) {
+            Some((common, _)) => (*common).to_owned(),
+            None => String::from_utf8_lossy(bytes).into_owned(),
+        };
+        self.pairs().map(|(key, value)| (text(key), text(value))).collect()
+    }
+
+    fn pairs(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let mut parts = self.0.split(|it| *it == END);
+        std::iter::from_fn(move || parts.next().zip(parts.next()))
+    }
+}
+
+impl From<&Tags> for Packed {
+    fn from(tags: &Tags) -> Self {
+        let parts = tags.iter().flat_map(|(key, value)| [packed_key(key), &[END], value.as_bytes(), &[END]]);
+        Self(parts.collect::<Vec<_>>().concat().into())
+    }
+}
+
+impl std::fmt::Debug for Packed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.unpack().fmt(f)
+    }
+}
+
 /// The tags that name a slot and its generation.
 pub fn of_slot(slot: &Slot, generation: Generation) -> Tags {
     let mut tags =
@@ -51,6 +116,18 @@ pub fn lineage_of(token: &str) -> Option<u32> {
 mod tests {
     use super::*;
     use crate::ids::LogIndex;
+
+    #[test]
+    fn packed_tags_are_the_same_tags() {
+        let texts = ["", GROUP, SLOT, "\u{80}", "\u{ff}", "a\0b"];
+        for (keys, shift) in (0..64).flat_map(|keys| (0..6).map(move |shift| (keys, shift))) {
+            let pair = |n: usize| (texts[n].to_owned(), texts[(n + shift) % 6].to_owned());
+            let tags: Tags = (0..6).filter(|n| keys >> n & 1 == 1).map(pair).collect();
+            let packed = Packed::from(&tags);
+            assert_eq!(packed.unpack(), tags);
+            assert_eq!(texts.map(|it| packed.get(it)), texts.map(|it| tags.get(it).map(String::as_str)));
+        }
+    }
 
     #[test]
     fn a_token_tells_its_lineage() {

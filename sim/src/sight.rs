@@ -220,6 +220,7 @@ impl World for Sight {
             PluginClass::A | PluginClass::B | PluginClass::C => Some(lags(plugin).unwrap_or_default()),
             PluginClass::D => None,
         };
+        let items = Description::listed(items);
         Ok(Listed { items, guarantees: Guarantees { class: class(plugin), lists_within, restarts: false } })
     }
 

@@ -145,11 +145,11 @@ pub(crate) struct ManagerStart {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Profile {
-    /// Election timeout of 1.4 to 1.6 s
+    /// An election after 0.6 to 1.6 s without a heartbeat, by how punctual they were
     Default,
-    /// 0.3 to 0.4 s, for disks that sync within 20 ms
+    /// 0.2 to 0.5 s, for disks that sync within 20 ms
     Fast,
-    /// 8.8 to 10 s, for managers at different sites
+    /// 5 to 13 s, for managers at different sites
     Wan,
 }
 

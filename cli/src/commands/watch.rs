@@ -84,7 +84,7 @@ pub(crate) async fn top(global: &Global) -> Result<u8, Failure> {
 }
 
 async fn list(client: &Client) -> Result<Vec<pb::Group>, api::Error> {
-    Ok(client.call(async |c| c.groups().list(pb::ListRequest {}).await).await?.groups)
+    Ok(client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?.groups)
 }
 
 fn is_for_programs(global: &Global) -> bool {

@@ -38,7 +38,7 @@ pub(crate) async fn run(args: WhyArgs, global: &Global) -> Result<u8, Failure> {
     {
         return member(&client, &what, group, slot, global).await;
     }
-    let groups = client.call(async |c| c.groups().list(pb::ListRequest {}).await).await?.groups;
+    let groups = client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?.groups;
     let mut whole = Vec::new();
     for group in &groups {
         // One that was removed meanwhile has no members.

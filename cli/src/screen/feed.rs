@@ -101,7 +101,7 @@ pub(super) async fn orders(
 /// Lists all groups again and again; an error is why they cannot be listed at the moment.
 pub(super) async fn groups(client: &Client, news: &Sender<Result<Vec<pb::Group>, String>>) -> Failure {
     loop {
-        let told = match client.call(async |c| c.groups().list(pb::ListRequest {}).await).await {
+        let told = match client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await {
             Ok(list) => Ok(list.groups),
             Err(error) if error.code == Code::Unavailable => Err(why(error)),
             Err(error) => return error.into(),

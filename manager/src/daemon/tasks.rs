@@ -1,6 +1,7 @@
 //! What a manager does beside serving: the work of the leader, and the work of every manager.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::command::Manager;
@@ -14,6 +15,8 @@ use super::parts::Parts;
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::monitor::Probe;
+use crate::plugins::Plugins;
+use crate::reconcile::Assessments;
 use crate::{backup, bootstrap, http, keys, leadership, metrics, outage, reconcile, restart_managers, tools};
 
 /// How long a new leader tries to announce its instance before it continues.
@@ -98,9 +101,20 @@ async fn tell_duplicates(term: Term, replica: &Replica, clock: &Clock, me: &Mana
     }
 }
 
+/// What a leader has seen goes with its leadership: that is most of its memory.
+struct Observations(Arc<Plugins>, Assessments);
+
+impl Drop for Observations {
+    fn drop(&mut self) {
+        self.0.forget_listings();
+        self.1.clear();
+    }
+}
+
 /// The work of the leader, for as long as it leads in `term`.
 async fn lead(term: Term, parts: Parts, bootstrap: Option<Command>) {
     let Parts { replica, clock, world, assessments, gate, members, me, .. } = parts;
+    let _observations = Observations(world.clone(), assessments.clone());
     if let Some(command) = bootstrap {
         bootstrap::propose_until_done(&replica, &command).await;
     }

@@ -13,8 +13,8 @@ impl Members {
     /// when the others can do without it.
     pub(crate) async fn retire(&self, term: Term, assessments: &Assessments) {
         loop {
-            for (group, assessment) in assessments.latest() {
-                if let Err(error) = self.retire_one(term, &group, &assessment.plan.retire).await {
+            for (group, machines) in assessments.retiring() {
+                if let Err(error) = self.retire_one(term, &group, &machines).await {
                     tracing::debug!(%term, %group, %error, "no manager can leave at the moment");
                 }
             }
@@ -28,9 +28,6 @@ impl Members {
         group: &GroupId,
         machines: &BTreeSet<InstanceRef>,
     ) -> Result<(), raft::Error> {
-        if machines.is_empty() {
-            return Ok(());
-        }
         let _checking = self.lock_changes().await;
         let state = self.replica.read().await?.state;
         let view = self.view(&state, None);

@@ -215,8 +215,8 @@ impl Plugins {
         }
         let listed = self.list_now(&work.known.template.instance.plugin, &work.lease).await;
         match listed {
-            Ok(listed) => match listed.items.into_iter().find(|it| it.id == *instance) {
-                Some(found) => (found, true),
+            Ok(listed) => match listed.items.get(instance) {
+                Some(found) => (Arc::new(found.unpack()), true),
                 None => (work.described(instance), false),
             },
             Err(_) => (work.described(instance), true),

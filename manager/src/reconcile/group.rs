@@ -2,6 +2,7 @@
 
 mod outcomes;
 mod side_work;
+mod wait;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use model::answer::Admission;
 use model::failpoints::{Protection, is_left_out};
 use model::intent::Task;
 use model::limits::LARGEST_BATCH;
-use model::observed::{HealthSample, Observed, View};
+use model::observed::{HealthSample, Observed, Scope, View};
 use model::plan::Wait;
 use model::report::{Fact, Report};
 use model::spec::HealthGate;
@@ -36,8 +37,6 @@ use crate::world::{Notes, Rejection, Upkeep, Work, World};
 const ASKED_AT_ONCE: usize = 64;
 /// Of so many outcomes the plan knows before they are in the log. Of more, the entries are large anyway.
 const FEW: usize = 64;
-/// How long the end of one call waits for that of others.
-const TOGETHER: Duration = Duration::from_millis(3);
 /// How long the outcomes of calls wait for what flavors say of the instances that were made.
 const FIRST_WORD: Duration = Duration::from_millis(10);
 /// The first pause after a failure; it doubles with every further one, up to the last.
@@ -113,10 +112,11 @@ impl<W: World> Reconciler<W> {
         let (completion, inbox) = mpsc::unbounded_channel();
         // Calls of earlier leaders, and of a reconciler that panicked, began before this.
         let leading_since = shared.clock.now();
+        let patrolled_at = last_patrol(&shared.replica.published().state, &id, leading_since);
         Self {
             id,
             shared,
-            observed: Observed { leading_since, ..Observed::default() },
+            observed: Observed { leading_since, patrolled_at, ..Observed::default() },
             listings: BTreeMap::new(),
             outcomes: Vec::new(),
             prepared: BTreeMap::new(),
@@ -144,6 +144,7 @@ impl<W: World> Reconciler<W> {
     pub(super) async fn run(mut self) {
         let mut has_waited = false;
         loop {
+            self.gather().await;
             let published = self.shared.replica.published();
             let Some(group) = published.state.group(&self.id).cloned() else { break };
             self.take_completions(&group);
@@ -166,11 +167,11 @@ impl<W: World> Reconciler<W> {
             let mut report =
                 plan.report(&self.id, (group.revision, group.target), self.shared.term, outcomes);
             report.facts.splice(0..0, remarks);
-            let wake_at = plan.wake_at;
+            let (wake_at, waits) = (plan.wake_at, !plan.waits.is_empty());
             self.tell_observers(&group, &plan);
             self.shared.assessments.put(&self.id, Assessment { observed: self.observed.clone(), plan });
             if report.is_empty() {
-                self.wait(&recorded, wake_at, now).await;
+                self.wait(&recorded, wake_at, waits, now).await;
             } else if !self.write(report, &recorded, now).await {
                 // Without a majority nothing is written; proposing again at once would not help.
                 tokio::time::sleep(Duration::from_millis(100)).await;
@@ -259,12 +260,18 @@ impl<W: World> Reconciler<W> {
             if let Some(listing) = latest.listing {
                 let known = self.observed.views.get(&plugin);
                 if known.is_none_or(|view| (view.taken_at, view.after) != (listing.taken_at, listing.after)) {
-                    let mut view = View::of(&listing, &self.id, cluster, lineages, &plugin, &group.roster);
+                    let scope =
+                        Scope { cluster, lineages, group: &self.id, plugin: &plugin, roster: &group.roster };
+                    let mut view =
+                        known.map_or_else(|| View::of(&listing, scope), |it| it.next(&listing, scope));
                     view.guarantees = published.state.guarantees(&plugin, view.guarantees);
                     model::plan::see(&mut self.observed, &plugin, Arc::new(view), group);
                     has_looked = true;
                 }
             }
+        }
+        for (plugin, view) in &mut self.observed.views {
+            view.follow(plugin, &group.roster);
         }
         // No samples are kept of healthy members at rest, so that a large group costs little, and none of members
         // of unknown health, so that they are checked again in turn.
@@ -326,7 +333,7 @@ impl<W: World> Reconciler<W> {
     }
 
     fn seen(&self, instance: &InstanceRef) -> Option<Arc<model::Description>> {
-        self.observed.seen(instance).map(|seen| seen.description.clone())
+        self.observed.seen(instance).map(|seen| Arc::new(seen.description.unpack()))
     }
 
     fn command(&self, change: Change, at: Timestamp) -> Command {
@@ -457,76 +464,16 @@ impl<W: World> Reconciler<W> {
             let _ = completion.send(Completion::Performed(work.intent.id, outcome, work.notes));
         });
     }
+}
 
-    /// Waits for anything that may change the plan.
-    async fn wait(&mut self, group: &Arc<GroupState>, wake_at: Option<Timestamp>, now: Timestamp) {
-        // The plugins are asked about a pending group every second; otherwise the observers wake us.
-        let pending = (group.lifecycle == Lifecycle::PendingValidation).then_some(now + Millis::seconds(1));
-        let due = wake_at.into_iter().chain(pending).min();
-        let alarm = async {
-            match due {
-                Some(at) => tokio::time::sleep(Duration::from_millis(at.since(now).0.max(1))).await,
-                None => std::future::pending().await,
-            }
-        };
-        let (id, replica, notify) = (self.id.clone(), self.shared.replica.clone(), self.changed.clone());
-        let changed = async {
-            // This loop may know of the change already.
-            while replica.published().state.group(&id).is_some_and(|latest| Arc::ptr_eq(latest, group)) {
-                notify.notified().await;
-            }
-        };
-        let listings_seen: Vec<_> =
-            self.listings.values().cloned().map(|listing| Box::pin(next(listing))).collect();
-        let looked = async {
-            if listings_seen.is_empty() {
-                std::future::pending::<()>().await;
-            }
-            futures_util::future::select_all(listings_seen).await;
-        };
-        let mut woken = std::pin::pin!(async {
-            tokio::select! {
-                () = changed => {}
-                () = looked => {}
-                () = alarm => {}
-            }
-        });
-        loop {
-            let completion = tokio::select! {
-                biased;
-                () = &mut woken => return,
-                completion = self.inbox.recv() => completion,
-            };
-            // Thousands of members at rest say again and again that they are well: that changes no plan.
-            match completion {
-                Some(Completion::Health(id, _, Health::Healthy, _)) if self.is_no_news(group, &id) => {
-                    self.asking.remove(&id);
-                }
-                Some(completion) => {
-                    self.on_completion(completion, group);
-                    return self.take_those_that_end_with_it(group, TOGETHER).await;
-                }
-                None => return,
-            }
-        }
-    }
-
-    /// Calls that began together end nearly together: what follows from all of them is one entry in the log, and not two.
-    async fn take_those_that_end_with_it(&mut self, group: &GroupState, within: Duration) {
-        let until = tokio::time::Instant::now() + within;
-        while self.observed.in_flight.len() > self.outcomes.len() || !self.asking.is_empty() {
-            match tokio::time::timeout_at(until, self.inbox.recv()).await {
-                Ok(Some(completion)) => self.on_completion(completion, group),
-                Ok(None) | Err(_) => return,
-            }
-        }
-    }
-
-    /// Whether it is known already that this member is well, and nobody wants to know it better.
-    fn is_no_news(&self, group: &GroupState, instance: &InstanceRef) -> bool {
-        !self.observed.health.contains_key(instance)
-            && group.occupied(instance).is_some_and(|it| it.is_ready() && !is_watched(group, it))
-    }
+/// When the members of a group count as having been asked how they are, for a loop that begins now. A new leader asks a few
+/// groups at once, and thousands in the course of their period: whoever needs an answer does not wait behind them.
+fn last_patrol(state: &State, id: &GroupId, now: Timestamp) -> Timestamp {
+    let Some(group) = state.group(id).filter(|_| state.groups.len() > ASKED_AT_ONCE) else {
+        return Timestamp(0);
+    };
+    let period = group.spec.healing.asked_every(state.groups.len());
+    now - period + Millis(raft::between(0, period.0))
 }
 
 /// Whether it matters of this member how long it has been well: a rollout may still ask for that, and since when nobody can
@@ -539,11 +486,4 @@ fn is_watched(group: &GroupState, member: &Occupied) -> bool {
         && group.spec.updating.gate == HealthGate::Once
         && !group.care.mark(&member.instance).is_updating();
     rolls && !has_passed || group.template_of(member.template).template.makes_managers()
-}
-
-/// Waits for the next listing; for ever when there will be none.
-async fn next(mut listing: watch::Receiver<Latest>) {
-    if listing.changed().await.is_err() {
-        std::future::pending::<()>().await;
-    }
 }

@@ -87,12 +87,13 @@ impl Demand {
     fn gone_from(&self, listing: &Listing, began: Instant) -> BTreeSet<InstanceId> {
         let mut said = self.said_gone.lock().expect("nobody panics while holding this");
         said.retain(|_, at| at.elapsed() < SAID_FOR);
-        if said.is_empty() {
-            return BTreeSet::new();
-        }
-        let listed: BTreeSet<&InstanceId> = listing.items.iter().map(|it| &it.id).collect();
-        said.retain(|instance, at| *at > began || !listed.contains(instance));
-        said.keys().filter(|it| !listed.contains(it)).cloned().collect()
+        let mut gone = Vec::new();
+        said.retain(|instance, at| {
+            let is_listed = listing.items.contains_key(instance);
+            gone.extend((!is_listed).then(|| instance.clone()));
+            *at > began || !is_listed
+        });
+        gone.into_iter().collect()
     }
 }
 
@@ -192,6 +193,7 @@ async fn list_again_and_again<W: World>(
     loop {
         let began = Instant::now();
         let (after, taken_at) = (deps.replica.published().index, deps.clock.now());
+        let is_first = latest.borrow().listing.is_none();
         let looked = caught(deps.world.list(plugin, &deps.lease)).await;
         match looked.unwrap_or_else(|| Err(DEFECT.into())) {
             Ok(look) => {
@@ -213,7 +215,9 @@ async fn list_again_and_again<W: World>(
             }
         }
         let moves = || !demand.moving.lock().expect("nobody panics while holding this").is_empty();
-        let rest = GAP.max(began.elapsed() * REST_PER_WORK);
+        // All of the first listing is new: it does not tell how long the next ones take.
+        let rest =
+            if is_first && trouble_since.is_none() { GAP } else { GAP.max(began.elapsed() * REST_PER_WORK) };
         tokio::time::sleep(if moves() { rest.min(LONGEST_REST.max(began.elapsed())) } else { rest }).await;
         let moving = moves();
         let in_motion = demand.moved.swap(false, Ordering::Relaxed) || moving;
@@ -289,7 +293,7 @@ mod tests {
                 let (id, tags) = ((*id).into(), Default::default());
                 Arc::new(Description { id, logical_id: None, tags, properties: None, state: None })
             };
-            let items = ids.iter().map(item).collect();
+            let items = Description::listed(ids.iter().map(item));
             ListingHistory::default().showed(items, Default::default(), Default::default(), LogIndex(0))
         };
         let before = Instant::now();

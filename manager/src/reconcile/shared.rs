@@ -1,9 +1,9 @@
 //! What the reconcilers of one term share, and what they show of themselves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use model::{GroupId, Observed, Plan, Term};
+use model::{GroupId, InstanceRef, Observed, Plan, Term};
 use raft::Replica;
 use tokio::sync::watch;
 
@@ -15,8 +15,14 @@ use crate::lease::Lease;
 /// What the reconcilers know and intend, for whoever asks for a status.
 #[derive(Clone, Default)]
 pub(crate) struct Assessments {
-    latest: Arc<Mutex<BTreeMap<GroupId, Arc<Assessment>>>>,
+    latest: Arc<Mutex<Latest>>,
     changed: Arc<watch::Sender<()>>,
+}
+
+#[derive(Default)]
+struct Latest {
+    by_group: BTreeMap<GroupId, Arc<Assessment>>,
+    retiring: BTreeMap<GroupId, BTreeSet<InstanceRef>>,
 }
 
 /// What one reconciler last saw and planned.
@@ -27,12 +33,12 @@ pub(crate) struct Assessment {
 
 impl Assessments {
     pub(crate) fn of(&self, group: &GroupId) -> Option<Arc<Assessment>> {
-        self.all().get(group).cloned()
+        self.all().by_group.get(group).cloned()
     }
 
-    /// What every group last saw and planned.
-    pub(crate) fn latest(&self) -> Vec<(GroupId, Arc<Assessment>)> {
-        self.all().iter().map(|(id, it)| (id.clone(), it.clone())).collect()
+    /// The members that are to go and whose managers leave first, of the groups that have any.
+    pub(crate) fn retiring(&self) -> BTreeMap<GroupId, BTreeSet<InstanceRef>> {
+        self.all().retiring.clone()
     }
 
     /// Fires whenever any report changes.
@@ -41,20 +47,28 @@ impl Assessments {
     }
 
     pub(super) fn put(&self, group: &GroupId, assessment: Assessment) {
-        self.all().insert(group.clone(), Arc::new(assessment));
+        let mut all = self.all();
+        match assessment.plan.retire.is_empty() {
+            true => all.retiring.remove(group),
+            false => all.retiring.insert(group.clone(), assessment.plan.retire.clone()),
+        };
+        // It is freed when the lock is.
+        let _before = all.by_group.insert(group.clone(), Arc::new(assessment));
+        drop(all);
         self.changed.send_replace(());
     }
 
     pub(super) fn drop_group(&self, group: &GroupId) {
-        self.all().remove(group);
+        self.all().by_group.remove(group);
+        self.all().retiring.remove(group);
         self.changed.send_replace(());
     }
 
-    pub(super) fn clear(&self) {
-        self.all().clear();
+    pub(crate) fn clear(&self) {
+        *self.all() = Latest::default();
     }
 
-    fn all(&self) -> std::sync::MutexGuard<'_, BTreeMap<GroupId, Arc<Assessment>>> {
+    fn all(&self) -> std::sync::MutexGuard<'_, Latest> {
         self.latest.lock().expect("nobody panics while holding the reports")
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::proto as pb;
 use model::command::Declaration;
 use model::forecast::{Step, Verb, Why, forecast};
-use model::observed::{ListingHistory, View};
+use model::observed::{ListingHistory, Scope, View};
 use model::{
     Actor, Allocation, Answer, Change, Command, GroupId, GroupSpec, InstanceRef, LogId, LogIndex, Observed,
     RequestId, Revision, Slot, Spec, State, Timestamp,
@@ -39,7 +39,10 @@ impl Service {
             let guarantees = state.guarantees(plugin, look.guarantees);
             let listing = ListingHistory::default().showed(look.items, guarantees, began, published.index);
             let roster = state.group(id).map(|it| it.roster.clone()).unwrap_or_default();
-            let view = View::of(&listing, id, cluster, &state.lineages, plugin, &roster);
+            let view = View::of(
+                &listing,
+                Scope { cluster, lineages: &state.lineages, group: id, plugin, roster: &roster },
+            );
             // Whoever is there is adopted when it has been for a moment: the plan is about what comes of it.
             observed.appeared.extend(view.seen.keys().map(|it| (InstanceRef::new(plugin, it), Timestamp(0))));
             observed.views.insert(plugin.clone(), Arc::new(view));
@@ -120,6 +123,9 @@ impl Service {
     /// The state after the commit; why it is refused, if it is.
     fn committed(&self, published: &Published, item: &Declaration) -> Result<State, String> {
         let mut copy = (*published.state).clone();
+        // Nobody repeats a request to it, and one more answer would copy the latest.
+        copy.answers.clear();
+        copy.answered.clear();
         let log = LogId { index: next(published), ..LogId::default() };
         let command = Command {
             id: RequestId(raft::unique()),

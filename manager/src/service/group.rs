@@ -1,5 +1,6 @@
 //! The groups of instances.
 
+use std::ops::Bound;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -8,13 +9,15 @@ use api::{Code, Error, proto as pb};
 use futures_util::Stream;
 use model::command::{Settle, Verb};
 use model::plan::{Unasked, operators_word};
-use model::status::GroupStatus;
-use model::{Allocation, Change, GroupId, InstanceId, ObjectKey, Revision, State, tags};
+use model::status::{slots, status};
+use model::{Allocation, Change, GroupId, GroupState, InstanceId, ObjectKey, Revision, Slot, State, tags};
+use raft::Role;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::answers::{is_done, no_group};
+use super::pages::{self, Pages};
 use super::{Answered, Service, principal, role};
 use crate::auth::may_name_secrets;
 use crate::leadership::leads;
@@ -128,16 +131,29 @@ impl Groups for Service {
         self.object(request, Verb::Resume).await
     }
 
-    async fn list(&self, _: Request<pb::ListRequest>) -> Answered<pb::GroupList> {
+    async fn list(&self, request: Request<pb::ListRequest>) -> Answered<pb::GroupList> {
+        let request = request.into_inner();
         let state = self.read().await?.state;
-        Ok(Response::new(pb::GroupList { groups: self.groups(&state) }))
+        let pages = self.pages("List".to_owned());
+        let from = pages
+            .after(&request.page_token)?
+            .map_or(Bound::Unbounded, |it| Bound::Excluded(GroupId::from(it)));
+        let mut rest = state.groups.range((from, Bound::Unbounded));
+        let page = rest.by_ref().take(pages::most(request.page_size));
+        let groups: Vec<_> = page.map(|(_, group)| self.group(group, None, 0).0).collect();
+        let next_page_token = pages.token(rest.next().and(groups.last()).map(|it| it.id.clone()));
+        Ok(Response::new(pb::GroupList { groups, next_page_token }))
     }
 
     async fn describe(&self, request: Request<pb::GroupRequest>) -> Answered<pb::Group> {
         let request = request.into_inner();
         let state = self.read().await?.state;
-        let group = self.group(&state, &request.group.as_str().into(), !request.brief);
-        Ok(Response::new(group.ok_or_else(|| no_group(&request.group))?))
+        let group = state.group(&request.group.as_str().into()).ok_or_else(|| no_group(&request.group))?;
+        let pages = self.pages(format!("Describe {}", request.group));
+        let after = pages.after(&request.page_token)?.map(pages::slot_of);
+        let most = if request.brief { 0 } else { pages::most(request.page_size) };
+        let (group, more_after) = self.group(group, after.as_ref(), most);
+        Ok(Response::new(pb::Group { next_page_token: pages.token(more_after.map(pages::key_of)), ..group }))
     }
 
     async fn inspect(&self, request: Request<pb::GroupRequest>) -> Answered<pb::Spec> {
@@ -209,27 +225,33 @@ impl Service {
         })
     }
 
-    fn status_of(&self, state: &State, id: &GroupId) -> Option<GroupStatus> {
-        let group = state.group(id)?;
+    fn pages(&self, call: String) -> Pages {
+        let (Role::Leader { term } | Role::Other { term, .. }) = *self.role.borrow();
+        Pages { call, term }
+    }
+
+    /// The status of a group with at most so many slots, and the last of them if others follow.
+    pub(super) fn group(
+        &self,
+        group: &GroupState,
+        after: Option<&Slot>,
+        most: usize,
+    ) -> (pb::Group, Option<Slot>) {
+        let id = &group.spec.id;
         let assessment =
             self.assessments.of(id).filter(|_| leads(&self.role) && self.outages.borrow().is_none());
         let seen = assessment.as_ref().map(|assessment| (&assessment.observed, &assessment.plan));
-        Some(model::status::status(id, group, seen, self.clock.now()))
-    }
-
-    pub(super) fn group(&self, state: &State, id: &GroupId, with_slots: bool) -> Option<pb::Group> {
-        let group = state.group(id)?;
-        let status = self.status_of(state, id)?;
-        Some(api::group(&status, &group.spec.template, with_slots))
+        let (status, page) = (status(id, group, seen, self.clock.now()), slots(group, seen, after, most));
+        (api::group(&status, &group.spec.template, &page.slots), page.more_after)
     }
 
     pub(super) fn groups(&self, state: &State) -> Vec<pb::Group> {
-        state.groups.keys().filter_map(|id| self.group(state, id, false)).collect()
+        state.groups.values().map(|group| self.group(group, None, 0).0).collect()
     }
 
     /// A group's status now and at every change, as long as this manager leads.
     fn watched(&self, request: pb::GroupRequest) -> ReceiverStream<Result<pb::Group, Status>> {
-        let (id, with_slots) = (GroupId::new(&request.group), !request.brief);
+        let (id, most) = (GroupId::new(&request.group), if request.brief { 0 } else { usize::MAX });
         let (groups, stream) = mpsc::channel(4);
         let service = self.clone();
         tokio::spawn(async move {
@@ -241,7 +263,8 @@ impl Service {
                 assessments.mark_unchanged();
                 let began = tokio::time::Instant::now();
                 let message = if leads(&service.role) {
-                    service.group(&state, &id, with_slots).ok_or_else(|| Status::from(no_group(id.as_str())))
+                    let group = state.group(&id).map(|group| service.group(group, None, most).0);
+                    group.ok_or_else(|| Status::from(no_group(id.as_str())))
                 } else {
                     Err(Status::unavailable("this manager does not lead; watch again to reach the leader"))
                 };

@@ -18,7 +18,7 @@ impl Rollouts for Service {
         let state = self.read().await?.state;
         let id = name.as_str().into();
         let group = state.group(&id).ok_or_else(|| no_group(&name))?;
-        let shown = self.group(&state, &id, false).ok_or_else(|| no_group(&name))?;
+        let shown = self.group(group, None, 0).0;
         Ok(Response::new(rollout(group, shown, self.clock.now())))
     }
 

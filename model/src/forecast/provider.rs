@@ -48,13 +48,8 @@ impl Provider {
             }
             Task::Destroy { instance, .. } => {
                 self.change(instance, |view, id| {
-                    let Some(seen) = view.seen.remove(id) else { return };
-                    view.total -= 1;
-                    if let Some(token) = seen.intent.filter(|token| view.by_intent.get(token) == Some(id)) {
-                        view.by_intent.remove(&token);
-                    }
-                    view.duplicates.retain(|(_, it)| it != id);
-                    view.not_running.remove(id);
+                    view.total -= usize::from(view.seen.contains_key(id));
+                    view.remove(id);
                 });
                 instance.id.clone()
             }
@@ -62,9 +57,9 @@ impl Provider {
                 let hash = known.hash.clone();
                 self.change(&InstanceRef::new(plugin, instance), |view, id| {
                     let Some(seen) = view.seen.get_mut(id) else { return };
-                    let description = Arc::make_mut(&mut seen.description);
+                    let mut description = seen.description.unpack();
                     description.tags.insert(tags::CONFIG_HASH.to_owned(), hash);
-                    seen.bootstrap = false;
+                    (seen.description, seen.bootstrap) = (description.pack(), false);
                 });
                 instance.clone()
             }
@@ -115,7 +110,7 @@ impl Provider {
 
     fn shows(&mut self, instance: &InstanceRef, intent: Option<IntentId>, slot: &Slot, tags: Tags) {
         let (id, logical_id) = (instance.id.clone(), slot.logical_id().cloned());
-        let description = Arc::new(Description { id, logical_id, tags, properties: None, state: None });
+        let description = Description { id, logical_id, tags, properties: None, state: None }.pack();
         let seen = Seen { description, ours: true, intent, bootstrap: false, lost: false };
         self.change(instance, |view, id| {
             view.seen.insert(id.clone(), seen);

@@ -131,6 +131,7 @@ impl<'a> Rehearsal<'a> {
         // Who is at rest is asked in turn, and stays as it is.
         observed.patrolled_at = self.now;
         for (plugin, mut view) in std::mem::take(&mut observed.views) {
+            view.follow(&plugin, &group.roster);
             // One that does not answer goes on not answering: what it showed last proves nothing new.
             if !observed.troubles.contains_key(&plugin) {
                 let fresh = Arc::make_mut(&mut view);

@@ -1,33 +1,63 @@
 //! The listing of one plugin, and what is remembered of its recent listings.
 
-use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use crate::ids::{GroupId, InstanceId, InstanceRef, LogIndex, LogicalId, PluginName};
+use imbl::OrdMap;
+
+use super::compared::changes;
+use crate::ids::{GroupId, InstanceId, LogIndex, LogicalId};
 use crate::limits::MANY_GONE;
 use crate::part::Opaque;
 use crate::plugin::Guarantees;
-use crate::state::Roster;
-use crate::tags::{self, Tags};
+use crate::tags::{self, Packed, Tags};
 use crate::time::Timestamp;
 
 /// One instance as its plugin describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Description {
+pub struct Description<T = Tags> {
     pub id: InstanceId,
     pub logical_id: Option<LogicalId>,
-    pub tags: Tags,
+    pub tags: T,
     pub properties: Option<Opaque>,
     /// Whether it runs, when its plugin says so.
     pub state: Option<InstanceState>,
 }
 
+/// A description as a listing keeps it.
+pub type Item = Description<Packed>;
+
+/// The instances of a listing. One that is made by changing the one before shares the rest with it, and all work on it goes
+/// with the size of the change.
+pub type Items = OrdMap<InstanceId, Arc<Item>>;
+
+impl<T> Description<T> {
+    fn with_tags<U>(&self, tags: U) -> Description<U> {
+        let (id, logical_id) = (self.id.clone(), self.logical_id.clone());
+        Description { id, logical_id, tags, properties: self.properties.clone(), state: self.state.clone() }
+    }
+}
+
 impl Description {
+    pub fn pack(&self) -> Arc<Item> {
+        Arc::new(self.with_tags(Packed::from(&self.tags)))
+    }
+
+    /// These as a listing has them. Of several with one id, the last holds.
+    pub fn listed(all: impl IntoIterator<Item = impl std::borrow::Borrow<Self>>) -> Items {
+        all.into_iter().map(|it| (it.borrow().id.clone(), it.borrow().pack())).collect()
+    }
+}
+
+impl Item {
+    pub fn unpack(&self) -> Description {
+        self.with_tags(self.tags.unpack())
+    }
+
     /// The group that it is tagged with.
-    fn group(&self) -> Option<&str> {
-        self.tags.get(tags::GROUP).map(String::as_str)
+    fn group(&self) -> Option<GroupId> {
+        self.tags.get(tags::GROUP).map(GroupId::new)
     }
 
     /// Its plugin knows that it is there, and nothing else about it.
@@ -105,7 +135,7 @@ impl RunStatus {
 /// Every instance that one plugin listed at one time. An error is not a listing.
 #[derive(Debug, Clone)]
 pub struct Listing {
-    pub items: Vec<Arc<Description>>,
+    pub items: Items,
     /// When the call of the plugin began.
     pub taken_at: Timestamp,
     /// When the first listing began since which no listing has failed.
@@ -120,52 +150,8 @@ pub struct Listing {
     pub said_gone: BTreeSet<InstanceId>,
     /// Whether something is listed whose tags cannot be read: it may be anything.
     pub has_unreadable: bool,
-    places: OnceLock<Places>,
-}
-
-/// Where the items of a listing are, so that thousands of small groups do not look through all of it each.
-#[derive(Debug, Clone)]
-struct Places {
-    by_group: Vec<usize>,
-    by_id: Vec<usize>,
-}
-
-/// A group that may have more than this part of a listing looks through all of it.
-const SMALL: usize = 8;
-
-impl Listing {
-    /// What concerns a group, in the order of the listing: what has its tag, and its members, whatever their tags say.
-    pub fn about(&self, group: &GroupId, plugin: &PluginName, roster: &Roster) -> Vec<&Arc<Description>> {
-        let group = Some(group.as_str());
-        if roster.len() * SMALL > self.items.len() {
-            let is_member = |id: &InstanceId| roster.slot_of(&InstanceRef::new(plugin, id)).is_some();
-            return self.items.iter().filter(|it| it.group() == group || is_member(&it.id)).collect();
-        }
-        let Places { by_group, by_id } = self.places.get_or_init(|| Places::of(&self.items));
-        let mut places = self.range(by_group, |it| it.group().cmp(&group)).to_vec();
-        for member in roster.instances().filter(|it| it.plugin == *plugin) {
-            places.extend(self.range(by_id, |it| it.id.cmp(&member.id)));
-        }
-        places.sort_unstable();
-        places.dedup();
-        places.into_iter().map(|at| &self.items[at]).collect()
-    }
-
-    /// The places, sorted by what is compared, where it is equal.
-    fn range<'a>(&self, places: &'a [usize], compare: impl Fn(&Description) -> Ordering) -> &'a [usize] {
-        let from = places.partition_point(|at| compare(&self.items[*at]).is_lt());
-        let len = places[from..].partition_point(|at| compare(&self.items[*at]).is_eq());
-        &places[from..from + len]
-    }
-}
-
-impl Places {
-    fn of(items: &[Arc<Description>]) -> Self {
-        let (mut by_group, mut by_id): (Vec<usize>, Vec<usize>) = (0..items.len()).map(|at| (at, at)).unzip();
-        by_group.sort_by(|a, b| items[*a].group().cmp(&items[*b].group()));
-        by_id.sort_by(|a, b| items[*a].id.cmp(&items[*b].id));
-        Self { by_group, by_id }
-    }
+    /// The items by the group that they are tagged with.
+    pub(super) by_group: OrdMap<GroupId, Items>,
 }
 
 /// The recent listings of one plugin, with which the next one is compared.
@@ -174,6 +160,10 @@ pub struct ListingHistory {
     unbroken_since: Option<Timestamp>,
     /// When each of the recent listings began, and how many instances it had.
     recent: Vec<(Timestamp, usize)>,
+    /// The latest listing, the same by groups, and how many of its items cannot be read.
+    items: Items,
+    by_group: OrdMap<GroupId, Items>,
+    unreadable: usize,
 }
 
 impl ListingHistory {
@@ -181,11 +171,12 @@ impl ListingHistory {
     /// `after`.
     pub fn showed(
         &mut self,
-        items: Vec<Arc<Description>>,
+        items: Items,
         guarantees: Guarantees,
         taken_at: Timestamp,
         after: LogIndex,
     ) -> Listing {
+        self.sort(&items);
         let total = items.len();
         // Twice the time for which members must be missing, so that the comparison lasts longer than that.
         self.recent.retain(|(at, _)| taken_at.since(*at).0 <= 2 * MANY_GONE.0);
@@ -193,8 +184,8 @@ impl ListingHistory {
         self.recent.push((taken_at, total));
         let unbroken_since = *self.unbroken_since.get_or_insert(taken_at);
         Listing {
-            has_unreadable: items.iter().any(|it| it.is_unreadable()),
-            places: OnceLock::new(),
+            has_unreadable: self.unreadable > 0,
+            by_group: self.by_group.clone(),
             items,
             taken_at,
             unbroken_since,
@@ -202,6 +193,26 @@ impl ListingHistory {
             after,
             guarantees,
             said_gone: BTreeSet::new(),
+        }
+    }
+
+    /// Sorts what has changed into its groups.
+    fn sort(&mut self, items: &Items) {
+        let before = std::mem::replace(&mut self.items, items.clone());
+        for (id, old, new) in changes(&before, items) {
+            self.unreadable += usize::from(new.is_some_and(|it| it.is_unreadable()));
+            self.unreadable -= usize::from(old.is_some_and(|it| it.is_unreadable()));
+            if let Some(group) = old.and_then(|it| it.group())
+                && let Some(tagged) = self.by_group.get_mut(&group)
+            {
+                tagged.remove(id);
+                if tagged.is_empty() {
+                    self.by_group.remove(&group);
+                }
+            }
+            if let Some((new, group)) = new.and_then(|it| Some((it, it.group()?))) {
+                self.by_group.entry(group).or_default().insert(id.clone(), new.clone());
+            }
         }
     }
 

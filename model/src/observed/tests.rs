@@ -1,10 +1,17 @@
 use super::*;
-use crate::LogIndex;
+use crate::chance::seeded;
 use crate::ids::{Generation, InstanceId, InstanceRef, Revision, Slot};
 use crate::plugin::Guarantees;
 use crate::state::{Incarnation, Member, Occupied, Roster, Verdict};
 use crate::tags::Tags;
 use crate::{ClusterId, Lineages, tags};
+
+fn view_of_web(listing: &Listing, cluster: &ClusterId, lineages: &Lineages) -> View {
+    View::of(
+        listing,
+        Scope { cluster, lineages, group: &"web".into(), plugin: &"p".into(), roster: &Roster::default() },
+    )
+}
 
 #[test]
 fn a_listing_tells_how_many_are_fewer_than_shortly_before_and_since_when_no_look_failed() {
@@ -21,7 +28,7 @@ fn a_listing_tells_how_many_are_fewer_than_shortly_before_and_since_when_no_look
     let mut listings_seen = ListingHistory::default();
     let show = |listings_seen: &mut ListingHistory, n: usize, second: u64| {
         let listing = listings_seen.showed(
-            (0..n).map(one).collect(),
+            Description::listed((0..n).map(one)),
             Guarantees::default(),
             Timestamp(second * 1000),
             LogIndex(0),
@@ -56,9 +63,13 @@ fn a_missing_or_different_group_tag_is_no_match() {
         item("mine", &[(tags::GROUP, "web"), (tags::OWNER, cluster.as_str()), (tags::INTENT, &token)]),
         item("theirs", &[(tags::GROUP, "web"), (tags::OWNER, "ffff"), (tags::INTENT, &token)]),
     ];
-    let listing = ListingHistory::default().showed(items, Guarantees::default(), Timestamp(1), LogIndex(0));
-    let view =
-        View::of(&listing, &"web".into(), &cluster, &Lineages::from(1), &"p".into(), &Roster::default());
+    let listing = ListingHistory::default().showed(
+        Description::listed(items),
+        Guarantees::default(),
+        Timestamp(1),
+        LogIndex(0),
+    );
+    let view = view_of_web(&listing, &cluster, &Lineages::from(1));
     let ids: Vec<_> = view.seen.keys().map(InstanceId::as_str).collect();
     assert_eq!(ids, ["mine", "seed", "theirs"]);
     assert!(view.seen[&InstanceId::new("mine")].ours);
@@ -89,11 +100,15 @@ fn a_token_that_stands_twice_or_was_never_given_out_is_told_apart() {
         item("garbled", Some("x".into())),
         item("bare", None),
     ];
-    let listing = ListingHistory::default().showed(items, Guarantees::default(), Timestamp(1), LogIndex(0));
-    let view =
-        View::of(&listing, &"web".into(), &cluster, &Lineages::from(2), &"p".into(), &Roster::default());
+    let listing = ListingHistory::default().showed(
+        Description::listed(items),
+        Guarantees::default(),
+        Timestamp(1),
+        LogIndex(0),
+    );
+    let view = view_of_web(&listing, &cluster, &Lineages::from(2));
     assert_eq!(view.duplicates.len(), 1);
-    let pair = [view.duplicates[0].1.as_str(), view.by_intent[&intent].as_str()];
+    let pair = [view.duplicates.first().expect("there is one").1.as_str(), view.by_intent[&intent].as_str()];
     assert!(pair == ["first", "second"], "{pair:?}");
     let unknown_tokens: Vec<_> = view.unknown_tokens.keys().map(InstanceId::as_str).collect();
     assert_eq!(unknown_tokens, ["bare", "garbled", "later"], "an earlier lineage is this cluster's own");
@@ -101,7 +116,7 @@ fn a_token_that_stands_twice_or_was_never_given_out_is_told_apart() {
     assert!(view.seen[&InstanceId::new("before")].lost && !view.seen[&InstanceId::new("later")].lost);
     // An intent that was open when its lineage ended is known by the name that it had.
     let lineages = Lineages::from(1).followed_by(2, LogIndex(7));
-    let view = View::of(&listing, &"web".into(), &cluster, &lineages, &"p".into(), &Roster::default());
+    let view = view_of_web(&listing, &cluster, &lineages);
     assert_eq!(view.by_intent[&intent].as_str(), "before");
     assert!(
         view.duplicates.is_empty() && view.unknown_tokens.len() == 5,
@@ -128,49 +143,90 @@ fn what_this_cluster_made_has_the_name_that_it_was_made_for() {
         item("cattle", ours, None, Some("c")),
         item("theirs", "", Some("d"), Some("e")),
     ];
-    let listing = ListingHistory::default().showed(items, Guarantees::default(), Timestamp(1), LogIndex(0));
-    let view =
-        View::of(&listing, &"web".into(), &cluster, &Lineages::from(1), &"p".into(), &Roster::default());
+    let listing = ListingHistory::default().showed(
+        Description::listed(items),
+        Guarantees::default(),
+        Timestamp(1),
+        LogIndex(0),
+    );
+    let view = view_of_web(&listing, &cluster, &Lineages::from(1));
     let names: Vec<_> = view.seen.values().filter_map(|it| Some(it.logical_id()?.to_string())).collect();
     assert_eq!(names, ["a", "c", "b", "e"], "alike, cattle, other, theirs");
     assert_eq!(view.misnamed.len(), 1);
     assert_eq!(view.misnamed[&InstanceId::new("other")].as_str(), "a");
 }
 
+/// An instance with any tags and state.
+fn any_item(id: InstanceId, cluster: &ClusterId, chance: &mut impl FnMut(u64) -> u64) -> Arc<Item> {
+    let intent = IntentId { index: LogIndex(chance(9)), offset: 0 };
+    let tags = [
+        (tags::GROUP, ["web", "web", "db"][chance(3) as usize].to_owned()),
+        (tags::OWNER, cluster.to_string()),
+        (tags::INTENT, tags::token(cluster, &Lineages::from(1 + chance(3) as u32), intent)),
+        (tags::LOGICAL_ID, chance(2).to_string()),
+    ];
+    let tags: Tags =
+        tags.into_iter().filter(|_| chance(3) > 0).map(|(key, it)| (key.to_owned(), it)).collect();
+    let status = [RunStatus::Running, RunStatus::Stopped, RunStatus::Unknown][chance(3) as usize];
+    let state =
+        Some(InstanceState { status, ended: false, exit_code: None, since: None, message: String::new() });
+    Description { id, logical_id: Some("0".into()), tags, properties: None, state }.pack()
+}
+
 #[test]
-fn a_small_group_finds_in_a_large_listing_what_a_look_through_all_of_it_finds() {
-    let item = |n: usize| {
-        let tags = ["web", "db"].get(n % 3).map(|group| (tags::GROUP.to_owned(), (*group).to_owned()));
-        // Some ids are listed twice.
-        let id = InstanceId::new(format!("i{}", n % 50));
-        Arc::new(Description {
-            id,
-            logical_id: None,
-            tags: tags.into_iter().collect(),
-            properties: None,
-            state: None,
-        })
-    };
-    let member = |n: u32| {
-        let instance = InstanceRef { id: InstanceId::new(format!("i{n}")), plugin: "p".into() };
-        let (generation, template, health) = (Generation(1), Revision(1), Verdict::Ready);
-        let (since, recorded) = (Timestamp(0), LogIndex(0));
-        let held = Occupied { instance, generation, template, since, recorded, health, terminating: None };
-        let current = Some(Incarnation::Occupied(held));
-        (Slot::Ordinal(n), Member { generation, current, incoming: None })
-    };
-    for total in [4, 60] {
-        let items: Vec<_> = (0..total).map(item).collect();
-        let listing =
-            ListingHistory::default().showed(items, Guarantees::default(), Timestamp(1), LogIndex(0));
-        // One has the tag, one another group's, one none, and one is not listed.
-        let roster: Roster = [0, 1, 2, 70].map(member).into_iter().collect();
-        for (plugin, members) in [("p", ["i0", "i1", "i2"].as_slice()), ("q", &[])] {
-            let is_its = |it: &&Arc<Description>| {
-                it.tags.get(tags::GROUP).is_some_and(|of| of == "web") || members.contains(&it.id.as_str())
+fn a_view_that_follows_the_changes_is_the_view_of_the_whole_listing() {
+    let (cluster, lineages) = (&ClusterId::new("0123456789abcdef0123456789abcdef"), &Lineages::from(2));
+    let (group, plugin) = (&"web".into(), &"p".into());
+    let said = |view: &View| format!("{:?}", View { compared: None, ..view.clone() });
+    for seed in 0..60 {
+        let (mut chance, size) = (seeded(seed), [4, 40, 600][seed as usize % 3]);
+        let (mut items, mut roster, mut history) =
+            (Items::new(), Roster::default(), ListingHistory::default());
+        let mut view = Arc::new(View::default());
+        for turn in 0..40 {
+            for _ in 0..chance(if turn % 8 == 0 { 2 * size } else { 6 }) {
+                let number = chance(size) as u32;
+                let (id, slot) = (InstanceId::new(format!("i{number}")), Slot::Ordinal(number));
+                match chance(7) {
+                    0 => drop(items.remove(&id)),
+                    1 | 2 => drop(items.insert(id.clone(), any_item(id, cluster, &mut chance))),
+                    3 => roster.update(&slot, |it| it.current = None),
+                    4 => view.follow(plugin, &roster),
+                    of => roster.update(&slot, |it| *it = held_by(id, if of == 5 { "p" } else { "q" })),
+                }
+            }
+            let at = (Timestamp(turn * 60_000), LogIndex(turn));
+            let show = |history: &mut ListingHistory| {
+                history.failed();
+                history.showed(items.clone(), Guarantees::default(), at.0, at.1)
             };
-            let all: Vec<_> = listing.items.iter().filter(is_its).collect();
-            assert_eq!(listing.about(&"web".into(), &plugin.into(), &roster), all, "of {total}, by {plugin}");
+            let (listing, scope) =
+                (show(&mut history), Scope { cluster, lineages, group, plugin, roster: &roster });
+            let is_member = |id: &InstanceId| roster.slot_of(&InstanceRef::new(plugin, id)).is_some();
+            // A group may miss a listing.
+            if chance(4) > 0 {
+                view = Arc::new(view.next(&listing, scope));
+                assert_eq!(
+                    said(&view),
+                    said(&View::of(&show(&mut ListingHistory::default()), scope)),
+                    "seed {seed}"
+                );
+                let its =
+                    items.values().filter(|it| it.tags.get(tags::GROUP) == Some("web") || is_member(&it.id));
+                assert!(its.eq(view.seen.values().map(|it| &it.description)), "seed {seed}");
+            }
+            let compared = view.compared_with(plugin, &roster);
+            assert!(view.seen.keys().filter(|it| !is_member(it)).eq(&compared.unrecorded), "seed {seed}");
+            let absent =
+                roster.instances().filter(|it| it.plugin == *plugin && !view.seen.contains_key(&it.id));
+            assert!(absent.eq(&compared.absent), "seed {seed}");
         }
     }
+}
+
+fn held_by(id: InstanceId, plugin: &str) -> Member {
+    let (instance, since, recorded) = (InstanceRef { id, plugin: plugin.into() }, Timestamp(0), LogIndex(0));
+    let (generation, template, health) = (Generation(1), Revision(1), Verdict::Ready);
+    let held = Occupied { instance, generation, template, since, recorded, health, terminating: None };
+    Member { generation, current: Some(Incarnation::Occupied(held)), incoming: None }
 }

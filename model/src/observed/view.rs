@@ -3,13 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::listing::{Description, InstanceState, Listing, RunStatus};
+use imbl::OrdMap;
+
+use super::compared::{Compared, changes};
+use super::listing::{InstanceState, Item, Items, Listing, RunStatus};
 use crate::failpoints::{Protection, is_left_out};
-use crate::ids::{ClusterId, GroupId, InstanceId, InstanceRef, IntentId, LogIndex, LogicalId, PluginName};
+use crate::ids::{ClusterId, GroupId, InstanceId, IntentId, LogIndex, LogicalId, PluginName};
 use crate::lineage::Lineages;
 use crate::plugin::Guarantees;
 use crate::spec::Allocation;
-use crate::state::Roster;
+use crate::state::{GroupState, Roster};
 use crate::tags;
 use crate::time::Timestamp;
 
@@ -23,11 +26,11 @@ pub struct View {
     pub guarantees: Guarantees,
     /// How many instances the plugin lists, with or without a group.
     pub total: usize,
-    pub seen: BTreeMap<InstanceId, Seen>,
-    /// The instance that carries the token of an intent of this cluster.
-    pub by_intent: BTreeMap<IntentId, InstanceId>,
+    pub seen: OrdMap<InstanceId, Seen>,
+    /// The instance that carries the token of an intent of this cluster; of several, the one with the greatest id.
+    pub by_intent: OrdMap<IntentId, InstanceId>,
     /// Further instances with a token that is in `by_intent`.
-    pub duplicates: Vec<(IntentId, InstanceId)>,
+    pub duplicates: BTreeSet<(IntentId, InstanceId)>,
     /// Members of the group that are listed without its tag.
     pub untagged: BTreeSet<InstanceId>,
     /// Those of them that say that they do not run.
@@ -40,12 +43,25 @@ pub struct View {
     pub said_gone: BTreeSet<InstanceId>,
     /// Instances with this cluster's id and an unknown token: not one of this cluster, or one of a later lineage.
     pub unknown_tokens: BTreeMap<InstanceId, String>,
+    /// What had the group's tag, and the latest comparison with the roster: the next ones begin from these.
+    pub(crate) tagged: Items,
+    pub(crate) compared: Option<Compared<Seen>>,
+}
+
+/// Whose view it is. All but the roster stay the same from one view to the next.
+#[derive(Clone, Copy)]
+pub struct Scope<'a> {
+    pub cluster: &'a ClusterId,
+    pub lineages: &'a Lineages,
+    pub group: &'a GroupId,
+    pub plugin: &'a PluginName,
+    pub roster: &'a Roster,
 }
 
 /// One instance of a group, with its tags understood.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seen {
-    pub description: Arc<Description>,
+    pub description: Arc<Item>,
     /// It carries this cluster's owner tag.
     pub ours: bool,
     /// The intent that created it, when its token is from this cluster.
@@ -58,17 +74,16 @@ pub struct Seen {
 }
 
 impl View {
-    /// The part of a plugin's listing that concerns `group`: what has its tag, and its members, which are there when they are
+    /// The part of a plugin's listing that concerns a group: what has its tag, and its members, which are there when they are
     /// listed, whatever their tags say (decision 41). A missing tag never matches.
-    pub fn of(
-        listing: &Listing,
-        group: &GroupId,
-        cluster: &ClusterId,
-        lineages: &Lineages,
-        plugin: &PluginName,
-        roster: &Roster,
-    ) -> Self {
-        let is_member = |id: &InstanceId| roster.slot_of(&InstanceRef::new(plugin, id)).is_some();
+    pub fn of(listing: &Listing, scope: Scope<'_>) -> Self {
+        Self::default().next(listing, scope)
+    }
+
+    /// The same of a later listing, by what has changed since this one.
+    #[must_use]
+    pub fn next(&self, listing: &Listing, scope: Scope<'_>) -> Self {
+        let tagged = listing.by_group.get(scope.group).cloned().unwrap_or_default();
         let mut view = View {
             taken_at: listing.taken_at,
             unbroken_since: listing.unbroken_since,
@@ -77,85 +92,113 @@ impl View {
             guarantees: listing.guarantees,
             total: listing.items.len(),
             has_unreadable: listing.has_unreadable,
-            said_gone: listing.said_gone.iter().filter(|it| is_member(it)).cloned().collect(),
-            ..View::default()
+            said_gone: BTreeSet::new(),
+            tagged: tagged.clone(),
+            ..self.clone()
         };
-        let mut shown = Vec::new();
-        for description in listing.about(group, plugin, roster) {
-            let tag = |name: &str| description.tags.get(name).map(String::as_str);
-            if tag(tags::GROUP) != Some(group.as_str()) {
-                if is_left_out(Protection::ListedIsThere) {
-                    continue;
-                }
-                view.untagged.insert(description.id.clone());
+        self.untagged.iter().for_each(|id| view.remove(id));
+        for (id, old, new) in changes(&self.tagged, &tagged) {
+            if old.is_some() {
+                view.remove(id);
             }
-            let ours = tag(tags::OWNER) == Some(cluster.as_str());
-            let token = tag(tags::INTENT).filter(|_| ours);
-            let intent = token.and_then(|token| intent_of(token, cluster, lineages));
-            if let Some(intent) = intent
-                && let Some(duplicate) = view.by_intent.insert(intent, description.id.clone())
-                && duplicate != description.id
-            {
-                view.duplicates.push((intent, duplicate));
-            }
-            let earlier = token.and_then(tags::lineage_of).is_some_and(|other| other < lineages.now);
-            let lost = ours && intent.is_none() && earlier;
-            if ours && intent.is_none() && !earlier && !view.untagged.contains(&description.id) {
-                view.unknown_tokens.insert(description.id.clone(), token.unwrap_or_default().to_owned());
-            }
-            let seen = Seen {
-                description: description.clone(),
-                ours,
-                intent,
-                bootstrap: tag(tags::CONFIG_HASH) == Some(tags::BOOTSTRAP),
-                lost,
-            };
-            if seen.not_running().is_some() {
-                view.not_running.insert(description.id.clone());
-            }
-            if let Some(listed) = seen.is_listed_as_another() {
-                view.misnamed.insert(description.id.clone(), listed.clone());
-            }
-            shown.push((description.id.clone(), seen));
-        }
-        shown.sort_by(|(a, _), (b, _)| a.cmp(b));
-        // Members get the copy of their id that the roster has: it is compared again and again.
-        let mut members = roster.instances().filter(|it| it.plugin == *plugin).peekable();
-        for (id, _) in &mut shown {
-            while members.next_if(|it| it.id < *id).is_some() {}
-            if let Some(member) = members.peek().filter(|it| it.id == *id) {
-                *id = member.id.clone();
+            if let Some(item) = new {
+                view.insert(item, scope);
             }
         }
-        view.seen = shown.into_iter().collect();
+        let compared = view.compared_with(scope.plugin, scope.roster);
+        for id in compared.absent.iter().map(|it| &it.id) {
+            if let Some(item) = listing.items.get(id).filter(|_| !is_left_out(Protection::ListedIsThere)) {
+                view.untagged.insert(id.clone());
+                view.insert(item, scope);
+            } else if listing.said_gone.contains(id) {
+                view.said_gone.insert(id.clone());
+            }
+        }
+        view.compared = Some(Compared::of(scope.plugin, &view.seen, scope.roster, Some(&compared)));
         view
     }
 
-    /// Who is listed and no member, and which members of this plugin are not listed. Both are in the order of their ids, so
-    /// that one pass tells it of a hundred thousand.
-    pub fn differences<'a>(
-        &'a self,
-        plugin: &PluginName,
-        roster: &'a Roster,
-    ) -> (Vec<(&'a InstanceId, &'a Seen)>, Vec<&'a InstanceRef>) {
-        let (mut strangers, mut absent) = (Vec::new(), Vec::new());
-        let mut members = roster.instances().filter(|it| it.plugin == *plugin).peekable();
-        for (id, seen) in &self.seen {
-            while let Some(member) = members.next_if(|it| it.id < *id) {
-                absent.push(member);
-            }
-            if members.next_if(|it| it.id == *id).is_none() {
-                strangers.push((id, seen));
-            }
+    /// Whether it shows the members of a group and nobody else, and a later listing says nothing else of them.
+    pub fn is_confirmed_by(&self, listing: &Listing, group: &GroupState) -> bool {
+        let agrees =
+            |it: &Compared<Seen>| it.is_of(&group.roster) && it.absent.is_empty() && it.unrecorded.is_empty();
+        self.after >= group.changed.max(group.list_from)
+            && self.guarantees == listing.guarantees
+            && self.untagged.is_empty()
+            && self.compared.as_ref().is_some_and(agrees)
+            && listing
+                .by_group
+                .get(&group.spec.id)
+                .map_or(self.tagged.is_empty(), |it| it.ptr_eq(&self.tagged))
+    }
+
+    /// Who is listed and no member, and which members of this plugin are not listed.
+    pub(crate) fn compared_with(&self, plugin: &PluginName, roster: &Roster) -> Compared<Seen> {
+        Compared::of(plugin, &self.seen, roster, self.compared.as_ref())
+    }
+
+    /// Keeps up with a roster. That changes no plan: it only spares the next ones what has changed until now.
+    pub fn follow(self: &mut Arc<Self>, plugin: &PluginName, roster: &Roster) {
+        if !self.compared.as_ref().is_some_and(|it| it.is_of(roster)) {
+            let compared = self.compared_with(plugin, roster);
+            Arc::make_mut(self).compared = Some(compared);
         }
-        absent.extend(members);
-        (strangers, absent)
+    }
+
+    fn insert(&mut self, item: &Arc<Item>, Scope { cluster, lineages, .. }: Scope<'_>) {
+        let id = &item.id;
+        let ours = item.tags.get(tags::OWNER) == Some(cluster.as_str());
+        let token = item.tags.get(tags::INTENT).filter(|_| ours);
+        let intent = token.and_then(|token| intent_of(token, cluster, lineages));
+        if let Some(intent) = intent
+            && let Some(other) = self.by_intent.insert(intent, id.clone())
+        {
+            self.by_intent.insert(intent, id.max(&other).clone());
+            self.duplicates.insert((intent, id.min(&other).clone()));
+        }
+        let earlier = token.and_then(tags::lineage_of).is_some_and(|other| other < lineages.now);
+        if ours && intent.is_none() && !earlier && !self.untagged.contains(id) {
+            self.unknown_tokens.insert(id.clone(), token.unwrap_or_default().to_owned());
+        }
+        let seen = Seen {
+            description: item.clone(),
+            ours,
+            intent,
+            bootstrap: item.tags.get(tags::CONFIG_HASH) == Some(tags::BOOTSTRAP),
+            lost: ours && intent.is_none() && earlier,
+        };
+        if seen.not_running().is_some() {
+            self.not_running.insert(id.clone());
+        }
+        if let Some(listed) = seen.is_listed_as_another() {
+            self.misnamed.insert(id.clone(), listed.clone());
+        }
+        self.seen.insert(id.clone(), seen);
+    }
+
+    /// It is not listed any more.
+    pub(crate) fn remove(&mut self, id: &InstanceId) {
+        let Some(seen) = self.seen.remove(id) else { return };
+        self.untagged.remove(id);
+        self.not_running.remove(id);
+        self.misnamed.remove(id);
+        self.unknown_tokens.remove(id);
+        let Some(intent) = seen.intent else { return };
+        let own = (intent, id.clone());
+        if self.duplicates.remove(&own) {
+            return;
+        }
+        self.by_intent.remove(&intent);
+        if let Some(next) = self.duplicates.range(..own).next_back().filter(|it| it.0 == intent).cloned() {
+            self.duplicates.remove(&next);
+            self.by_intent.insert(intent, next.1);
+        }
     }
 }
 
 impl Seen {
     pub fn tag(&self, name: &str) -> Option<&str> {
-        self.description.tags.get(name).map(String::as_str)
+        self.description.tags.get(name)
     }
 
     /// Its state, when it says that it cannot be of use: stopped, paused, failed, or still starting.

@@ -16,7 +16,6 @@ use crate::report::Adoption;
 use crate::spec::Allocation;
 use crate::state::{GroupState, Member, Occupied, Verdict};
 use crate::tags;
-use crate::time::Timestamp;
 
 impl<'a> Planner<'a> {
     /// Fills empty slots with instances that exist already. An instance that gets no slot is a stray, and
@@ -39,27 +38,19 @@ impl<'a> Planner<'a> {
                 self.group.intents.keys().filter_map(|open| view.by_intent.get(open)).collect();
             let group = self.group;
             let mut newcomers: Vec<(InstanceRef, &Seen)> = Vec::new();
-            // Of a group that gets smaller, an older listing shows thousands that were destroyed since. Both are in the order of
-            // the ids.
-            let mut destroyed = group.destroyed.iter().peekable();
-            for (id, seen) in view.differences(plugin, &group.roster).0 {
-                while destroyed.next_if(|(it, _)| it.id < *id).is_some() {}
-                let mut at = None;
-                while let Some((_, last)) = destroyed.next_if(|(it, _)| it.id == *id) {
-                    at = at.max(Some(*last));
-                }
-                if awaited.contains(id) || at.is_some_and(|at| self.may_lag_behind(at)) {
-                    continue;
-                }
+            let compared = view.compared_with(plugin, &group.roster);
+            for id in compared.unrecorded.iter().filter(|id| !awaited.contains(id)) {
                 let instance = InstanceRef::new(plugin, id);
                 // Whoever is preserved is left as it is.
                 if ended.contains(&instance) || group.care.preserved.contains_key(&instance) {
                     continue;
                 }
-                if self.has_just_been_destroyed(&instance) || self.is_a_member_elsewhere(&instance, seen) {
-                    continue;
+                if !self.has_just_been_destroyed(&instance)
+                    && let Some(seen) = view.seen.get(id)
+                    && !self.is_a_member_elsewhere(&instance, seen)
+                {
+                    newcomers.push((instance, seen));
                 }
-                newcomers.push((instance, seen));
             }
             // Of one plugin, whose slot is known comes first: the others take what is left.
             newcomers.sort_by_key(|(_, seen)| seen.tag(tags::SLOT).is_none());
@@ -78,14 +69,9 @@ impl<'a> Planner<'a> {
 
     /// Whether it was destroyed so short a time ago that a listing may still show it.
     fn has_just_been_destroyed(&self, instance: &InstanceRef) -> bool {
-        let renamed = || self.group.destroyed.get(&instance.of_choice()?).copied();
-        let at = self.group.destroyed_at(&instance.id).or_else(renamed);
-        at.is_some_and(|at| self.may_lag_behind(at))
-    }
-
-    /// Whether a listing may still show what was destroyed then.
-    fn may_lag_behind(&self, destroyed: Timestamp) -> bool {
-        evidence::age(self.observed, destroyed, self.now) <= LISTINGS_LAG
+        let renamed = || self.group.destroyed.get(&instance.of_choice()?);
+        let at = self.group.destroyed.last_with_id(&instance.id).or_else(renamed);
+        at.is_some_and(|at| evidence::age(self.observed, at, self.now) <= LISTINGS_LAG)
     }
 
     /// Whether it is a member that another plugin lists, too: two plugins may serve one provider. The token tells it;
@@ -375,8 +361,7 @@ impl<'a> Planner<'a> {
                     return None;
                 }
                 let own = seen.tag(tags::SLOT).and_then(|slot| slot.parse().ok()).map(Slot::Ordinal);
-                own.filter(|slot| !self.taken.contains(slot))
-                    .or_else(|| (0..).map(Slot::Ordinal).find(|slot| !self.taken.contains(slot)))
+                own.filter(|slot| !self.taken.contains(slot)).or_else(|| self.taken.free().next())
             }
         }
     }

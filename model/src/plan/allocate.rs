@@ -15,13 +15,8 @@ impl<'a> Planner<'a> {
                 return;
             }
             let missing = size - self.present;
-            // Both go up.
-            let mut taken = self.taken.iter().peekable();
-            let mut is_free = |slot: &Slot| {
-                while taken.next_if(|it| *it < slot).is_some() {}
-                taken.peek() != Some(&slot)
-            };
-            let free: Vec<Slot> = (0..).map(Slot::Ordinal).filter(|it| is_free(it)).take(missing).collect();
+            let enough = missing.min(self.room + self.observed.backoff.len());
+            let free: Vec<Slot> = self.taken.free().take(enough).collect();
             let most = self.plan.actions.len() + self.room;
             for slot in free {
                 // One that is held back leaves its room to the next.

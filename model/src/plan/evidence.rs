@@ -21,21 +21,23 @@ pub(super) fn age(observed: &Observed, recorded: Timestamp, now: Timestamp) -> M
 pub fn see(observed: &mut Observed, plugin: &PluginName, view: Arc<View>, group: &GroupState) {
     let lag = view.guarantees.listings_lag();
     let blind = view.guarantees.class == PluginClass::D;
-    let (strangers, absent) = view.differences(plugin, &group.roster);
+    let compared = view.compared_with(plugin, &group.roster);
     let strays: BTreeSet<&InstanceRef> = group.recorded_strays().map(|it| it.instance).collect();
     let is_recorded = |it: &InstanceRef| group.roster.slot_of(it).is_some() || strays.contains(it);
     // Who is lost and comes back is remembered as lost.
     observed
         .missing
         .retain(|it, _| it.plugin != *plugin || !view.seen.contains_key(&it.id) || !is_recorded(it));
-    if lag > Millis(0) {
-        let listed = group.recorded().map(|it| it.instance);
-        let listed = listed.filter(|it| it.plugin == *plugin && view.seen.contains_key(&it.id));
-        observed.listed_once.extend(listed.cloned());
-    }
-    let members = absent.iter().filter_map(|it| group.occupied(it)).map(Recorded::of);
+    let before = observed.views.get(plugin).zip(observed.seen_with.insert(plugin.clone(), group.changed));
+    let before = before.filter(|(view, _)| view.guarantees.listings_lag() > Millis(0));
+    let members = compared.absent.iter().filter_map(|it| group.occupied(it)).map(Recorded::of);
     let strays = group.recorded_strays().filter(|it| it.instance.plugin == *plugin);
     for Recorded { instance, index, since, ready, .. } in members.chain(strays) {
+        let was_listed =
+            before.is_some_and(|(view, roster)| index <= roster && view.seen.contains_key(&instance.id));
+        if lag > Millis(0) && (was_listed || view.seen.contains_key(&instance.id)) {
+            observed.listed_once.insert(instance.clone());
+        }
         if !view.seen.contains_key(&instance.id)
             && view.after >= index
             && (age(observed, since, view.taken_at) >= lag
@@ -56,7 +58,7 @@ pub fn see(observed: &mut Observed, plugin: &PluginName, view: Arc<View>, group:
         }
     }
     if !observed.missing.is_empty() || !observed.listed_once.is_empty() {
-        let lost = |it: &&InstanceRef| !is_recorded(it) && group.destroyed_at(&it.id).is_none();
+        let lost = |it: &&InstanceRef| !is_recorded(it) && group.destroyed.last_with_id(&it.id).is_none();
         observed.lost.extend(observed.missing.keys().filter(lost).cloned());
         while observed.lost.len() > MOST_LOST {
             observed.lost.pop_first();
@@ -64,6 +66,7 @@ pub fn see(observed: &mut Observed, plugin: &PluginName, view: Arc<View>, group:
         observed.missing.retain(|instance, _| is_recorded(instance));
         observed.listed_once.retain(is_recorded);
     }
+    let strangers: Vec<_> = compared.unrecorded.iter().filter_map(|id| view.seen.get_key_value(id)).collect();
     see_newcomers(observed, plugin, &view, group, &strangers);
     see_members_of_before(observed, plugin, &view, group);
     observed.views.insert(plugin.clone(), view);
@@ -132,28 +135,31 @@ pub(super) fn suspicious<'a>(group: &'a GroupState, observed: &'a Observed) -> B
     if observed.missing.is_empty() {
         return BTreeSet::new();
     }
-    let mut counts: BTreeMap<&PluginName, (usize, usize)> = BTreeMap::new();
-    for Recorded { instance, .. } in group.recorded() {
-        let plugin = &instance.plugin;
-        let missing = observed.missing.contains_key(instance);
-        let seen = observed.views.get(plugin).is_some_and(|view| view.seen.contains_key(&instance.id));
-        let (shown, lacking) = counts.entry(plugin).or_default();
-        // Whom a listing need not show yet says nothing about it.
-        *shown += usize::from(seen || missing);
-        *lacking += usize::from(missing);
+    let strays: BTreeSet<&InstanceRef> = group.recorded_strays().map(|it| it.instance).collect();
+    let mut counts: BTreeMap<&PluginName, usize> = BTreeMap::new();
+    for instance in
+        observed.missing.keys().filter(|it| group.roster.slot_of(it).is_some() || strays.contains(it))
+    {
+        *counts.entry(&instance.plugin).or_default() += 1;
     }
+    let are_most = |plugin: &PluginName, missing: usize| {
+        let of_plugin = group.recorded().map(|it| it.instance).filter(|it| it.plugin == *plugin);
+        // Whom a listing need not show yet says nothing about it.
+        let expected =
+            of_plugin.filter(|it| observed.missing.contains_key(it) || observed.seen(it).is_some());
+        expected.take(2 * missing).count() < 2 * missing
+    };
     let view = |plugin| observed.views.get(plugin);
     let shows_nothing = |plugin| view(plugin).is_some_and(|view| view.total == 0);
     // Groups share a listing: what is cut short takes a few from each.
     let lacks_many = |plugin| view(plugin).is_some_and(|view| view.shrunk_by >= MANY);
     counts
         .into_iter()
-        .filter(|(plugin, (members, missing))| {
-            *missing > 0
-                && (shows_nothing(*plugin)
-                    || lacks_many(*plugin)
-                    || *missing >= MANY
-                    || *missing > 1 && missing * 2 > *members)
+        .filter(|&(plugin, missing)| {
+            shows_nothing(plugin)
+                || lacks_many(plugin)
+                || missing >= MANY
+                || missing > 1 && are_most(plugin, missing)
         })
         .map(|(plugin, _)| plugin)
         .collect()

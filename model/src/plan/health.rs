@@ -169,13 +169,13 @@ impl Planner<'_> {
     /// nobody is called ready for long who is not.
     pub(super) fn patrol(&mut self) {
         // Counted first, and listed only when somebody is to be asked: this is a part of every plan.
-        let ready = self.running.iter().filter(|it| it.is_ready()).count();
+        let ready = self.resting + self.running.iter().filter(|it| it.is_ready()).count();
         if ready == 0 {
             return;
         }
         let batch = ready.min(LARGEST_ROUND);
         let is_ill = self.group.roster.unhealthy() > 0;
-        let (period, cheap) = match self.group.spec.healing.asked_every() {
+        let (period, cheap) = match self.group.spec.healing.asked_every(self.observed.bounds.groups) {
             // Whether others are ill, too, decides what is done.
             period if is_ill => (period.min(HEALTH_AT_REST), ASKED_WHEN_ILL),
             period => (period, ASKED_AT_REST),
@@ -190,12 +190,13 @@ impl Planner<'_> {
         }
         let asked: BTreeSet<&InstanceRef> = self.plan.ask.iter().map(|(_, instance)| instance).collect();
         let last = self.observed.patrolled.as_ref();
-        let from = last.map_or(0, |last| self.running.partition_point(|it| it.slot <= last));
-        let (before, after) = self.running.split_at(from);
-        let rests = |it: &&RunningMember<'_>| {
+        let roster = &self.group.roster;
+        let round = roster.taken(last).chain(roster.taken(None).take_while(|(slot, _)| Some(*slot) <= last));
+        let members = round.flat_map(|it| self.running_in(it.0).cloned().chain(self.resting_in(it)));
+        let rests = |it: &RunningMember<'_>| {
             it.is_ready() && !asked.contains(it.instance) && self.not_running(it).is_none()
         };
-        let turn = after.iter().chain(before).filter(rests).take(batch);
+        let turn = members.filter(rests).take(batch);
         self.plan.patrol = turn.map(|it| (it.slot.clone(), it.instance.clone())).collect();
         self.wake(self.now + every);
     }

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 
 use super::evidence;
 use super::steps::{Action, Plan};
+use super::taken::Taken;
 use super::waiting::Wait;
 use crate::ids::{Generation, InstanceRef, PluginName, Revision, Slot};
 use crate::intent::Reason;
 use crate::limits::{HEALTH_EVERY, LARGEST_BATCH, MANY_GONE, MOST_OPEN};
 use crate::observed::{Backoff, FirstLook, Health, HealthSample, InstanceState, Observed, View};
 use crate::remediation::{Asked, Mark};
-use crate::state::{GroupState, Lifecycle, Paused, Verdict};
+use crate::state::{GroupState, Lifecycle, Member, Occupied, Paused, Verdict};
 use crate::time::Timestamp;
 
 /// A member that exists, as the planner sees it.
@@ -31,7 +32,22 @@ pub(super) struct RunningMember<'a> {
     pub(super) noted: bool,
 }
 
-impl RunningMember<'_> {
+impl<'a> RunningMember<'a> {
+    /// The holder of a slot, of which nothing else is known.
+    pub(super) fn of(slot: &'a Slot, it: &'a Occupied) -> Self {
+        let Occupied { template, generation, since, health, .. } = *it;
+        Self {
+            slot,
+            instance: &it.instance,
+            template,
+            generation,
+            since,
+            health,
+            incoming: false,
+            noted: false,
+        }
+    }
+
     pub(super) fn is_ready(&self) -> bool {
         self.health == Verdict::Ready
     }
@@ -48,14 +64,16 @@ pub(super) struct Planner<'a> {
     pub(super) observed: &'a Observed,
     pub(super) now: Timestamp,
     pub(super) plan: Plan,
-    /// Members that exist, and are neither terminating nor found gone.
+    /// The slots that are looked at, in their order, and how many others have a member at rest: see [`crate::awake`].
+    pub(super) awake: Vec<&'a Slot>,
+    pub(super) resting: usize,
+    /// Members in slots that are awake, which exist, and are neither terminating nor found gone.
     pub(super) running: Vec<RunningMember<'a>>,
     /// Those that are called ready by this plan, and not in the state yet.
     pub(super) becomes_ready: BTreeSet<InstanceRef>,
     /// One of them was ill until now.
     pub(super) recovers: bool,
-    /// Slots that are taken by a running, pending or terminating instance, after this plan's verdicts.
-    pub(super) taken: BTreeSet<Slot>,
+    pub(super) taken: Taken<'a>,
     /// How many of them count toward the desired number.
     pub(super) present: usize,
     /// How many of them are only reserved for the replacement of a terminating instance.
@@ -84,10 +102,12 @@ impl<'a> Planner<'a> {
             observed,
             now,
             plan: Plan::default(),
+            awake: Vec::new(),
+            resting: 0,
             running: Vec::new(),
             becomes_ready: BTreeSet::new(),
             recovers: false,
-            taken: BTreeSet::new(),
+            taken: Taken::of(&group.roster),
             present: 0,
             replacing: 0,
             kept: 0,
@@ -102,6 +122,23 @@ impl<'a> Planner<'a> {
             rate: group.may_make(now),
             ceiling: observed.bounds.instances,
         }
+    }
+
+    /// The member of a slot that rests.
+    pub(super) fn resting_in(&self, (slot, member): (&'a Slot, &'a Member)) -> Option<RunningMember<'a>> {
+        let holder = member.occupied().filter(|_| self.awake.binary_search(&slot).is_err())?;
+        Some(RunningMember::of(slot, holder))
+    }
+
+    /// Looks at so many members at rest, too: the first in these slots.
+    fn rouse(&mut self, slots: impl Iterator<Item = (&'a Slot, &'a Member)>, many: usize) {
+        let roused: Vec<_> =
+            slots.filter_map(|it| self.resting_in(it)).take(many.min(self.resting)).collect();
+        self.resting -= roused.len();
+        self.awake.extend(roused.iter().map(|it| it.slot));
+        self.awake.sort();
+        self.running.extend(roused);
+        self.running.sort_by_key(|it| it.slot);
     }
 
     /// The plugin that creates members of this template.
@@ -332,7 +369,8 @@ impl<'a> Planner<'a> {
     /// So many members that a group can do without, in the order in which they are destroyed: those that an operator wants to go first, those
     /// that stay last, the unhealthy first, because they cost no availability, then those that are not ready, then older
     /// templates, then the highest slots. Only one of each slot is among them.
-    pub(super) fn least_worth(&self, many: usize) -> Vec<RunningMember<'a>> {
+    pub(super) fn least_worth(&mut self, many: usize) -> Vec<RunningMember<'a>> {
+        self.rouse(self.group.roster.taken(None).rev(), many);
         let worth = |running: &RunningMember<'a>| {
             (
                 self.stays(running.instance),
@@ -368,6 +406,7 @@ impl<'a> Planner<'a> {
 
     /// Destroys all members, and removes the group when nothing is left.
     pub(super) fn clear_out(&mut self) {
+        self.rouse(self.group.roster.taken(None), self.room);
         for running in self.running.clone() {
             self.destroy(&running, Reason::Terminate);
         }

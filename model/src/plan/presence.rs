@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::planner::{Planner, RunningMember};
 use super::waiting::Wait;
+use crate::awake::{Awake, AwakeSlot};
 use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{InstanceRef, IntentId, PluginName, Revision, Slot};
 use crate::intent::Task;
@@ -26,11 +27,10 @@ impl<'a> Planner<'a> {
     pub(super) fn check_members(&mut self) {
         let mut doubtful: BTreeMap<&PluginName, usize> = BTreeMap::new();
         let settled: BTreeSet<IntentId> = self.plan.outcomes.iter().map(|(id, _)| *id).collect();
-        let noted = self.noted_slots();
-        let mut noted = noted.into_iter().peekable();
-        let mut all_taken = Vec::with_capacity(self.group.roster.len());
-        for (slot, member) in self.group.roster.iter() {
-            let is_noted = noted.next_if(|it| *it == slot).is_some();
+        let Awake { slots, resting } = Awake::of(self.group, Some(self.observed));
+        (self.present, self.resting) = (resting, resting);
+        self.awake = slots.iter().map(|it| it.slot).collect();
+        for AwakeSlot { slot, member, noted } in slots {
             let (mut taken, mut counts, mut replaced) = (false, false, false);
             let both = [(member.current.as_ref(), false), (member.incoming.as_deref(), true)];
             for (incarnation, incoming) in both.into_iter().filter_map(|(it, new)| Some((it?, new))) {
@@ -48,7 +48,7 @@ impl<'a> Planner<'a> {
                     replaced |= !over && self.is_replaced_by(intent);
                     continue;
                 }
-                let presence = match is_noted {
+                let presence = match noted {
                     true => self.presence(slot, &occupied.instance, occupied.template),
                     false => Presence::There,
                 };
@@ -62,24 +62,14 @@ impl<'a> Planner<'a> {
                     *doubtful.entry(self.plugin_of(occupied.template)).or_default() += 1;
                     continue;
                 }
-                self.running.push(RunningMember {
-                    slot,
-                    instance: &occupied.instance,
-                    template: occupied.template,
-                    generation: occupied.generation,
-                    since: occupied.since,
-                    health: occupied.health,
-                    incoming,
-                    noted: is_noted,
-                });
+                self.running.push(RunningMember { incoming, noted, ..RunningMember::of(slot, occupied) });
             }
             self.present += usize::from(counts || replaced);
             self.replacing += usize::from(replaced && !counts);
-            if taken {
-                all_taken.push(slot.clone());
+            if !taken {
+                self.taken.release(slot);
             }
         }
-        self.taken = all_taken.into_iter().collect();
         for (plugin, members) in doubtful {
             self.plan.waits.push(Wait::Missing { plugin: plugin.clone(), members });
         }
@@ -101,24 +91,6 @@ impl<'a> Planner<'a> {
                 member.health = Verdict::Ready;
             }
         }
-    }
-
-    /// The slots of whose members something is known beside the roster, in their order.
-    fn noted_slots(&self) -> Vec<&'a Slot> {
-        let (group, observed) = (self.group, self.observed);
-        #[cfg(test)]
-        if super::tests::EVERYBODY.get() {
-            return group.roster.iter().map(|(slot, _)| slot).collect();
-        }
-        let members = observed.health.keys().chain(observed.missing.keys()).chain(group.care.marks.keys());
-        let stopped = observed.views.values().flat_map(|view| &view.not_running);
-        let mut noted: Vec<&Slot> = members
-            .chain(stopped.flat_map(|id| group.roster.with_id(id)))
-            .filter_map(|instance| group.roster.slot_of(instance))
-            .collect();
-        noted.sort_unstable();
-        noted.dedup();
-        noted
     }
 
     /// Whether this intent destroys a member so that another takes its place.

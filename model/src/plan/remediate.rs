@@ -153,7 +153,7 @@ impl<'a> Planner<'a> {
     /// not seen to too often.
     fn may_treat(&mut self, member: &RunningMember<'a>) -> bool {
         if let Verdict::Unhealthy { since } = member.health {
-            let others = self.running.iter().any(|it| it.is_ready());
+            let others = self.resting > 0 || self.running.iter().any(|it| it.is_ready());
             if others && self.observed.asked_all_since < since && self.not_running(member).is_none() {
                 self.wake(self.now + HEALTH_EVERY);
                 return false;

@@ -21,8 +21,10 @@ pub(super) struct Standing<'a> {
     pub(super) to: Revision,
     /// The members of other templates, and those that are one too many.
     pub(super) outdated: Vec<RunningMember<'a>>,
-    /// The slots whose new member has passed the gate, in their order.
+    /// The slots that are awake and whose new member has passed the gate, in their order.
     proven: Vec<&'a Slot>,
+    /// How many they are with those that rest.
+    passed: usize,
     /// The new members that have failed.
     failed: Vec<RunningMember<'a>>,
     /// How many new members have still to prove themselves: there, coming, or held back.
@@ -111,7 +113,7 @@ impl<'a> Planner<'a> {
         true
     }
 
-    /// Looks at every member once.
+    /// Looks once at every member that is awake.
     fn standing(&mut self, to: Revision) -> Standing<'a> {
         let running = std::mem::take(&mut self.running);
         let (mut proven, mut unproven, mut outdated) = (Vec::new(), Vec::new(), Vec::new());
@@ -136,7 +138,8 @@ impl<'a> Planner<'a> {
         let leaving = self.group.care.marks.keys().filter(|it| self.is_to_leave(it));
         let leaving: BTreeSet<&Slot> = leaving.filter_map(|it| self.group.roster.slot_of(it)).collect();
         let leaving = leaving.iter().filter(|it| proven.binary_search(it).or(old.binary_search(it)).is_ok());
-        let serving = proven.len() + old.len() - leaving.count();
+        let passed = proven.len() + self.resting;
+        let serving = passed + old.len() - leaving.count();
         let unavailable = self.group.desired().saturating_sub(serving);
         // Whoever was there before proves nothing about it, and neither does who has failed already.
         let tried = unproven.iter().filter(|it| self.is_tried(it)).count();
@@ -166,7 +169,7 @@ impl<'a> Planner<'a> {
             .collect();
         let at_risk = tried + coming.len() + begun + held_back.len();
         let failed = unproven.into_iter().filter(|it| self.has_failed(it)).collect();
-        Standing { to, outdated, proven, failed, at_risk, unavailable, held_back }
+        Standing { to, outdated, proven, passed, failed, at_risk, unavailable, held_back }
     }
 
     /// Whether it was to take a slot over from one that stays: since a restart was taken back, both have the template. One
@@ -321,7 +324,7 @@ impl<'a> Planner<'a> {
         let Some(batch) = batch.filter(|_| !matches!(self.group.phase, Phase::RollingBack { .. })) else {
             return usize::MAX;
         };
-        let done = standing.proven.len() + standing.failed.len();
+        let done = standing.passed + standing.failed.len();
         (batch - done % batch).saturating_sub(standing.at_risk)
     }
 
@@ -345,10 +348,10 @@ impl<'a> Planner<'a> {
             self.plan
                 .waits
                 .push(Wait::Canary { canaries: count, until: (!is_over || !canary.manual).then_some(until) });
-        } else if standing.proven.len() >= count.min(self.group.desired()) && standing.at_risk == 0 {
+        } else if standing.passed >= count.min(self.group.desired()) && standing.at_risk == 0 {
             self.plan.findings.push(Finding::CanariesHealthy);
         }
-        count.saturating_sub(standing.proven.len() + standing.at_risk)
+        count.saturating_sub(standing.passed + standing.at_risk)
     }
 
     /// The sick first, for they cost no availability; the machines of managers that stay last, before them the one of the

@@ -1,6 +1,7 @@
 //! Stories of the planner, told in the domain's words.
 
 mod adoption;
+mod awake;
 mod backoff;
 mod bounds;
 mod evidence;
@@ -14,12 +15,13 @@ mod presence;
 mod replacement;
 mod rollout;
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::*;
 use crate::answer::{Admission, Answer, Denial};
+use crate::awake::checked;
+use crate::chance::seeded;
 use crate::command::{Change, Command, Declaration, Verb};
 use crate::ids::{ClusterId, Generation, InstanceRef, LogId, LogIndex, RequestId};
 use crate::intent::{Intent, Task};
@@ -58,11 +60,6 @@ struct Story {
     said_gone: BTreeSet<InstanceId>,
     /// The logical id by which its plugin lists all of them.
     listed_as: Option<LogicalId>,
-}
-
-std::thread_local! {
-    /// Whether a plan looks up what is known of every member.
-    pub(super) static EVERYBODY: Cell<bool> = const { Cell::new(false) };
 }
 
 const TERM: Term = Term(1);
@@ -160,7 +157,7 @@ impl Story {
             let description = Arc::new(Description {
                 id: id.clone(),
                 logical_id: self.listed_as.clone(),
-                tags: tags.clone(),
+                tags: tags.into(),
                 properties: None,
                 state,
             });
@@ -209,14 +206,7 @@ impl Story {
     }
 
     fn plan(&self) -> Plan {
-        let planned = || plan(self.group(), &self.observed, self.now);
-        let usual = planned();
-        // What is known of a few members is looked up for those alone. Whoever looks it up for everybody plans the same.
-        EVERYBODY.set(true);
-        let whole = planned();
-        EVERYBODY.set(false);
-        assert_eq!(usual, whole);
-        usual
+        checked(|| plan(self.group(), &self.observed, self.now))
     }
 
     /// Does what the plan says, everything coming true; false when there was nothing to do.

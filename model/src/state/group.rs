@@ -5,14 +5,14 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use super::context::Context;
+use super::destroyed::Destroyed;
 use crate::bounds::Bounds;
 use crate::command::Actor;
 use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{InstanceId, InstanceRef, IntentId, LogIndex, PluginName, Revision, Slot};
 use crate::intent::{Intent, Task};
 use crate::limits::{
-    DESTROYED_KEPT, FORGOTTEN_AFTER, HEAVIEST_HISTORY, MOST_REPEATED, MOST_REVISIONS, RATE_BASE,
-    RATE_PER_MEMBER, RATE_WINDOW,
+    HEAVIEST_HISTORY, MOST_REPEATED, MOST_REVISIONS, RATE_BASE, RATE_PER_MEMBER, RATE_WINDOW,
 };
 use crate::remediation::{Breaker, Care};
 use crate::rollout::{Phase, Rollout};
@@ -22,7 +22,7 @@ use crate::time::{Millis, Timestamp};
 use crate::took::Took;
 
 /// A group: its spec, the progress of its rollout, its slots with their instances, and its open intents.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupState {
     pub spec: Arc<GroupSpec>,
     pub revision: Revision,
@@ -49,7 +49,7 @@ pub struct GroupState {
     pub given_up: OrdMap<InstanceRef, Timestamp>,
     /// The instances that were destroyed a moment ago, and when. A listing may lag behind: one that
     /// still has them is no reason to adopt them again. Without their plugins until feature level 2.
-    pub destroyed: OrdMap<InstanceRef, Timestamp>,
+    pub destroyed: Destroyed,
     /// The last log index that changed the roster: a listing that began earlier proves nothing about
     /// which instances belong to the group.
     pub changed: LogIndex,
@@ -181,13 +181,6 @@ impl GroupState {
         }
     }
 
-    /// When an instance of this id was destroyed last, if that was a moment ago. Of any plugin: two may serve one
-    /// provider, and one of them lag behind.
-    pub fn destroyed_at(&self, id: &InstanceId) -> Option<Timestamp> {
-        let first = InstanceRef::of_any_plugin(id);
-        self.destroyed.range(first..).take_while(|(it, _)| it.id == *id).map(|(_, at)| *at).max()
-    }
-
     /// The group after a commit; `before` is the group as it was, if it existed.
     pub(super) fn committed(
         before: Option<&GroupState>,
@@ -217,7 +210,7 @@ impl GroupState {
                 intents: OrdMap::new(),
                 terminating_strays: OrdSet::new(),
                 given_up: OrdMap::new(),
-                destroyed: OrdMap::new(),
+                destroyed: Destroyed::default(),
                 changed: context.log.index,
                 list_from: context.log.index,
                 repeated: OrdMap::new(),
@@ -330,7 +323,8 @@ impl GroupState {
     /// Every instance that listings should have: those in slots, and those without one that are being
     /// destroyed.
     pub fn recorded(&self) -> impl Iterator<Item = Recorded<'_>> {
-        self.roster.values().flat_map(Member::instances).map(Recorded::of).chain(self.recorded_strays())
+        let members = self.roster.taken(None).flat_map(|(_, member)| member.instances());
+        members.map(Recorded::of).chain(self.recorded_strays())
     }
 
     /// Those of them that hold no slot.
@@ -347,7 +341,7 @@ impl GroupState {
 
     /// The members of other templates than the target's that are not terminating yet.
     pub fn outdated(&self) -> impl Iterator<Item = (&Slot, &InstanceRef)> {
-        self.roster.iter().flat_map(|(slot, member)| {
+        self.roster.taken(None).flat_map(|(slot, member)| {
             let old = member.instances().filter(|it| it.terminating.is_none() && it.template != self.target);
             old.map(move |it| (slot, &it.instance))
         })
@@ -373,7 +367,7 @@ impl GroupState {
 
     /// No slot has an instance, and no intent is open.
     pub fn is_empty(&self) -> bool {
-        self.intents.is_empty() && self.roster.values().all(Member::is_free)
+        self.intents.is_empty() && self.roster.existing() == 0
     }
 
     /// The desired number of members.
@@ -443,20 +437,6 @@ impl GroupState {
         self.spec.describe()
     }
 
-    pub(super) fn forget_destroyed(&mut self, now: Timestamp) {
-        let most = self.destroyed.len().saturating_sub(DESTROYED_KEPT);
-        if most == 0 {
-            return;
-        }
-        let old = |(_, at): &(&InstanceRef, &Timestamp)| now.since(**at) > FORGOTTEN_AFTER;
-        let mut old: Vec<(Timestamp, InstanceRef)> =
-            self.destroyed.iter().filter(old).map(|(id, at)| (*at, id.clone())).collect();
-        old.sort();
-        for (_, instance) in old.into_iter().take(most) {
-            self.destroyed.remove(&instance);
-        }
-    }
-
     /// The time of the rate window that one created instance uses up.
     fn price(&self) -> Millis {
         let most = RATE_BASE + RATE_PER_MEMBER * self.desired() as u64;
@@ -501,9 +481,7 @@ impl GroupState {
             return;
         }
         let mut needed = OrdSet::unit(self.target);
-        for member in self.roster.values().flat_map(Member::instances) {
-            needed.insert(member.template);
-        }
+        needed.extend(self.roster.templates());
         for intent in self.intents.values() {
             needed.insert(intent.task.template());
         }
@@ -511,49 +489,5 @@ impl GroupState {
         for at in dropped {
             self.templates.remove(&at);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::limits::LONGEST_CALL;
-
-    #[test]
-    fn what_was_destroyed_last_is_remembered_whatever_a_clock_says() {
-        let part = |name: &str| crate::part::Part { plugin: name.into(), properties: crate::Opaque::null() };
-        let spec = GroupSpec {
-            id: "web".into(),
-            allocation: Allocation::Size(1),
-            template: Template { instance: part("p"), flavor: part("f") },
-            updating: crate::Updating::default(),
-            majors: Default::default(),
-            healing: Default::default(),
-        };
-        let by = Actor("test".into());
-        let context = Context {
-            log: crate::LogId::default(),
-            at: Timestamp(0),
-            said: Timestamp(0),
-            by: &by,
-            level: crate::command::LEVEL,
-            events: Vec::new(),
-        };
-        let mut group = GroupState::committed(None, &spec, false, Revision(1), &context);
-        let of = |id: String| InstanceRef::new(&"p".into(), &id.into());
-        let count = DESTROYED_KEPT as u64 + 10;
-        for n in 0..count {
-            group.destroyed.insert(of(format!("i{n:05}")), Timestamp(n));
-        }
-        // By its own clock this leader took over hours later.
-        group.forget_destroyed(Timestamp(count) + Millis::seconds(36_000));
-        assert_eq!(group.destroyed.len(), DESTROYED_KEPT);
-        assert!(group.destroyed.contains_key(&of("i01009".into())), "the latest are kept");
-        // And of more, those that may still be listed.
-        for n in 0..count {
-            group.destroyed.insert(of(format!("j{n:05}")), Timestamp(count + n));
-        }
-        group.forget_destroyed(Timestamp(2 * count) + LONGEST_CALL);
-        assert_eq!(group.destroyed.len(), DESTROYED_KEPT + count as usize);
     }
 }

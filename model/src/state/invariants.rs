@@ -30,8 +30,11 @@ impl State {
     ///
     /// The first thing that contradicts another: a defect of this program, or memory that went bad.
     pub fn check(&self) -> Result<(), Broken> {
-        for (id, group) in &self.groups {
+        for (id, group) in self.groups.iter() {
             group.check(id).map_err(|why| Broken(format!("group `{id}`: {why}")))?;
+        }
+        if self.groups.sums() != self.groups.counted() {
+            return Err(Broken("what is summed over the groups is not what they hold".to_owned()));
         }
         if self.answers.len() != self.answered.len() {
             return Err(Broken(format!(

@@ -32,7 +32,7 @@ impl State {
         };
         let group = Arc::make_mut(group);
         if report.outcomes().next().is_some() {
-            group.forget_destroyed(context.at);
+            group.destroyed.forget(context.at);
         }
         let before = group.revision;
         let was_tripped = [group.breaker(&Bounds::default()), group.breaker_now(&Bounds::default())];

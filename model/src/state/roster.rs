@@ -1,17 +1,32 @@
 //! The slots of a group.
 
-use imbl::OrdMap;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
 
+use imbl::{OrdMap, OrdSet};
+
+use super::runs::Runs;
 use super::slot::{Incarnation, Member, Occupied};
-use crate::ids::{Generation, InstanceId, InstanceRef, IntentId, PluginName, Slot};
+use crate::ids::{Generation, InstanceId, InstanceRef, IntentId, Revision, Slot};
+
+/// Named slots come after this one.
+const LAST_NUMBER: Slot = Slot::Ordinal(u32::MAX);
 
 /// The slots of a group, and what is reckoned from them at every change, so that nobody counts a hundred
 /// thousand of them to admit one.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Roster {
-    slots: OrdMap<Slot, Member>,
+    /// Behind pointers: the nodes of the map are half empty, and are copied when they change.
+    slots: OrdMap<Slot, Arc<Member>>,
     /// Which slot each instance holds, or is to hold.
     holders: OrdMap<InstanceRef, Slot>,
+    /// The numbered slots that are not free.
+    taken: Runs,
+    /// The slots that are neither free nor held by one ready instance.
+    unsettled: OrdSet<Slot>,
+    /// How many instances there are of each template.
+    templates: BTreeMap<Revision, usize>,
     /// How many slots count toward the wanted number.
     present: usize,
     /// How many incarnations are there or coming, and not going.
@@ -28,7 +43,7 @@ pub struct Roster {
 
 impl Roster {
     pub fn get(&self, slot: &Slot) -> Option<&Member> {
-        self.slots.get(slot)
+        self.slots.get(slot).map(Arc::as_ref)
     }
 
     /// How many slots it has, those without an instance included.
@@ -41,11 +56,51 @@ impl Roster {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&Slot, &Member)> {
-        self.slots.iter()
+        self.slots.iter().map(|(slot, member)| (slot, &**member))
     }
 
     pub fn values(&self) -> impl Iterator<Item = &Member> {
-        self.slots.values()
+        self.slots.values().map(Arc::as_ref)
+    }
+
+    /// The slots that are not free, in their order; all, or those behind one. The free numbers of a group that was large cost
+    /// nothing.
+    pub fn taken(&self, after: Option<&Slot>) -> impl DoubleEndedIterator<Item = (&Slot, &Member)> + use<'_> {
+        let (least, last) = match after {
+            None => (Some(0), LAST_NUMBER),
+            Some(Slot::Ordinal(number)) => (number.checked_add(1), LAST_NUMBER),
+            Some(named @ Slot::Logical(_)) => (None, named.clone()),
+        };
+        let runs = least.into_iter().flat_map(|least| self.taken.from(least));
+        let numbered =
+            runs.flat_map(|run| self.slots.range(Slot::Ordinal(*run.start())..=Slot::Ordinal(*run.end())));
+        let named = self.slots.range((Bound::Excluded(last), Bound::Unbounded));
+        numbered.chain(named.filter(|(_, member)| !member.is_free())).map(|(slot, member)| (slot, &**member))
+    }
+
+    /// The numbered slots that are free, from the lowest.
+    pub fn free(&self) -> impl Iterator<Item = Slot> {
+        self.taken.gaps().map(Slot::Ordinal)
+    }
+
+    /// Whether nobody is in a slot, and nobody is coming.
+    pub fn is_free(&self, slot: &Slot) -> bool {
+        self.get(slot).is_none_or(Member::is_free)
+    }
+
+    /// The slots that are neither free nor held by one ready instance that stays.
+    pub fn unsettled(&self) -> impl Iterator<Item = &Slot> {
+        self.unsettled.iter()
+    }
+
+    /// The templates of its instances.
+    pub fn templates(&self) -> impl Iterator<Item = Revision> {
+        self.templates.keys().copied()
+    }
+
+    /// The slot of each instance. Versions share what they have in common, so that their difference is cheap.
+    pub(crate) fn holders(&self) -> &OrdMap<InstanceRef, Slot> {
+        &self.holders
     }
 
     /// The slot that an instance holds, or is to hold.
@@ -55,7 +110,7 @@ impl Roster {
 
     /// The instances of this id that hold a slot or are to, of any plugin.
     pub fn with_id<'a>(&'a self, id: &'a InstanceId) -> impl Iterator<Item = &'a InstanceRef> {
-        let first = InstanceRef { id: id.clone(), plugin: PluginName::new("") };
+        let first = InstanceRef::of_any_plugin(id);
         self.holders.range(first..).map(|(it, _)| it).take_while(move |it| it.id == *id)
     }
 
@@ -96,10 +151,10 @@ impl Roster {
 
     /// Changes one slot, and keeps what is reckoned in step.
     pub fn update<T>(&mut self, slot: &Slot, change: impl FnOnce(&mut Member) -> T) -> T {
-        let mut member = self.slots.get(slot).cloned().unwrap_or_default();
-        let before = member.clone();
+        let before = self.slots.get(slot).cloned().unwrap_or_default();
+        let mut member = (*before).clone();
         let result = change(&mut member);
-        if member != before {
+        if member != *before {
             let counted = |it: &Member| it.incarnations().filter(|it| it.counts()).count();
             let (then, now) = (counted(&before), counted(&member));
             self.present = self.present + usize::from(now > 0) - usize::from(then > 0);
@@ -119,9 +174,27 @@ impl Roster {
                     self.holders.insert(new.instance.clone(), slot.clone());
                 }
             }
-            self.slots.insert(slot.clone(), member);
+            self.index(slot, &before, &member);
+            self.slots.insert(slot.clone(), Arc::new(member));
         }
         result
+    }
+
+    fn index(&mut self, slot: &Slot, before: &Member, now: &Member) {
+        match (slot, before.is_free(), now.is_free()) {
+            (Slot::Ordinal(number), true, false) => self.taken.insert(*number),
+            (Slot::Ordinal(number), false, true) => self.taken.remove(*number),
+            _ => {}
+        }
+        let is_settled = |it: &Member| it.is_free() || it.incoming.is_none() && it.is_ready();
+        match (is_settled(before), is_settled(now)) {
+            (true, false) => drop(self.unsettled.insert(slot.clone())),
+            (false, true) => drop(self.unsettled.remove(slot)),
+            _ => {}
+        }
+        now.instances().for_each(|it| *self.templates.entry(it.template).or_default() += 1);
+        before.instances().for_each(|it| *self.templates.entry(it.template).or_default() -= 1);
+        self.templates.retain(|_, instances| *instances > 0);
     }
 
     /// The next generation of a slot.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::State;
 use super::context::Context;
+use super::groups::Sums;
 use super::records::Variable;
 use crate::answer::{Answer, Refusal};
 use crate::bounds::Bounds;
@@ -182,27 +183,15 @@ impl State {
         Guarantees { class, ..said }
     }
 
-    /// How many instances of all groups exist or are pending, and are not terminating: with incoming ones.
-    pub(super) fn present(&self) -> usize {
-        self.groups.values().map(|group| group.roster.incarnations()).sum()
-    }
-
     /// How many more intents a group may open by those that are open in all groups, and by the share of its plugin.
-    fn room(&self, id: &GroupId) -> usize {
-        let open: usize = self.groups.values().map(|group| group.intents.len()).sum();
+    fn room(&self, id: &GroupId, sums: &Sums) -> usize {
+        let open: usize = sums.open.values().sum();
         let room = MOST_OPEN_IN_CLUSTER.saturating_sub(open);
         let Some(group) = self.groups.get(id).filter(|_| self.level >= 2) else { return room };
         let mut by_plugin: BTreeMap<&str, usize> = BTreeMap::new();
-        for other in self.groups.values() {
-            let target = by_plugin.entry(other.plugin_of(other.target).lookup()).or_default();
-            if other.templates.len() == 1 {
-                *target += other.intents.len();
-                continue;
-            }
-            // What is left at another plugin is that one's.
-            for open in other.intents.values() {
-                *by_plugin.entry(other.plugin_of(open.task.template()).lookup()).or_default() += 1;
-            }
+        by_plugin.extend(sums.groups.keys().map(|plugin| (plugin.lookup(), 0)));
+        for (plugin, open) in &sums.open {
+            *by_plugin.entry(plugin.lookup()).or_default() += open;
         }
         let share = (MOST_OPEN_IN_CLUSTER / by_plugin.len()).max(LEAST_SHARE);
         let used = by_plugin.get(group.plugin_of(group.target).lookup()).copied().unwrap_or_default();
@@ -210,29 +199,28 @@ impl State {
     }
 
     /// Whether everybody whom the flavor of this group is asked about is unhealthy, in all groups, and they are several.
-    fn probes_fail(&self, group: &GroupId) -> bool {
+    fn probes_fail(&self, group: &GroupId, sums: &Sums) -> bool {
         let Some(asked) = self.groups.get(group).filter(|group| group.roster.unhealthy() > 0) else {
             return false;
         };
         let flavor = &asked.template().template.flavor.plugin;
-        let alike = self.groups.values().filter(|it| it.template().template.flavor.plugin == *flavor);
-        let (ready, unhealthy) =
-            alike.fold((0, 0), |(ready, ill), it| (ready + it.roster.ready(), ill + it.roster.unhealthy()));
-        ready == 0 && unhealthy >= MANY
+        !sums.ready.contains_key(flavor) && sums.unhealthy.get(flavor).is_some_and(|it| *it >= MANY)
     }
 
     /// The limits of the cluster for this group, at this entry of the log.
     pub fn bounds(&self, index: LogIndex, group: &GroupId) -> Bounds {
         let machine =
             |manager: &crate::command::Manager| Some((manager.instance.clone()?, manager.name.clone()));
-        let present = self.present();
+        let sums = self.groups.sums();
+        let present = sums.present;
         Bounds {
             level: self.level,
             instances: self.ceiling().map_or(usize::MAX, |most| most.saturating_sub(present)),
             overfull: self.ceiling().is_some_and(|most| present > most),
-            open: self.room(group),
+            open: self.room(group, &sums),
             hosts: self.managers.values().filter_map(machine).collect(),
-            probes_fail: self.probes_fail(group),
+            probes_fail: self.probes_fail(group, &sums),
+            groups: self.groups.len(),
             index,
             since: self.lineages.earlier.last().map_or(LogIndex(0), |era| era.until),
         }

@@ -10,7 +10,7 @@
 //!                                      (Replace: start-first)
 //! ```
 
-use crate::ids::{Generation, InstanceRef, IntentId, LogIndex, Revision, Slot};
+use crate::ids::{Generation, InstanceRef, IntentId, LogIndex, Revision};
 use crate::time::Timestamp;
 
 /// One entry of the roster. A slot that has lost its instance stays, to remember its generation.

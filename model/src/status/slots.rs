@@ -1,5 +1,7 @@
 //! The status of single slots.
 
+use std::collections::BTreeSet;
+
 use crate::ids::{Generation, InstanceId, Revision, Slot};
 use crate::observed::{Health, HealthSample, InstanceState, Observed, RunStatus};
 use crate::plan::Plan;
@@ -24,7 +26,7 @@ pub struct SlotStatus {
 }
 
 /// The states of a slot.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SlotState {
     Pending,
     Creating,
@@ -92,7 +94,52 @@ impl SlotState {
     }
 }
 
-pub(super) fn slot_status(
+/// Some of the slots of a group, in their order.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct SlotPage {
+    /// A slot that is being replaced is here twice.
+    pub slots: Vec<SlotStatus>,
+    /// The last of them, if others follow.
+    pub more_after: Option<Slot>,
+}
+
+/// At most so many slots that are taken or desired: the first, or those behind one.
+pub fn slots(
+    group: &GroupState,
+    seen: Option<(&Observed, &Plan)>,
+    after: Option<&Slot>,
+    most: usize,
+) -> SlotPage {
+    let one_more = most.saturating_add(1);
+    let taken = group.roster.taken(after).map(|(slot, member)| (slot.clone(), Some(member)));
+    let unfilled = unfilled(group).0.filter(|it| Some(it) > after).map(|slot| (slot, None));
+    let mut both: Vec<_> = taken.take(one_more).chain(unfilled.take(one_more)).collect();
+    both.sort_by(|a, b| a.0.cmp(&b.0));
+    let has_more = both.len() > most;
+    both.truncate(most);
+    let more_after = both.last().filter(|_| has_more).map(|(slot, _)| slot.clone());
+    let mut slots = Vec::with_capacity(both.len());
+    for (slot, member) in both {
+        match member {
+            Some(member) => slots.extend(of_member(&slot, member, group, seen)),
+            None => slots.push(pending(slot, group, seen.map(|(observed, _)| observed))),
+        }
+    }
+    SlotPage { slots, more_after }
+}
+
+/// Of whoever holds a slot, and then of whoever is to hold it next.
+pub(super) fn of_member(
+    slot: &Slot,
+    member: &Member,
+    group: &GroupState,
+    seen: Option<(&Observed, &Plan)>,
+) -> impl Iterator<Item = SlotStatus> {
+    let both = [(member.current.as_ref(), false), (member.incoming.as_deref(), true)];
+    both.into_iter().filter_map(move |(it, incoming)| Some(slot_status(slot, it?, incoming, group, seen)))
+}
+
+fn slot_status(
     slot: &Slot,
     incarnation: &Incarnation,
     incoming: bool,
@@ -125,8 +172,9 @@ pub(super) fn slot_status(
         }
         Incarnation::Occupied(it) => {
             let plugin = &group.template_of(it.template).template.instance.plugin;
-            let listed = seen.and_then(|(observed, _)| observed.views.get(plugin)?.seen.get(&it.instance.id));
-            let not_running = listed.and_then(|listed| listed.not_running());
+            let view = seen.and_then(|(observed, _)| observed.views.get(plugin));
+            let not_running =
+                view.and_then(|view| view.seen.get(view.not_running.get(&it.instance.id)?)?.not_running());
             let sample = seen.and_then(|(observed, _)| observed.health.get(&it.instance));
             let gone = seen.is_some_and(|(_, plan)| plan.gone.iter().any(|(_, lost)| *lost == it.instance));
             let overdue = seen.is_some_and(|(_, plan)| plan.overdue.contains(&it.instance));
@@ -191,30 +239,36 @@ fn state_of(
     }
 }
 
-/// Desired slots without an instance.
-pub(super) fn unfilled(group: &GroupState, observed: Option<&Observed>) -> Vec<SlotStatus> {
-    let empty = |slot: &Slot| group.roster.get(slot).is_none_or(Member::is_free);
-    let slots: Vec<Slot> = match &group.spec.allocation {
-        _ if matches!(group.lifecycle, Lifecycle::Destroying | Lifecycle::Releasing) => Vec::new(),
-        Allocation::LogicalIds(ids) => ids.iter().cloned().map(Slot::Logical).filter(empty).collect(),
+/// Desired slots without an instance, in their order, and how many they are.
+pub(super) fn unfilled(group: &GroupState) -> (Box<dyn Iterator<Item = Slot> + '_>, usize) {
+    match &group.spec.allocation {
+        _ if matches!(group.lifecycle, Lifecycle::Destroying | Lifecycle::Releasing) => {
+            (Box::new(std::iter::empty()), 0)
+        }
+        Allocation::LogicalIds(ids) => {
+            let slots: BTreeSet<Slot> =
+                ids.iter().cloned().map(Slot::Logical).filter(|it| group.roster.is_free(it)).collect();
+            let missing = slots.len();
+            (Box::new(slots.into_iter()), missing)
+        }
         Allocation::Size(size) => {
             let missing = (*size as usize).saturating_sub(group.roster.present());
-            (0..).map(Slot::Ordinal).filter(empty).take(missing).collect()
+            (Box::new(group.roster.free().take(missing)), missing)
         }
-    };
-    let pending = |slot: Slot| {
-        let failed = observed.and_then(|observed| observed.backoff.get(&slot));
-        let failed = failed.filter(|it| it.template == group.target);
-        SlotStatus {
-            generation: group.roster.get(&slot).map_or(Generation(0), |member| member.generation),
-            slot,
-            instance: None,
-            state: SlotState::Pending,
-            template: group.target,
-            since: failed.map(|it| it.since),
-            message: failed.map_or_else(String::new, |it| it.message.clone()),
-            incoming: false,
-        }
-    };
-    slots.into_iter().map(pending).collect()
+    }
+}
+
+fn pending(slot: Slot, group: &GroupState, observed: Option<&Observed>) -> SlotStatus {
+    let failed = observed.and_then(|observed| observed.backoff.get(&slot));
+    let failed = failed.filter(|it| it.template == group.target);
+    SlotStatus {
+        generation: group.roster.get(&slot).map_or(Generation(0), |member| member.generation),
+        slot,
+        instance: None,
+        state: SlotState::Pending,
+        template: group.target,
+        since: failed.map(|it| it.since),
+        message: failed.map_or_else(String::new, |it| it.message.clone()),
+        incoming: false,
+    }
 }

@@ -14,7 +14,6 @@ use tokio::time::{Instant, timeout_at};
 use crate::call::Call;
 use crate::error::{Class, Error};
 use crate::generation::Generation;
-use crate::interface::instance::Before;
 use crate::reply::Fault;
 use crate::transport::{Endpoint, Failure, Socket, Transport};
 use crate::wire::{Answer, Form};
@@ -31,8 +30,6 @@ pub struct Client {
     /// How many listed instances had no usable id the last time, by subtype: a warning is not repeated while
     /// that is the same.
     without_id: Arc<Mutex<BTreeMap<String, usize>>>,
-    /// The latest listing, by subtype.
-    pub(crate) before: Arc<Mutex<BTreeMap<String, Before>>>,
 }
 
 /// An older generation that a plugin was found to speak, which holds for its socket and no later one.
@@ -46,8 +43,8 @@ struct Older {
 impl Client {
     pub(crate) fn new(name: &str, endpoint: Endpoint, deadline: Duration) -> Self {
         let (name, transport) = (name.into(), Transport::new(endpoint));
-        let (older, without_id, before) = Default::default();
-        Self { name, transport, deadline, older, without_id, before }
+        let (older, without_id) = Default::default();
+        Self { name, transport, deadline, older, without_id }
     }
 
     /// The older generation that the plugin speaks, as far as is known.

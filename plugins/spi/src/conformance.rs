@@ -8,6 +8,7 @@ mod flavor;
 use std::fmt;
 use std::time::Duration;
 
+use model::observed::Items;
 use model::plugin::PluginClass;
 use model::tags::{self, Tags};
 use model::{Description, InstanceId, Opaque};
@@ -16,7 +17,7 @@ use crate::call::{Call, Epoch, since_boot};
 use crate::client::Client;
 use crate::interface;
 use crate::interface::handshake::Hello;
-use crate::interface::instance::{InstanceSpec, Instances, has_state};
+use crate::interface::instance::{Follower, InstanceSpec, Instances, has_state};
 
 pub use flavor::flavors;
 
@@ -113,11 +114,20 @@ pub async fn instances(client: &Client, subtype: &str, properties: &Opaque) -> R
     };
     let mark = format!("{:016x}", rand::random::<u64>());
     let bench = Bench { plugin: client.instances(subtype), properties: properties.clone(), mark };
+    let mut follower = hello.serves(interface::CHANGES, subtype).then(Follower::default);
+    let mut follow = async |report: &mut Report, check| {
+        if let Some(follower) = &mut follower {
+            report.note(check, bench.follows(follower, client, subtype).await);
+        }
+    };
+    follow(&mut report, "DescribeChanges begins without a cursor").await;
     bench.run(&hello, &mut report).await;
+    follow(&mut report, "DescribeChanges tells what was created and labelled").await;
     let states = bench.states(client, subtype).await.unwrap_or_else(Outcome::Failed);
     report.checks.push(("State has the form of the contract", states));
     let cleared = bench.clear().await;
     report.note("destroying everything leaves nothing", cleared);
+    follow(&mut report, "DescribeChanges tells what was destroyed").await;
     report
 }
 
@@ -131,6 +141,21 @@ struct Bench<P> {
 const MARK: &str = "infrakit.conformance";
 
 impl<P: Instances> Bench<P> {
+    /// Whether the changes so far come to what a whole listing has of this run.
+    async fn follows(&self, follower: &mut Follower, client: &Client, subtype: &str) -> Result<(), String> {
+        let marked = |items: Items| -> Vec<_> {
+            let own = items.values().filter(|it| it.tags.get(MARK) == Some(&self.mark));
+            own.map(|it| (it.id.clone(), it.tags.clone())).collect()
+        };
+        let told = marked(follower.catch_up(client, subtype).await.map_err(|error| error.message)?);
+        let listed = marked(Follower::default().list(client, subtype).await.map_err(|error| error.message)?);
+        if told == listed {
+            Ok(())
+        } else {
+            Err(format!("its changes come to {told:?}, but it lists {listed:?}"))
+        }
+    }
+
     fn spec(&self, more: &[(&str, &str)]) -> InstanceSpec {
         let mut tags = Tags::from([(MARK.to_owned(), self.mark.clone())]);
         tags.extend(more.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));

@@ -118,6 +118,11 @@ fn names(key: &str, field: &str) -> bool {
 
 /// The text of a JSON string.
 fn text_of(raw: &str) -> Result<String, Error> {
+    if let Some(plain) =
+        raw.strip_prefix('"').and_then(|it| it.strip_suffix('"')).filter(|it| !it.contains('\\'))
+    {
+        return Ok(plain.to_owned());
+    }
     serde_json::from_str(raw).or_else(|_| serde_json::from_str(&without_lone_surrogates(raw)))
 }
 

@@ -100,6 +100,7 @@ mod file;
 mod generation;
 pub mod http;
 pub mod interface;
+mod journal;
 mod json;
 mod kind;
 pub mod mux;
@@ -128,7 +129,7 @@ pub use interface::flavor::{Flavors, Index, Source, Verdict};
 pub use interface::group::{Groups, Members};
 pub use interface::handshake::Hello;
 pub use interface::instance::{
-    Attachment, InstanceSpec, Instances, description_to_json, descriptions_from_json,
+    Attachment, Follower, InstanceSpec, Instances, description_to_json, descriptions_from_json,
     instance_spec_from_json, instance_spec_to_json,
 };
 pub use interface::l4::{HealthCheck, LoadBalancer, Route};
@@ -137,6 +138,7 @@ pub use interface::resource::Resources;
 pub use interface::schema::{Described, Schema};
 pub use interface::stack::{Leadership, Stack};
 pub use interface::updatable::{Proposal, Updatable, put};
+pub use journal::{Changes, Journal};
 pub use json::read_strict;
 pub use kind::{CALLS_END, Kind, KindOption, NotMade, Setup, run, stop_signal};
 pub use powers::{Promised, Promises};

@@ -16,6 +16,9 @@ pub const START: &str = "Start/0.1.0";
 /// An extension: the plugin can restart an instance that runs (`Instance.Restart`).
 pub const RESTART: &str = "Restart/0.1.0";
 
+/// An extension: the plugin can tell what changed since an earlier listing (`Instance.DescribeChanges`).
+pub const CHANGES: &str = "Changes/0.1.0";
+
 /// An extension of flavor plugins: some changes of their properties take effect in instances that run
 /// (`Flavor.CanUpdate` and `Flavor.Update`).
 pub const UPDATE: &str = "Update/0.1.0";
@@ -61,6 +64,7 @@ pub(crate) struct Powers {
     pub(crate) proves_nothing: bool,
     pub(crate) starts: bool,
     pub(crate) restarts: bool,
+    pub(crate) tells_changes: bool,
     pub(crate) updates: bool,
     pub(crate) maintains: bool,
     pub(crate) tells_sources: bool,
@@ -73,6 +77,7 @@ impl Powers {
             FENCE => self.knows_tokens || self.proves_nothing,
             START => self.starts,
             RESTART => self.restarts,
+            CHANGES => self.tells_changes,
             UPDATE => self.updates,
             MAINTENANCE => self.maintains,
             SOURCES => self.tells_sources,
@@ -98,6 +103,7 @@ impl Powers {
         let all = [
             (START, instances),
             (RESTART, instances),
+            (CHANGES, instances),
             (UPDATE, flavors),
             (MAINTENANCE, flavors),
             (SOURCES, flavors),

@@ -86,11 +86,11 @@ impl Request {
         let Some(raw) = &self.params else { return Ok(P::default()) };
         let text = raw.get();
         let one = if text.trim_start().starts_with('[') {
-            json::read::<Vec<&RawValue>>(text).ok().filter(|list| list.len() == 1).map(|list| list[0].get())
+            json::read::<Vec<&RawValue>>(text).ok().filter(|list| list.len() == 1).map(|list| list[0])
         } else {
-            Some(text)
+            Some(&**raw)
         };
-        one.and_then(|one| json::read(one).ok()).ok_or_else(|| Fault {
+        one.and_then(|one| json::read_raw(one).ok()).ok_or_else(|| Fault {
             code: -32600,
             message: "json: cannot unmarshal object into Go value of type [1]interface {}".into(),
             data: Some(raw.clone()),

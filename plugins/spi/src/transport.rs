@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode, Uri};
 use hyper_util::client::legacy::Client;
@@ -26,10 +26,10 @@ pub(crate) enum Endpoint {
 }
 
 /// The largest reply: a listing of 100,000 instances with 2 KiB each.
-const LARGEST_ANSWER: usize = 256 << 20;
+pub(crate) const LARGEST_ANSWER: usize = 256 << 20;
 
-/// The number of idle connections, as in Docker's InfraKit.
-const IDLE: usize = 64;
+/// The number of idle connections: as many as a manager has calls and health checks under way.
+const IDLE: usize = 128;
 
 /// Why there is no reply.
 #[derive(Debug)]
@@ -89,12 +89,32 @@ impl Transport {
         request: Request<Full<Bytes>>,
         deadline: Duration,
     ) -> Result<(StatusCode, Bytes), Failure> {
+        let mut body = Vec::new();
+        let keep = |piece: &[u8]| {
+            body.extend_from_slice(piece);
+            Ok(())
+        };
+        Ok((self.stream(request, deadline, keep).await?, body.into()))
+    }
+
+    /// The same, with the pieces of the reply as they arrive.
+    pub(crate) async fn stream(
+        &self,
+        request: Request<Full<Bytes>>,
+        deadline: Duration,
+        mut each: impl FnMut(&[u8]) -> Result<(), String>,
+    ) -> Result<StatusCode, Failure> {
         within(deadline, async {
-            let response = self.open(request).await?;
-            let status = response.status();
-            let body = Limited::new(response.into_body(), LARGEST_ANSWER).collect().await;
-            let body = body.map_err(|error| incomplete(&*error))?;
-            Ok((status, body.to_bytes()))
+            let (head, mut body) = self.open(request).await?.into_parts();
+            let too_long =
+                || Failure::Broken(format!("the reply is longer than {} MiB", LARGEST_ANSWER >> 20));
+            let mut left = LARGEST_ANSWER;
+            while let Some(frame) = body.frame().await {
+                let piece = frame.map_err(|error| incomplete(&error))?.into_data().unwrap_or_default();
+                left = left.checked_sub(piece.len()).ok_or_else(too_long)?;
+                each(&piece).map_err(Failure::Broken)?;
+            }
+            Ok(head.status)
         })
         .await
     }

@@ -85,6 +85,18 @@ impl Form {
     }
 }
 
+/// Calls a method in the current form, and gives the pieces of the reply to `each`, which may end that with a reason.
+pub(crate) async fn stream<P: Serialize>(
+    transport: &Transport,
+    method: &str,
+    params: &P,
+    deadline: Duration,
+    each: impl FnMut(&[u8]) -> Result<(), String>,
+) -> Result<(), Failure> {
+    let request = post(transport.target().clone(), written(Some("2.0"), method, params)?, &Call::default())?;
+    transport.stream(request, deadline, each).await.map(drop)
+}
+
 #[derive(Serialize)]
 struct Outgoing<'a, P: Serialize> {
     #[serde(skip_serializing_if = "Option::is_none")]

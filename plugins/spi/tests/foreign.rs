@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use model::tags::Tags;
 use model::{Allocation, Description, Health, InstanceState, Opaque, RunStatus};
 use spi::{
-    Call, Class, Client, Directory, Flavors, Index, InstanceSpec, Instances, LONGEST_ID, LONGEST_TEXT,
+    Call, Class, Client, Directory, Flavors, Follower, Index, InstanceSpec, Instances, LONGEST_ID,
+    LONGEST_TEXT,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
@@ -37,8 +38,17 @@ async fn with<T>(body: impl Into<Vec<u8>>, ask: impl AsyncFnOnce(Client) -> T) -
     ask(client).await
 }
 
+/// What is read of a listing: the same at once, and while it arrives.
 async fn listed(body: impl Into<Vec<u8>>) -> Result<Vec<Description>, spi::Error> {
-    with(body, async |client| client.instances("").describe(&Tags::new(), true).await).await
+    let body = body.into();
+    let whole =
+        with(body.clone(), async |client| client.instances("").describe(&Tags::new(), true).await).await;
+    let streamed = with(body, async |client| Follower::default().list(&client, "").await).await;
+    assert_eq!(
+        streamed.map_err(|it| it.class),
+        whole.as_ref().map(Description::listed).map_err(|it| it.class)
+    );
+    whole
 }
 
 fn spec() -> InstanceSpec {
@@ -291,5 +301,60 @@ async fn a_state_arrives_as_it_was_reported() {
         let client = Directory::new(dir.path()).find(&"mirror".into()).expect("found").client();
         let found = client.instances("").describe(&Tags::new(), true).await.expect("a listing");
         assert_eq!(found, [description]);
+    }
+}
+
+#[tokio::test]
+async fn a_listing_that_is_cut_off_or_garbled_is_never_a_shorter_one() {
+    let whole = r#"{"result":{"Descriptions":[{"ID":"a"},{"ID":"b"}]}}"#;
+    for cut in 0..whole.len() {
+        assert!(listed(&whole[..cut]).await.is_err(), "{cut}");
+    }
+    for (right, wrong) in [("},{", "}{"), ("}]", "},]"), ("\"b\"", "b"), ("]}}", r#"]},"error":"no"}"#)] {
+        assert!(listed(whole.replace(right, wrong)).await.is_err(), "{wrong}");
+    }
+    let twice = whole.replace("]}}", r#"],"Descriptions":[{"ID":"c"}]}}"#);
+    assert_eq!(listed(twice).await.expect("the last holds").len(), 1);
+}
+
+#[tokio::test]
+async fn who_is_listed_in_the_same_words_is_not_read_again_and_who_changes_is() {
+    let mut follower = Follower::default();
+    let mut listed = async |items: &[&str]| {
+        let body = format!(r#"{{"result":{{"Descriptions":[{}]}}}}"#, items.join(","));
+        with(body, async |client| follower.list(&client, "").await).await.expect("a listing")
+    };
+    let (a, b) = (r#"{"ID":"a","Tags":{"n":"1"}}"#, r#"{"ID":"b"}"#);
+    let first = listed(&[a, b, a]).await;
+    assert!(first.ptr_eq(&listed(&[b, a]).await));
+    let changed = listed(&[r#"{"ID":"a","Tags":{"n":"2"}}"#]).await;
+    assert!(changed.values().map(|it| it.tags.get("n")).eq([Some("2")]));
+    assert_eq!(listed(&[a, b]).await, first);
+}
+
+#[tokio::test]
+async fn a_million_instances_are_refused_with_what_to_do() {
+    let items: Vec<_> = (0..1_000_000).map(|n| format!(r#"{{"ID":"{n}"}}"#)).collect();
+    let body = format!(r#"{{"result":{{"Descriptions":[{}]}}}}"#, items.join(","));
+    let listed = with(body, async |client| Follower::default().list(&client, "").await).await;
+    let error = listed.map(|it| it.len()).expect_err("too many");
+    assert!(error.message.contains("more than 300000 instances"), "{error}");
+}
+
+#[tokio::test]
+async fn changes_that_do_not_add_up_are_no_listing_and_it_begins_again() {
+    let mut follower = Follower::default();
+    for (reply, expected) in [
+        (r#"{"Descriptions":[{"ID":"a"},{"ID":"b"}],"Cursor":"1","Total":2}"#, "a b"),
+        (r#"{"Descriptions":[{"ID":"c"}],"Gone":["a","x"],"Cursor":"2","Total":2}"#, "b c"),
+        (r#"{"Reset":true,"Descriptions":[{"ID":"d"}],"Cursor":"3","Total":1}"#, "d"),
+        (r#"{"Cursor":"4","Total":2}"#, "its changes come to 1 instances, but it has 2"),
+        (r#"{"Descriptions":[{"ID":"e"}],"Cursor":"5","Total":1}"#, "e"),
+        ("{}", "the reply has no Total, so it is not a listing"),
+    ] {
+        let told =
+            with(format!(r#"{{"result":{reply}}}"#), async |it| follower.catch_up(&it, "").await).await;
+        let told = told.map(|items| items.keys().map(|it| it.as_str()).collect::<Vec<_>>().join(" "));
+        assert_eq!(told.unwrap_or_else(|error| error.message), expected);
     }
 }

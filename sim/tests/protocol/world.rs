@@ -281,7 +281,7 @@ impl World {
         if (&state, &answer) != (&other, &others) {
             self.break_promise("I11: two replicas differ after the same entry");
         }
-        for (id, before) in &self.state().groups.clone() {
+        for (id, before) in self.state().groups.clone().iter() {
             let after = state.groups.get(id);
             let reached = |phase: &Phase| (phase.target(), phase.is_over());
             let goes_on = after.is_none_or(|after| {

@@ -16,5 +16,5 @@ pub(crate) struct Wait {
 }
 
 pub(crate) fn about(name: &str) -> pb::GroupRequest {
-    pb::GroupRequest { request_id: request_id(), group: name.to_owned(), brief: false }
+    pb::GroupRequest { request_id: request_id(), group: name.to_owned(), ..Default::default() }
 }

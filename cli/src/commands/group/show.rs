@@ -140,14 +140,35 @@ pub(crate) fn brief_json(group: &pb::Group) -> Value {
     group_json(group, false)
 }
 
+/// How many groups are asked for at once.
+const PAGE: u32 = 500;
+
+/// A table is printed while its pages arrive; for programs, all are one object.
 pub(super) async fn list(global: &Global) -> Result<u8, Failure> {
-    let groups = client(global)?.call(async |c| c.groups().list(pb::ListRequest {}).await).await?.groups;
-    let items: Vec<Value> = groups.iter().map(brief_json).collect();
-    if !output::object(global.output, "GroupList", json!({ "items": items }))? {
-        let rows = groups.iter().map(|group| row(group, global.output));
-        output::table(global.output, header(global.output), rows)?;
+    let (client, format) = (client(global)?, global.output);
+    let mut request = pb::ListRequest { page_size: PAGE, page_token: String::new() };
+    let (mut table, mut items) = (output::Growing::new(format, header(format)), Vec::new());
+    let mut last = String::new();
+    loop {
+        let mut page = match client.call(async |c| c.groups().list(request.clone()).await).await {
+            // Another leader begins with the first page.
+            Err(error) if error.code == Code::Conflict && !request.page_token.is_empty() => {
+                request.page_token.clear();
+                continue;
+            }
+            page => page?,
+        };
+        page.groups.retain(|it| it.id > last);
+        last = page.groups.last().map_or(last, |it| it.id.clone());
+        match format {
+            Format::Json | Format::Yaml => items.extend(page.groups.iter().map(brief_json)),
+            _ => table.print(page.groups.iter().map(|group| row(group, format)).collect())?,
+        }
+        request.page_token = page.next_page_token;
+        if request.page_token.is_empty() {
+            return output::object(format, "GroupList", json!({ "items": items })).map(|_| 0);
+        }
     }
-    Ok(0)
 }
 
 pub(crate) async fn describe(name: &str, watch: bool, global: &Global) -> Result<u8, Failure> {

@@ -174,7 +174,10 @@ async fn a_member_that_is_not_ready_by_the_deadline_has_failed_until_it_is() {
             Some((&assessment.observed, &assessment.plan)),
             model::Timestamp(0),
         );
-        (status.slots[0].state, status.conditions.iter().any(model::status::Condition::is_trouble))
+        let state = model::status::slots(&group, Some((&assessment.observed, &assessment.plan)), None, 1)
+            .slots[0]
+            .state;
+        (state, status.conditions.iter().any(model::status::Condition::is_trouble))
     };
     pass(50).await;
     assert_eq!(told(), (model::status::SlotState::Booting, false));

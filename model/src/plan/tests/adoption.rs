@@ -252,7 +252,7 @@ fn strays_of_other_clusters_and_of_members_that_another_plugin_lists_are_left_al
     story.observed.views.insert(other, view);
     let without = |story: &Story| {
         let mut view = (*story.observed.views[&first]).clone();
-        view.seen.retain(|id, _| id.as_str() != "i001");
+        view.remove(&"i001".into());
         view
     };
     let lacking = without(&story);

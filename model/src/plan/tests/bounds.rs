@@ -355,7 +355,7 @@ fn two_instances_with_one_token_are_reported_and_left() {
     let view = story.observed.views.values_mut().next().expect("it was looked at");
     let view = Arc::make_mut(view);
     view.by_intent.insert(intent, "i001".into());
-    view.duplicates.push((intent, "duplicate".into()));
+    view.duplicates.insert((intent, "duplicate".into()));
     let plan = story.plan();
     let instances = ["duplicate".into(), "i001".into()];
     assert_eq!(plan.anomalies, [Anomaly::SharedToken { intent, instances }]);

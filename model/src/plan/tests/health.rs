@@ -70,3 +70,14 @@ fn everybody_at_rest_is_asked_in_turn() {
     assert_eq!(asked.len(), 200);
     assert!(story.now.since(story.observed.patrolled_at) < Millis::seconds(10));
 }
+
+#[test]
+fn thousands_of_groups_are_asked_in_turn_unless_they_say_how_often() {
+    for (groups, said, seconds) in [(1, None, 10), (1000, None, 10), (5000, None, 50), (5000, Some(10), 10)] {
+        let mut spec = spec("v1", Allocation::Size(1));
+        spec.healing.check_every = said.map(Millis::seconds);
+        let mut story = Story::new(spec).settles();
+        (story.observed.bounds.groups, story.observed.patrolled_at) = (groups, story.now);
+        assert_eq!(story.plan().wake_at, Some(story.now + Millis::seconds(seconds)), "{groups}");
+    }
+}

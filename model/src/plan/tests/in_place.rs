@@ -1,6 +1,5 @@
 //! Stories of members that get another template while they run, and of members without work.
 
-use super::rollout::seeded;
 use super::*;
 use crate::command::{MemberOrder, Order};
 use crate::spec::Amount;

@@ -1,7 +1,6 @@
 //! What is done is what was planned: the forecast of many random commits, held against a world in which calls take their
 //! time, end in any order, and new members are not healthy at once.
 
-use super::rollout::seeded;
 use super::*;
 use crate::command::Steer;
 use crate::forecast::{Forecast, Step, Verb as Deed, Why, forecast};

@@ -386,7 +386,8 @@ fn a_member_that_does_not_run_is_not_ready_whatever_its_flavor_says() {
         assert!(matches!(&plan.waits[..], [Wait::NotRunning { state: it, .. }] if *it == state), "{plan:?}");
         let status = crate::status::status(&web(), story.group(), Some((&story.observed, &plan)), story.now);
         assert!(!status.converged && status.ready == 1, "{status:?}");
-        assert!(status.slots[0].message.contains("exit code 7"), "{status:?}");
+        let page = crate::status::slots(story.group(), Some((&story.observed, &plan)), None, 1);
+        assert!(page.slots[0].message.contains("exit code 7"), "{status:?}");
         // It runs again.
         story.states.clear();
         told_for(&mut story, Millis::seconds(5));

@@ -172,16 +172,6 @@ impl Story {
     }
 }
 
-pub(super) fn seeded(mut seed: u64) -> impl FnMut(u64) -> u64 {
-    seed = seed.wrapping_mul(2654435761).max(1);
-    move |n: u64| {
-        seed ^= seed << 13;
-        seed ^= seed >> 7;
-        seed ^= seed << 17;
-        seed % n
-    }
-}
-
 /// Whatever a group allows, and in whatever order calls end: never fewer ready members, never more instances, and it ends.
 #[test]
 fn a_rollout_keeps_its_limits_at_every_step_and_ends() {

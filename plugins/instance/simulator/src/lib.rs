@@ -17,8 +17,8 @@ use model::tags::{self, Tags};
 use model::{Description, InstanceId, Opaque};
 use schemars::JsonSchema;
 use spi::{
-    Call, Class, Error, Event, Events, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema,
-    Setup,
+    Call, Changes, Class, Error, Event, Events, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin,
+    Schema, Setup,
 };
 
 use balancer::Balancer;
@@ -112,7 +112,12 @@ pub fn plugin(config: &Config) -> std::io::Result<Plugin> {
         }
     };
     let history = Arc::new(Mutex::new(history));
-    let mut plugin = Plugin::default().with_events(events.clone()).knowing_tokens().starting().restarting();
+    let mut plugin = Plugin::default()
+        .with_events(events.clone())
+        .knowing_tokens()
+        .starting()
+        .restarting()
+        .telling_changes();
     for kind in &config.types {
         let store = match &config.store {
             None => Store::memory(),
@@ -359,27 +364,47 @@ impl Instances for Simulator {
     }
 
     async fn describe(&self, tags: &Tags, _: bool) -> Result<Vec<Description>, Error> {
+        self.list(|store, fault| cut_short(store.matching(tags), fault)).await
+    }
+
+    async fn changes(&self, cursor: &str) -> Result<Changes, Error> {
+        self.list(|store, fault| match fault {
+            Some(Fault::Empty | Fault::Partial) => {
+                let changed = cut_short(store.matching(&Tags::new()), fault);
+                Changes { reset: true, total: changed.len(), changed, ..Changes::default() }
+            }
+            Some(_) | None => store.changes(cursor),
+        })
+        .await
+    }
+}
+
+fn cut_short(mut found: Vec<Description>, fault: Option<&Fault>) -> Vec<Description> {
+    match fault {
+        Some(Fault::Empty) => found.clear(),
+        Some(Fault::Partial) => found.truncate(found.len() / 2),
+        Some(_) | None => {}
+    }
+    found
+}
+
+impl Simulator {
+    /// A listing of either kind, with its delay and its faults.
+    async fn list<T>(&self, read: impl FnOnce(&Store, Option<&Fault>) -> T) -> Result<T, Error> {
         let fault = self.faults.take("describe");
         self.before(&fault).await?;
         if !self.config.describe_delay.is_zero() {
             tokio::time::sleep(self.config.describe_delay).await;
         }
-        let mut found = self.store().matching(tags);
-        match fault {
-            Some(Fault::Empty) => found.clear(),
-            Some(Fault::Partial) => found.truncate(found.len() / 2),
-            Some(_) | None => {}
-        }
-        let mut told = self.states.all();
-        for found in &mut found {
-            found.state = told.remove(&found.id).or(found.state.take());
-        }
+        let found = {
+            let mut store = self.store();
+            store.give(self.states.all());
+            read(&store, fault.as_ref())
+        };
         self.after(&fault).await;
         Ok(found)
     }
-}
 
-impl Simulator {
     /// Whatever was the matter with it is over.
     async fn run_again(&self, verb: &str, instance: &InstanceId) -> Result<(), Error> {
         let fault = self.faults.take(verb);
@@ -388,7 +413,7 @@ impl Simulator {
             return Err(Error::new(Class::NotFound, format!("instance `{instance}` not found")));
         }
         self.states.forget(instance);
-        let found = self.store().matching(&Tags::new()).into_iter().find(|it| it.id == *instance);
+        let found = self.store().describe(instance);
         self.record(verb, instance.as_str(), &found.map(|it| it.tags).unwrap_or_default(), "");
         self.publish("changed", instance);
         self.after(&fault).await;

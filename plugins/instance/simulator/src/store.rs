@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 
 use model::tags::{self, Tags};
 use model::{Description, InstanceId, InstanceState, Opaque};
-use spi::{Error, InstanceSpec};
+use spi::{Changes, Error, InstanceSpec, Journal};
 
 use crate::states;
 
 /// Instances in memory, optionally with a file for each.
+#[derive(Default)]
 pub(crate) struct Store {
     kept: BTreeMap<InstanceId, Kept>,
     /// Instances whose files cannot be read, and why: they are there, and nothing else is known of them.
@@ -17,6 +18,9 @@ pub(crate) struct Store {
     /// Instances by token.
     tokens: BTreeMap<String, InstanceId>,
     dir: Option<PathBuf>,
+    journal: Journal,
+    /// The states that the lab gave when it was last read.
+    given: BTreeMap<InstanceId, InstanceState>,
 }
 
 /// An instance: its spec, with its current tags.
@@ -37,7 +41,7 @@ impl Kept {
 
 impl Store {
     pub(crate) fn memory() -> Self {
-        Self { kept: BTreeMap::new(), unreadable: BTreeMap::new(), tokens: BTreeMap::new(), dir: None }
+        Self::default()
     }
 
     /// Loads existing instances. One whose file cannot be read hides no other.
@@ -57,6 +61,7 @@ impl Store {
                 Err(error) => drop(store.unreadable.insert(id.into(), error)),
             }
         }
+        store.unreadable.keys().for_each(|id| store.journal.changed(id));
         Ok(store)
     }
 
@@ -72,6 +77,7 @@ impl Store {
         if let Some(token) = kept.spec.tags.get(tags::INTENT) {
             self.tokens.insert(token.clone(), id.clone());
         }
+        self.journal.changed(&id);
         self.kept.insert(id, kept);
     }
 
@@ -93,7 +99,10 @@ impl Store {
 
     /// Starts an instance; false if there is none.
     pub(crate) fn start(&mut self, id: &InstanceId) -> bool {
-        self.kept.get_mut(id).map(|kept| kept.state = states::running()).is_some()
+        let Some(kept) = self.kept.get_mut(id) else { return false };
+        kept.state = states::running();
+        self.journal.changed(id);
+        true
     }
 
     pub(crate) fn has(&self, id: &InstanceId) -> bool {
@@ -107,6 +116,7 @@ impl Store {
         {
             return Err(Error::unsure(format!("{}: {error}", path.display())));
         }
+        self.journal.gone(id);
         self.unreadable.remove(id);
         let gone = self.kept.remove(id);
         if let Some(token) = gone.as_ref().and_then(|kept| kept.spec.tags.get(tags::INTENT)) {
@@ -118,23 +128,35 @@ impl Store {
     /// Every instance that has all these tags with exactly these values.
     pub(crate) fn matching(&self, wanted: &Tags) -> Vec<Description> {
         let matches = |kept: &&Kept| wanted.iter().all(|(key, value)| kept.spec.tags.get(key) == Some(value));
-        let describe = |(id, kept): (&InstanceId, &Kept)| Description {
-            id: id.clone(),
-            logical_id: kept.spec.logical_id.clone(),
-            tags: kept.spec.tags.clone(),
-            properties: Some(kept.shown.clone()),
-            state: Some(kept.state.clone()),
-        };
+        let kept = self.kept.iter().filter(|(_, kept)| matches(kept)).map(|(id, _)| id);
         // They are not known to have any tag.
-        let unreadable =
-            self.unreadable.iter().filter(|_| wanted.is_empty()).map(|(id, error)| Description {
-                id: id.clone(),
-                logical_id: None,
-                tags: Tags::new(),
-                properties: None,
-                state: Some(states::unreadable(error)),
-            });
-        self.kept.iter().filter(|(_, kept)| matches(kept)).map(describe).chain(unreadable).collect()
+        let unreadable = self.unreadable.keys().filter(|_| wanted.is_empty());
+        kept.chain(unreadable).filter_map(|id| self.describe(id)).collect()
+    }
+
+    pub(crate) fn changes(&self, cursor: &str) -> Changes {
+        self.journal.since(cursor, |id| self.describe(id))
+    }
+
+    pub(crate) fn describe(&self, id: &InstanceId) -> Option<Description> {
+        let (logical_id, tags, properties, state) = match self.kept.get(id) {
+            Some(it) => {
+                (it.spec.logical_id.clone(), it.spec.tags.clone(), Some(it.shown.clone()), it.state.clone())
+            }
+            None => (None, Tags::new(), None, states::unreadable(self.unreadable.get(id)?)),
+        };
+        let state = Some(self.given.get(id).cloned().unwrap_or(state));
+        Some(Description { id: id.clone(), logical_id, tags, properties, state })
+    }
+
+    /// These instances have these states from now on, and all others their own.
+    pub(crate) fn give(&mut self, states: BTreeMap<InstanceId, InstanceState>) {
+        for id in self.given.keys().chain(states.keys()) {
+            if self.given.get(id) != states.get(id) && self.has(id) {
+                self.journal.changed(id);
+            }
+        }
+        self.given = states;
     }
 
     fn path(&self, id: &InstanceId) -> Option<PathBuf> {

@@ -64,7 +64,8 @@ async fn one_file_that_cannot_be_read_hides_no_other_instance() {
     let all = disks.describe(&Tags::new(), true).await.expect("a listing");
     let torn = all.iter().find(|it| it.id.as_str() == "torn").expect("it is listed");
     assert!(
-        torn.is_unreadable() && torn.state.as_ref().is_some_and(|it| it.message.contains("cannot be read"))
+        torn.pack().is_unreadable()
+            && torn.state.as_ref().is_some_and(|it| it.message.contains("cannot be read"))
     );
     let ours = disks.describe(&spec.tags, true).await.expect("a listing");
     assert!(ours.len() == 1 && ours[0].id == made, "{ours:?}");

@@ -1,7 +1,9 @@
 //! `Instance/0.6.1`: creates, lists and destroys instances (plugin-protocol §9.1). The contract, its messages, and both
 //! ends of the wire.
 
+mod follow;
 mod listing;
+mod splitter;
 mod state;
 
 use std::collections::BTreeMap;
@@ -13,15 +15,16 @@ use model::{Description, InstanceId, LogicalId, Opaque};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-pub(crate) use listing::Before;
+pub use follow::Follower;
 
 use crate::bounds;
 use crate::call::Call;
 use crate::client::{Client, Remote};
 use crate::error::{Class, Error};
+use crate::journal::Changes;
 use crate::json::{self, Any, any, opaque};
 use crate::object::{Interface, Method, Object};
-use crate::powers::{RESTART, START};
+use crate::powers::{CHANGES, RESTART, START};
 use crate::rpc::{self, Request, Typed};
 
 /// Its name and version.
@@ -38,6 +41,7 @@ pub(crate) static INTERFACE: Interface = Interface {
         Method::extension("Start", START),
         Method::extension("Restart", RESTART),
         Method::plain("DescribeInstances"),
+        Method::extension("DescribeChanges", CHANGES),
     ],
 };
 
@@ -162,6 +166,13 @@ pub trait Instances: Send + Sync + 'static {
     /// [`LONGEST_ID`](crate::LONGEST_ID) bytes, is skipped with a warning. Of several with one id, the last
     /// holds. A reply without `Descriptions` is an error; null is an empty list.
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error>;
+
+    /// What changed among all instances since the reply that had this cursor; since the beginning for an empty one. Whoever
+    /// applies the replies has what [`describe`](Self::describe) lists. Only for plugins that list `Changes/0.1.0`, for
+    /// which a [`Journal`](crate::Journal) does the work; callers use a [`Follower`].
+    async fn changes(&self, _cursor: &str) -> Result<Changes, Error> {
+        Err(Error::new(Class::InvalidSpec, "this plugin cannot tell what changed"))
+    }
 }
 
 /// An instance plugin, as it is served.
@@ -209,6 +220,10 @@ impl Object for Served {
                 let descriptions: Option<Vec<_>> = Some(found.iter().map(Shown::of).collect());
                 rpc::done(&Descriptions { r#type: it.r#type, descriptions })
             }
+            "DescribeChanges" => {
+                let it: DescribeChanges = request.params()?;
+                rpc::done(&Changed::of(&self.0.changes(&it.since).await?))
+            }
             _ => Err(request.no_method()),
         }
     }
@@ -218,18 +233,6 @@ impl Client {
     /// The instance plugin at `subtype` (empty for the base object).
     pub fn instances(&self, subtype: &str) -> impl Instances + use<> {
         Remote { client: self.clone(), subtype: subtype.to_owned() }
-    }
-
-    /// Every instance of the plugin at `subtype`, as [`Instances::describe`] has them with their properties. Those that are
-    /// as they were in the latest listing are the same objects.
-    pub async fn listing(&self, subtype: &str) -> Result<Vec<Arc<Description>>, Error> {
-        let items = self.listed(subtype, &Tags::new(), true).await?;
-        let mut all = self.before.lock().expect("nobody panics while reading a listing");
-        let before = all.entry(subtype.to_owned()).or_default();
-        let listing::Instances { known, without_id } = listing::read(&items, before);
-        drop(all);
-        self.warn_without_id(subtype, &without_id);
-        Ok(known)
     }
 
     /// A listing, as its items come.
@@ -244,10 +247,7 @@ impl Client {
             .call("Instance.DescribeInstances", &params, &Call::default())
             .await
             .map_err(|fault| fault.into_error(Class::Internal))?;
-        // An empty listing proves something, and a reply to another question does not.
-        reply
-            .descriptions
-            .ok_or_else(|| Error::unsure("the reply has no Descriptions, so it is not a listing"))
+        reply.items()
     }
 }
 
@@ -308,9 +308,9 @@ impl Instances for Remote {
 
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
         let items = self.client.listed(&self.subtype, tags, properties).await?;
-        let listing::Instances { known, without_id } = listing::read(&items, &mut Before::default());
+        let listing::Instances { known, without_id } = listing::read(&items);
         self.client.warn_without_id(&self.subtype, &without_id);
-        Ok(known.into_iter().map(Arc::unwrap_or_clone).collect())
+        Ok(known)
     }
 }
 
@@ -411,6 +411,47 @@ struct Descriptions<D> {
 struct ReadDescriptions {
     #[serde(default, deserialize_with = "if_present")]
     descriptions: Option<Vec<Box<RawValue>>>,
+}
+
+impl ReadDescriptions {
+    /// An empty listing proves something, and a reply to another question does not.
+    fn items(self) -> Result<Vec<Box<RawValue>>, Error> {
+        self.descriptions
+            .ok_or_else(|| Error::unsure("the reply has no Descriptions, so it is not a listing"))
+    }
+}
+
+/// Parameters of the extension `Instance.DescribeChanges`.
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, rename_all = "PascalCase")]
+struct DescribeChanges {
+    r#type: String,
+    since: String,
+}
+
+/// Its reply: see [`Changes`].
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, rename_all = "PascalCase")]
+struct Changed<D> {
+    reset: bool,
+    descriptions: Vec<D>,
+    gone: Vec<String>,
+    cursor: String,
+    more: bool,
+    total: Option<usize>,
+}
+
+impl<'a> Changed<Shown<'a>> {
+    fn of(changes: &'a Changes) -> Self {
+        Self {
+            reset: changes.reset,
+            descriptions: changes.changed.iter().map(Shown::of).collect(),
+            gone: changes.gone.iter().map(InstanceId::to_string).collect(),
+            cursor: changes.cursor.clone(),
+            more: changes.more,
+            total: Some(changes.total),
+        }
+    }
 }
 
 /// A [`Described`] as it is written: a listing has thousands, and copies none of them.
@@ -549,10 +590,10 @@ pub fn description_to_json(it: &Description) -> String {
 /// Reads the descriptions of a listing, each with the tolerance of a client. One without a usable id is an error.
 pub fn descriptions_from_json(items: &[String]) -> Result<Vec<Description>, Error> {
     let items: Result<Vec<_>, _> = items.iter().map(|item| RawValue::from_string(item.clone())).collect();
-    let listed = listing::read(&items.map_err(Error::internal)?, &mut Before::default());
+    let listed = listing::read(&items.map_err(Error::internal)?);
     match listed.without_id.into_iter().next() {
         Some(why) => Err(Error::internal(format!("an instance is listed without a usable id: {why}"))),
-        None => Ok(listed.known.into_iter().map(Arc::unwrap_or_clone).collect()),
+        None => Ok(listed.known),
     }
 }
 

@@ -133,6 +133,13 @@ impl Plugin {
         self
     }
 
+    /// The plugin can tell what changed since an earlier listing (`Changes/0.1.0`).
+    #[must_use]
+    pub fn telling_changes(mut self) -> Self {
+        self.powers.tells_changes = true;
+        self
+    }
+
     /// Some changes of the flavor's properties take effect in instances that run (`Update/0.1.0`).
     #[must_use]
     pub fn updating(mut self) -> Self {

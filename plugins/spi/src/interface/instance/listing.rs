@@ -1,9 +1,7 @@
 //! What of a listing can be read: every instance by itself, so that none hides the others.
 
 use std::collections::HashMap;
-use std::collections::hash_map::{Entry, RandomState};
-use std::hash::BuildHasher;
-use std::sync::Arc;
+use std::collections::hash_map::Entry;
 
 use model::tags::Tags;
 use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
@@ -14,36 +12,25 @@ use super::state;
 use crate::bounds;
 use crate::json::{self, Tried};
 
-/// What was listed last, by the words of each item. Nearly all of a large group stay as they are from one listing to the
-/// next, and are not read again.
-#[derive(Default)]
-pub(crate) struct Before {
-    words: RandomState,
-    known: HashMap<u64, Arc<Description>>,
-}
-
 /// The instances of a listing.
 pub(super) struct Instances {
     /// Each id once; what was listed last for it.
-    pub(super) known: Vec<Arc<Description>>,
+    pub(super) known: Vec<Description>,
     /// Why the others are not known, which have no usable id.
     pub(super) without_id: Vec<String>,
 }
 
-pub(super) fn read(items: &[Box<RawValue>], before: &mut Before) -> Instances {
+pub(super) fn read(items: &[Box<RawValue>]) -> Instances {
     let mut places: HashMap<InstanceId, usize> = HashMap::with_capacity(items.len());
-    let (mut known, mut without_id): (Vec<Arc<Description>>, _) = (Vec::new(), Vec::new());
-    let mut last = std::mem::replace(&mut before.known, HashMap::with_capacity(items.len()));
+    let (mut known, mut without_id): (Vec<Description>, _) = (Vec::new(), Vec::new());
     for item in items {
-        let words = before.words.hash_one(item.get());
-        let found = match last.remove(&words).map_or_else(|| instance(item).map(Arc::new), Ok) {
+        let found = match instance(item) {
             Ok(found) => found,
             Err(why) => {
                 without_id.push(why);
                 continue;
             }
         };
-        before.known.insert(words, found.clone());
         match places.entry(found.id.clone()) {
             Entry::Occupied(place) => known[*place.get()] = found,
             Entry::Vacant(place) => {
@@ -103,7 +90,7 @@ pub(super) struct ReadDescribed<'a> {
 }
 
 /// What can be read of one instance, if it has an id.
-fn instance(item: &RawValue) -> Result<Description, String> {
+pub(super) fn instance(item: &RawValue) -> Result<Description, String> {
     if let Some(plain) = plain(item) {
         return Ok(plain);
     }
@@ -158,23 +145,7 @@ mod tests {
 
     fn listed(items: &[&str]) -> Instances {
         let raw = |item: &&str| RawValue::from_string((*item).to_owned()).expect("JSON");
-        read(&items.iter().map(raw).collect::<Vec<_>>(), &mut Before::default())
-    }
-
-    #[test]
-    fn who_is_listed_in_the_same_words_is_not_read_again_and_who_changes_is() {
-        let mut before = Before::default();
-        let mut listed = |items: &[&str]| {
-            let raw = |item: &&str| RawValue::from_string((*item).to_owned()).expect("JSON");
-            read(&items.iter().map(raw).collect::<Vec<_>>(), &mut before).known
-        };
-        let (a, b) = (r#"{"ID":"a","Tags":{"n":"1"}}"#, r#"{"ID":"b"}"#);
-        let first = listed(&[a, b, a]);
-        let second = listed(&[b, r#"{"ID":"a","Tags":{"n":"2"}}"#]);
-        assert_eq!((first.len(), second.len()), (2, 2));
-        assert!(Arc::ptr_eq(&first[1], &second[0]));
-        assert_eq!(second[1].tags["n"], "2");
-        assert_eq!(listed(&[a])[0].tags["n"], "1", "as before the last");
+        read(&items.iter().map(raw).collect::<Vec<_>>())
     }
 
     fn ids(instances: &Instances) -> Vec<&str> {

@@ -1,0 +1,133 @@
+//! Plans and statuses that look at the slots that are awake, held against those that look at all, over random histories.
+
+use super::*;
+use crate::awake::Awake;
+use crate::command::{Machine, MemberOrder, Order, Steer};
+use crate::observed::{Backoff, RunStatus};
+use crate::spec::{Amount, Canary};
+use crate::status::{slots, status};
+
+type Chance<'a> = &'a mut dyn FnMut(u64) -> u64;
+
+fn one_of<T: Clone>(all: &[T], chance: Chance<'_>) -> T {
+    all[chance(all.len() as u64) as usize].clone()
+}
+
+/// An operator does something, which may be refused.
+fn operate(story: &mut Story, chance: Chance<'_>) {
+    let change = if chance(3) == 0 {
+        let steer =
+            Verb::Rollout(one_of(&[Steer::Abort, Steer::Pause, Steer::Resume, Steer::Restart], chance));
+        let verb = one_of(&[Verb::Pause, Verb::Resume, Verb::Resume, Verb::Destroy, steer], chance);
+        Change::Object { key: ObjectKey::group(&web()), verb }
+    } else {
+        let mut spec = spec(one_of(&["v1", "v1", "v2"], chance), Allocation::Size(1 + chance(12) as u32));
+        spec.updating.gate = one_of(&[HealthGate::Once, HealthGate::Once, HealthGate::Count(1)], chance);
+        spec.updating.max_surge = Some(Amount::Members(1 + chance(9) as u32));
+        spec.updating.canary =
+            (chance(4) == 0).then_some(Canary { count: 1, bake: Millis(1000), manual: false });
+        Change::Declare {
+            items: vec![Declaration { spec: spec.into(), if_revision: None, unvalidated: false }],
+        }
+    };
+    story.apply(change);
+}
+
+/// Something happens to one instance.
+fn befall(story: &mut Story, chance: Chance<'_>) {
+    let at = chance(story.provider.len() as u64) as usize;
+    let instance = InstanceRef::from(story.provider[at].0.as_str());
+    match chance(7) {
+        0 => drop(story.provider.remove(at)),
+        1 | 2 => {
+            story.provider[at].2 = one_of(&[Health::Healthy, Health::Unhealthy, Health::Unknown], chance)
+        }
+        3 => {
+            let (status, message) = (RunStatus::Stopped, String::new());
+            story.states.insert(
+                instance.id,
+                InstanceState { status, ended: false, exit_code: None, since: None, message },
+            );
+        }
+        4 => story.observed.leader_on = Some(instance),
+        5 => {
+            let (since, until, template) = (story.now, story.now + Millis(5000), story.group().target);
+            let backoff = Backoff { since, failures: 2, template, until, message: String::new() };
+            story.observed.backoff.insert(Slot::Ordinal(chance(12) as u32), backoff);
+        }
+        _ => {
+            let order = one_of(
+                &[Order::Replace, Order::Protect, Order::Drain, Order::Shrink, Order::Preserve],
+                chance,
+            );
+            story.apply(Change::Member(MemberOrder { group: web(), instance, order }));
+        }
+    }
+}
+
+/// One turn of a leader; whether anybody rested in it.
+fn turn(story: &mut Story, chance: Chance<'_>) -> bool {
+    story.now = story.now + Millis(one_of(&[10, 1000, 1000, 6000, 400_000], chance));
+    if chance(4) > 0 {
+        story.look();
+    }
+    let group = story.group().clone();
+    let observed = &mut story.observed;
+    // As a leader does, which keeps no answers of those that are known to be well.
+    let is_ready = |it: &InstanceRef| group.occupied(it).is_some_and(Occupied::is_ready);
+    observed.health.retain(|it, sample| sample.health == Health::Unhealthy || !is_ready(it));
+    observed.health.values_mut().for_each(|it| (it.streak, it.since) = (2, Timestamp(0)));
+    observed.bounds.open = one_of(&[1, 3, 500], chance);
+    let host = Machine { id: format!("i{:03}", chance(40)).into(), plugin: None, by_group: true };
+    observed.bounds.hosts = [(host, "m1".to_owned())].into_iter().collect();
+    observed.patrolled = Some(Slot::Ordinal(chance(12) as u32));
+    observed.in_flight = group.intents.keys().copied().filter(|_| chance(8) > 0).collect();
+
+    let plan = story.plan();
+    let seen = Some((&story.observed, &plan)).filter(|_| chance(8) > 0);
+    let mut by_state = checked(|| status(&web(), &group, seen, story.now)).by_state;
+    let size = 1 + chance(5) as usize;
+    let pages = std::iter::successors(Some(slots(&group, seen, None, size)), |page| {
+        Some(slots(&group, seen, Some(page.more_after.as_ref()?), size))
+    });
+    let all: Vec<_> = pages.flat_map(|it| it.slots).collect();
+    assert_eq!(all, slots(&group, seen, None, usize::MAX).slots, "pages have every slot once");
+    by_state.retain(|state, many| all.iter().filter(|it| it.state == *state).count() != *many);
+    assert!(by_state.is_empty(), "what is counted is what is shown: {by_state:?}");
+
+    let rests = Awake::of(&group, Some(&story.observed)).resting > 0;
+    story.apply(Change::Report(plan.report(&web(), (group.revision, group.target), TERM, [])));
+    let open = story.state.group(&web()).map(|it| it.intents.clone()).unwrap_or_default();
+    open.keys().filter(|_| chance(4) > 0).for_each(|it| story.perform(*it));
+    rests
+}
+
+/// `INFRAKIT_TEST_HISTORIES=100000` tries as many.
+#[test]
+fn whoever_looks_at_every_slot_plans_and_says_the_same() {
+    let histories = std::env::var("INFRAKIT_TEST_HISTORIES").map_or(3000, |it| it.parse().expect("a number"));
+    let begun: Vec<Story> = (0..10).map(|size| Story::of(size).settles()).collect();
+    let mut rested = 0;
+    for seed in 0..histories {
+        let chance = &mut seeded(seed);
+        let mut story = one_of(&begun, chance);
+        for _ in 0..16 {
+            match chance(5) {
+                _ if story.state.groups.is_empty() => break,
+                0 => operate(&mut story, chance),
+                1 if !story.provider.is_empty() => befall(&mut story, chance),
+                _ => rested += u64::from(turn(&mut story, chance)),
+            }
+        }
+    }
+    assert!(rested > 4 * histories, "in most turns there are slots that nobody looks at: {rested}");
+}
+
+#[test]
+fn of_a_large_group_only_what_changes_is_looked_at() {
+    let mut story = Story::of(300).settles().wants("v1", Allocation::Size(302));
+    story.step();
+    story.observed.health.clear();
+    let awake = Awake::of(story.group(), Some(&story.observed));
+    assert_eq!((awake.slots.len(), awake.resting), (2, 300));
+}
