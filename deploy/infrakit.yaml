@@ -36,7 +36,7 @@ advertise: m1.example:7701
 # The plugin of that instance, where several plugins may have one with this id.
 # instance-plugin: docker
 
-# Election timing: default (1.5 s), fast (0.35 s) or wan (10 s).
+# Election timing: default (0.6 to 1.6 s), fast (0.2 to 0.5 s) or wan (5 to 13 s).
 # profile: default
 
 # Do not restart the machines of other managers while there is no leader.

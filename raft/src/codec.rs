@@ -24,7 +24,8 @@ use crate::types::{Encoded, Entry, LogId, Membership, StoredMembership, Vote};
 pub(crate) use command::{decode_command, encode_command, from_manager, manager};
 pub(crate) use roster::message;
 pub(crate) use state::{
-    decode_events, decode_state, encode_snapshot, encode_state, guess_of_state, write_events, write_state,
+    decode_events, decode_state, encode_group, encode_snapshot, encode_state, guess_of_state, write_events,
+    write_state,
 };
 
 /// The newest version of the written forms that this program reads.

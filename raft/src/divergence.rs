@@ -1,11 +1,11 @@
 //! Compares the states of replicas after the same entries. Raft assumes that they are equal; faulty memory, a
 //! changed log, or a bug in `State::apply` can silently break that.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
-use model::{NodeId, State};
+use model::{GroupState, NodeId, State};
 
 use crate::codec;
 use crate::published::Published;
@@ -18,12 +18,18 @@ const KEPT: usize = 8;
 /// Interval of the comparisons.
 pub(crate) const EVERY: Duration = Duration::from_secs(10);
 
-/// BLAKE3 of the encoded state.
+/// After so many digests, about five minutes at rest, every group is hashed again: memory goes bad without a change.
+const TRUSTED_FOR: u32 = 100;
+
+/// BLAKE3 of the encoded state, with each group's own in the place of the group.
 pub(crate) type Digest = [u8; 32];
 
 /// The digests of one replica, by the index of the entry.
 #[derive(Clone, Default)]
-pub(crate) struct Digests(Arc<Mutex<BTreeMap<u64, Digest>>>);
+pub(crate) struct Digests {
+    kept: Arc<Mutex<BTreeMap<u64, Digest>>>,
+    hashed: Arc<Mutex<Hashed>>,
+}
 
 /// The result of a comparison with other replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,13 +42,45 @@ pub(crate) enum Verdict {
     Others { index: u64, nodes: Vec<NodeId> },
 }
 
+/// The digests of the groups when they were last hashed, so that only those are hashed that have changed.
+#[derive(Default)]
+struct Hashed {
+    level: u32,
+    uses: u32,
+    /// In their order. A group that changes is at another address, as long as this is held.
+    groups: Vec<(Weak<GroupState>, Digest)>,
+}
+
+impl Hashed {
+    fn digest(&mut self, state: &State) -> Digest {
+        self.uses += 1;
+        if self.uses > TRUSTED_FOR || self.level != state.level {
+            *self = Self { level: state.level, ..Self::default() };
+        }
+        let known: HashMap<_, _> =
+            self.groups.iter().map(|(group, digest)| (group.as_ptr(), *digest)).collect();
+        let of = |group: &Arc<GroupState>| {
+            let hash = || *blake3::hash(&codec::encode_group(group, state.level)).as_bytes();
+            (Arc::downgrade(group), known.get(&Arc::as_ptr(group)).copied().unwrap_or_else(hash))
+        };
+        self.groups = state.groups.values().map(of).collect();
+        let mut all = codec::encode_state(&State { groups: Default::default(), ..state.clone() });
+        all.extend(self.groups.iter().flat_map(|(_, digest)| digest));
+        *blake3::hash(&all).as_bytes()
+    }
+}
+
 pub(crate) fn digest(state: &State) -> Digest {
-    *blake3::hash(&codec::encode_state(state)).as_bytes()
+    Hashed::default().digest(state)
 }
 
 impl Digests {
     fn kept(&self) -> MutexGuard<'_, BTreeMap<u64, Digest>> {
-        self.0.lock().expect("nobody panics while holding the digests")
+        self.kept.lock().expect("nobody panics while holding the digests")
+    }
+
+    fn of(&self, state: &State) -> Digest {
+        self.hashed.lock().expect("nobody panics while hashing").digest(state)
     }
 
     /// Records the state after an entry. `beside` runs the hashing on another thread.
@@ -53,7 +91,7 @@ impl Digests {
         // The copy shares its structure with the original.
         let (digests, state) = (self.clone(), state.clone());
         let work = move || {
-            let digest = digest(&state);
+            let digest = digests.of(&state);
             digests.keep(index, digest);
         };
         if beside { drop(tokio::task::spawn_blocking(work)) } else { work() }
@@ -70,7 +108,7 @@ impl Digests {
     /// All kept digests, and that of the current state. Takes milliseconds for a large state.
     pub(crate) fn with_latest(&self, published: &Published) -> BTreeMap<u64, Digest> {
         let mut all = self.kept().clone();
-        all.entry(published.index.0).or_insert_with(|| digest(&published.state));
+        all.entry(published.index.0).or_insert_with(|| self.of(&published.state));
         all
     }
 }
@@ -114,7 +152,8 @@ mod tests {
     use futures_util::future::BoxFuture;
 
     use hyper_util::rt::TokioIo;
-    use model::{Actor, Change, ClusterId, Command, RequestId, Timestamp};
+    use model::command::Declaration;
+    use model::{Actor, Change, ClusterId, Command, LogId, RequestId, Timestamp};
     use tokio::net::TcpListener;
     use tokio::sync::oneshot;
     use tokio_stream::wrappers::TcpListenerStream;
@@ -274,6 +313,30 @@ mod tests {
             ),
         ] {
             assert_eq!(compare(&own, &others(told), 3), verdict, "{told:?}");
+        }
+    }
+
+    #[test]
+    fn a_digest_by_difference_is_that_of_the_whole_state() {
+        let (digests, mut state, mut all) = (Digests::default(), State::default(), Vec::new());
+        for (index, name) in ["a", "b", "a", "a", "c", "b"].into_iter().enumerate() {
+            let text = format!(
+                "{{ID: {name}, Properties: {{Allocation: {{Size: {index}}}, Instance: {{Plugin: p}}, Flavor: {{Plugin: f}}}}}}"
+            );
+            let mut draft =
+                model::draft::read("f.yaml", format!("---\n{text}").as_bytes(), model::draft::Yaml::Unsaid)
+                    .expect("it is valid");
+            let declared =
+                Declaration { spec: draft.specs.remove(0).into(), if_revision: None, unvalidated: false };
+            let (id, change) = (RequestId(index as u128), Change::Declare { items: vec![declared] });
+            state
+                .apply(LogId::default(), &Command { id, by: Actor("test".into()), at: Timestamp(1), change });
+            all.push(digests.of(&state));
+            // Nobody else holds it, so it could be changed where it is.
+            Arc::make_mut(state.groups.get_mut(&name.into()).expect("it is declared")).paid_until =
+                Timestamp(9);
+            assert_eq!(digests.of(&state), digest(&state));
+            assert!(!all.contains(&digest(&state)));
         }
     }
 

@@ -9,6 +9,7 @@ mod agreed;
 mod backup;
 mod clocks;
 mod codec;
+mod detector;
 mod disk;
 mod divergence;
 mod error;

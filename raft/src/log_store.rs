@@ -1,5 +1,7 @@
 //! The log and the vote on disk, and the thread that syncs them in groups.
 
+mod tail;
+
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, ControlFlow, RangeBounds};
@@ -19,6 +21,7 @@ use crate::meta::{COMMITTED, PURGED, VOTE};
 use crate::store::{Batch, Db, LOG, META};
 use crate::types::{Entry, LogId, Types, Vote};
 use crate::{codec, proto as pb, rng};
+use tail::Tail;
 
 /// One append to a follower carries at most about this many bytes: a quarter of what the peers'
 /// transport accepts in one message.
@@ -47,6 +50,7 @@ pub(crate) struct LogStore {
     /// The vote is read twice for every batch that is replicated.
     vote: Arc<Mutex<Option<Vote>>>,
     unwritten: Unwritten,
+    tail: Arc<Mutex<Tail>>,
     sync_seconds: Histogram,
     last: LastIndex,
     synced: LastIndex,
@@ -130,7 +134,7 @@ impl LogStore {
         };
         let vote = Arc::new(Mutex::new(vote));
         let last = LastIndex::default();
-        let store = Self { db, syncer, vote, unwritten, sync_seconds, last, synced };
+        let store = Self { db, syncer, vote, unwritten, tail: Arc::default(), sync_seconds, last, synced };
         let last = store.last()?.max(store.purged()?);
         store.last.set(last.map_or(0, |id| id.index));
         Ok(store)
@@ -162,6 +166,10 @@ impl LogStore {
         wait.await.map_err(|_| gone())?.map_err(|error| io::Error::other(error.to_string()))
     }
 
+    fn tail(&self) -> MutexGuard<'_, Tail> {
+        self.tail.lock().expect("nobody panics while holding the latest entries")
+    }
+
     fn last(&self) -> io::Result<Option<LogId>> {
         match self.db.last(LOG)? {
             None => Ok(None),
@@ -181,6 +189,13 @@ impl LogStore {
     /// Entries from `start` (inclusive) to `end` (exclusive), at most about `limit` bytes of them,
     /// but one at least.
     fn read(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
+        // All of the tail is less than any limit.
+        if let Some(kept) = self.tail().read(start, end) {
+            return kept
+                .into_iter()
+                .map(|it| Ok(codec::from_entry(codec::decode::<pb::Entry>(it)?)?))
+                .collect();
+        }
         let end = end.to_be_bytes();
         let mut entries = Vec::new();
         let mut bytes = 0;
@@ -365,7 +380,9 @@ impl RaftLogStorage<Types> for LogStore {
         for entry in entries {
             last = last.max(entry.log_id.index);
             let key = entry.log_id.index.to_be_bytes();
-            batch.put(LOG, &key, codec::entry(&entry).encode_to_vec());
+            let written = codec::entry(&entry).encode_to_vec();
+            self.tail().push(entry.log_id.index, Bytes::copy_from_slice(&written));
+            batch.put(LOG, &key, written);
         }
         self.unwritten.take_along(&mut batch);
         self.db.write(batch)?;
@@ -386,6 +403,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
+        *self.tail() = Tail::default();
         let from = last.map_or(0, |last| last.index + 1).to_be_bytes();
         let mut batch = Batch::default();
         batch.delete_range(LOG, &from, &u64::MAX.to_be_bytes());
@@ -404,6 +422,7 @@ impl RaftLogStorage<Types> for LogStore {
         batch.put(META, PURGED, codec::log_id(&upto).encode_to_vec());
         batch.delete_range(LOG, &0u64.to_be_bytes(), &(upto.index + 1).to_be_bytes());
         self.db.write(batch)?;
+        self.tail().purge(upto.index);
         self.last.set(self.last.get().max(upto.index));
         Ok(())
     }

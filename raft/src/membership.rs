@@ -160,7 +160,7 @@ impl Replica {
             });
             taken.await.map(|role| *role)
         };
-        match tokio::time::timeout(self.lease * 2, taken).await {
+        match tokio::time::timeout(self.lease * 3, taken).await {
             Ok(Ok(Role::Other { leader: Some(leader), .. })) if leader == node => Ok(()),
             Ok(Ok(Role::Leader { term } | Role::Other { term, .. })) => {
                 Err(Error::Unavailable(format!("another leader was elected in term {term}")))

@@ -19,7 +19,7 @@ use crate::machine::Raft;
 use crate::proto::peers_server::{Peers, PeersServer};
 use crate::replica::Replica;
 use crate::types::{Snapshot, Types};
-use crate::wire::{LARGEST_MESSAGE, PROGRAM, VERSION};
+use crate::wire::{DIGESTED_BY, LARGEST_MESSAGE, VERSION};
 use crate::{Application, JoinHandler, PeerIdentity, proto as pb, snapshot};
 
 /// The service of one replica.
@@ -219,7 +219,7 @@ impl Peers for PeerService {
             // Before the stream begins, so that the peer gets the reason.
             self.belongs(*proven)?;
         }
-        let peers = self.clone();
+        let (peers, mut listener) = (self.clone(), self.replica.peers.detector.listen());
         // An invalid request ends the stream; the peer reconnects.
         let requests = requests.map(move |request| {
             let mut request = request.ok()?;
@@ -228,8 +228,8 @@ impl Peers for PeerService {
             peers.replica.peers.agreed.hear(&request.agreed).ok()?;
             // A leader has the votes of a majority: it is told of, and not refused.
             let _ = peers.speaks(&speaker);
-            peers.replica.hears_leader();
-            append_request(request).ok()
+
+            append_request(request).ok().inspect(|it| listener.hears(it.vote.leader_id.term))
         });
         let requests = requests
             .take_while(|request| std::future::ready(request.is_some()))
@@ -328,7 +328,7 @@ impl Peers for PeerService {
         let digest =
             |(index, digest): (u64, [u8; 32])| pb::Digest { index, digest: Bytes::copy_from_slice(&digest) };
         Ok(Response::new(pb::DigestsReply {
-            program: PROGRAM.to_owned(),
+            program: DIGESTED_BY.to_owned(),
             digests: digests.into_iter().map(digest).collect(),
         }))
     }

@@ -30,16 +30,18 @@ use crate::addresses::Addresses;
 use crate::agreed::{Agreed, went_back};
 use crate::clocks::{Clocks, wall};
 use crate::codec::{self, Corrupt};
+use crate::detector::Detector;
 use crate::divergence::Digest;
 use crate::identity::Identity;
 use crate::joining::{Application, Joined};
 use crate::processes::Processes;
+use crate::profile::Profile;
 use crate::proto::peers_client::PeersClient;
 use crate::published::Published;
 use crate::reason::Reason;
 use crate::rng::Source;
 use crate::types::{Snapshot, Types, Vote};
-use crate::wire::{LARGEST_MESSAGE, PROGRAM, VERSION};
+use crate::wire::{DIGESTED_BY, LARGEST_MESSAGE, VERSION};
 use crate::{Dial, Line, proto as pb, snapshot};
 
 /// Timeout for the digests of a peer.
@@ -50,6 +52,10 @@ const CHUNK: usize = 1 << 20;
 
 /// How long a leader may delay the commit index; further entries carry it along.
 const HELD: Duration = Duration::from_millis(2);
+
+/// How long a stream that begins with entries may take to be accepted: they may be megabytes, and openraft allows as much as
+/// for a heartbeat.
+const ENTRIES_WITHIN: Duration = Duration::from_secs(1);
 
 /// Creates clients for peers.
 pub(crate) struct Peers {
@@ -68,17 +74,19 @@ pub(crate) struct Heard {
     pub(crate) addresses: Addresses,
     pub(crate) agreed: Agreed,
     pub(crate) clocks: Clocks,
+    pub(crate) detector: Detector,
     pub(crate) processes: Processes,
 }
 
 impl Heard {
-    pub(crate) fn nothing(agreed: Agreed) -> Self {
+    pub(crate) fn nothing(agreed: Agreed, profile: Profile) -> Self {
         Self {
             acks: Acks::default(),
             expelled: Reason::default(),
             addresses: Addresses::default(),
             agreed,
             clocks: Clocks::default(),
+            detector: Detector::new(profile),
             processes: Processes::of(Source.random()),
         }
     }
@@ -290,13 +298,20 @@ impl Peer {
         let unanswered = self.heard.acks.stream_to(header.to);
         let (known, peer) = (self.heard.agreed.clone(), NodeId(header.to));
         let (clocks, processes) = (self.heard.clocks.clone(), self.heard.processes.clone());
-        let speaks = processes.clone();
+        let (speaks, detector) = (processes.clone(), self.heard.detector.clone());
         async move {
             // It is asked again after its end, when it has not even a first request.
             let mut input = Box::pin(input.fuse());
             // openraft's pause after a failure is in here: a line that cannot even be made would never come to
             // ask for a request, and would be made again at once, and again.
             let first = input.next().await;
+            let ttl = match &first {
+                Some(it) if !it.entries.is_empty() => option.hard_ttl().max(ENTRIES_WITHIN),
+                Some(it) if detector.is_quiet_in(it.vote.leader_id.term) => {
+                    return Err(unreachable(&Corrupt("this leader has no majority, and keeps quiet".into())));
+                }
+                _ => option.hard_ttl(),
+            };
             let (asked, agreed) = (unanswered.clone(), known.clone());
             // The highest commit index that this stream has told, and the highest entry that was acknowledged to it.
             let (told, matched) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
@@ -311,7 +326,7 @@ impl Peer {
                 append_request(header, &request, agreed.tell())
             });
             let mut client = client?;
-            let replies = within(option.hard_ttl(), client.append(requests)).await?;
+            let replies = within(ttl, client.append(requests)).await?;
             let replies: Answers<'s> = Box::pin(replies.map(move |reply| {
                 let reply = reply.map_err(|status| unreachable(&status))?;
                 clocks.heard(peer, reply.clock, wall());
@@ -452,7 +467,7 @@ pub(crate) async fn digests(
     let reply = tokio::time::timeout(COMPARED_IN, client.digests(request)).await;
     let reply = reply.map_err(|late| Status::deadline_exceeded(late.to_string()))??.into_inner();
     let digest = |it: pb::Digest| Some((it.index, Digest::try_from(&it.digest[..]).ok()?));
-    Ok((reply.program == PROGRAM).then(|| reply.digests.into_iter().filter_map(digest).collect()))
+    Ok((reply.program == DIGESTED_BY).then(|| reply.digests.into_iter().filter_map(digest).collect()))
 }
 
 /// Sends a request to join.

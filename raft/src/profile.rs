@@ -10,12 +10,12 @@ use crate::identity::Identity;
 /// The election timing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Profile {
-    /// A heartbeat every 200 ms, an election timeout of 1.4 to 1.6 s.
+    /// A heartbeat every 200 ms; an election after 0.6 to 1.6 s without one.
     #[default]
     Default,
-    /// 40 ms and 0.32 to 0.36 s, for disks that sync within 20 ms.
+    /// 40 ms and 0.18 to 0.48 s, for disks that sync within 20 ms.
     Fast,
-    /// 500 ms and 8.8 to 10 s, between sites.
+    /// 500 ms and 5 to 13 s, between sites.
     Wan,
 }
 
@@ -25,26 +25,42 @@ impl Profile {
     fn timing(self) -> (u64, u64, u64) {
         match self {
             // openraft wakes up five times in each interval: at rest that is most of what a manager costs.
-            Profile::Default => (200, 600, 800),
+            Profile::Default => (200, 450, 600),
             Profile::Fast => (40, 135, 180),
             Profile::Wan => (500, 3750, 5000),
         }
     }
 
     /// Nobody is elected before the longest election timeout has passed since a majority heard the leader;
-    /// a quarter of it is left for clocks that run at different speeds. A voter that has just started has
-    /// forgotten whom it heard: it gives no vote for so long (`votes_from`), and stands for none before the
-    /// shortest timeout, which is not less.
+    /// a sixth or more is left for clocks that run at different speeds. A voter that has just started has
+    /// forgotten whom it heard: it gives no vote for the longest timeout (`votes_from`), and stands for
+    /// none.
     pub(crate) fn lease(self) -> Duration {
-        let (_, _, longest) = self.timing();
-        Duration::from_millis(longest * 3 / 4)
+        match self {
+            // It outlasts one heartbeat that is lost.
+            Profile::Default => self.loyalty() * 5 / 6,
+            Profile::Fast | Profile::Wan => self.loyalty() * 3 / 4,
+        }
     }
 
-    /// After this long without a leader, it is not for an election that there is none: twice the longest timeout, a quarter
+    pub(crate) fn heartbeat(self) -> Duration {
+        Duration::from_millis(self.timing().0)
+    }
+
+    /// For how long a voter refuses any vote after it heard its leader.
+    pub(crate) fn loyalty(self) -> Duration {
+        Duration::from_millis(self.timing().2)
+    }
+
+    /// The longest silence of a leader that is ever borne.
+    pub(crate) fn longest_silence(self) -> Duration {
+        self.loyalty() * 8 / 3
+    }
+
+    /// After this long without a leader, it is not for an election that there is none: the longest silence, a quarter
     /// more, and two seconds at least.
     pub(crate) fn patience(self) -> Duration {
-        let (_, _, longest) = self.timing();
-        Duration::from_millis(longest * 5 / 2).max(Duration::from_secs(2))
+        (self.longest_silence() * 5 / 4).max(Duration::from_secs(2))
     }
 
     pub(crate) fn config(self, identity: &Identity) -> Config {
@@ -54,11 +70,13 @@ impl Profile {
             heartbeat_interval: heartbeat,
             election_timeout_min: shortest,
             election_timeout_max: longest,
+            // Until `Replica::time_elections` allows them.
+            enable_elect: false,
             enable_pre_vote: Some(true),
             // A restarted leader must not lead on in its old term: its work is gone.
             enable_leader_restore: Some(is_left_out(Protection::NoRestore)),
-            // A leader that lost its majority stops reaching the rest, so that they can elect.
-            quorum_loss_probe_interval: Some(2 * longest),
+            // It would end a leadership at the first late heartbeat; see `Replica::step_aside`.
+            quorum_loss_probe_interval: None,
             // Leadership is transferred only by `give_lead_to`, which gives up the lease first.
             removed_leader_step_down: StepDownPolicy::Never,
             // The followers sync while the leader does.

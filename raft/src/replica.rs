@@ -1,8 +1,10 @@
 //! A replica of the state of the cluster: propose, read, watch.
 
+mod elections;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use model::event::Event;
@@ -14,6 +16,7 @@ use openraft::impls::{BasicNode, ProgressResponder};
 use openraft::{Instant as _, ReadPolicy, ServerState};
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::{broadcast, watch};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::agreed::Agreed;
@@ -74,9 +77,9 @@ pub struct Replica {
     dial: Arc<dyn Dial>,
     open: Weak<()>,
     sync_seconds: Histogram,
-    /// The time of the last heartbeat of a leader.
-    heard: Arc<Mutex<Option<Instant>>>,
     pub(crate) peers: Heard,
+    /// They end with the last clone; their own clones have none.
+    _tasks: Arc<JoinSet<()>>,
 }
 
 impl Replica {
@@ -98,7 +101,7 @@ impl Replica {
         let sync_seconds = log.sync_seconds();
         let agreed = Agreed::of_this(identity.node, log.last_index(), log.synced_index());
         let known = readers.declared.clone();
-        let heard = Heard::nothing(agreed);
+        let heard = Heard::nothing(agreed, profile);
         let network = Peers::new(identity.clone(), dial.clone(), known, heard.clone());
         let raft = Raft::new(identity.node.0, Arc::new(config), network, log, machine)
             .await
@@ -106,8 +109,8 @@ impl Replica {
         let (role, failure) = (follow_role(&raft, identity.node), follow_failure(&raft));
         let Readers { published, declared, history } = readers;
         let lease = profile.lease();
-        let votes_from = Instant::now() + lease;
-        Ok(Self {
+        let votes_from = Instant::now() + profile.loyalty();
+        let replica = Self {
             raft,
             identity,
             published,
@@ -123,9 +126,12 @@ impl Replica {
             dial,
             open,
             sync_seconds,
-            heard: Arc::default(),
             peers: heard,
-        })
+            _tasks: Arc::default(),
+        };
+        let mut tasks = JoinSet::new();
+        tasks.spawn(replica.clone().time_elections(profile));
+        Ok(Self { _tasks: Arc::new(tasks), ..replica })
     }
 
     /// Forms a cluster of one; does nothing if the replica has a log.
@@ -382,11 +388,6 @@ impl Replica {
         self.sync_seconds.clone()
     }
 
-    /// Records a heartbeat of a leader.
-    pub(crate) fn hears_leader(&self) {
-        *self.heard.lock().expect("nobody panics while holding this") = Some(Instant::now());
-    }
-
     /// After this long without a leader, it is not for an election that there is none.
     pub fn patience(&self) -> Duration {
         self.patience
@@ -394,7 +395,7 @@ impl Replica {
 
     /// The time since the last heartbeat of a leader.
     pub fn heard_leader(&self) -> Option<Duration> {
-        self.heard.lock().expect("nobody panics while holding this").map(|at| at.elapsed())
+        self.peers.detector.heard_at().map(|at| at.elapsed())
     }
 
     /// Writes a snapshot now, and drops the log that it covers as far as the settings allow.

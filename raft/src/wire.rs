@@ -6,6 +6,9 @@ pub(crate) const VERSION: u32 = 1;
 /// The version of this program.
 pub(crate) const PROGRAM: &str = env!("CARGO_PKG_VERSION");
 
+/// Digests are compared where this is the same: the version, and a number that counts the ways in which they were made.
+pub(crate) const DIGESTED_BY: &str = concat!(env!("CARGO_PKG_VERSION"), "+2");
+
 /// The largest message: four full appends, far above the largest entry.
 pub(crate) const LARGEST_MESSAGE: usize = 16 << 20;
 

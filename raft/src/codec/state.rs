@@ -38,6 +38,13 @@ pub(crate) fn encode_state(state: &State) -> Vec<u8> {
     written
 }
 
+/// One group, as a state of this feature level has it.
+pub(crate) fn encode_group(group: &GroupState, level: u32) -> Vec<u8> {
+    let mut written = Vec::with_capacity(guess_of_group(group));
+    write_group(group, level, &mut written);
+    written
+}
+
 /// A state with the latest events, as a snapshot and a backup hold it. Programs before feature level 2 know no events.
 pub(crate) fn encode_snapshot<'a>(state: &State, events: impl IntoIterator<Item = &'a Event>) -> Vec<u8> {
     let mut written = encode_state(state);
