@@ -60,7 +60,7 @@ const ENDED: u16 = 200;
 const SUCCEEDED: u16 = 200;
 
 impl Incus {
-    fn at(&self, path: &str) -> String {
+    pub(crate) fn at(&self, path: &str) -> String {
         let join = if path.contains('?') { '&' } else { '?' };
         format!("/1.0/{path}{join}project={}", utf8_percent_encode(&self.project, NON_ALPHANUMERIC))
     }

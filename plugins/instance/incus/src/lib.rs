@@ -3,6 +3,7 @@
 //! An instance is named after its token, and Incus has no two of one name (class A). Its tags are set when it is created.
 
 mod api;
+mod events;
 mod properties;
 
 use std::collections::BTreeMap;
@@ -18,7 +19,9 @@ use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use spi::{Call, Class, Error, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema, Setup};
+use spi::{
+    Call, Class, Error, Events, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema, Setup,
+};
 use tokio::time::Instant;
 
 use api::Incus;
@@ -47,8 +50,14 @@ pub const KIND: Kind = Kind {
 fn make(setup: &Setup) -> Plugin {
     let option = |key: &str, default: &str| setup.options.get(key).map_or(default, String::as_str).to_owned();
     let socket = PathBuf::from(option("socket", "/var/lib/incus/unix.socket"));
-    let incus = Incus { socket, project: option("project", "default") };
+    plugin(Arc::new(Incus { socket, project: option("project", "default") }))
+}
+
+fn plugin(incus: Arc<Incus>) -> Plugin {
+    let events = Events::new(events::TOPICS);
+    tokio::spawn(events::publish(Arc::downgrade(&incus), events.clone()));
     Plugin::default()
+        .with_events(events)
         .with_instances("", Arc::new(Containers { incus }))
         .knowing_tokens()
         .starting()
@@ -56,7 +65,7 @@ fn make(setup: &Setup) -> Plugin {
 }
 
 struct Containers {
-    incus: Incus,
+    incus: Arc<Incus>,
 }
 
 /// How long a call waits for Incus: callers wait for 15 s.

@@ -1,5 +1,6 @@
 //! With a real Incus, whose socket `deploy/incus-lab` prints. Without it in `INFRAKIT_TEST_INCUS`, these tests do nothing.
 
+use futures_util::StreamExt;
 use model::plugin::PluginClass;
 use spi::conformance;
 
@@ -7,7 +8,7 @@ use super::*;
 
 fn containers() -> Option<Containers> {
     let socket = std::env::var_os("INFRAKIT_TEST_INCUS")?;
-    Some(Containers { incus: Incus { socket: socket.into(), project: "default".to_owned() } })
+    Some(Containers { incus: Arc::new(Incus { socket: socket.into(), project: "default".to_owned() }) })
 }
 
 fn properties() -> Opaque {
@@ -59,4 +60,24 @@ async fn an_image_that_is_not_there_is_said_at_the_door() {
     let odd = Opaque::from_json(r#"{"source": {"type": "image", "alias": "nosuch"}}"#);
     let error = containers.validate(&odd).await.expect_err("there is none");
     assert!(error.class == Class::InvalidSpec && error.message.contains("no image `nosuch`"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_happens_to_an_instance_behind_the_plugin_is_published() {
+    let Some(behind) = containers() else { return };
+    let dir = tempfile::tempdir().expect("a directory");
+    let _running = spi::serve(dir.path(), "incus", plugin(behind.incus.clone())).expect("it is served");
+    let client = spi::Directory::new(dir.path()).find(&"incus".into()).expect("found").client();
+    let mut events = Box::pin(client.events("").await.expect("it has events"));
+    let spec =
+        InstanceSpec { properties: properties(), ..spi::instance_spec_from_json("{}").expect("a spec") };
+    let id = behind.provision(&spec, &Call::default()).await.expect("it is made");
+    behind.destroy(&id, "terminate", &Call::default()).await.expect("it is destroyed");
+    let mut told = Vec::new();
+    while told.last().is_none_or(|it| it != "lost") {
+        let event =
+            tokio::time::timeout(PATIENCE, events.next()).await.ok().flatten().expect("its end is published");
+        told.extend((event.id == id.as_str()).then_some(event.topic));
+    }
+    assert!(told.iter().any(|it| it == "changed"), "it was started and stopped: {told:?}");
 }
