@@ -16,7 +16,7 @@ COUNTS = re.compile(r"\bp\d+\b|\d+ of \d+ ≤|\bof \d+\b|\d+ times")
 NUMBER = re.compile(r"\d+(?:\.\d+)?")
 
 
-def measure(checkout, part, surroundings):
+def measure(part, checkout, surroundings):
     """The rows of one part: (what, measured)."""
     run = subprocess.run([f"{checkout}/deploy/bench", part], stdout=subprocess.PIPE, text=True, env=surroundings)
     if run.returncode != 0:
@@ -47,8 +47,11 @@ def main():
     parser.add_argument("after")
     parser.add_argument("parts", nargs="+")
     args = parser.parse_args()
-    apart = {**os.environ, "CARGO_TARGET_DIR": f"{args.before}/target"}
-    surroundings = {args.before: apart, args.after: dict(os.environ)}
+    if os.path.isfile(args.before):
+        other = (args.after, {**os.environ, "INFRAKIT_BENCH_PROGRAM": args.before})
+    else:
+        other = (args.before, {**os.environ, "CARGO_TARGET_DIR": f"{args.before}/target"})
+    sides = {args.before: other, args.after: (args.after, dict(os.environ))}
     print(f"| what | before | after | after / before |\n|---|---|---|---|")
     for part in args.parts:
         turns = []
@@ -56,7 +59,7 @@ def main():
             print(f"== {part}, turn {turn + 1} of {args.runs}", file=sys.stderr)
             # Whoever goes first changes, for what the one leaves behind would always meet the other.
             order = (args.before, args.after) if turn % 2 == 0 else (args.after, args.before)
-            rows = {it: measure(it, part, surroundings[it]) for it in order}
+            rows = {it: measure(part, *sides[it]) for it in order}
             turns.append((rows[args.before], rows[args.after]))
             shape = [[len(numbers(text)) for _, text in side] for side in turns[-1]]
             if shape[0] != shape[1]:

@@ -16,6 +16,7 @@ use crate::disk::Disk;
 use crate::history::History;
 use crate::network::Network;
 use crate::process::{Process, Surroundings, program, until};
+use crate::relay::Relay;
 
 /// How a cluster is set up.
 #[derive(Debug, Clone, Default)]
@@ -34,6 +35,8 @@ pub struct Options {
     pub founder_knows_peers: bool,
     /// The wall clock of every manager, as libfaketime has it: `+3y`. It can be set while they run.
     pub clock: Option<String>,
+    /// How long what the managers send each other takes on average.
+    pub delay: Option<Duration>,
 }
 
 /// A cluster on this machine, in a directory of its own.
@@ -43,6 +46,8 @@ pub struct Cluster {
     options: Options,
     managers: Vec<Option<Process>>,
     network: Option<Network>,
+    /// By these the others reach each manager, if there is a delay.
+    relays: Vec<Relay>,
     /// What the wall clock of each manager is from its next start on, as libfaketime has it.
     clocks: Vec<Option<String>>,
     plugins: Option<Process>,
@@ -121,10 +126,23 @@ impl Cluster {
         let managers = (0..n).map(|_| None).collect();
         let network = options.network.then(|| Network::of(n).expect("root may set up a network"));
         let (plugins, files, clocks) = (None, None, vec![None; n]);
-        let mut cluster =
-            Cluster { dir, ports, options, managers, network, clocks, plugins, files, recorded };
+        let mut cluster = Cluster {
+            dir,
+            ports,
+            options,
+            managers,
+            network,
+            relays: Vec::new(),
+            clocks,
+            plugins,
+            files,
+            recorded,
+        };
         cluster.start_plugins();
         for i in 0..n {
+            if let Some(delay) = cluster.options.delay {
+                cluster.relays.push(Relay::to(cluster.address(i), delay).await);
+            }
             cluster.start(i);
         }
         cluster.until_voters(n).await;
@@ -231,6 +249,7 @@ impl Cluster {
         let known = ["--name", &name, "--data-dir", &data, "--listen", listen, "--plugins-dir", &plugins];
         let mut args = [&["manager", "start"][..], &known].concat();
         args.extend(self.options.manager.iter().map(String::as_str));
+        args.extend(self.relays.get(i).iter().flat_map(|it| ["--advertise", &it.address]));
         args.extend(how);
         Process::start_in(surroundings, &args, log)
     }
@@ -385,7 +404,8 @@ impl Cluster {
         until("somebody leads", async || {
             let status = self.status().await?;
             let leader = status.nodes.iter().find(|node| node.id == status.leader)?;
-            (0..self.ports.len()).find(|i| self.address(*i) == leader.address)
+            let relayed = self.relays.iter().position(|it| it.address == leader.address);
+            relayed.or((0..self.ports.len()).find(|i| self.address(*i) == leader.address))
         })
         .await
     }

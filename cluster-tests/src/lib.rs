@@ -8,6 +8,7 @@ mod linear;
 mod machines;
 mod network;
 mod process;
+mod relay;
 mod remote;
 
 pub use cluster::{Cluster, Options, free_ports, group};

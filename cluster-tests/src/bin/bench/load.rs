@@ -10,7 +10,16 @@ pub(crate) fn cpu_seconds(pid: u32) -> f64 {
 
 /// Its resident memory.
 pub(crate) fn resident_mib(pid: u32) -> f64 {
+    mib(pid, "VmRSS:")
+}
+
+/// The most that this ever was.
+pub(crate) fn peak_mib(pid: u32) -> f64 {
+    mib(pid, "VmHWM:")
+}
+
+fn mib(pid: u32, field: &str) -> f64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the process is there");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap_or_default();
     line.trim().trim_end_matches(" kB").parse::<f64>().unwrap_or(0.0) / 1024.0
 }

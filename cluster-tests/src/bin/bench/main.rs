@@ -18,6 +18,7 @@ mod load;
 mod machines;
 mod rollout;
 mod socket;
+mod steady;
 mod table;
 mod wait;
 mod writes;
@@ -42,8 +43,9 @@ async fn main() {
         rows.extend(large().await);
     }
     if wants("failover") {
-        rows.push(failover("default", "29 of 30 ≤ 2 s, all ≤ 3.5 s").await);
-        rows.push(failover("fast", "29 of 30 ≤ 0.8 s").await);
+        rows.push(failover("default", None, "29 of 30 ≤ 2 s, all ≤ 3.5 s").await);
+        rows.push(failover("default", Some(Duration::from_millis(5)), "the same").await);
+        rows.push(failover("fast", None, "29 of 30 ≤ 0.8 s").await);
     }
     if wants("transfer") {
         rows.push(transfer().await);
@@ -60,8 +62,14 @@ async fn main() {
     if wants("rollout") {
         rows.extend(rollout::run().await);
     }
-    if wants("growth") {
-        rows.extend(growth::run().await);
+    if wants("growth") || wants("members") {
+        rows.extend(growth::members().await);
+    }
+    if wants("growth") || wants("groups") {
+        rows.extend(growth::groups().await);
+    }
+    if wants("steady") {
+        rows.push(steady::run().await);
     }
     if wants("socket") {
         rows.push(socket::run().await);
@@ -226,9 +234,9 @@ async fn large() -> Vec<Row> {
 }
 
 /// The leader is killed while a slot is empty; how long until a new one asks for an instance.
-async fn failover(profile: &str, bar: &str) -> Row {
+async fn failover(profile: &str, delay: Option<Duration>, bar: &str) -> Row {
     let manager = vec!["--profile".to_owned(), profile.to_owned()];
-    let mut cluster = Cluster::with(3, Options { manager, ..Options::default() }).await;
+    let mut cluster = Cluster::with(3, Options { manager, delay, ..Options::default() }).await;
     cluster.commit(&group("web", 5, "v1")).await.expect("accepted");
     converged(&cluster, "web", 5).await;
     let mut times = Vec::new();
@@ -263,7 +271,8 @@ async fn failover(profile: &str, bar: &str) -> Row {
     let (p29, worst) = (quantile(&mut times, 29.0 / 30.0), quantile(&mut times, 1.0));
     row(
         &format!(
-            "leader killed while a slot is empty → first Provision by the new leader, 30 kills, {profile} profile"
+            "leader killed while a slot is empty → first Provision by the new leader, 30 kills, {profile} profile{}",
+            delay.map(|it| format!(", {it:?} ± {it:?} each way")).unwrap_or_default()
         ),
         bar,
         format!("median {:.2} s, 29 of 30 ≤ {p29:.2} s, worst {worst:.2} s", median(&mut times)),
