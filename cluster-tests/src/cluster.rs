@@ -37,6 +37,8 @@ pub struct Options {
     pub clock: Option<String>,
     /// How long what the managers send each other takes on average.
     pub delay: Option<Duration>,
+    /// Another `infrakit` for the managers and the simulator.
+    pub program: Option<PathBuf>,
 }
 
 /// A cluster on this machine, in a directory of its own.
@@ -177,7 +179,8 @@ impl Cluster {
             args.extend(["--set", &lab]);
         }
         args.extend(self.options.simulator.iter().map(String::as_str));
-        self.plugins = Some(Process::start(&args, &self.path().join("plugins.log")));
+        let surroundings = Surroundings { program: self.options.program.clone(), ..Surroundings::default() };
+        self.plugins = Some(Process::start_in(&surroundings, &args, &self.path().join("plugins.log")));
     }
 
     /// Starts the file plugin; gives the directory of its files.
@@ -226,7 +229,11 @@ impl Cluster {
     /// It is no manager of this cluster: whoever has it ends it.
     pub fn start_copy(&self, i: usize, copy: &Path, host: usize) -> Process {
         let before = self.network.as_ref().map(|network| network.enter(host)).unwrap_or_default();
-        let surroundings = Surroundings { before, environment: self.options.environment.clone() };
+        let surroundings = Surroundings {
+            before,
+            environment: self.options.environment.clone(),
+            program: self.options.program.clone(),
+        };
         let (address, port) = (self.address(host), free_ports(1)[0]);
         let host = address.rsplit_once(':').expect("an address has a port").0;
         let how = ["--join", &self.addresses()];
@@ -296,7 +303,7 @@ impl Cluster {
         if !preload.is_empty() {
             environment.push(("LD_PRELOAD".into(), preload.join(" ")));
         }
-        Surroundings { before, environment }
+        Surroundings { before, environment, program: self.options.program.clone() }
     }
 
     fn clock_file(&self, i: usize) -> PathBuf {

@@ -25,6 +25,8 @@ pub struct Surroundings {
     /// A command that runs it, such as one that puts it on another host.
     pub before: Vec<String>,
     pub environment: Vec<(String, String)>,
+    /// In place of [`program`].
+    pub program: Option<PathBuf>,
 }
 
 /// A process that dies with its owner.
@@ -43,7 +45,7 @@ impl Process {
     pub fn start_in(surroundings: &Surroundings, args: &[&str], log: &Path) -> Self {
         let file = std::fs::File::options().create(true).append(true).open(log).expect("a log file");
         let again = file.try_clone().expect("a second handle");
-        let program = program().display().to_string();
+        let program = surroundings.program.clone().unwrap_or_else(program).display().to_string();
         let mut words = surroundings.before.iter().map(String::as_str).chain([program.as_str()]);
         let child = Command::new(words.next().expect("the program at least"))
             .args(words)

@@ -40,7 +40,7 @@ fn on_another_machine(cluster: &Cluster, name: &str, listen: &str, token: Option
     let elsewhere = cluster.path().join(format!("run-{name}")).display().to_string();
     let environment = vec![("INFRAKIT_RUNTIME_DIR".to_owned(), elsewhere)];
     let log = cluster.path().join(format!("{name}.log"));
-    Process::start_in(&Surroundings { before: Vec::new(), environment }, &args, Path::new(&log))
+    Process::start_in(&Surroundings { environment, ..Surroundings::default() }, &args, Path::new(&log))
 }
 
 fn free_address() -> String {

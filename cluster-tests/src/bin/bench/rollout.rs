@@ -1,5 +1,8 @@
 //! How long a group takes to change its template, one at a time and many at once, in the same run.
+//!
+//! `INFRAKIT_BENCH_BEFORE` names an older `infrakit` to do it one at a time, which needs no option that it might not know.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use api::proto as pb;
@@ -24,9 +27,9 @@ fn updated(size: u32, image: &str, surge: u32) -> String {
     format!("{}  Updating: {{MaxSurge: {surge}}}\n", group("web", size, image))
 }
 
-async fn with_delay(delay: Option<&str>) -> Cluster {
+async fn with_delay(delay: Option<&str>, program: Option<PathBuf>) -> Cluster {
     let simulator = delay.map(|delay| vec!["--set".to_owned(), format!("provision-delay={delay}")]);
-    let options = Options { simulator: simulator.unwrap_or_default(), ..Options::default() };
+    let options = Options { simulator: simulator.unwrap_or_default(), program, ..Options::default() };
     Cluster::with(3, options).await
 }
 
@@ -43,14 +46,17 @@ async fn rolled(cluster: &Cluster, text: &str, size: u64) -> Duration {
 
 /// One at a time and with a surge, in turns.
 async fn beside(what: &str, size: u32, surge: u32, delay: Option<&str>, bar: &'static str) -> Vec<Row> {
-    let cluster = with_delay(delay).await;
-    cluster.commit(&updated(size, "v0", 1)).await.expect("it is accepted");
-    converged(&cluster, "web", size.into()).await;
+    let before = std::env::var_os("INFRAKIT_BENCH_BEFORE").map(PathBuf::from);
+    let (cluster, other) = (with_delay(delay, None).await, with_delay(delay, before).await);
+    for it in [&cluster, &other] {
+        it.commit(&group("web", size, "v0")).await.expect("it is accepted");
+        converged(it, "web", size.into()).await;
+    }
     let (mut single, mut many) = (Vec::new(), Vec::new());
-    let turns = if delay.is_some() { 3 } else { TURNS };
+    let turns = if delay.is_some() { 3 } else { 3 * TURNS };
     for turn in 0..turns {
-        let text = updated(size, &format!("a{turn}"), 1);
-        single.push(rolled(&cluster, &text, size.into()).await.as_secs_f64());
+        let text = group("web", size, &format!("a{turn}"));
+        single.push(rolled(&other, &text, size.into()).await.as_secs_f64());
         let text = updated(size, &format!("b{turn}"), surge);
         many.push(rolled(&cluster, &text, size.into()).await.as_secs_f64());
     }
@@ -63,7 +69,7 @@ async fn beside(what: &str, size: u32, surge: u32, delay: Option<&str>, bar: &'s
 }
 
 async fn thousand() -> Row {
-    let cluster = with_delay(None).await;
+    let cluster = with_delay(None, None).await;
     cluster.commit(&updated(1000, "v0", 50)).await.expect("it is accepted");
     converged(&cluster, "web", 1000).await;
     let mut times = Vec::new();
@@ -76,7 +82,7 @@ async fn thousand() -> Row {
 
 /// What a commit of another template would do, to its end.
 async fn plan(size: u32, bar: &'static str) -> Row {
-    let cluster = with_delay(None).await;
+    let cluster = with_delay(None, None).await;
     cluster.commit(&updated(size, "v0", 50)).await.expect("it is accepted");
     converged(&cluster, "web", size.into()).await;
     let text = updated(size, "v1", 50);

@@ -22,7 +22,7 @@ pub(crate) async fn run() -> Vec<Row> {
     if std::process::Command::new("etcd").arg("--version").output().is_err() {
         return vec![row(
             "replicated write of 256 B, ratio to etcd",
-            "≤ 1.0 and ≥ 1.0",
+            "≤ 0.6 and ≥ 2.5",
             "etcd is not installed".into(),
         )];
     }
@@ -49,12 +49,12 @@ pub(crate) async fn run() -> Vec<Row> {
     vec![
         row(
             "replicated write of 256 B, 1 client, p50, ratio to etcd (median of 7, in turns)",
-            "≤ 1.0",
+            "≤ 0.6",
             format!("{:.2} ({:.2} ms to {:.2} ms)", median(&mut alone), middle(0), middle(1)),
         ),
         row(
             "the same with 64 clients, writes per second, ratio to etcd",
-            "≥ 1.0",
+            "≥ 2.5",
             format!("{:.2} ({:.0} to {:.0})", median(&mut crowd), middle(2), middle(3)),
         ),
     ]

@@ -227,13 +227,15 @@ async fn an_ensemble_loses_machines_grows_and_shrinks_and_no_write() {
     said("the leader was lost with its disk, and another machine has its place and its data", began);
 
     // Every member, one after another, as in a rollout: the leader gives its vote back first, like everybody else.
+    // `INFRAKIT_TEST_ROUNDS=20` replaces as many.
+    let rounds = std::env::var("INFRAKIT_TEST_ROUNDS").map_or(3, |it| it.parse().expect("a number"));
     let began = Instant::now();
-    for last in three {
+    for last in three.into_iter().cycle().take(rounds) {
         let member = Description { id: lab.machine(last).into(), ..members[usize::from(last) - 11].clone() };
         lab.client.flavors("").drain(&Lab::properties(), &member).await.expect("two are enough");
         lab.replace(last, &three).await;
     }
-    said("all three were replaced", began);
+    said(&format!("{rounds} were replaced"), began);
 
     let began = Instant::now();
     let new = [lab.make(14, &five).await, lab.make(15, &five).await];
