@@ -88,7 +88,7 @@ pub async fn start(
     config: Config,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> Result<Running, Error> {
-    let thread = ReplicaThread::new()?;
+    let thread = ReplicaThread::start().await?;
     let Listeners { network, monitor, mux } = Listeners::bind(&config).await?;
     let Started { replica, tls, dial, me, new_authority, network, local } =
         replica::start(&config, network, &thread).await?;

@@ -4,7 +4,8 @@ use std::convert::Infallible;
 use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
-use tokio::runtime::{Handle, Runtime};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
@@ -14,37 +15,42 @@ use crate::error::Error;
 
 /// A thread for the replica and the servers: heartbeats, votes and replies never wait behind the reconcilers,
 /// however large a listing they read, and do not move between threads.
-pub(crate) struct ReplicaThread(Option<Runtime>);
+///
+/// Its tasks run in the order in which they were woken, so all requests that have arrived are read before the log is written,
+/// and share one write, one message and one sync. tokio's scheduler for several threads runs the task that was woken last first,
+/// even with one worker, and took each request to the disk by itself.
+pub(crate) struct ReplicaThread {
+    handle: Handle,
+    /// The thread ends when this is dropped.
+    _alive: oneshot::Sender<()>,
+}
 
 impl ReplicaThread {
-    pub(crate) fn new() -> Result<Self, Error> {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name("replica")
-            .enable_all()
-            .build()
-            .map_err(|error| Error::new("a thread cannot be started", error, ""))?;
-        Ok(Self(Some(runtime)))
+    pub(crate) async fn start() -> Result<Self, Error> {
+        let ((alive, dropped), (started, handle)) = (oneshot::channel(), oneshot::channel());
+        // A runtime may not be dropped within another, so it is made on its own thread.
+        let run = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => {
+                drop(started.send(Ok(runtime.handle().clone())));
+                let _ = runtime.block_on(dropped);
+                runtime.shutdown_background();
+            }
+            Err(error) => drop(started.send(Err(error))),
+        };
+        let failed = |error: std::io::Error| Error::new("a thread cannot be started", error, "");
+        std::thread::Builder::new().name("replica".into()).spawn(run).map_err(failed)?;
+        Ok(Self { handle: handle.await.expect("it answers either way").map_err(failed)?, _alive: alive })
     }
 
     pub(crate) fn spawn<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
-        self.0.as_ref().expect("it is taken only when it is dropped").spawn(work)
+        self.handle.spawn(work)
     }
 
     pub(crate) async fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> T {
         self.spawn(work).await.expect("it is neither cancelled nor does it panic")
-    }
-}
-
-impl Drop for ReplicaThread {
-    fn drop(&mut self) {
-        // Not from within a runtime's own thread, which may not wait.
-        if let Some(runtime) = self.0.take() {
-            runtime.shutdown_background();
-        }
     }
 }
 

@@ -31,7 +31,8 @@ const FORWARDED: &str = "infrakit-forwarded";
 /// Connections to the other managers.
 #[derive(Clone)]
 pub(super) struct Forward {
-    replica: Replica,
+    /// This is cloned several times for each call, and a replica has dozens of parts.
+    replica: Arc<Replica>,
     role: watch::Receiver<Role>,
     dial: Secure,
     channels: Arc<Mutex<Channels>>,
@@ -42,7 +43,7 @@ type Channels = BTreeMap<NodeId, (String, Channel)>;
 
 impl Forward {
     pub(super) fn new(replica: Replica, role: watch::Receiver<Role>, dial: Secure) -> Self {
-        Self { replica, role, dial, channels: Arc::default() }
+        Self { replica: Arc::new(replica), role, dial, channels: Arc::default() }
     }
 
     /// Puts the layer before a service.
