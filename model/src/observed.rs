@@ -2,6 +2,7 @@
 
 mod backoff;
 mod compared;
+mod compressed;
 mod health;
 mod listing;
 mod view;
@@ -14,6 +15,7 @@ use crate::ids::{InstanceRef, IntentId, LogIndex, PluginName, Revision, Slot};
 use crate::time::Timestamp;
 
 pub use backoff::{Absence, Backoff, Trouble, Unsure};
+pub use compressed::Compressed;
 pub use health::{Health, HealthSample};
 pub use listing::{Description, InstanceState, Item, Items, Listing, ListingHistory, RunStatus};
 pub use view::{Scope, Seen, View};

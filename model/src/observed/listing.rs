@@ -7,6 +7,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use super::compared::changes;
+use super::compressed::Compressed;
 use crate::ids::{GroupId, InstanceId, LogIndex, LogicalId};
 use crate::limits::MANY_GONE;
 use crate::part::Opaque;
@@ -16,32 +17,40 @@ use crate::time::Timestamp;
 
 /// One instance as its plugin describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Description<T = Tags> {
+pub struct Description<T = Tags, P = Opaque> {
     pub id: InstanceId,
     pub logical_id: Option<LogicalId>,
     pub tags: T,
-    pub properties: Option<Opaque>,
+    pub properties: Option<P>,
     /// Whether it runs, when its plugin says so.
     pub state: Option<InstanceState>,
 }
 
 /// A description as a listing keeps it.
-pub type Item = Description<Packed>;
+pub type Item = Description<Packed, Compressed>;
 
 /// The instances of a listing. One that is made by changing the one before shares the rest with it, and all work on it goes
 /// with the size of the change.
 pub type Items = OrdMap<InstanceId, Arc<Item>>;
 
-impl<T> Description<T> {
-    fn with_tags<U>(&self, tags: U) -> Description<U> {
+impl<T, P> Description<T, P> {
+    fn with<U, Q>(&self, tags: U, properties: impl Fn(&P) -> Q) -> Description<U, Q> {
         let (id, logical_id) = (self.id.clone(), self.logical_id.clone());
-        Description { id, logical_id, tags, properties: self.properties.clone(), state: self.state.clone() }
+        let properties = self.properties.as_ref().map(properties);
+        Description { id, logical_id, tags, properties, state: self.state.clone() }
     }
 }
 
 impl Description {
+    /// As a listing keeps it.
     pub fn pack(&self) -> Arc<Item> {
-        Arc::new(self.with_tags(Packed::from(&self.tags)))
+        self.pack_like(None)
+    }
+
+    /// The same in less memory, if `other` has similar properties.
+    pub fn pack_like(&self, other: Option<&Item>) -> Arc<Item> {
+        let like = other.and_then(|it| it.properties.as_ref());
+        Arc::new(self.with(Packed::from(&self.tags), |it| Compressed::of(it, like)))
     }
 
     /// These as a listing has them. Of several with one id, the last holds.
@@ -52,7 +61,7 @@ impl Description {
 
 impl Item {
     pub fn unpack(&self) -> Description {
-        self.with_tags(self.tags.unpack())
+        self.with(self.tags.unpack(), Compressed::text)
     }
 
     /// The group that it is tagged with.

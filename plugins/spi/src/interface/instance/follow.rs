@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use model::InstanceId;
-use model::observed::{Item, Items};
+use model::observed::{Compressed, Item, Items};
 use model::tags::Tags;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
@@ -103,7 +103,8 @@ impl Follower {
         }
         for item in &reply.descriptions {
             let item = listing::instance(item).map_err(|why| format!("a change cannot be read: {why}"))?;
-            let item = shared(item.pack(), &self.earlier);
+            let neighbour = self.items.get_prev(&item.id).or_else(|| self.items.get_next(&item.id));
+            let item = shared(item.pack_like(neighbour.map(|(_, it)| &**it)), &self.earlier);
             self.bytes += bytes_of(item.clone());
             self.bytes -= self.items.insert(item.id.clone(), item).map_or(0, bytes_of);
         }
@@ -124,7 +125,7 @@ fn shared(item: Arc<Item>, known: &Items) -> Arc<Item> {
 }
 
 fn bytes_of(item: Arc<Item>) -> usize {
-    item.id.as_str().len() + item.tags.len() + item.properties.as_ref().map_or(0, |it| it.as_json().len())
+    item.id.as_str().len() + item.tags.len() + item.properties.as_ref().map_or(0, Compressed::bytes)
 }
 
 fn too_many() -> String {
@@ -158,6 +159,7 @@ struct Reader<'a> {
     items: HashMap<InstanceId, Arc<Item>>,
     by_text: HashMap<u64, Arc<Item>>,
     without_id: Vec<String>,
+    last: Option<Arc<Item>>,
 }
 
 impl<'a> Reader<'a> {
@@ -168,6 +170,7 @@ impl<'a> Reader<'a> {
             items: HashMap::with_capacity(many),
             by_text: HashMap::with_capacity(many),
             without_id: Vec::new(),
+            last: None,
         }
     }
 
@@ -182,13 +185,15 @@ impl<'a> Reader<'a> {
                 let text = String::from_utf8_lossy(text);
                 let raw = serde_json::from_str(&text)
                     .map_err(|error| format!("the answer is not JSON-RPC: {error}"))?;
-                listing::instance(raw).map(|it| shared(it.pack(), &self.before.items))
+                listing::instance(raw)
+                    .map(|it| shared(it.pack_like(self.last.as_deref()), &self.before.items))
             }
         };
         match read {
             Ok(item) => {
                 self.items.insert(item.id.clone(), item.clone());
-                self.by_text.insert(hash, item);
+                self.by_text.insert(hash, item.clone());
+                self.last = Some(item);
             }
             Err(why) => self.without_id.push(why),
         }
