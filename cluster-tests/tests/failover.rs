@@ -111,6 +111,20 @@ async fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot
     let mut cluster = Cluster::of(3).await;
     cluster.commit(&group("web", 3, "v1")).await.expect("it is accepted");
     cluster.settles("web", 3).await;
+    // More than a megabyte that it has already.
+    for key in 0..25 {
+        let value: Vec<String> = (0..7_000).map(|n| format!("{key}.{n}")).collect();
+        cluster.set(&format!("large{key}"), &value.join(" ")).await.expect("it is stored");
+    }
+    let caught_up = async |cluster: &Cluster| {
+        let status = cluster.status().await?;
+        status.nodes.iter().all(|node| node.lag == Some(0)).then_some(())
+    };
+    // How far is committed goes to a follower with the next entry, and to its disk with the one after.
+    for _ in 0..3 {
+        cluster.set("small", "").await.expect("it is stored");
+        until("all have it", async || caught_up(&cluster).await).await;
+    }
     let follower = (cluster.leader().await + 1) % 3;
     cluster.kill(follower);
     // More than a snapshot every 5,000 entries and the 10,000 that are kept behind it.
@@ -133,11 +147,12 @@ async fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot
     cluster.until_voters(3).await;
     // With the other follower gone, the one that was behind must vote and lead or follow correctly.
     let other = (0..3).find(|i| *i != follower && *i != 0).unwrap_or(0);
-    until("it has caught up", async || {
-        let status = cluster.status().await?;
-        status.nodes.iter().all(|node| node.lag.is_some_and(|lag| lag < 10)).then_some(())
-    })
-    .await;
+    until("it has caught up", async || caught_up(&cluster).await).await;
+    let logs: String = (0..3).map(|i| cluster.manager(i).log()).collect();
+    let line = logs.lines().find(|it| it.contains("lacks of a snapshot")).expect("a snapshot was sent");
+    let number =
+        |name| line.split(' ').find_map(|it| it.strip_prefix(name)?.parse::<u64>().ok()).expect(line);
+    assert!(number("sent=") + 500_000 < number("bytes="), "what it had was sent again: {line}");
     cluster.kill(other);
     let request = pb::GetVariableRequest { key: "k63".into() };
     let read = cluster.client().call(async |c| c.variables().get(request.clone()).await).await;

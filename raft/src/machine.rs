@@ -14,7 +14,7 @@ use tokio::sync::{broadcast, watch};
 
 use crate::divergence::Digests;
 use crate::published::Published;
-use crate::store::Db;
+use crate::store::{Blocking, Db};
 use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
 use crate::{codec, snapshot};
 
@@ -194,7 +194,7 @@ impl RaftStateMachine<Types> for Machine {
         let events = codec::decode_events(&data)?;
         let stored = Snapshot { meta: meta.clone(), snapshot: data };
         let db = self.db.clone();
-        off_thread(db.clone(), move || snapshot::store(&db, &stored)).await?;
+        Blocking::beside(&db).run(move || snapshot::store(&db, &stored)).await?;
         self.state = state;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -205,7 +205,7 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
         let db = self.db.clone();
-        off_thread(db.clone(), move || snapshot::load(&db)).await
+        Blocking::beside(&db).run(move || snapshot::load(&db)).await
     }
 }
 
@@ -223,7 +223,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let (db, state, meta) = (self.db.clone(), self.state.clone(), self.meta.clone());
         let events = self.events.clone();
-        off_thread(db.clone(), move || {
+        Blocking::beside(&db).run(move || {
             if let Err(broken) = state.check() {
                 tracing::error!(%broken, "the state contradicts itself: a defect of this program, or bad memory");
             }
@@ -233,15 +233,4 @@ impl RaftSnapshotBuilder<Types> for Builder {
         })
         .await
     }
-}
-
-/// A disk blocks; the runtime's own threads must not.
-async fn off_thread<T: Send + 'static>(
-    db: Db,
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    if !db.blocks() {
-        return work();
-    }
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }

@@ -18,6 +18,7 @@ use crate::identity::Identity;
 use crate::machine::Raft;
 use crate::proto::peers_server::{Peers, PeersServer};
 use crate::replica::Replica;
+use crate::snapshot::difference::Pieces;
 use crate::types::{Snapshot, Types};
 use crate::wire::{DIGESTED_BY, LARGEST_MESSAGE, VERSION};
 use crate::{Application, JoinHandler, PeerIdentity, proto as pb, snapshot};
@@ -123,6 +124,13 @@ impl PeerService {
             last_log_id: None,
             agreed: self.replica.peers.agreed.tell(),
         })
+    }
+
+    /// The pieces of its state, which seldom changes while it waits for a snapshot.
+    async fn own_pieces(&self) -> Result<Pieces, Status> {
+        let state = self.replica.published().state;
+        let cut = move || Ok(Pieces::of(&codec::encode_snapshot(&state, []).into()));
+        self.replica.blocking.run(cut).await.map_err(stopped)
     }
 
     /// A leader that transfers leadership has given up its lease first.
@@ -295,6 +303,12 @@ impl Peers for PeerService {
         Ok(Response::new(pb::TransferReply { refused }))
     }
 
+    async fn pieces(&self, request: Request<pb::PiecesRequest>) -> Result<Response<pb::PiecesReply>, Status> {
+        let (_, extensions, request) = request.into_parts();
+        self.check(request.header, &extensions)?;
+        Ok(Response::new(pb::PiecesReply { digests: self.own_pieces().await?.digests() }))
+    }
+
     async fn install_snapshot(
         &self,
         request: Request<Streaming<pb::SnapshotChunk>>,
@@ -305,12 +319,15 @@ impl Peers for PeerService {
         self.check(head.header.take(), &extensions)?;
         let vote = codec::from_vote(head.vote.ok_or_else(|| Corrupt::missing("vote"))?);
         let mut data = BytesMut::from(&first.data[..]);
+        let pieces = self.own_pieces().await?;
         while let Some(chunk) = chunks.message().await? {
-            if (data.len() + chunk.data.len()) as u64 > head.bytes {
+            let piece = pieces.data(chunk)?;
+            if (data.len() + piece.len()) as u64 > head.bytes {
                 return Err(Status::invalid_argument("the snapshot is longer than announced"));
             }
-            data.extend_from_slice(&chunk.data);
+            data.extend_from_slice(&piece);
         }
+        drop(pieces);
         let data: Bytes = data.freeze();
         snapshot::check(&head, &data)?;
         let snapshot = Snapshot { meta: snapshot::meta(head)?, snapshot: data };

@@ -1,6 +1,8 @@
 //! The clients of the peers: three connections for each, so that a large snapshot or a long append never
 //! delays a heartbeat.
 
+mod pace;
+
 use std::collections::BTreeMap;
 use std::error::Error as StdError;
 use std::future::Future;
@@ -22,7 +24,6 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetworkFactory};
 use rand::RngExt;
 use tokio::sync::watch;
-use tokio::time::Instant;
 use tonic::Status;
 
 use crate::acks::Acks;
@@ -40,18 +41,15 @@ use crate::proto::peers_client::PeersClient;
 use crate::published::Published;
 use crate::reason::Reason;
 use crate::rng::Source;
+use crate::snapshot::difference;
+use crate::store::Blocking;
 use crate::types::{Snapshot, Types, Vote};
 use crate::wire::{DIGESTED_BY, LARGEST_MESSAGE, VERSION};
 use crate::{Dial, Line, proto as pb, snapshot};
+use pace::{Progress, hold_back, spaced};
 
 /// Timeout for the digests of a peer.
 const COMPARED_IN: Duration = Duration::from_secs(3);
-
-/// The size of one chunk of a snapshot; the next is read only when the window opens.
-const CHUNK: usize = 1 << 20;
-
-/// How long a leader may delay the commit index; further entries carry it along.
-const HELD: Duration = Duration::from_millis(2);
 
 /// How long a stream that begins with entries may take to be accepted: they may be megabytes, and openraft allows as much as
 /// for a heartbeat.
@@ -63,6 +61,8 @@ pub(crate) struct Peers {
     dial: Arc<dyn Dial>,
     known: watch::Receiver<Published>,
     heard: Heard,
+    progress: Progress,
+    blocking: Blocking,
 }
 
 /// What this replica has heard from and of its peers; its service for them shares it.
@@ -99,8 +99,9 @@ impl Peers {
         dial: Arc<dyn Dial>,
         known: watch::Receiver<Published>,
         heard: Heard,
+        blocking: Blocking,
     ) -> Self {
-        Self { identity, dial, known, heard }
+        Self { identity, dial, known, heard, progress: Progress::default(), blocking }
     }
 
     fn peer(&self, target: u64, node: &BasicNode) -> Peer {
@@ -113,7 +114,13 @@ impl Peers {
             now: Mutex::default(),
         };
         let header = header(&self.identity, target);
-        Peer { header, line, heard: self.heard.clone() }
+        Peer {
+            header,
+            line,
+            heard: self.heard.clone(),
+            progress: self.progress.clone(),
+            blocking: self.blocking,
+        }
     }
 }
 
@@ -153,6 +160,8 @@ pub(crate) struct Peer {
     header: pb::Header,
     line: PeerLine,
     heard: Heard,
+    progress: Progress,
+    blocking: Blocking,
 }
 
 /// The connection to a peer, which follows its address.
@@ -251,42 +260,35 @@ fn append_result(reply: pb::AppendReply) -> Result<StreamAppendResult<Types>, Co
     })
 }
 
-/// Delays a request with nothing but a new commit index: usually the next one with entries carries it too,
-/// which halves the messages for a single write.
-fn hold_back<S>(requests: S) -> impl Stream<Item = AppendEntriesRequest<Types>>
-where
-    S: Stream<Item = AppendEntriesRequest<Types>> + Unpin,
-{
-    struct Held {
-        request: AppendEntriesRequest<Types>,
-        until: Instant,
-    }
-    // The first one of a stream finds the end of the peer's log.
-    let begin = (requests.fuse(), None::<Held>, true);
-    stream::unfold(begin, |(mut requests, mut held, first)| async move {
-        let sent = loop {
-            let next = match &held {
-                None => requests.next().await,
-                Some(Held { until, .. }) => tokio::select! {
-                    biased;
-                    next = requests.next() => next,
-                    () = tokio::time::sleep_until(*until) => break held?.request,
-                },
-            };
-            match next {
-                Some(request) if request.entries.is_empty() && !first => {
-                    let until = held.map_or_else(|| Instant::now() + HELD, |before| before.until);
-                    held = Some(Held { request, until });
-                }
-                Some(request) => break request,
-                None => break held?.request,
-            }
-        };
-        Some((sent, (requests, None, false)))
-    })
-}
-
 impl Peer {
+    /// Sends what the peer lacks of a snapshot.
+    async fn send(
+        &self,
+        vote: Vote,
+        snapshot: Snapshot,
+    ) -> Result<tonic::Response<pb::SnapshotReply>, Status> {
+        let mut client = self.line.client().map_err(Status::unavailable)?;
+        let known = match client.pieces(pb::PiecesRequest { header: Some(self.header()) }).await {
+            Ok(reply) => reply.into_inner().digests,
+            // An older program.
+            Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
+            Err(status) => return Err(status),
+        };
+        let Snapshot { meta, snapshot: data } = snapshot;
+        let cut = move || Ok((snapshot::head(&meta, &data), difference::chunks(&data, known)));
+        let (head, chunks) = self.blocking.run(cut).await?;
+        let sent: usize = chunks.iter().map(|it| it.data.len()).sum();
+        tracing::info!(
+            to = self.header.to,
+            bytes = head.bytes,
+            sent,
+            "sending what a manager lacks of a snapshot"
+        );
+        let head = pb::SnapshotHead { header: Some(self.header()), vote: Some(codec::vote(&vote)), ..head };
+        let first = pb::SnapshotChunk { head: Some(head), ..Default::default() };
+        client.install_snapshot(stream::iter(std::iter::once(first).chain(chunks))).await
+    }
+
     /// Sends requests as they come, and returns the responses in order.
     fn stream<'s>(
         &self,
@@ -299,9 +301,11 @@ impl Peer {
         let (known, peer) = (self.heard.agreed.clone(), NodeId(header.to));
         let (clocks, processes) = (self.heard.clocks.clone(), self.heard.processes.clone());
         let (speaks, detector) = (processes.clone(), self.heard.detector.clone());
+        let (progress, declared) = (self.progress.clone(), self.line.known.clone());
+        let (spare, is_spare) = watch::channel(false);
         async move {
             // It is asked again after its end, when it has not even a first request.
-            let mut input = Box::pin(input.fuse());
+            let mut input = Box::pin(spaced(input, is_spare).fuse());
             // openraft's pause after a failure is in here: a line that cannot even be made would never come to
             // ask for a request, and would be made again at once, and again.
             let first = input.next().await;
@@ -337,7 +341,14 @@ impl Peer {
                 unanswered.is_answered(!matches!(result, Err(StreamAppendError::HigherVote(_))));
                 match &result {
                     Ok(Some(matching)) => {
-                        matched.fetch_max(matching.index, Ordering::SeqCst);
+                        let before = matched.fetch_max(matching.index, Ordering::SeqCst);
+                        // The first reply of a stream may be to a heartbeat.
+                        if (1..matching.index).contains(&before) {
+                            // While members change, these are not quite those of Raft, which costs a pause at worst.
+                            let voters = declared.borrow().state.voters().collect();
+                            let now = progress.is_spare(peer, *matching, &voters);
+                            spare.send_if_modified(|was| std::mem::replace(was, now) != now);
+                        }
                         known.acknowledged(peer, matching.index, told.load(Ordering::SeqCst));
                     }
                     // openraft would not bear it.
@@ -415,19 +426,8 @@ impl RaftNetworkV2<Types> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let mut head = snapshot::head(&snapshot.meta, &snapshot.snapshot);
-        head.header = Some(self.header());
-        head.vote = Some(codec::vote(&vote));
-        let first = pb::SnapshotChunk { head: Some(head), data: Bytes::new() };
-        let data = snapshot.snapshot;
-        let pieces = (0..data.len()).step_by(CHUNK).map(move |at| {
-            let end = (at + CHUNK).min(data.len());
-            pb::SnapshotChunk { head: None, data: data.slice(at..end) }
-        });
-        let chunks = stream::iter(std::iter::once(first).chain(pieces));
-        let mut client = self.line.client().map_err(|error| Unreachable::new(&Corrupt(error)))?;
         let reply = tokio::select! {
-            reply = tokio::time::timeout(option.hard_ttl(), client.install_snapshot(chunks)) => reply,
+            reply = tokio::time::timeout(option.hard_ttl(), self.send(vote, snapshot)) => reply,
             closed = cancel => return Err(closed.into()),
         };
         let reply = match reply {

@@ -6,6 +6,7 @@ use model::failpoints::{Protection, is_left_out};
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 
 use crate::identity::Identity;
+use crate::wire::ENTRIES_AT_ONCE;
 
 /// The election timing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -81,6 +82,7 @@ impl Profile {
             removed_leader_step_down: StepDownPolicy::Never,
             // The followers sync while the leader does.
             broadcast_submitted_on_append: Some(true),
+            max_payload_entries: ENTRIES_AT_ONCE as u64,
             install_snapshot_timeout: 30_000,
             // A follower that is a little behind is served from the log.
             snapshot_policy: SnapshotPolicy::LogsSinceLast(5_000),

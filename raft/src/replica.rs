@@ -27,6 +27,7 @@ use crate::line::Dial;
 use crate::log_store::{LogStore, Sync};
 use crate::machine::{History, Machine, Raft, Readers};
 use crate::peers::{self, Heard, Peers};
+use crate::store::Blocking;
 use crate::types::Types;
 use crate::wire::LARGEST_ENTRY;
 use crate::{Identity, Profile, Published, codec};
@@ -76,6 +77,7 @@ pub struct Replica {
     digests: Digests,
     dial: Arc<dyn Dial>,
     open: Weak<()>,
+    pub(crate) blocking: Blocking,
     sync_seconds: Histogram,
     pub(crate) peers: Heard,
     /// They end with the last clone; their own clones have none.
@@ -94,7 +96,7 @@ impl Replica {
         let stopped = |error: &dyn std::fmt::Display| Error::Fatal(error.to_string());
         let config = profile.config(&identity).validate().map_err(|error| stopped(&error))?;
         let digests = Digests::default();
-        let open = disk.db.is_open();
+        let (open, blocking) = (disk.db.is_open(), Blocking::beside(&disk.db));
         let (machine, readers) =
             Machine::open(disk.db.clone(), digests.clone()).map_err(|error| stopped(&error))?;
         let log = LogStore::open(disk.db, sync).map_err(|error| stopped(&error))?;
@@ -102,7 +104,7 @@ impl Replica {
         let agreed = Agreed::of_this(identity.node, log.last_index(), log.synced_index());
         let known = readers.declared.clone();
         let heard = Heard::nothing(agreed, profile);
-        let network = Peers::new(identity.clone(), dial.clone(), known, heard.clone());
+        let network = Peers::new(identity.clone(), dial.clone(), known, heard.clone(), blocking);
         let raft = Raft::new(identity.node.0, Arc::new(config), network, log, machine)
             .await
             .map_err(|error| stopped(&error))?;
@@ -125,6 +127,7 @@ impl Replica {
             digests,
             dial,
             open,
+            blocking,
             sync_seconds,
             peers: heard,
             _tasks: Arc::default(),
@@ -445,17 +448,13 @@ fn follow_role(raft: &Raft, me: NodeId) -> watch::Receiver<Role> {
 
 /// Why the replica has failed; none while it runs.
 fn follow_failure(raft: &Raft) -> watch::Receiver<Option<String>> {
-    let mut metrics = raft.metrics();
+    let (metrics, mut seldom) = (raft.metrics(), raft.server_metrics());
     let (failures, watch) = watch::channel(None);
     tokio::spawn(async move {
-        loop {
-            if let Err(fatal) = &metrics.borrow_watched().running_state {
-                failures.send_replace(Some(fatal.to_string()));
-                return;
-            }
-            if metrics.changed().await.is_err() {
-                return;
-            }
+        // Both end with openraft's core, and those with the reason change several times for each entry.
+        while seldom.changed().await.is_ok() {}
+        if let Err(fatal) = &metrics.borrow_watched().running_state {
+            failures.send_replace(Some(fatal.to_string()));
         }
     });
     watch

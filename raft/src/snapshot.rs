@@ -1,5 +1,7 @@
 //! A stored snapshot: the whole state, what it covers, and a digest that detects damage.
 
+pub(crate) mod difference;
+
 use std::io;
 
 use bytes::Bytes;
@@ -20,7 +22,8 @@ pub(crate) fn store(db: &Db, snapshot: &Snapshot) -> io::Result<()> {
 /// As it is stored.
 pub(crate) fn written(snapshot: &Snapshot) -> Vec<u8> {
     let head = head(&snapshot.meta, &snapshot.snapshot);
-    pb::SnapshotChunk { head: Some(head), data: snapshot.snapshot.clone() }.encode_to_vec()
+    pb::SnapshotChunk { head: Some(head), data: snapshot.snapshot.clone(), known: Bytes::new() }
+        .encode_to_vec()
 }
 
 /// Reads the stored snapshot. Damage is an error, never an empty state.

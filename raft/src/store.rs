@@ -47,6 +47,30 @@ pub(crate) trait Store: Send + Sync {
     fn is_open(&self) -> Weak<()>;
 }
 
+/// Where work is done that blocks, which the runtime's own threads must not.
+#[derive(Clone, Copy)]
+pub(crate) enum Blocking {
+    OffThread,
+    /// In simulated time, a thread would run beside the clock.
+    Inline,
+}
+
+impl Blocking {
+    pub(crate) fn beside(db: &Db) -> Self {
+        if db.blocks() { Self::OffThread } else { Self::Inline }
+    }
+
+    pub(crate) async fn run<T: Send + 'static>(
+        self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        match self {
+            Self::OffThread => tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?,
+            Self::Inline => work(),
+        }
+    }
+}
+
 /// Changes that belong together.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Batch(Vec<Op>);

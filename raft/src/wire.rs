@@ -15,5 +15,8 @@ pub(crate) const LARGEST_MESSAGE: usize = 16 << 20;
 /// The largest entry: what is larger could never be sent, and would keep everything after it from being written.
 pub(crate) const LARGEST_ENTRY: usize = 14 << 20;
 
+/// The most entries in one append.
+pub(crate) const ENTRIES_AT_ONCE: usize = 300;
+
 /// The name of the gRPC service for peers.
 pub const SERVICE: &str = "infrakit.raft.v1.Peers";

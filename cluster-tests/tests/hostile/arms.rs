@@ -16,7 +16,7 @@ use crate::wire::{self, unary};
 /// How many kinds of attempts there are.
 pub(crate) const KINDS: u64 = 11;
 
-const METHODS: [&str; 12] = [
+const METHODS: [&str; 13] = [
     "/infrakit.v1.Groups/Commit",
     "/infrakit.v1.Groups/Destroy",
     "/infrakit.v1.Variables/Set",
@@ -27,6 +27,7 @@ const METHODS: [&str; 12] = [
     "/infrakit.raft.v1.Peers/Append",
     "/infrakit.raft.v1.Peers/Vote",
     "/infrakit.raft.v1.Peers/TransferLeader",
+    "/infrakit.raft.v1.Peers/Pieces",
     "/infrakit.raft.v1.Peers/InstallSnapshot",
     "/infrakit.raft.v1.Peers/Digests",
 ];
