@@ -1,4 +1,4 @@
-# Three machines by Terraform. Each is a file in /tmp here; docs/terraform.md says how they become those of a provider.
+# Three machines by Terraform. Each is a file in /tmp here; docs/plugins/terraform.md says how they become those of a provider.
 kind: group
 metadata:
   name: machines
