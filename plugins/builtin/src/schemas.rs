@@ -109,7 +109,7 @@ fn cases(kind: &str) -> Option<Case> {
         "vagrant" => (
             "vagrant",
             &[r#"{"Box": "x"}"#, r#"{"Box": "x", "CPUs": 2, "Memory": 512, "Options": {"a": 1}}"#],
-            &["{}", r#"{"Box": ""}"#, r#"{"Box": "x", "Memry": 1}"#, r#"{"Box": "x", "CPUs": "2"}"#],
+            &["{}", r#"{"Box": ""}"#, r#"{"Box": "x", "CPUs": "2"}"#],
         ),
         "vanilla" => (
             "vanilla",

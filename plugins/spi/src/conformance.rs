@@ -6,7 +6,7 @@
 mod flavor;
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use model::observed::Items;
 use model::plugin::PluginClass;
@@ -113,7 +113,12 @@ pub async fn instances(client: &Client, subtype: &str, properties: &Opaque) -> R
         return report;
     };
     let mark = format!("{:016x}", rand::random::<u64>());
-    let bench = Bench { plugin: client.instances(subtype), properties: properties.clone(), mark };
+    let bench = Bench {
+        plugin: client.instances(subtype),
+        properties: properties.clone(),
+        mark,
+        repeats: hello.class().dedupes(),
+    };
     let mut follower = hello.serves(interface::CHANGES, subtype).then(Follower::default);
     let mut follow = async |report: &mut Report, check| {
         if let Some(follower) = &mut follower {
@@ -136,7 +141,14 @@ struct Bench<P> {
     properties: Opaque,
     /// The tag value of every instance of this run; only these are destroyed.
     mark: String,
+    /// Whether the plugin says that a call may be repeated with its token.
+    repeats: bool,
 }
+
+/// A call that has taken so long and has no outcome was too short for its provider.
+const SLOW_CALL: Duration = Duration::from_secs(5);
+/// How long a provider may take for one instance.
+const SLOW_PROVIDER: Duration = Duration::from_secs(15 * 60);
 
 const MARK: &str = "infrakit.conformance";
 
@@ -169,7 +181,32 @@ impl<P: Instances> Bench<P> {
     }
 
     async fn make(&self, spec: &InstanceSpec) -> Result<InstanceId, String> {
-        self.plugin.provision(spec, &Call::default()).await.map_err(|error| format!("Provision: {error}"))
+        self.make_by(spec, Call::default()).await
+    }
+
+    async fn make_by(&self, spec: &InstanceSpec, mut call: Call) -> Result<InstanceId, String> {
+        if self.repeats {
+            call.token.get_or_insert_with(|| format!("conf-{:016x}", rand::random::<u64>()));
+        }
+        let made = self.patiently(|| self.plugin.provision(spec, &call)).await;
+        made.map_err(|error| format!("Provision: {error}"))
+    }
+
+    /// Repeats a call while its provider is still at work, as managers do: real machines take longer than a call may.
+    async fn patiently<T, F>(&self, call: impl Fn() -> F) -> Result<T, crate::Error>
+    where
+        F: Future<Output = Result<T, crate::Error>>,
+    {
+        let first = Instant::now();
+        loop {
+            let began = Instant::now();
+            let result = call().await;
+            let is_unsure = result.as_ref().is_err_and(|it| it.class == crate::Class::Unsure);
+            if !(self.repeats && is_unsure && began.elapsed() >= SLOW_CALL && first.elapsed() < SLOW_PROVIDER)
+            {
+                return result;
+            }
+        }
     }
 
     async fn list(&self, more: &[(&str, &str)]) -> Result<Vec<Description>, String> {
@@ -178,7 +215,8 @@ impl<P: Instances> Bench<P> {
     }
 
     async fn destroy(&self, id: &InstanceId) -> Result<(), String> {
-        let destroyed = self.plugin.destroy(id, "terminate", &Call::default()).await;
+        let call = Call::default();
+        let destroyed = self.patiently(|| self.plugin.destroy(id, "terminate", &call)).await;
         destroyed.map_err(|error| format!("Destroy: {error}"))
     }
 
@@ -393,8 +431,7 @@ impl<P: Instances> Bench<P> {
             let epoch = Epoch { cluster: self.mark.clone(), lineage: 1, term };
             Call { epoch: Some(epoch), ..Call::default() }
         };
-        let newer = self.plugin.provision(&self.spec(&[]), &of_term(2)).await;
-        let id = newer.map_err(|error| format!("Provision: {error}"))?;
+        let id = self.make_by(&self.spec(&[]), of_term(2)).await?;
         self.destroy(&id).await?;
         self.is_refused("deposed", of_term(1)).await
     }
@@ -408,8 +445,7 @@ impl<P: Instances> Bench<P> {
         let token = format!("conf-{}", self.mark);
         let spec = self.spec(&[(tags::INTENT, &token)]);
         let call = Call { token: Some(token.clone()), ..Call::default() };
-        let first =
-            self.plugin.provision(&spec, &call).await.map_err(|error| format!("Provision: {error}"))?;
+        let first = self.make_by(&spec, call.clone()).await?;
         let again =
             self.plugin.provision(&spec, &call).await.map_err(|error| format!("the repeat: {error}"))?;
         let listed = self.list(&[(tags::INTENT, &token)]).await?.len();

@@ -2,6 +2,7 @@
 //!
 //! Each is a directory ([`machine`]), and is named after its token (class A).
 
+mod job;
 mod machine;
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use model::tags::Tags;
 use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use spi::{
     Call, Class, Error, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema, Scripts, Setup,
     Turns,
@@ -25,7 +26,8 @@ use template::{Pass, Scope};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
-use machine::{Machine, Making};
+use job::Progress;
+use machine::Machine;
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
@@ -39,7 +41,7 @@ pub const KIND: Kind = Kind {
         },
         KindOption {
             key: "template",
-            summary: "a template of the Vagrantfile: a file or a URL [default: one for VirtualBox and libvirt]",
+            summary: "a template of the Vagrantfile: a file or a URL [default: one for VirtualBox, libvirt and Docker]",
             variable: Some("INFRAKIT_VAGRANT_TEMPLATE_URL"),
         },
         KindOption {
@@ -61,6 +63,7 @@ pub const KIND: Kind = Kind {
 /// What a Vagrantfile is made of. A template may use more than these.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schemars(extend("additionalProperties" = true))]
 struct Properties {
     /// The box, or whatever the template makes a machine of.
     #[schemars(length(min = 1))]
@@ -118,8 +121,20 @@ struct Machines {
     turns: Turns,
 }
 
-fn read(properties: &Opaque) -> Result<Properties, Error> {
-    let read: Properties = spi::properties::read_opaque("vagrant", properties)?;
+/// What a template sees as `.Properties`. A field that neither the plugin knows nor the template names is refused.
+fn read(properties: &Opaque, template: &str) -> Result<Map<String, Value>, Error> {
+    let mut given: Value = spi::properties::read_opaque("vagrant", properties)?;
+    let known = spi::properties::fields_of::<Properties>();
+    let is_the_templates = |key: &str| {
+        let actions = template.split("{{").skip(1).filter_map(|it| it.split("}}").next());
+        let mut words = actions.flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && !"_-".contains(c)));
+        !known.iter().any(|it| it.eq_ignore_ascii_case(key)) && words.any(|it| it == key)
+    };
+    let mut all = Map::new();
+    if let Value::Object(given) = &mut given {
+        (all, *given) = std::mem::take(given).into_iter().partition(|(key, _)| is_the_templates(key));
+    }
+    let read: Properties = spi::properties::read_opaque("vagrant", &Opaque::from_json(given.to_string()))?;
     // It becomes a part of a program.
     let plain = |c: char| c.is_alphanumeric() || "-_./:+~@%".contains(c);
     if read.r#box.is_empty() || !read.r#box.chars().all(plain) {
@@ -129,7 +144,11 @@ fn read(properties: &Opaque) -> Result<Properties, Error> {
         );
         return Err(Error::invalid(why));
     }
-    Ok(read)
+    all.insert("Box".into(), read.r#box.into());
+    all.insert("CPUs".into(), read.cpus.unwrap_or(2).into());
+    all.insert("Memory".into(), read.memory.unwrap_or(512).into());
+    all.insert("Options".into(), read.options.into_iter().collect());
+    Ok(all)
 }
 
 /// What a machine says of itself is what Vagrant calls by these words.
@@ -159,7 +178,8 @@ impl Machines {
 
     fn find(&self, id: &InstanceId) -> Result<Option<Machine>, Error> {
         let plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
-        if !id.as_str().starts_with("instance-") || !id.as_str().chars().all(plain) {
+        let is_named = ["instance-", "infrakit-"].iter().any(|it| id.as_str().starts_with(it));
+        if !is_named || !id.as_str().chars().all(plain) {
             return Ok(None);
         }
         Machine::read(id, self.home.join(id.as_str()))
@@ -177,19 +197,11 @@ impl Machines {
 
     /// The Vagrantfile of a machine.
     async fn file(&self, spec: &InstanceSpec) -> Result<String, Error> {
-        let properties = read(&spec.properties)?;
+        let properties = read(&spec.properties, &self.template)?;
         let address = spec.logical_id.as_ref().and_then(|it| it.as_str().parse::<IpAddr>().ok());
         let network =
             address.map_or_else(|| ", type: \"dhcp\"".to_owned(), |address| format!(", ip: \"{address}\""));
-        let values = serde_json::json!({
-            "Properties": {
-                "Box": properties.r#box,
-                "CPUs": properties.cpus.unwrap_or(2),
-                "Memory": properties.memory.unwrap_or(512),
-                "Options": properties.options,
-            },
-            "NetworkOptions": network,
-        });
+        let values = serde_json::json!({"Properties": properties, "NetworkOptions": network});
         let scope = Scope::default().context(template::Value::from(values)).pass(Pass::Strict);
         let rendered = Scripts::Anywhere.render_text("str://Vagrantfile", self.template.clone(), scope).await;
         rendered.map(|it| it.text)
@@ -199,11 +211,25 @@ impl Machines {
         self.states.lock().expect("nobody panics while holding the states").remove(id);
     }
 
+    /// Removes the files of a machine whose destruction has outlasted its call. What fails is tried at the next look.
+    async fn sweep(&self, machine: &Machine) {
+        let until = Instant::now() + PATIENCE;
+        let turn = self.turns.turn(machine.id.as_str(), until).await;
+        if turn.is_some() && machine.destruction() == Ok(Progress::Done) {
+            let _ = machine.destroy(&self.program, until).await;
+            self.forget(&machine.id);
+        }
+    }
+
     /// Asks Vagrant how each machine is, for as long as the plugin runs.
     async fn watch(self: Arc<Self>, every: Duration) {
         loop {
             for machine in self.all().unwrap_or_default() {
-                if machine.making() != Ok(Making::Ended) {
+                if machine.making() != Ok(Progress::Done) {
+                    continue;
+                }
+                if machine.destruction() == Ok(Progress::Done) {
+                    self.sweep(&machine).await;
                     continue;
                 }
                 // Another machine of this name has another directory.
@@ -234,10 +260,11 @@ impl Machines {
         let known =
             self.states.lock().expect("nobody panics while holding the states").get(&machine.id).cloned();
         Ok(Some(match machine.making()? {
-            Making::Ordered | Making::UnderWay | Making::Failed(_) => return Ok(None),
+            Progress::NotBegun | Progress::UnderWay | Progress::Failed(_) => return Ok(None),
+            Progress::Done if machine.destruction()? == Progress::Done => return Ok(None),
             // Somebody else has removed it.
-            Making::Ended if known.as_deref() == Some("not_created") => return Ok(None),
-            Making::Ended => {
+            Progress::Done if known.as_deref() == Some("not_created") => return Ok(None),
+            Progress::Done => {
                 let status = known.as_deref().map_or(Some(RunStatus::Running), status);
                 (status.unwrap_or(RunStatus::Unknown), String::new())
             }
@@ -248,7 +275,7 @@ impl Machines {
 #[async_trait]
 impl Instances for Machines {
     async fn validate(&self, properties: &Opaque) -> Result<(), Error> {
-        read(properties).map(drop)
+        read(properties, &self.template).map(drop)
     }
 
     async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
@@ -265,17 +292,23 @@ impl Instances for Machines {
         };
         loop {
             match machine.made(until).await.map_err(Error::unsure)? {
-                Making::Ended => return Ok(id),
-                Making::Ordered if Instant::now() < until => {
+                Progress::Done if machine.destruction().map_err(Error::unsure)? == Progress::NotBegun => {
+                    return Ok(id);
+                }
+                Progress::Done => {
+                    machine.destroy(&self.program, until).await.map_err(Error::unsure)?;
+                    return Err(Error::unsure(format!("vagrant: an earlier {id} is destroyed first")));
+                }
+                Progress::NotBegun if Instant::now() < until => {
                     if let Err(error) = machine.begin(&self.program, self.provider.as_deref()) {
                         machine::remove(&machine.dir).map_err(Error::unsure)?;
                         return Err(error);
                     }
                 }
-                Making::Ordered | Making::UnderWay => {
+                Progress::NotBegun | Progress::UnderWay => {
                     return Err(Error::unsure(format!("vagrant: {id} is still being made")));
                 }
-                Making::Failed(why) => {
+                Progress::Failed(why) => {
                     let class = match machine.destroy(&self.program, until).await {
                         Ok(true) => Class::Exhausted,
                         Ok(false) | Err(_) => Class::Unsure,

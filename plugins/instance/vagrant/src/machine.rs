@@ -6,43 +6,34 @@
 //! instance-N/machine.json   what was asked for
 //! instance-N/up             what `vagrant up` tells; locked as long as it runs, whoever has begun it
 //! instance-N/ended          its exit code, once it has ended
+//! instance-N/destroy        the same two of `vagrant destroy`
+//! instance-N/destroyed
 //! ```
+//!
+//! Docker's InfraKit called it `infrakit-N`, and wrote `tags` and `ip` once the machine was up. Those are read, too.
 //!
 //! Vagrant itself says of a machine whose boot script was broken off that it was provisioned: only `ended` tells.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::time::Duration;
 
-use model::InstanceId;
+use model::{InstanceId, Opaque};
 use spi::{Class, Error, InstanceSpec};
-use tokio::process::Command;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::Instant;
 
-const LOOKS_EVERY: Duration = Duration::from_millis(100);
+use crate::job::{Job, Progress};
+
 /// What the name of a directory begins with that is not whole yet, or not any more.
 pub(crate) const PART: &str = ".part-";
-/// How much of what Vagrant tells is an error message.
-const LAST_LINES: usize = 5;
+/// The file in which Docker's InfraKit kept the tags.
+const OLD_TAGS: &str = "tags";
 
 pub(crate) struct Machine {
     pub(crate) id: InstanceId,
     pub(crate) dir: PathBuf,
     pub(crate) spec: InstanceSpec,
-}
-
-/// How far the making of a machine is.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Making {
-    /// Nobody has begun it.
-    Ordered,
-    UnderWay,
-    Ended,
-    /// Why there is no machine, or half of one.
-    Failed(String),
 }
 
 pub(crate) fn failed(path: &Path, error: impl std::fmt::Display) -> Error {
@@ -56,15 +47,32 @@ pub(crate) fn remove(dir: &Path) -> Result<(), Error> {
     }
 }
 
+/// The text of a file; none if there is no such file.
+fn text(path: &Path) -> Result<Option<String>, Error> {
+    match fs::read_to_string(path) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        text => text.map(Some).map_err(|error| failed(path, error)),
+    }
+}
+
 impl Machine {
     /// Reads the machine in a directory; none if there is no such machine.
     pub(crate) fn read(id: &InstanceId, dir: PathBuf) -> Result<Option<Self>, Error> {
-        let path = dir.join("machine.json");
-        let text = match fs::read_to_string(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            text => text.map_err(|error| failed(&path, error))?,
+        let (ours, old) = (dir.join("machine.json"), dir.join(OLD_TAGS));
+        let spec = if let Some(text) = text(&ours)? {
+            spi::instance_spec_from_json(&text).map_err(|error| failed(&ours, error))?
+        } else if let Some(tags) = text(&old)? {
+            let tags: Option<_> = serde_json::from_str(&tags).map_err(|error| failed(&old, error))?;
+            InstanceSpec {
+                properties: Opaque::null(),
+                tags: tags.unwrap_or_default(),
+                init: String::new(),
+                logical_id: text(&dir.join("ip"))?.map(|it| it.trim().into()),
+                attachments: Vec::new(),
+            }
+        } else {
+            return Ok(None);
         };
-        let spec = spi::instance_spec_from_json(&text).map_err(|error| failed(&path, error))?;
         Ok(Some(Self { id: id.clone(), dir, spec }))
     }
 
@@ -95,98 +103,58 @@ impl Machine {
         spi::replace_file(&path, &text).map_err(|error| failed(&path, error))
     }
 
-    fn log(&self) -> Result<File, Error> {
-        let path = self.dir.join("up");
-        let file = OpenOptions::new().read(true).append(true).create(true).open(&path);
-        file.map_err(|error| failed(&path, error))
+    fn up(&self) -> Job<'_> {
+        Job { dir: &self.dir, verb: "up", ended: "ended" }
     }
 
-    pub(crate) fn making(&self) -> Result<Making, Error> {
-        let path = self.dir.join("up");
-        let ended = fs::read_to_string(self.dir.join("ended")).unwrap_or_default();
-        let said = match File::open(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Making::Ordered),
-            log => log.map_err(|error| failed(&path, error))?,
-        };
-        match said.try_lock_shared() {
-            // Something that was left running may hold it for ever.
-            Err(TryLockError::WouldBlock) if ended.is_empty() => return Ok(Making::UnderWay),
-            Err(TryLockError::Error(error)) => return Err(failed(&path, error)),
-            Ok(()) | Err(TryLockError::WouldBlock) => {}
+    pub(crate) fn making(&self) -> Result<Progress, Error> {
+        if self.dir.join(OLD_TAGS).exists() && self.id.as_str().starts_with("infrakit-") {
+            return Ok(Progress::Done);
         }
-        let said = fs::read_to_string(&path).unwrap_or_default();
-        let last: Vec<&str> = said.lines().filter(|it| !it.trim().is_empty()).collect();
-        let last = last[last.len().saturating_sub(LAST_LINES)..].join(" ");
-        Ok(match ended.trim() {
-            "0" => Making::Ended,
-            "" if !self.is_begun() => Making::Ordered,
-            "" => Making::Failed(format!("it was broken off: {last}")),
-            code => Making::Failed(format!("exit code {code}: {last}")),
-        })
-    }
-
-    /// Whether Vagrant has anything of it.
-    fn is_begun(&self) -> bool {
-        self.dir.join(".vagrant").exists()
+        self.up().progress().map_err(|error| failed(&self.dir, error))
     }
 
     /// Has Vagrant make it, unless somebody else does.
     pub(crate) fn begin(&self, vagrant: &Path, provider: Option<&str>) -> Result<(), Error> {
-        let log = self.log()?;
-        match log.try_lock() {
-            Err(TryLockError::WouldBlock) => return Ok(()),
-            locked => locked.map_err(|error| failed(&self.dir, error))?,
-        }
-        let output = || log.try_clone().map_err(|error| failed(&self.dir, error));
-        // The shell goes on when the plugin is killed, and tells the next one how it ended.
-        let mut command = Command::new("sh");
-        command
-            .args(["-c", "\"$@\"; echo $? >ended.part && mv ended.part ended", "sh"])
-            .arg(vagrant)
-            .args(["up", "--no-color"])
-            .args(provider.map(|it| format!("--provider={it}")))
-            .current_dir(&self.dir)
-            .stdin(Stdio::null())
-            .stdout(output()?)
-            .stderr(output()?)
-            .process_group(0);
-        command.spawn().map(drop).map_err(|error| {
-            // Nobody has told anything: it is as if it had not begun.
+        let option = provider.map(|it| format!("--provider={it}"));
+        self.up().begin(vagrant, option.as_deref()).map_err(|error| {
             Error::new(Class::Unavailable, format!("vagrant: `{}`: {error}", vagrant.display()))
         })
     }
 
     /// Waits until nobody makes it any more.
-    pub(crate) async fn made(&self, until: Instant) -> Result<Making, Error> {
-        loop {
-            let making = self.making()?;
-            if making != Making::UnderWay || Instant::now() >= until {
-                return Ok(making);
-            }
-            sleep(LOOKS_EVERY).await;
-        }
+    pub(crate) async fn made(&self, until: Instant) -> Result<Progress, Error> {
+        self.up().wait(until).await.map_err(|error| failed(&self.dir, error))
     }
 
-    /// Destroys it, with what was left half made. False when that takes longer.
+    fn down(&self) -> Job<'_> {
+        Job { dir: &self.dir, verb: "destroy", ended: "destroyed" }
+    }
+
+    /// How far its destruction is, which goes on when no call waits for it.
+    pub(crate) fn destruction(&self) -> Result<Progress, Error> {
+        self.down().progress().map_err(|error| failed(&self.dir, error))
+    }
+
+    /// Destroys it, with what was left half made. False when that takes longer: it goes on, and the next call waits for it.
     pub(crate) async fn destroy(&self, vagrant: &Path, until: Instant) -> Result<bool, Error> {
-        if self.made(until).await? == Making::UnderWay {
+        if self.made(until).await? == Progress::UnderWay {
             return Ok(false);
         }
-        if self.is_begun() {
-            let ended = Command::new(vagrant)
-                .args(["destroy", "--force", "--no-color"])
-                .current_dir(&self.dir)
-                .stdin(Stdio::null())
-                .process_group(0)
-                .output();
-            let Ok(ended) = timeout_at(until, ended).await else { return Ok(false) };
-            let ended = ended.map_err(|error| {
-                Error::new(Class::Unavailable, format!("vagrant: `{}`: {error}", vagrant.display()))
-            })?;
-            if !ended.status.success() {
-                let why =
-                    String::from_utf8_lossy(&ended.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
-                return Err(Error::unsure(format!("vagrant: {}: {why}", self.id)));
+        let job = self.down();
+        let unsure = |error| Error::unsure(failed(&self.dir, error));
+        // Without this, Vagrant has nothing of it.
+        while self.dir.join(".vagrant").exists() {
+            match job.wait(until).await.map_err(unsure)? {
+                Progress::Done => break,
+                Progress::NotBegun if Instant::now() < until => {
+                    job.begin(vagrant, Some("--force")).map_err(unsure)?;
+                }
+                Progress::NotBegun | Progress::UnderWay => return Ok(false),
+                Progress::Failed(why) => {
+                    job.forget().map_err(unsure)?;
+                    return Err(Error::unsure(format!("vagrant: {}: {why}", self.id)));
+                }
             }
         }
         let gone = self.dir.with_file_name(format!("{PART}{}", self.id));

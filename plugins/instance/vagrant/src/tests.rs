@@ -1,4 +1,4 @@
-//! With a stand-in for Vagrant, which needs ten seconds for each machine; and once with itself, where it is installed.
+//! With a stand-in for Vagrant, which needs ten seconds for each machine; `killed_plugins` of the cluster tests has the real one.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -127,4 +127,72 @@ async fn a_machine_that_somebody_else_removed_is_not_listed_any_more() {
         sleep(Duration::from_millis(10)).await;
     }
     watching.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_is_destroyed_although_that_fails_once_and_takes_longer_than_any_call() {
+    let bed = Bed::new();
+    let machines = bed.start();
+    let id = machines.provision(&spec("t-1", ""), &Call::default()).await.expect("it is made");
+    bed.set("stuck");
+    let error = machines.destroy(&id, "terminate", &Call::default()).await.expect_err("it is locked");
+    assert!(error.class == Class::Unsure && error.message.contains("is locked"), "{error}");
+    std::fs::remove_file(bed.0.path().join("stuck")).expect("it was there");
+
+    bed.set("slow");
+    let machine = machines.find(&id).expect("it is read").expect("it is there");
+    let (began, soon) = (Instant::now(), || Instant::now() + Duration::from_millis(200));
+    while !machine.destroy(&machines.program, soon()).await.expect("nothing fails") {
+        assert!(began.elapsed() < Duration::from_secs(20), "every call begins again");
+    }
+    assert_eq!(bed.world(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_template_gets_the_fields_that_it_names_and_others_are_refused() {
+    let bed = Bed::new();
+    let machines = Machines { template: "Size {{ .Properties.Disk }}".into(), ..bed.start() };
+    let with = |field: &str| InstanceSpec {
+        properties: Opaque::from_json(format!(r#"{{"Box": "x", "{field}": "9G"}}"#)),
+        ..spec("t-1", "")
+    };
+    assert_eq!(machines.file(&with("Disk")).await.expect("it is named"), "Size 9G");
+    for other in ["Memry", "Size", "Dis"] {
+        let error = machines.validate(&with(other).properties).await.expect_err("nobody reads it");
+        assert!(error.message.contains(&format!("unknown field `{other}`")), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_of_dockers_infrakit_is_listed_labelled_and_destroyed() {
+    let bed = Bed::new();
+    let machines = bed.start();
+    let dir = machines.home.join("infrakit-4711");
+    std::fs::create_dir_all(dir.join(".vagrant")).expect("a directory");
+    for (name, text) in [("tags", r#"{"a":"1"}"#), ("ip", "10.0.0.7"), (".made", "old")] {
+        std::fs::write(dir.join(name), text).expect("a file");
+    }
+    bed.set("world/old");
+    let (id, call) = (InstanceId::new("infrakit-4711"), Call::default());
+    let more = Tags::from([("b".to_owned(), "2".to_owned())]);
+    machines.label(&id, &more, &call).await.expect("it is there");
+    let listed = machines.describe(&more, false).await.expect("a listing");
+    assert_eq!((listed[0].tags.len(), &listed[0].logical_id), (2, &Some("10.0.0.7".into())));
+    machines.destroy(&id, "terminate", &call).await.expect("it is destroyed");
+    assert!(bed.world() == 0 && !dir.exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_whose_destruction_outlasts_the_call_is_neither_listed_nor_given_out_again() {
+    let bed = Bed::new();
+    let (machines, call) = (bed.start(), Call::default());
+    let id = machines.provision(&spec("t-1", ""), &call).await.expect("it is made");
+    let machine = machines.find(&id).expect("it is read").expect("it is there");
+    let job = crate::job::Job { dir: &machine.dir, verb: "destroy", ended: "destroyed" };
+    job.begin(&machines.program, Some("--force")).expect("it begins");
+    assert_eq!(job.wait(Instant::now() + Duration::from_secs(30)).await.expect("files"), Progress::Done);
+    assert!(machines.describe(&Tags::new(), false).await.expect("a listing").is_empty());
+    machines.provision(&spec("t-1", ""), &call).await.expect_err("that one is gone");
+    machines.provision(&spec("t-1", ""), &call).await.expect("another is made");
+    assert_eq!(bed.world(), 1);
 }
