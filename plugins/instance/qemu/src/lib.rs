@@ -5,6 +5,7 @@
 
 mod machine;
 mod properties;
+mod qmp;
 
 use std::fs::{File, TryLockError};
 use std::path::PathBuf;
@@ -179,6 +180,10 @@ impl Instances for Machines {
     }
 
     async fn destroy(&self, instance: &InstanceId, _: &str, _: &Call) -> Result<(), Error> {
+        // Its disk stays, so the guest is to write what it has. Others do not wait for that.
+        if let Some(named) = self.find(instance)?.filter(|it| it.spec.logical_id.is_some()) {
+            named.shut_down().await;
+        }
         let _turn = self.turn().await?;
         let Some(machine) = self.find(instance)? else {
             // Whoever destroyed it may have been killed before its end.
@@ -206,31 +211,35 @@ impl Instances for Machines {
         let is = |status, message: String| {
             Some(InstanceState { status, ended: false, exit_code: None, since: None, message })
         };
-        let describe = |(id, found): Found| match found {
-            Ok(it) => {
-                let status = if it.process().is_some() { RunStatus::Running } else { RunStatus::Stopped };
-                let shown =
-                    json!({"ports": it.ports, "console": it.dir.join("console"), "qmp": it.dir.join("qmp")});
-                Description {
-                    id,
-                    logical_id: it.spec.logical_id,
-                    tags: it.spec.tags,
-                    properties: properties.then(|| Opaque::from_json(shown.to_string())),
-                    state: is(status, String::new()),
+        let describe = |(id, found): Found| async move {
+            match found {
+                Ok(it) => {
+                    let (status, why) = it.status().await;
+                    let shown = json!({"ports": it.ports, "console": it.dir.join("console"), "qmp": it.dir.join("qmp")});
+                    Description {
+                        id,
+                        logical_id: it.spec.logical_id,
+                        tags: it.spec.tags,
+                        properties: properties.then(|| Opaque::from_json(shown.to_string())),
+                        state: is(status, why),
+                    }
                 }
+                Err(error) => Description {
+                    id,
+                    logical_id: None,
+                    tags: Tags::new(),
+                    properties: None,
+                    state: is(RunStatus::Unknown, error.message),
+                },
             }
-            Err(error) => Description {
-                id,
-                logical_id: None,
-                tags: Tags::new(),
-                properties: None,
-                state: is(RunStatus::Unknown, error.message),
-            },
         };
-        let matches = |it: &Description| wanted.iter().all(|(key, value)| it.tags.get(key) == Some(value));
+        let matches = |it: &Machine| wanted.iter().all(|(key, value)| it.spec.tags.get(key) == Some(value));
         // Whoever is listed counts as made, and what was not started yet is not: the call is repeated that makes it.
-        let all = self.all()?.into_iter().filter(|(_, it)| it.as_ref().map_or(true, Machine::has_run));
-        Ok(all.map(describe).filter(matches).collect())
+        let all = self
+            .all()?
+            .into_iter()
+            .filter(|(_, it)| it.as_ref().map_or(wanted.is_empty(), |it| it.has_run() && matches(it)));
+        Ok(futures_util::future::join_all(all.map(describe)).await)
     }
 }
 

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use model::{InstanceId, LogicalId};
+use model::{InstanceId, LogicalId, RunStatus};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -27,6 +27,7 @@ use tokio::process::Command;
 use tokio::time::{Instant, timeout};
 
 use crate::properties::{self, Properties};
+use crate::qmp;
 
 /// How long it may take to make a disk, which copies nothing.
 const DISK_WITHIN: Duration = Duration::from_secs(10);
@@ -34,6 +35,8 @@ const DISK_WITHIN: Duration = Duration::from_secs(10);
 const STARTS_WITHIN: Duration = Duration::from_secs(10);
 /// How long it may take to write its disks when it is to end.
 const ENDS_WITHIN: Duration = Duration::from_secs(5);
+/// How long a guest may take to shut down: callers wait for 15 s.
+const SHUTS_DOWN_WITHIN: Duration = Duration::from_secs(10);
 const LOOKS_EVERY: Duration = Duration::from_millis(10);
 /// What the name of something begins with that is not whole yet, or not any more. No name of a machine or disk does.
 pub(crate) const PART: &str = ".part-";
@@ -237,6 +240,35 @@ impl Machine {
         add("-netdev", net);
         add("-device", format!("virtio-net-{bus},netdev=net,mac=52:54:00:{a:02x}:{b:02x}:{c:02x}"));
         words
+    }
+
+    /// How it is, and why. QEMU goes on when its guest does not, such as when the disk of the host is full.
+    pub(crate) async fn status(&self) -> (RunStatus, String) {
+        if self.process().is_none() {
+            return (RunStatus::Stopped, String::new());
+        }
+        let said = qmp::execute(&self.dir, "query-status").await.unwrap_or_default();
+        let Some(word) = said["status"].as_str() else {
+            return (RunStatus::Unknown, "its monitor does not answer".to_owned());
+        };
+        let status = match word {
+            "running" => return (RunStatus::Running, String::new()),
+            "guest-panicked" | "internal-error" => RunStatus::Failed,
+            _ => RunStatus::Paused,
+        };
+        (status, format!("QEMU says: {word}"))
+    }
+
+    /// Presses its power button, and waits a while for its end.
+    pub(crate) async fn shut_down(&self) {
+        let began = Instant::now();
+        // That is a part of ACPI.
+        let has_button = properties::read(&self.spec.properties).map_or(true, |it| it.machine != "microvm");
+        if has_button && qmp::execute(&self.dir, "system_powerdown").await.is_some() {
+            while self.process().is_some() && began.elapsed() < SHUTS_DOWN_WITHIN {
+                tokio::time::sleep(LOOKS_EVERY).await;
+            }
+        }
     }
 
     /// Ends its process: the disk is whole then, as after a power cut.

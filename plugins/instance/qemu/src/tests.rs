@@ -113,3 +113,38 @@ async fn what_cannot_be_started_leaves_nothing() {
     assert!(error.expect_err("it is no name").message.contains("cannot be the name of a disk"));
     assert!(status(&machines).await.is_empty());
 }
+
+/// A boot sector that prints `R`, waits for ACPI's power button, prints `D`, and switches the machine off.
+#[cfg(target_arch = "x86_64")]
+const GUEST: [&[u8]; 5] = [
+    b"\xfa\xba\x02\x06\xb8\x00\x01\xef",     // cli; PM1_EN = PWRBTN
+    b"\xba\xf8\x03\xb0R\xee",                // COM1 = 'R'
+    b"\xba\x00\x06\xed\xf6\xc4\x01\x74\xfa", // until PM1_STS & PWRBTN
+    b"\xba\xf8\x03\xb0D\xee",                // COM1 = 'D'
+    b"\xba\x04\x06\xb8\x00\x20\xef\xf4",     // PM1_CNT = SLP_EN; hlt
+];
+
+#[cfg(target_arch = "x86_64")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_guest_that_is_halted_does_not_run_and_one_whose_disk_stays_may_shut_down() {
+    let Some((dir, machines, _)) = bed() else { return };
+    let (image, mut disk) = (dir.path().join("guest.img"), GUEST.concat());
+    disk.resize(1 << 20, 0);
+    disk[510..512].copy_from_slice(b"\x55\xaa");
+    std::fs::write(&image, disk).expect("an image");
+    let spec = spec(&json!({"image": image, "memory": 16}).to_string(), "t-1", Some("db"));
+    let id = machines.provision(&spec, &Call::default()).await.expect("it is made");
+    let (place, console) = (machines.home.join(id.as_str()), dir.path().join("console"));
+    std::fs::hard_link(place.join("console"), &console).expect("it is there");
+    let (began, printed) = (std::time::Instant::now(), || std::fs::read(&console).expect("a file"));
+    while !printed().ends_with(b"R") {
+        assert!(began.elapsed() < Duration::from_secs(60), "it does not boot");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    for (command, then) in [("stop", RunStatus::Paused), ("cont", RunStatus::Running)] {
+        qmp::execute(&place, command).await.expect("it answers");
+        assert_eq!(status(&machines).await, [then]);
+    }
+    machines.destroy(&id, "terminate", &Call::default()).await.expect("it is destroyed");
+    assert!(printed().ends_with(b"RD"));
+}

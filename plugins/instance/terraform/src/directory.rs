@@ -112,7 +112,7 @@ impl Directory {
         spi::replace_file(path, text).map_err(|error| failed(path, error))
     }
 
-    fn write_json(&self, path: &Path, value: &impl serde::Serialize) -> Result<(), Error> {
+    pub(crate) fn write_json(&self, path: &Path, value: &impl serde::Serialize) -> Result<(), Error> {
         let text = serde_json::to_string_pretty(value).map_err(|error| failed(path, error))?;
         self.write(path, &text)
     }
@@ -277,12 +277,17 @@ impl Directory {
 
     /// Terraform's state, where it is a file here and has the form that is known; otherwise only Terraform can tell.
     pub(crate) fn state(&self) -> Option<State> {
+        State::in_file(&self.state_text()?)
+    }
+
+    /// The file of the state, if Terraform keeps it here.
+    pub(crate) fn state_text(&self) -> Option<String> {
         // It keeps another state, or keeps it elsewhere.
         let others = [".terraform/terraform.tfstate", ".terraform/environment"];
         if others.iter().any(|it| self.0.join(it).exists()) {
             return None;
         }
-        State::in_file(&text(&self.0.join("terraform.tfstate")).ok()??)
+        text(&self.0.join("terraform.tfstate")).ok()?
     }
 
     /// A directory for a moment, in which Terraform finds all that it has here but the machines.

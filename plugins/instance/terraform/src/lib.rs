@@ -10,6 +10,7 @@ mod compose;
 mod configuration;
 mod directory;
 mod import;
+mod lineage;
 mod machine;
 mod program;
 mod state;
@@ -28,6 +29,7 @@ use tokio::time::Instant;
 
 use configuration::{Configuration, Fragment, Note, address};
 use directory::{Directory, Entry};
+use program::Terraform;
 use state::State;
 use workshop::Workshop;
 
@@ -56,6 +58,11 @@ pub const KIND: Kind = Kind {
             summary: "how often providers are asked which machines are still there, or `never` [default: 30s]",
             variable: None,
         },
+        KindOption {
+            key: "timeout",
+            summary: "how long one run of Terraform may take before it is interrupted, or `never` [default: 1h]",
+            variable: None,
+        },
     ],
     schema: Schema::of::<Fragment>("1.0.0"),
     make: |setup| Box::pin(async move { make(&setup).await }),
@@ -63,6 +70,8 @@ pub const KIND: Kind = Kind {
 
 /// How often providers are asked, unless it is said. That of Docker's InfraKit.
 const REFRESH: Duration = Duration::from_secs(30);
+/// How long a run may take, unless it is said.
+const TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long a call waits for Terraform: callers wait for 15 s.
 const PATIENCE: Duration = Duration::from_secs(12);
 /// What remains of the caller's time for the reply.
@@ -75,9 +84,11 @@ async fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         NotMade::Options(why.into())
     })?;
     let refresh = setup.period("refresh", REFRESH)?;
+    let longest = setup.period("timeout", TIMEOUT)?;
     let program = PathBuf::from(options.get("program").map_or("terraform", String::as_str));
     let directory = Directory::open(PathBuf::from(dir)).map_err(|error| NotMade::Failed(error.message))?;
-    let workshop = Arc::new(Workshop::new(directory, program, refresh));
+    let terraform = Terraform::new(program, directory.path(), longest);
+    let workshop = Arc::new(Workshop::new(directory, terraform, refresh));
     if let Some(file) = options.get("import") {
         let imports = import::read(Path::new(file)).map_err(|error| NotMade::Options(error.message))?;
         workshop.import(imports).await.map_err(|error| NotMade::Failed(error.message))?;

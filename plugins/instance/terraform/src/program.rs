@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use spi::{Class, Error};
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -21,10 +22,18 @@ const LONGEST_QUESTION: Duration = Duration::from_secs(120);
 /// How often somebody looks whether another run has ended.
 const LOOKS_EVERY: Duration = Duration::from_millis(50);
 const LOG: &str = "infrakit.log";
+/// Has the process of the last run, and was written when that began.
+const PID: &str = "infrakit.pid";
+/// Is there if the last run was interrupted.
+const INTERRUPTED: &str = "infrakit.interrupted";
+/// How long a run may take to write its state when it is interrupted.
+const GRACE: Duration = Duration::from_secs(60);
 
 pub(crate) struct Terraform {
     program: PathBuf,
     directory: PathBuf,
+    /// How long a run may take; none for ever.
+    longest: Option<Duration>,
 }
 
 /// The right to change something.
@@ -38,8 +47,38 @@ pub(crate) struct Answer {
 }
 
 impl Terraform {
-    pub(crate) fn new(program: PathBuf, directory: &Path) -> Self {
-        Self { program, directory: directory.to_owned() }
+    pub(crate) fn new(program: PathBuf, directory: &Path, longest: Option<Duration>) -> Self {
+        Self { program, directory: directory.to_owned(), longest }
+    }
+
+    /// The process of the run that goes on, if that has taken too long.
+    fn overdue(&self) -> Option<Pid> {
+        let path = self.directory.join(PID);
+        let age = std::fs::metadata(&path).ok()?.modified().ok()?.elapsed().ok()?;
+        self.longest.filter(|longest| age > *longest)?;
+        let pid = std::fs::read_to_string(path).ok()?.parse().ok()?;
+        // Another process may have its number by now.
+        let output = std::fs::read_link(format!("/proc/{pid}/fd/1")).ok()?;
+        Pid::from_raw(pid).filter(|_| self.log().canonicalize().is_ok_and(|log| log == output))
+    }
+
+    /// Ends the run that goes on when it has taken too long, whoever has begun it. This never ends itself.
+    async fn supervise<T>(&self) -> T {
+        loop {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let Some(pid) = self.overdue() else { continue };
+            tracing::warn!(
+                "terraform has not ended in time, and is interrupted; `--set timeout=TIME` allows more"
+            );
+            // Once: at a second interrupt it ends without writing its state.
+            if File::create_new(self.directory.join(INTERRUPTED)).is_ok() {
+                let _ = kill_process(pid, Signal::INT);
+            }
+            tokio::time::sleep(GRACE).await;
+            if self.overdue() == Some(pid) {
+                let _ = kill_process_group(pid, Signal::KILL);
+            }
+        }
     }
 
     fn log(&self) -> PathBuf {
@@ -64,6 +103,13 @@ impl Terraform {
 
     /// Waits until nobody else changes anything, whoever has begun that.
     pub(crate) async fn turn(&self) -> Result<Turn, Error> {
+        tokio::select! {
+            turn = self.lock() => turn,
+            never = self.supervise() => never,
+        }
+    }
+
+    async fn lock(&self) -> Result<Turn, Error> {
         let file = OpenOptions::new()
             .read(true)
             .write(true)
@@ -86,7 +132,8 @@ impl Terraform {
     /// What the last run has told.
     pub(crate) fn told(&self, _: &Turn) -> Result<Told, Error> {
         let log = std::fs::read(self.log()).map_err(Error::internal)?;
-        Ok(Told::read(&String::from_utf8_lossy(&log)))
+        let told = Told::read(&String::from_utf8_lossy(&log));
+        Ok(if self.directory.join(INTERRUPTED).exists() { told.interrupted() } else { told })
     }
 
     /// Forgets what the last run has told: it was heeded.
@@ -99,13 +146,23 @@ impl Terraform {
         let Turn(file) = turn;
         let begin = |file: &mut File| {
             file.set_len(0)?;
+            let _ = std::fs::remove_file(self.directory.join(INTERRUPTED));
             file.seek(SeekFrom::Start(0))?;
             Ok((file.try_clone()?, file.try_clone()?))
         };
         let (output, errors) = begin(file).map_err(|error: std::io::Error| self.failed(&error))?;
         let mut command = self.command(&self.directory, words);
         let mut child = command.stdout(output).stderr(errors).spawn().map_err(|error| self.failed(&error))?;
-        child.wait().await.map_err(Error::unsure)?;
+        if let Err(error) =
+            std::fs::write(self.directory.join(PID), child.id().unwrap_or_default().to_string())
+        {
+            tracing::warn!(%error, "{PID} cannot be written, so this run has no timeout");
+        }
+        let ended = tokio::select! {
+            ended = child.wait() => ended,
+            never = self.supervise() => never,
+        };
+        ended.map_err(Error::unsure)?;
         self.told(turn)
     }
 

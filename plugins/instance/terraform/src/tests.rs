@@ -30,8 +30,13 @@ impl Bed {
 
     /// A plugin process, as far as Terraform can tell.
     fn start(&self) -> Machines {
+        self.start_with("terraform".into(), None)
+    }
+
+    fn start_with(&self, program: PathBuf, longest: Option<Duration>) -> Machines {
         let directory = Directory::open(self.terraform()).expect("a directory");
-        let workshop = Arc::new(Workshop::new(directory, "terraform".into(), None));
+        let terraform = Terraform::new(program, directory.path(), longest);
+        let workshop = Arc::new(Workshop::new(directory, terraform, None));
         tokio::spawn(Arc::clone(&workshop).work());
         Machines { workshop }
     }
@@ -346,4 +351,43 @@ async fn machines_of_somebody_else_are_taken_over_whole_or_not_at_all() {
     assert_eq!(machines.describe(&Tags::new(), false).await.expect("a listing").len(), 1);
     let error = import(&whole(1).replace("d-1", "d-9")).await.expect_err("one machine would be two");
     assert!(error.message.contains("m-1 was taken over"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_state_or_another_one_is_not_believed() {
+    let Some(bed) = Bed::new() else { return };
+    let (machines, properties) = (bed.start(), bed.properties("true"));
+    let path = bed.terraform().join("terraform.tfstate");
+    let read = || serde_json::from_slice::<Value>(&std::fs::read(&path).expect("a state")).expect("JSON");
+    made(&machines, "t-1", &properties).await.expect("it is made");
+    let older = read();
+    let second = made(&machines, "t-2", &properties).await.expect("it is made");
+    let (own, mut other) = (read(), older.clone());
+    (other["lineage"], other["serial"]) = (json!("other"), json!(99));
+    for (state, said) in [(older, "went back"), (other, "lineage other")] {
+        std::fs::write(&path, state.to_string()).expect("a file");
+        let error = made(&machines, "t-3", &properties).await.expect_err("it is not believed");
+        assert!(error.class == Class::Unavailable && error.message.contains(said), "{error}");
+        assert_eq!((all(&machines).await.len(), bed.world().len()), (2, 2));
+    }
+    std::fs::write(&path, own.to_string()).expect("a file");
+    gone(&machines, &second).await;
+    assert_eq!(bed.world().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_run_that_takes_too_long_is_interrupted_and_what_it_began_is_removed() {
+    let Some(bed) = Bed::new() else { return };
+    let machines = bed.start_with("terraform".into(), Some(Duration::from_secs(8)));
+    made(&machines, "t-1", &bed.properties("exec sleep 300")).await.expect_err("it is not made");
+    assert!(machines.workshop.done(Instant::now() + Duration::from_secs(50)).await, "it still runs");
+    assert_eq!((all(&machines).await.len(), bed.world().len()), (0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_that_prints_something_else_makes_nothing_and_that_is_said() {
+    let Some(bed) = Bed::new() else { return };
+    let machines = bed.start_with("echo".into(), None);
+    let error = made(&machines, "t-1", &bed.properties("true")).await.expect_err("it is not Terraform");
+    assert!(error.class == Class::Unavailable && error.message.contains("not valid JSON"), "{error}");
 }

@@ -117,6 +117,12 @@ pub(crate) fn validated(answer: &str) -> Result<Vec<Problem>, String> {
 }
 
 impl Told {
+    /// A request that was cancelled is told as failed, though its provider may have accepted it.
+    pub(crate) fn interrupted(mut self) -> Self {
+        self.made.values_mut().filter(|it| **it == Step::Failed).for_each(|it| *it = Step::Asked);
+        self
+    }
+
     pub(crate) fn read(text: &str) -> Self {
         let mut told = Told::default();
         for line in text.lines() {
@@ -200,5 +206,13 @@ mod tests {
         assert!(told.rest.len() <= LAST_WORDS && told.rest.ends_with("{\"type\":\"apply_comp\n"));
         assert_eq!(Told::read("").why("a.1"), "it ended without a reason");
         assert_eq!(Told::read("killed:\n  out of memory").why("a.1"), "killed: out of memory");
+    }
+
+    #[test]
+    fn what_fails_in_an_interrupted_run_may_be_there() {
+        let told =
+            Told::read(r#"{"type":"apply_errored","hook":{"resource":{"addr":"a.b"},"action":"create"}}"#);
+        assert_eq!(told.step("a.b"), Some(Step::Failed));
+        assert_eq!(told.interrupted().step("a.b"), Some(Step::Asked));
     }
 }

@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::configuration::{Configuration, Resources, addresses};
 use crate::directory::{Directory, Entry};
+use crate::lineage;
 use crate::machine::TERRAFORM_DATA;
 use crate::program::{Terraform, Turn};
 use crate::state::State;
@@ -23,8 +24,6 @@ use crate::told::{Step, Told};
 const PLAN: &str = "infrakit.plan";
 /// How long Terraform waits for whoever else holds its state.
 pub(crate) const LOCK: &str = "-lock-timeout=5s";
-/// So many machines do not go at once, unless somebody says so.
-const MANY: usize = 3;
 /// How many refusals are remembered.
 const MOST_REFUSED: usize = 1000;
 /// Why a machine leaves whose place another takes: what may be taken over stays. The first is the word of the protocol.
@@ -37,8 +36,8 @@ pub(crate) struct Workshop {
     pub(crate) terraform: Terraform,
     /// Held while files of machines are read and changed.
     pub(crate) changing: tokio::sync::Mutex<()>,
-    /// As it was at the end of the last round.
-    state: watch::Sender<Option<Arc<State>>>,
+    /// As it was at the end of the last round, or why it was never read.
+    state: watch::Sender<Result<Arc<State>, Error>>,
     /// Why machines were not made, or not destroyed.
     refused: Mutex<BTreeMap<InstanceId, Error>>,
     /// Whose tags have changed since their providers got them.
@@ -57,12 +56,15 @@ struct Rounds {
 }
 
 impl Workshop {
-    pub(crate) fn new(directory: Directory, program: std::path::PathBuf, refresh: Option<Duration>) -> Self {
+    pub(crate) fn new(directory: Directory, terraform: Terraform, refresh: Option<Duration>) -> Self {
         Self {
-            terraform: Terraform::new(program, directory.path()),
+            terraform,
             directory,
             changing: tokio::sync::Mutex::default(),
-            state: watch::Sender::new(None),
+            state: watch::Sender::new(Err(Error::new(
+                Class::Unavailable,
+                "terraform: it has not told its state yet",
+            ))),
             refused: Mutex::default(),
             labelled: Mutex::default(),
             rounds: watch::Sender::new(Rounds { wanted: 1, ..Rounds::default() }),
@@ -85,6 +87,7 @@ impl Workshop {
             if let Err(error) = self.round(is_due).await {
                 tracing::warn!("{error}");
                 self.turn_away(&error).await;
+                self.state.send_modify(|it| *it = it.clone().or(Err(error)));
             }
             if is_due {
                 refreshed = Instant::now();
@@ -119,9 +122,12 @@ impl Workshop {
     /// The state at the end of the last round.
     pub(crate) async fn state(&self, until: Instant) -> Result<Arc<State>, Error> {
         let mut state = self.state.subscribe();
-        let known = timeout_at(until, state.wait_for(Option::is_some)).await;
-        let known = known.ok().and_then(Result::ok).and_then(|it| it.clone());
-        known.ok_or_else(|| Error::new(Class::Unavailable, "terraform: it has not told its state yet"))
+        if state.borrow().is_err() {
+            // What kept it from being read may be over.
+            self.wake();
+        }
+        drop(timeout_at(until, state.wait_for(Result::is_ok)).await);
+        self.state.borrow().clone()
     }
 
     /// Why it was not made, or not destroyed.
@@ -198,7 +204,7 @@ impl Workshop {
 
     fn saw(&self, state: State) -> Arc<State> {
         let state = Arc::new(state);
-        self.state.send_replace(Some(Arc::clone(&state)));
+        self.state.send_modify(|it| *it = Ok(Arc::clone(&state)));
         state
     }
 
@@ -225,18 +231,7 @@ impl Workshop {
         let _changing = self.changing.lock().await;
         let known = self.directory.known()?;
         let all = self.directory.all()?;
-        let here = all.iter().filter(|it| known.contains(it.id.as_str()) && it.leaving.is_none());
-        let (there, gone): (Vec<_>, Vec<_>) =
-            here.partition(|it| it.address().is_none_or(|address| state.has(&address)));
-        if there.is_empty() && gone.len() >= MANY {
-            let why = format!(
-                "terraform: its state has none of the {} machines that it had, and may be another one; put it back, or remove \
-                 infrakit-known.json in {} if they are gone",
-                gone.len(),
-                self.directory.path().display()
-            );
-            return Err(Error::new(Class::Unavailable, why));
-        }
+        lineage::check(&self.directory, &self.terraform, state, &all, &known).await?;
         let mut now = BTreeSet::new();
         for entry in all {
             let (id, is_known) = (&entry.id, known.contains(entry.id.as_str()));
@@ -282,7 +277,8 @@ impl Workshop {
                 self.directory.leave(id, Some(GIVEN_UP))?;
             }
         }
-        if now != known {
+        if now != known || !now.is_empty() && lineage::remembered(&self.directory).is_none() {
+            lineage::remember(&self.directory, &self.terraform).await?;
             self.directory.know(&now)?;
         }
         self.terraform.heed(turn)
