@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use manager::recovery::{self, Survivor};
+use model::Part;
 use serde_json::{Value, json};
 
 use super::backup::NOTHING;
@@ -11,7 +12,7 @@ use super::confirm;
 use super::restore::{check_unused, print_next};
 use crate::global::{Format, Global};
 use crate::output;
-use crate::report::{Failure, REFUSED};
+use crate::report::{self, Failure, REFUSED};
 
 #[derive(Args)]
 pub(crate) struct RecoverArgs {
@@ -87,8 +88,24 @@ pub(crate) async fn run(args: RecoverArgs, global: &Global) -> Result<u8, Failur
     }
     confirm(args.yes, &recovery_effect(&survivor, &me.name), &me.name).await?;
     let dir = survivor.dir.clone();
+    let has_swarm =
+        survivor.holding.state.groups.values().any(|it| makes_swarm_managers(&it.spec.template.flavor));
     let identity = survivor.begin_anew().await?;
-    print_next(&identity, &dir, global)
+    let code = print_next(&identity, &dir, global)?;
+    if has_swarm {
+        report::note(
+            "if the Swarm has lost its majority, too, run `docker swarm init --force-new-cluster` on this machine \
+             first: no node can join it before",
+        );
+    }
+    Ok(code)
+}
+
+/// Whether it is the flavor of Swarm managers, under any name, or has that among its parts.
+fn makes_swarm_managers(flavor: &Part) -> bool {
+    let properties = flavor.properties.as_json().to_ascii_lowercase();
+    properties.contains("\"swarmjoinip\"")
+        && (flavor.plugin.subtype() == "manager" || properties.contains("/manager"))
 }
 
 async fn survivors(args: &RecoverArgs) -> Result<Vec<Survivor>, Failure> {
@@ -172,4 +189,22 @@ fn recovery_effect(survivor: &Survivor, name: &str) -> String {
         held.last.index,
         if others.is_empty() { "none".to_owned() } else { others.join(", ") }
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_who_has_swarm_managers_is_told_how_to_recover_them() {
+        for (plugin, properties, is_told) in [
+            ("swarm/manager", r#"{"SwarmJoinIP": "10.0.0.1"}"#, true),
+            ("combo", r#"[{"Plugin": "s/manager", "Properties": {"SwarmJoinIP": "10.0.0.1"}}]"#, true),
+            ("swarm/worker", r#"{"SwarmJoinIP": "10.0.0.1"}"#, false),
+            ("kubernetes/manager", "{}", false),
+        ] {
+            let flavor = Part { plugin: plugin.into(), properties: model::Opaque::from_json(properties) };
+            assert_eq!(makes_swarm_managers(&flavor), is_told, "{plugin}");
+        }
+    }
 }

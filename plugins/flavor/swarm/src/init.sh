@@ -44,8 +44,8 @@ install_engine() {
 has awk || fail "awk is missing, which puts the engine's labels into its configuration: install it in the image"
 
 member() { [ "$(engine '{{.Swarm.LocalNodeState}}')" = active ]; }
-if [ -z "$JOIN" ] && member && ! engine '{{range .Labels}}{{println .}}{{end}}' | grep -q ^infrakit_link=; then
-  fail "this engine is a node of another Swarm already: run docker swarm leave --force on it if it is to make a new one"
+if member && ! engine '{{range .Labels}}{{println .}}{{end}}' | grep -q ^infrakit_link=; then
+  fail "this engine is a node of another Swarm already: run docker swarm leave --force on it if it is to move"
 fi
 
 # The labels say which machine the node is. They are in place before the engine starts or joins.
