@@ -289,7 +289,7 @@ impl World for Plugins {
         ask.await.map_err(|error| format!("{}: {error}", to.plugin))
     }
 
-    async fn health(&self, flavor: &Part, instance: &Description) -> (Health, String) {
+    async fn health(&self, flavor: &Part, instance: &Description) -> spi::Verdict {
         let ask = async {
             let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
             let _turn = known.checks.turn().await;
@@ -297,12 +297,15 @@ impl World for Plugins {
             let plugin = known.client.flavors(flavor.plugin.subtype());
             let verdict = plugin.healthy(&resolved.part.properties, instance).await;
             let verdict = verdict.map_err(|error| resolved.clean(error))?;
-            Ok::<_, spi::Error>((verdict.health, redacted(&verdict.message, &resolved.held)))
+            Ok::<_, spi::Error>(spi::Verdict {
+                message: redacted(&verdict.message, &resolved.held),
+                ..verdict
+            })
         };
         match ask.await {
             Ok(verdict) => verdict,
             // Unknown is not unhealthy (semantics §8.1, TestHealthError).
-            Err(error) => (Health::Unknown, format!("{}: {error}", flavor.plugin)),
+            Err(error) => spi::Verdict::new(Health::Unknown, format!("{}: {error}", flavor.plugin)),
         }
     }
 

@@ -14,9 +14,8 @@ use model::observed::Items;
 use model::plugin::Guarantees;
 use model::state::TemplateRecord;
 use model::tags::Tags;
-use model::{
-    Description, GroupId, GroupSpec, Health, InstanceId, Outcome, Part, PluginName, Problem, Revision,
-};
+use model::{Description, GroupId, GroupSpec, InstanceId, Outcome, Part, PluginName, Problem, Revision};
+pub use spi::Verdict;
 
 use crate::lease::Lease;
 
@@ -148,7 +147,7 @@ pub trait World: Send + Sync + 'static {
     fn can_update(&self, from: &Part, to: &Part) -> impl Future<Output = Result<bool, String>> + Send;
 
     /// Asks the flavor how an instance is.
-    fn health(&self, flavor: &Part, instance: &Description) -> impl Future<Output = (Health, String)> + Send;
+    fn health(&self, flavor: &Part, instance: &Description) -> impl Future<Output = Verdict> + Send;
 
     /// Asks both plugins of a spec whether they accept it, and gives whatever speaks against it.
     fn validate(&self, spec: &GroupSpec) -> impl Future<Output = Vec<Rejection>> + Send;

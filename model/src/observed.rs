@@ -71,6 +71,8 @@ pub struct Observed {
     pub update_called: BTreeMap<InstanceRef, Timestamp>,
     /// The instance that this leader runs on: of the machines of managers it goes last.
     pub leader_on: Option<InstanceRef>,
+    /// The member of which its flavor has said last that it leads the others: a rollout replaces them before it.
+    pub leading_member: Option<InstanceRef>,
     /// Why the plugins do not accept the spec; empty when they do, or were not asked.
     pub unaccepted: String,
     /// Since when this manager leads: calls of earlier leaders began before.

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use manager::{Listed, Rejection, Told, Work, World};
+use manager::{Listed, Rejection, Told, Verdict, Work, World};
 use model::plugin::{Guarantees, PluginClass};
 use model::state::TemplateRecord;
 use model::tags;
@@ -270,7 +270,7 @@ impl World for Sight {
         Ok(false)
     }
 
-    async fn health(&self, flavor: &Part, instance: &Description) -> (Health, String) {
+    async fn health(&self, flavor: &Part, instance: &Description) -> Verdict {
         self.awake().await;
         tokio::time::sleep(Duration::from_millis(raft::between(1, 20))).await;
         let mut cloud = self.cloud();
@@ -281,10 +281,10 @@ impl World for Sight {
             cloud.broken.insert(format!("{at} was half made, and became a member"));
         }
         let Some(it) = cloud.running().find(|it| it.at == at) else {
-            return (Health::Unknown, String::new());
+            return Verdict::new(Health::Unknown, String::new());
         };
         let healthy = cloud.is_healthy(it, Instant::now());
-        (if healthy { Health::Healthy } else { Health::Unhealthy }, String::new())
+        Verdict::new(if healthy { Health::Healthy } else { Health::Unhealthy }, String::new())
     }
 
     async fn validate(&self, _: &GroupSpec) -> Vec<Rejection> {

@@ -80,7 +80,7 @@ pub(crate) enum InstanceVerb {
     /// Destroy instances by their plugin, or members by the managers
     ///
     /// By its plugin, whoever it belongs to: nobody is drained, and a group fills the slot again. With `--keep-size` or
-    /// `--shrink` the managers drain and destroy members of groups, at once, whatever that costs.
+    /// `--shrink` the managers drain and destroy members of groups; `--keep-size` waits until enough others serve.
     #[command(aliases = ["rm", "delete"])]
     Destroy {
         /// NAME or NAME/TYPE of the plugin; with --keep-size or --shrink, a member: GROUP/SLOT or an id
@@ -160,10 +160,14 @@ pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failu
         InstanceVerb::Destroy { plugin, ids, keep_size, shrink, yes } if keep_size || shrink => {
             let members = Members { members: std::iter::once(plugin).chain(ids).collect() };
             let what = members.members.join(", ");
-            let then = if shrink { "its group gets smaller" } else { "its slot is filled again" };
+            let then = if shrink {
+                "; its group gets smaller"
+            } else {
+                " when its group can spare it; its slot is filled again"
+            };
             confirm(yes, &format!("This destroys {what}"), &what).await?;
             let order_of = if shrink { Order::Shrink } else { Order::Destroy };
-            order(members, order_of, &format!("is drained and destroyed; {then}"), global).await
+            order(members, order_of, &format!("is drained and destroyed{then}"), global).await
         }
         InstanceVerb::Destroy { plugin, ids, .. } if ids.is_empty() => Err(Failure::usage(format!(
             "`{plugin}`: is it a plugin or a member?"

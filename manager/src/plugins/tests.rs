@@ -86,7 +86,7 @@ impl spi::Flavors for Careless {
 
     async fn healthy(&self, properties: &Opaque, _: &Description) -> Result<Verdict, spi::Error> {
         let message = format!("tried {}", properties.as_json());
-        Ok(Verdict { health: Health::Unhealthy, message })
+        Ok(Verdict::new(Health::Unhealthy, message))
     }
 
     async fn drain(&self, properties: &Opaque, _: &Description) -> Result<(), spi::Error> {
@@ -291,7 +291,7 @@ async fn what_plugins_say_of_a_spec_and_of_health_is_told_without_secrets() {
     assert!(message.contains("[secret db]") && !message.contains("horse"), "{message}");
     let bare =
         Description { id: "i-1".into(), logical_id: None, tags: Tags::new(), properties: None, state: None };
-    let (health, message) = stage.plugins.health(&spec().template.flavor, &bare).await;
+    let Verdict { health, message, .. } = stage.plugins.health(&spec().template.flavor, &bare).await;
     assert_eq!(health, Health::Unhealthy);
     assert!(message.contains("[secret db]") && !message.contains("horse"), "{message}");
 }
@@ -311,7 +311,7 @@ async fn nothing_is_done_where_a_plugin_is_not_there() {
     assert!(rejections.iter().any(|it| it.flavor && it.absent), "{rejections:?}");
     let bare =
         Description { id: "i-1".into(), logical_id: None, tags: Tags::new(), properties: None, state: None };
-    let (health, _) = stage.plugins.health(&absent.template.flavor, &bare).await;
+    let Verdict { health, .. } = stage.plugins.health(&absent.template.flavor, &bare).await;
     assert_eq!(health, Health::Unknown, "not to know is not to be ill");
 }
 

@@ -100,7 +100,7 @@ fn holder(it: &Occupied) -> Holder {
 enum Completion {
     Performed(IntentId, Outcome, Arc<Notes>),
     /// How an instance is, and what held its slot when that was asked.
-    Health(InstanceRef, Option<Holder>, Health, String),
+    Health(InstanceRef, Option<Holder>, crate::world::Verdict),
     Tended(InstanceRef, Revision, Upkeep, Result<(), String>),
     /// Whether members of the first template can be brought to the second one.
     Compared(Revision, Revision, Result<bool, String>),

@@ -276,8 +276,8 @@ mod tests {
             Err("not asked here".into())
         }
 
-        async fn health(&self, _: &Part, _: &Description) -> (Health, String) {
-            (Health::Unknown, String::new())
+        async fn health(&self, _: &Part, _: &Description) -> spi::Verdict {
+            spi::Verdict::new(Health::Unknown, String::new())
         }
 
         async fn validate(&self, _: &GroupSpec) -> Vec<Rejection> {

@@ -39,6 +39,8 @@ pub(crate) struct Table {
     pub(crate) instances: Vec<Instance>,
     /// The tags with which the flavor was asked about an instance.
     pub(crate) asked_with: Vec<Tags>,
+    /// Of whom the flavor says that it leads the others.
+    leader: Option<InstanceId>,
     /// In the order in which they began.
     pub(crate) calls: Vec<Call>,
     /// How many there were, at every change of it.
@@ -91,6 +93,7 @@ impl Tabletop {
         let table = Table {
             instances: Vec::new(),
             asked_with: Vec::new(),
+            leader: None,
             calls: Vec::new(),
             census: Vec::new(),
             events: 0,
@@ -456,7 +459,7 @@ impl World for Tabletop {
         }
     }
 
-    async fn health(&self, _: &Part, instance: &Description) -> (Health, String) {
+    async fn health(&self, _: &Part, instance: &Description) -> spi::Verdict {
         let mut call = question(CallKind::Health, Some(&instance.id));
         call.group = instance.tags.get(tags::GROUP).map(GroupId::new);
         let (fate, takes) = self.record(call);
@@ -465,13 +468,14 @@ impl World for Tabletop {
             panic!("told so: the caller has a defect");
         }
         self.touch(|table| table.asked_with.push(instance.tags.clone()));
-        self.touch(|table| match table.script.next_health(&instance.id) {
+        let (health, message) = self.touch(|table| match table.script.next_health(&instance.id) {
             Some(told) => (told, "told so".into()),
             None => match table.living().find(|it| it.id == instance.id) {
                 Some(it) => (table.health_of(it), String::new()),
                 None => (Health::Unknown, "it is not there".into()),
             },
-        })
+        });
+        spi::Verdict { health, message, leads: self.see(|table| table.leader.as_ref() == Some(&instance.id)) }
     }
 
     async fn validate(&self, spec: &GroupSpec) -> Vec<Rejection> {

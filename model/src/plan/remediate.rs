@@ -20,7 +20,7 @@ use crate::time::Timestamp;
 enum Remedy {
     Restart,
     Replace,
-    /// An operator wants it to go at once.
+    /// An operator wants it to go, before there is another.
     Destroy,
     /// An operator wants its work to move away.
     Drain,
@@ -64,7 +64,7 @@ impl<'a> Planner<'a> {
             match remedy {
                 Remedy::Restart => self.restart(&member),
                 Remedy::Replace => self.replace(&member),
-                Remedy::Destroy => self.destroy(&member, Reason::Remediation),
+                Remedy::Destroy => self.destroy_as_ordered(&member),
                 Remedy::Drain => self.drain(&member),
                 Remedy::Activate => self.activate(&member),
             }
@@ -179,6 +179,18 @@ impl<'a> Planner<'a> {
             self.plan.waits.push(Wait::Backoff { slot, until, message: format!("restart: {message}") });
         } else if self.plan.restart.is_empty() {
             self.plan.restart.push(member.instance.clone());
+        }
+    }
+
+    /// As soon as the group can spare it. One by which the group has become smaller is not missed.
+    fn destroy_as_ordered(&mut self, member: &RunningMember<'_>) {
+        let is_missed = member.is_ready() && self.mark_of(member).asked == Some(Asked::Destroy);
+        let going =
+            self.plan.actions.iter().filter_map(Action::destroys_in).count() + self.plan.restart.len();
+        if is_missed && self.group.serving() + self.group.away_at_once() <= self.group.desired() + going {
+            self.plan.waits.push(Wait::OthersAway { slot: member.slot.clone() });
+        } else {
+            self.destroy(member, Reason::Remediation);
         }
     }
 

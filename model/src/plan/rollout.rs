@@ -355,11 +355,12 @@ impl<'a> Planner<'a> {
     }
 
     /// The sick first, for they cost no availability; the machines of managers that stay last, before them the one of the
-    /// leader, and before that those whose new member has failed; then the lowest slots.
+    /// leader and whoever leads the members, and before that those whose new member has failed; then the lowest slots.
     pub(super) fn by_turn(&self, mut outdated: Vec<RunningMember<'a>>) -> Vec<RunningMember<'a>> {
         let failures = |slot: &Slot| self.group.rollout.failures_of(slot);
         outdated.sort_by_cached_key(|it| {
-            let leads = self.observed.leader_on.as_ref() == Some(it.instance);
+            let leaders = [&self.observed.leader_on, &self.observed.leading_member];
+            let leads = leaders.map(|leader| leader.as_ref() == Some(it.instance));
             (self.stays(it.instance), leads, failures(it.slot), !self.is_sick(it), it.slot)
         });
         outdated

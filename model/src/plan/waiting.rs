@@ -364,8 +364,8 @@ impl fmt::Display for Wait {
             ),
             Wait::OthersAway { slot } => write!(
                 f,
-                "the work of the member in slot {slot} moves away as soon as enough others serve: `infrakit instance \
-                 activate` gives others their work again"
+                "the member in slot {slot} is drained as soon as enough others serve: `infrakit instance \
+                 activate` gives others their work again, and `infrakit instance destroy PLUGIN ID` waits for nobody"
             ),
             Wait::Rollout { phase: Phase::Failed { .. }, cause } => write!(
                 f,

@@ -12,7 +12,7 @@ use crate::command::{MemberOrder, Order, Verb};
 use crate::event::{Kind, Sentence};
 use crate::ids::{GroupId, InstanceRef, ObjectKey, Revision, Slot};
 use crate::intent::Reason;
-use crate::remediation::{Asked, Mark};
+use crate::remediation::{Asked, Breaker, Mark};
 use crate::spec::{Allocation, GroupSpec};
 
 impl State {
@@ -111,6 +111,22 @@ impl State {
             context.emit(Some(id), Kind::MemberOrdered, what);
         }
         Answer::Done
+    }
+
+    /// Says when the probes of one flavor begin to fail in all its groups, and when that is over: once, in the group whose
+    /// report has decided it.
+    pub(super) fn after_probes(&self, context: &mut Context<'_>, id: &GroupId, were_failing: bool) {
+        match self.flavor_failing_elsewhere(id) {
+            Some(flavor) if !were_failing => {
+                let what =
+                    format!("nobody is restarted or replaced for it: {}", Breaker::ProbesFail { flavor });
+                context.emit(Some(id), Kind::BreakerOpened, what);
+            }
+            None if were_failing && self.groups.get(id).is_some_and(|it| it.roster.ready() > 0) => {
+                context.emit(Some(id), Kind::BreakerClosed, "its flavor finds members healthy again");
+            }
+            _ => {}
+        }
     }
 }
 

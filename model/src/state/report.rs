@@ -27,6 +27,7 @@ impl State {
         let Some(id) = report.key.as_group() else { return denied(Denial::GroupNotManaged) };
         let mut bounds =
             if report.claims.is_empty() { Bounds::default() } else { self.bounds(context.log.index, &id) };
+        let was_failing = self.flavor_failing_elsewhere(&id);
         let Some(group) = self.groups.get_mut(&id) else {
             return denied(Denial::GroupNotManaged);
         };
@@ -74,6 +75,7 @@ impl State {
             self.groups.remove(&id);
             context.emit(Some(&id), Kind::Object(Verb::Release), left);
         }
+        self.after_probes(context, &id, was_failing.is_some());
         let adopts = report.facts.iter().any(|fact| matches!(fact, Fact::Adopted(_)));
         if adopts && self.level >= 2 {
             self.knows_its_machines();

@@ -207,6 +207,14 @@ impl State {
         !sums.ready.contains_key(flavor) && sums.unhealthy.get(flavor).is_some_and(|it| *it >= MANY)
     }
 
+    /// The flavor of this group, if everybody whom it is asked about is unhealthy, and some of them are in other groups.
+    pub(super) fn flavor_failing_elsewhere(&self, id: &GroupId) -> Option<PluginName> {
+        let group = self.groups.get(id).filter(|it| it.roster.ready() == 0 && it.roster.unhealthy() > 0)?;
+        let (sums, flavor) = (self.groups.sums(), &group.template().template.flavor.plugin);
+        let elsewhere = sums.unhealthy.get(flavor).is_some_and(|all| *all > group.roster.unhealthy());
+        (self.level >= 2 && elsewhere && self.probes_fail(id, &sums)).then(|| flavor.clone())
+    }
+
     /// The limits of the cluster for this group, at this entry of the log.
     pub fn bounds(&self, index: LogIndex, group: &GroupId) -> Bounds {
         let machine =

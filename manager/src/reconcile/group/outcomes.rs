@@ -17,7 +17,7 @@ use model::{
 
 use super::{Completion, FIRST_PAUSE, LAST_PAUSE, Reconciler, Refused, holder};
 use crate::members::is_fresh;
-use crate::world::{Notes, Rejection, Upkeep, World};
+use crate::world::{Notes, Rejection, Upkeep, Verdict, World};
 
 impl<W: World> Reconciler<W> {
     pub(super) fn take_completions(&mut self, group: &GroupState) {
@@ -40,11 +40,14 @@ impl<W: World> Reconciler<W> {
                 }
                 self.on_outcome(id, outcome, group, now);
             }
-            Completion::Health(id, asked, health, message) => {
+            Completion::Health(id, asked, Verdict { health, message, leads }) => {
                 self.asking.remove(&id);
                 // It was asked by another template, or about another instance of this id.
                 if asked.zip(group.occupied(&id)).is_some_and(|(asked, it)| holder(it) != asked) {
                     return;
+                }
+                if leads || self.observed.leading_member.as_ref() == Some(&id) {
+                    self.observed.leading_member = (leads && health == Health::Healthy).then(|| id.clone());
                 }
                 let (health, message) = self.with_its_manager(group, &id, health, message);
                 if health == Health::Healthy && self.is_brought(&id, group) {

@@ -7,7 +7,7 @@ use model::{GroupState, Health, InstanceRef, Millis, Plan, Revision, Slot, Times
 
 use super::{ASKED_AT_ONCE, Completion, Reconciler, holder};
 use crate::reconcile::caught::{DEFECT, caught};
-use crate::world::{Upkeep, World};
+use crate::world::{Upkeep, Verdict, World};
 
 /// How often plugins are asked whether they still accept what is stored: they may have been replaced.
 const ACCEPTED_EVERY: Millis = Millis::seconds(300);
@@ -59,8 +59,8 @@ impl<W: World> Reconciler<W> {
             self.tasks.spawn(async move {
                 let _turn = asks.acquire().await;
                 let said = caught(world.health(&known.template.flavor, &description)).await;
-                let (health, message) = said.unwrap_or_else(|| (Health::Unknown, DEFECT.into()));
-                let _ = completion.send(Completion::Health(instance, asked, health, message));
+                let verdict = said.unwrap_or_else(|| Verdict::new(Health::Unknown, DEFECT.into()));
+                let _ = completion.send(Completion::Health(instance, asked, verdict));
             });
         }
         let upkeep = [

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::{ASKED_AT_ONCE, Completion, Reconciler, is_watched};
 use crate::reconcile::observer::Latest;
-use crate::world::World;
+use crate::world::{Verdict, World};
 
 /// How long the end of one call waits for that of others.
 const TOGETHER: Duration = Duration::from_millis(3);
@@ -95,7 +95,7 @@ impl<W: World> Reconciler<W> {
             };
             // Thousands of members at rest say again and again that they are well: that changes no plan.
             match completion {
-                Some(Completion::Health(id, _, Health::Healthy, _)) if self.is_no_news(group, &id) => {
+                Some(Completion::Health(id, _, verdict)) if self.is_no_news(group, &id, &verdict) => {
                     self.asking.remove(&id);
                 }
                 Some(completion) => {
@@ -119,8 +119,10 @@ impl<W: World> Reconciler<W> {
     }
 
     /// Whether it is known already that this member is well, and nobody wants to know it better.
-    fn is_no_news(&self, group: &GroupState, instance: &InstanceRef) -> bool {
-        !self.observed.health.contains_key(instance)
+    fn is_no_news(&self, group: &GroupState, instance: &InstanceRef, verdict: &Verdict) -> bool {
+        verdict.health == Health::Healthy
+            && verdict.leads == (self.observed.leading_member.as_ref() == Some(instance))
+            && !self.observed.health.contains_key(instance)
             && group.occupied(instance).is_some_and(|it| it.is_ready() && !is_watched(group, it))
     }
 }

@@ -289,3 +289,41 @@ async fn a_drained_member_stays_without_work_until_it_is_given_some() {
     manager.commit(changed).await;
     manager.until_ready("web").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn members_that_an_operator_destroys_go_as_the_group_can_spare_them() {
+    let (world, manager) = impatient(4).await;
+    let (before, counted) = (living(&world), world.see(|table| table.census.len()));
+    let orders = before.iter().map(|it| order(&manager, it, Order::Destroy));
+    assert!(futures_util::future::join_all(orders).await.iter().all(|it| *it == Answer::Done));
+    world.until("all are gone", |table| table.living().all(|it| !before.contains(&it.id))).await;
+    manager.until_ready("web").await;
+    assert_eq!(world.see(|table| table.census[counted..].iter().map(|it| it.living).min()), Some(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn probes_that_fail_in_all_groups_are_an_event_and_so_is_their_end() {
+    let (world, manager) = impatient(1).await;
+    for name in ["a", "b", "c"] {
+        manager.commit(group(name, 1, "v1")).await;
+        manager.until_ready(name).await;
+    }
+    let all = living(&world);
+    for (health, events) in [(Health::Unhealthy, [1, 0]), (Health::Healthy, [1, 1])] {
+        all.iter().for_each(|it| world.is(it, health));
+        pass(600).await;
+        assert_eq!([Kind::BreakerOpened, Kind::BreakerClosed].map(|it| told(&manager, it)), events);
+        assert_eq!(living(&world), all);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_member_that_leads_the_others_is_replaced_last() {
+    let (world, manager) = impatient(3).await;
+    let (before, leader) = (living(&world), holder(&manager, 0));
+    world.leads(&leader);
+    pass(30).await;
+    manager.commit(group("web", 3, "v2")).await;
+    world.until("the leader is gone", |table| table.living().all(|it| it.id != leader)).await;
+    assert!(living(&world).is_disjoint(&before));
+}

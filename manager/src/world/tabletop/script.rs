@@ -185,6 +185,11 @@ impl Tabletop {
         self.tell(|script| script.boots = span);
     }
 
+    /// Its flavor says from now on that this instance leads the others.
+    pub(crate) fn leads(&self, instance: &InstanceId) {
+        self.touch(|table| table.leader = Some(instance.clone()));
+    }
+
     /// Whoever asks about this instance hears this from now on.
     pub(crate) fn is(&self, instance: &InstanceId, health: Health) {
         self.tell(|script| {

@@ -194,14 +194,16 @@ impl Flavors for Combo {
 
     /// The first verdict that is not healthy.
     async fn healthy(&self, properties: &Opaque, instance: &Description) -> Result<Verdict, Error> {
+        let mut leads = false;
         for child in self.children(properties)? {
             let verdict =
                 child.flavor.healthy(&child.properties, instance).await.map_err(of_child(&child.name))?;
             if verdict.health != Health::Healthy {
                 return Ok(Verdict { message: format!("{}: {}", child.name, verdict.message), ..verdict });
             }
+            leads |= verdict.leads;
         }
-        Ok(Verdict::healthy())
+        Ok(Verdict { leads, ..Verdict::healthy() })
     }
 
     /// Drains all of them, even if one fails; all failures are reported.
@@ -300,7 +302,7 @@ mod tests {
         }
 
         async fn healthy(&self, _: &Opaque, _: &Description) -> Result<Verdict, Error> {
-            Ok(Verdict { health: self.1, message: format!("{} says so", self.0) })
+            Ok(Verdict::new(self.1, format!("{} says so", self.0)))
         }
 
         async fn drain(&self, _: &Opaque, _: &Description) -> Result<(), Error> {

@@ -386,7 +386,7 @@ impl Flavors for Nodes {
         let nodes = match known.nodes.recent(&*known.engine).await {
             Ok(nodes) => nodes,
             // That nobody can be asked says nothing about the instance.
-            Err(trouble) => return Ok(Verdict { health: Health::Unknown, message: trouble.to_string() }),
+            Err(trouble) => return Ok(Verdict::new(Health::Unknown, trouble.to_string())),
         };
         known.bury(instance, &nodes, self.engines.config.drain);
         let who = Who::is(instance);

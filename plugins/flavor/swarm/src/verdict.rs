@@ -63,7 +63,7 @@ pub(crate) struct Past {
 
 /// The health of an instance.
 pub(crate) fn judge(role: Role, who: &Who, nodes: &[Node], past: Past) -> Verdict {
-    let verdict = |health, message: String| Verdict { health, message };
+    let verdict = |health, message: String| Verdict::new(health, message);
     let found = who.among(nodes);
     let ready: Vec<&str> =
         found.iter().filter(|node| node.state == State::Ready).map(|node| node.id.as_str()).collect();
@@ -99,7 +99,7 @@ pub(crate) fn judge(role: Role, who: &Who, nodes: &[Node], past: Past) -> Verdic
 fn of_node(role: Role, node: &Node) -> Verdict {
     let verdict = |health, message: String| {
         let message = format!("node {} ({}) {message}", node.id, node.hostname);
-        Verdict { health, message }
+        Verdict::new(health, message)
     };
     match (node.state, role, &node.manager) {
         (State::Down, ..) => {

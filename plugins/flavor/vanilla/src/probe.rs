@@ -136,11 +136,10 @@ impl Watch {
         let since = *first.entry(id.clone()).or_insert_with(Instant::now);
         match result {
             Ok(()) => Verdict::healthy(),
-            Err(message) if since.elapsed() < grace => Verdict {
-                health: Health::Unknown,
-                message: format!("{message} (within the grace period of {grace:?})"),
-            },
-            Err(message) => Verdict { health: Health::Unhealthy, message },
+            Err(message) if since.elapsed() < grace => {
+                Verdict::new(Health::Unknown, format!("{message} (within the grace period of {grace:?})"))
+            }
+            Err(message) => Verdict::new(Health::Unhealthy, message),
         }
     }
 

@@ -85,7 +85,7 @@ impl Members {
 
     /// The ensemble that runs at some of these addresses.
     async fn running(&self, answers: &[(IpAddr, Answer)]) -> Result<Option<Arc<Ensemble>>, Trouble> {
-        match answers.iter().find(|(_, answer)| *answer == Answer::Serves) {
+        match answers.iter().find(|(_, answer)| matches!(answer, Answer::Serves { .. })) {
             Some((address, _)) => self.ensemble(*address, None).await.map(Some),
             None => Ok(None),
         }
@@ -153,7 +153,7 @@ impl Members {
 
     /// The verdict about a member that serves: whether it has a vote. One that has all data gets it here.
     async fn join(&self, properties: &Properties, instance: &Description, address: IpAddr) -> Verdict {
-        let ill = |message: String| Verdict { health: Health::Unhealthy, message };
+        let ill = |message: String| Verdict::new(Health::Unhealthy, message);
         let has_vote = |ensemble: &Ensemble| ensemble.voters().any(|it| it == address);
         if self.known(address).is_some_and(|(it, since)| has_vote(&it) && since.elapsed() < BELIEVED) {
             return Verdict::healthy();
@@ -208,11 +208,14 @@ impl Members {
         let known = self.known(address).map(|(ensemble, _)| ensemble);
         let others = known.iter().flat_map(|it| it.voters()).filter(|it| *it != address);
         let via = match own {
-            Answer::Serves | Answer::Observes | Answer::Unclear(_) => Some(address),
+            Answer::Serves { .. } | Answer::Observes | Answer::Unclear(_) => Some(address),
             // The others know whether it belongs to them.
             Answer::NoQuorum | Answer::Silent(_) => {
                 let answers = self.ask_all(others).await;
-                answers.into_iter().find(|(_, it)| *it == Answer::Serves).map(|(other, _)| other)
+                answers
+                    .into_iter()
+                    .find(|(_, it)| matches!(it, Answer::Serves { .. }))
+                    .map(|(other, _)| other)
             }
         };
         let Some(via) = via else {
@@ -252,7 +255,7 @@ impl Members {
             }
         }
         let answers = self.ask_all(ensemble.voters().filter(|it| *it != address)).await;
-        let serve = answers.iter().filter(|(_, answer)| *answer == Answer::Serves).count();
+        let serve = answers.iter().filter(|(_, answer)| matches!(answer, Answer::Serves { .. })).count();
         let voters = ensemble.voters().count();
         if serve <= voters / 2 {
             let needed = voters / 2 + 1;
@@ -316,7 +319,7 @@ impl Flavors for Members {
 
     async fn healthy(&self, properties: &Opaque, instance: &Description) -> Result<Verdict, Error> {
         let properties = Properties::read(properties)?;
-        let verdict = |health, message: &str| Ok(Verdict { health, message: message.to_owned() });
+        let verdict = |health, message: &str| Ok(Verdict::new(health, message.to_owned()));
         let Some(address) = address_of(instance) else {
             return verdict(
                 Health::Unknown,
@@ -324,7 +327,9 @@ impl Flavors for Members {
             );
         };
         match self.ask(address).await {
-            Answer::Serves => Ok(self.join(&properties, instance, address).await),
+            Answer::Serves { leads } => {
+                Ok(Verdict { leads, ..self.join(&properties, instance, address).await })
+            }
             Answer::Observes => {
                 verdict(Health::Unhealthy, "it is an observer, which has the data and no vote")
             }

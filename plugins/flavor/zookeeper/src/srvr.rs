@@ -11,7 +11,7 @@ use tokio::time::timeout;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Answer {
     /// It leads or follows a leader: there is a quorum.
-    Serves,
+    Serves { leads: bool },
     /// It has the data, and no vote.
     Observes,
     /// It runs, and there is no quorum that it belongs to.
@@ -60,7 +60,7 @@ async fn hear(at: SocketAddr, said: &mut Vec<u8>) -> std::io::Result<()> {
 fn read(text: &str) -> Option<Answer> {
     let whole = &text[..text.rfind('\n')?];
     whole.lines().find_map(|line| match line.trim().strip_prefix("Mode: ") {
-        Some("leader" | "follower") => Some(Answer::Serves),
+        Some(mode @ ("leader" | "follower")) => Some(Answer::Serves { leads: mode == "leader" }),
         Some("observer") => Some(Answer::Observes),
         Some("read-only") => Some(Answer::NoQuorum),
         Some(other) => Some(Answer::Unclear(format!("its mode is `{other}`"))),
@@ -80,8 +80,8 @@ mod tests {
     async fn a_server_is_as_well_as_it_says_and_no_better() {
         let unclear = |why: &str| Answer::Unclear(why.to_owned());
         for (said, answer) in [
-            (FOLLOWER, Answer::Serves),
-            ("Mode: leader\n", Answer::Serves),
+            (FOLLOWER, Answer::Serves { leads: false }),
+            ("Mode: leader\n", Answer::Serves { leads: true }),
             ("This ZooKeeper instance is not currently serving requests\n", Answer::NoQuorum),
             ("Mode: read-only\n", Answer::NoQuorum),
             ("Mode: observer\n", Answer::Observes),

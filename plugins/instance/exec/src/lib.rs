@@ -297,14 +297,14 @@ impl Flavors for Exec {
         let ended = self.call(&words, &input, &Call::default()).await?;
         let health = match ended.code {
             Some(0) => {
-                return Ok(Verdict { health: Health::Healthy, message: ended.output.trim().to_owned() });
+                return Ok(Verdict::new(Health::Healthy, ended.output.trim().to_owned()));
             }
-            Some(UNKNOWN) => return Ok(Verdict { health: Health::Unknown, message: String::new() }),
+            Some(UNKNOWN) => return Ok(Verdict::new(Health::Unknown, String::new())),
             Some(code) if LATER.contains(&code) || SHELL.contains(&code) => Health::Unknown,
             Some(_) => Health::Unhealthy,
             None => Health::Unknown,
         };
-        Ok(Verdict { health, message: ended.why("it says no reason") })
+        Ok(Verdict::new(health, ended.why("it says no reason")))
     }
 
     async fn drain(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {

@@ -154,7 +154,7 @@ async fn an_exit_code_says_what_may_be_done_next() {
         assert_eq!(gone.is_ok(), code == 66, "what is not there is destroyed");
     }
     let healthy = saying(&dir, "echo all is well").healthy(&Opaque::null(), &about).await.expect("a verdict");
-    assert_eq!(healthy, Verdict { health: Health::Healthy, message: "all is well".into() });
+    assert_eq!(healthy, Verdict::new(Health::Healthy, "all is well".into()));
     let nowhere = exec(dir.path().join("nosuch"), DEADLINE);
     let error = nowhere.provision(&spec(&[]), &Call::default()).await.expect_err("there is none");
     assert_eq!(error.class, Class::Unavailable, "nothing was done: {error}");

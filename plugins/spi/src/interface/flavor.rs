@@ -71,12 +71,19 @@ pub struct Verdict {
     pub health: Health,
     /// The reason; may be empty.
     pub message: String,
+    /// Whether it leads the other members of its group. A rollout replaces it last, so that they elect only once.
+    pub leads: bool,
 }
 
 impl Verdict {
+    /// Of a member that does not lead.
+    pub fn new(health: Health, message: String) -> Self {
+        Self { health, message, leads: false }
+    }
+
     /// Healthy, without a message.
     pub fn healthy() -> Self {
-        Self { health: Health::Healthy, message: String::new() }
+        Self::new(Health::Healthy, String::new())
     }
 }
 
@@ -169,6 +176,7 @@ impl Object for Served {
                     r#type: it.r#type,
                     health: number_of(verdict.health),
                     message: verdict.message,
+                    leads: verdict.leads,
                 })
             }
             "Drain" => {
@@ -255,7 +263,7 @@ impl Flavors for Remote {
             .await
             .map_err(|fault| fault.into_error(Class::Internal))?;
         let message = bounds::shorten(reply.message);
-        Ok(Verdict { health: health_of(reply.health), message })
+        Ok(Verdict { health: health_of(reply.health), message, leads: reply.leads })
     }
 
     async fn drain(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
@@ -394,6 +402,9 @@ struct Healthy {
     #[serde(skip_serializing_if = "String::is_empty")]
     #[serde(rename = "Because")]
     message: String,
+    /// An extension, too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    leads: bool,
 }
 
 impl From<&Allocation> for AllocationMethod {
