@@ -166,6 +166,11 @@ impl Client {
     }
 }
 
+/// Whether the plugin lacks a method, which had another name in October 2016 (plugin-protocol §12).
+fn is_older(error: &Error) -> bool {
+    error.message.starts_with("rpc: can't find method")
+}
+
 #[async_trait]
 impl Groups for Remote {
     /// Only the handshake says which there are.
@@ -176,7 +181,11 @@ impl Groups for Remote {
     async fn commit(&self, id: &GroupId, properties: &Opaque, pretend: bool) -> Result<String, Error> {
         let spec = Spec { id: id.to_string(), properties: any(properties) };
         let params = CommitGroup { name: self.reference(), spec, pretend };
-        let reply: Committed = self.ask("Group.CommitGroup", &params).await?;
+        let reply: Committed = match self.ask("Group.CommitGroup", &params).await {
+            // That cannot pretend.
+            Err(error) if is_older(&error) && !pretend => self.ask("Group.WatchGroup", &params).await?,
+            reply => reply?,
+        };
         Ok(bounds::shorten(reply.details))
     }
 
@@ -185,7 +194,10 @@ impl Groups for Remote {
     }
 
     async fn describe(&self, id: &GroupId) -> Result<Members, Error> {
-        let reply: ReadDescribed = self.ask("Group.DescribeGroup", &self.about_group(id)).await?;
+        let reply: ReadDescribed = match self.ask("Group.DescribeGroup", &self.about_group(id)).await {
+            Err(error) if is_older(&error) => self.ask("Group.InspectGroup", &self.about_group(id)).await?,
+            reply => reply?,
+        };
         let ReadShape { instances, converged } = reply.description;
         let instances = instances.into_iter().flatten().map(|it| Arc::new(it.into())).collect();
         Ok(Members { instances, converged })

@@ -96,6 +96,22 @@ impl Client {
 }
 
 impl Stack {
+    /// Whether this manager accepts changes.
+    pub async fn is_leader(&self) -> Result<bool, Error> {
+        let reply: Value = self.0.ask("Manager.IsLeader", &serde_json::Map::new()).await?;
+        Ok(reply["Leader"] == true)
+    }
+
+    /// The leader, as `HOST:PORT`; none if that is not known.
+    pub async fn leader_location(&self) -> Result<Option<String>, Error> {
+        let reply: Value = self.0.ask("Manager.LeaderLocation", &serde_json::Map::new()).await?;
+        let part = |name: &str| reply["Location"][name].as_str().filter(|it| !it.is_empty());
+        // Go takes the host of `localhost:24864` for a scheme.
+        Ok(part("Host")
+            .map(str::to_owned)
+            .or_else(|| Some(format!("{}:{}", part("Scheme")?, part("Opaque")?))))
+    }
+
     /// What is declared.
     pub async fn specs(&self) -> Result<Vec<Value>, Error> {
         let reply: Specs = self.0.ask("Manager.Specs", &serde_json::Map::new()).await?;

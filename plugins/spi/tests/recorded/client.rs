@@ -19,7 +19,7 @@ use crate::transcript::{Exception, exchanges, has, same, tested};
 pub(crate) const FILES: &[&str] =
     &["client-tolerance", "event-sse", "flavor", "handshake", "instance", "l4", "resource"];
 
-const EXCEPTIONS: &[Exception] = &[
+pub(crate) const EXCEPTIONS: &[Exception] = &[
     Exception {
         file: "instance",
         which: Lines(&[15, 16, 17, 50, 51]),

@@ -28,12 +28,12 @@ pub(crate) const FILES: &[&str] = &[
     "legacy-v0.5",
 ];
 
-const NO_GROUPS: &str = "no group of another manager is asked for anything";
+const NO_GROUPS: &str = "managers do not ask that; the command line does, which `remaining` tests";
 const HANDSHAKES: &str = "the handshake is made for every plugin, before its calls";
 const OF_OURS: [&str; 4] = ["Group.", "Updatable.", "Handshake.", "Plugin."];
 
 /// Recorded calls that our client does not make.
-const NOT_CALLED: &[Exception] = &[
+pub(crate) const NOT_CALLED: &[Exception] = &[
     Exception { file: "legacy-v0.1.0", which: Methods(&OF_OURS), why: NO_GROUPS },
     Exception { file: "legacy-v0.3.1", which: Methods(&OF_OURS), why: NO_GROUPS },
     Exception { file: "legacy-v0.5", which: Methods(&OF_OURS), why: NO_GROUPS },
@@ -45,7 +45,7 @@ const NOT_CALLED: &[Exception] = &[
 ];
 
 /// Recorded calls that our server does not answer as they were.
-const NOT_SERVED: &[Exception] = &[
+pub(crate) const NOT_SERVED: &[Exception] = &[
     Exception {
         file: "legacy-pre-hello-nov2017",
         which: Lines(&[1, 2, 3, 4]),
@@ -111,7 +111,7 @@ impl Old {
 }
 
 /// The recorded plugin of that name, behind its old server.
-fn old(directory: &Path, file: &'static str, name: &str) -> Client {
+pub(crate) fn old(directory: &Path, file: &'static str, name: &str) -> Client {
     let mut calls = exchanges(file);
     calls.retain(|it| it.plugin() == name && it.error().is_none_or(|it| !it.contains("can't find")));
     let old = Old { calls, made: Mutex::default() };

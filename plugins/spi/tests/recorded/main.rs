@@ -1,9 +1,10 @@
 //! The recorded exchanges of Docker's InfraKit as tests, each in the direction in which it was recorded: requests to our
-//! server, and replies to our client. What is no test is listed with its reason where it would be one.
+//! server, and replies to our client. Where a direction does not apply, that is listed with its reason, and `remaining` has the other.
 
 mod client;
 mod generations;
 mod plugin;
+mod remaining;
 mod server;
 mod transcript;
 

@@ -156,7 +156,7 @@ impl Flavors for Recorded {
             Some(2) => Health::Unhealthy,
             _ => Health::Unknown,
         };
-        Ok(Verdict { health, message: String::new() })
+        Ok(Verdict::new(health, String::new()))
     }
 
     async fn drain(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {

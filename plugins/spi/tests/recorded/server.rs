@@ -31,7 +31,7 @@ pub(crate) const FILES: &[&str] = &[
     "updatable",
 ];
 
-const EXCEPTIONS: &[Exception] = &[
+pub(crate) const EXCEPTIONS: &[Exception] = &[
     Exception {
         file: "controller",
         which: Plugins(&["resource", "inventory", "pool", "enrollment", "ingress", "gc"]),
