@@ -27,6 +27,7 @@ pub(crate) mod status;
 pub(crate) mod template;
 pub(crate) mod tfstate;
 pub(crate) mod token;
+pub(crate) mod up;
 pub(crate) mod util;
 pub(crate) mod var;
 pub(crate) mod watch;
@@ -140,6 +141,11 @@ pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
     };
     let credentials = context.map(|context| context.credentials()).transpose()?;
     Ok(Client::new(&addresses, credentials.as_ref())?)
+}
+
+/// The host that the user has named, unless that is this machine for certain.
+pub(crate) fn other_host(global: &Global) -> Option<&str> {
+    named_host(global).filter(|it| *it != LOCAL && !it.starts_with(['/', '.']))
 }
 
 pub(crate) fn addresses(host: &str) -> Result<Addresses, Failure> {

@@ -7,6 +7,8 @@ mod escape;
 mod examples;
 mod files;
 mod global;
+mod hosts;
+mod legacy;
 mod manual;
 mod output;
 mod progress;
@@ -17,7 +19,6 @@ mod settings;
 mod tips;
 mod yaml;
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -26,7 +27,7 @@ use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use commands::{
     backup, bootstrap, ca, context, dev, doctor, events, flavor, group, instance, interruptible, login,
     manager, node, object, operator, playbook, plugin, recover, restore, rollout, schema, secret, status,
-    template, tfstate, token, util, var, version, watch, why, x,
+    template, tfstate, token, up, util, var, version, watch, why, x,
 };
 use global::{Format, Global};
 use report::Failure;
@@ -37,12 +38,13 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     manual::complete(command);
-    let arguments: Vec<OsString> = std::env::args_os().collect();
+    let command = command();
+    let arguments = legacy::arguments(&command);
     // Also when they cannot be parsed, so it is looked for as a word.
     let words: Vec<&str> = arguments.iter().filter_map(|it| it.to_str()).collect();
     let asks_for_json = words.windows(2).any(|it| matches!(it, ["-o" | "--output", "json"]))
         || words.iter().any(|it| matches!(*it, "-ojson" | "--output=json"));
-    let command = match settings::configured(command(), &arguments) {
+    let command = match settings::configured(command, &arguments) {
         Ok(command) => command,
         Err(failure) => {
             return report::print(&failure, if asks_for_json { Format::Json } else { Format::Table });
@@ -111,8 +113,12 @@ pub(crate) enum Verb {
     ///
     /// Runs the boot script that the members of the group of managers have, adopts this machine as one of them, declares the
     /// groups, and waits until every member is ready. It may be run again: what is done stays as it is.
-    #[command(alias = "up")]
     Bootstrap(Box<bootstrap::BootstrapArgs>),
+    /// Run one manager and the plugins that some groups need in this process, and commit the groups
+    ///
+    /// As `infrakit plugin start manager`, it keeps its state in $INFRAKIT_HOME/manager, and goes on from there at its next start.
+    /// Groups of earlier starts whose files are not given again wait for their plugins.
+    Up(up::UpArgs),
     /// Run a manager
     #[command(subcommand)]
     Manager(manager::ManagerVerb),
@@ -244,6 +250,7 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
     let global = cli.global;
     match cli.verb {
         Verb::Dev(args) => dev::run(args, &global).await,
+        Verb::Up(args) => up::run(args, &global).await,
         Verb::Template(args) => interruptible(template::run(args, &global)).await,
         Verb::Bootstrap(args) => interruptible(bootstrap::run(*args, &global)).await,
         Verb::Manager(verb) => manager::run(verb, &global).await,

@@ -7,7 +7,8 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{Command, Error};
 
 /// Commands that take something away: whoever means them types them.
-const NEVER: [&str; 12] = [
+const NEVER: [&str; 13] = [
+    "stop",
     "destroy",
     "destroy-strays",
     "free",
@@ -68,11 +69,6 @@ pub(crate) fn mend(error: &mut Error) {
             "`infrakit group free` leaves the instances as they are, `infrakit group destroy` destroys them";
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
-    // As Docker's InfraKit had it, for managers that asked for no login.
-    if usage.contains("infrakit context") && typed == "set" {
-        let tip = "`infrakit login HOST:PORT --as NAME` logs in, and saves that as a context";
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
-    }
 }
 
 #[cfg(test)]
@@ -105,7 +101,6 @@ mod tests {
             (&["grop", "ls"], Some("'group'")),
             (&["group", "remove", "web"], Some("`infrakit group free` leaves the instances")),
             (&["group", "rm", "web"], Some("`infrakit group destroy` destroys them")),
-            (&["remote", "set", "prod", "10.0.0.1:24864"], Some("`infrakit login")),
             (&["group", "destory", "web"], None),
             (&["group", "fre", "web"], None),
             (&["node", "remov", "m2"], None),

@@ -13,8 +13,8 @@ use std::time::Instant;
 
 use api::{Client, proto as pb};
 use clap::Args;
-use model::InstanceId;
 use model::tags::Tags;
+use model::{GroupSpec, InstanceId};
 use pb::member_request::Order;
 use spi::{Call, Instances, interface};
 
@@ -81,7 +81,7 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
     let client = on_this_machine(global)?;
     if !boot.is_done() && !has_groups(&client).await {
         steps.waits("the boot script of this machine runs", "");
-        let prepared = boot::prepared(&seat, &args.options, global).await?;
+        let prepared = boot::prepared(&seat, 0, &args.options, global).await?;
         boot.run(&prepared, &seat.peers(&args.peers)).await?;
         steps.done("the boot script of this machine has run");
     }
@@ -126,6 +126,21 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
     drop(steps);
     output::done(global.output, "the cluster manages itself; `infrakit status` shows it")?;
     Ok(0)
+}
+
+/// The boot script that its flavor makes for the member of a group with this number, from 0 on.
+pub(super) async fn init_of(group: &GroupSpec, sequence: u32, global: &Global) -> Result<String, Failure> {
+    let logical_id = group.allocation.logical_ids().map(|all| {
+        all.get(sequence as usize).ok_or_else(|| {
+            Failure::usage(format!(
+                "--sequence {sequence}: `{}` has {} members, from 0 on",
+                group.id,
+                all.len()
+            ))
+        })
+    });
+    let seat = Seat { group, logical_id: logical_id.transpose()? };
+    Ok(boot::prepared(&seat, sequence, &[], global).await?.init)
 }
 
 /// The manager of this machine: another cluster may be the default one of this user.

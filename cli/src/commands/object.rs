@@ -11,6 +11,7 @@ mod instance;
 mod l4;
 mod members;
 mod metadata;
+mod paths;
 mod place;
 mod resource;
 mod stack;
@@ -54,11 +55,17 @@ static INTERFACES: [(&str, &[Verb]); 10] = [
     (interface::RESOURCE, resource::VERBS),
 ];
 
-#[derive(Args)]
+#[derive(Args, Default)]
 pub(crate) struct LocalArgs {
     /// PLUGIN or PLUGIN/OBJECT, then a verb of it and what that takes
     #[arg(trailing_var_arg = true, value_name = "OBJECT VERB")]
     words: Vec<String>,
+    /// The verb comes first, and its paths begin with the object, as in `infrakit metadata cat`
+    #[arg(long, hide = true)]
+    by_path: bool,
+    /// The user has not written `local`, and may mean the cluster of --host
+    #[arg(long, hide = true)]
+    implied: bool,
 }
 
 /// A verb of an object, by the name that it has there.
@@ -71,9 +78,21 @@ struct Offered {
 }
 
 pub(crate) async fn run(args: LocalArgs, global: &Global) -> Result<u8, Failure> {
-    let Some((name, words)) = args.words.split_first() else { return list(global).await };
     let mut global = global.clone();
-    global.plugins_dir = directory_among(words).or(global.plugins_dir);
+    global.plugins_dir = directory_among(&args.words).or(global.plugins_dir);
+    if args.implied {
+        place::refuse_managers(&global)?;
+    }
+    let mut words = args.words;
+    if let Some(verb) = words.first().filter(|_| args.by_path).cloned() {
+        let having = all(&global).await?.into_iter().filter(|(_, verbs)| verbs.contains(&verb));
+        let objects: Vec<String> = having.map(|(name, _)| name).collect();
+        let Some(ordered) = paths::object_first(&words, &objects)? else {
+            return objects.iter().try_for_each(|it| output::line(it)).map(|()| 0);
+        };
+        words = ordered;
+    }
+    let Some((name, words)) = words.split_first() else { return list(&global).await };
     let (name, client, offered) = find(name, &global).await?;
     let program = "infrakit".to_owned();
     let parsed = command(&name, &offered).try_get_matches_from(std::iter::once(&program).chain(words));

@@ -1,20 +1,27 @@
 //! `infrakit plugin`: runs, lists and tests plugins.
 
+mod single;
+mod stop;
+
 use std::collections::BTreeMap;
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::Command;
 
 use clap::Subcommand;
-use futures_util::FutureExt;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use model::Opaque;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use spi::{CALLS_END, Directory, NotMade, interface, stop_signal};
+use tokio::sync::watch;
 
 use super::{plugin_options, plugins_dir, start_logging, use_small_pages};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
+pub(super) use single::MANAGER_AT;
 
 #[derive(Subcommand)]
 pub(crate) enum PluginVerb {
@@ -27,6 +34,15 @@ pub(crate) enum PluginVerb {
         /// An option for every plugin started here that supports it, as KEY=VALUE
         #[arg(long = "set", value_name = "KEY=VALUE")]
         options: Vec<String>,
+    },
+    /// Stop the processes that serve these plugins, with everything else that they serve
+    Stop {
+        /// Names of plugins
+        #[arg(required_unless_present = "all", value_name = "NAME")]
+        plugins: Vec<String>,
+        /// All in the plugin directory, and so the manager that serves `group` there, too
+        #[arg(long, conflicts_with = "plugins")]
+        all: bool,
     },
     /// List the plugins in the plugin directory, including those that do not answer
     #[command(alias = "list")]
@@ -43,21 +59,35 @@ pub(crate) enum PluginVerb {
 
 pub(crate) async fn run(verb: PluginVerb, global: &Global) -> Result<u8, Failure> {
     match verb {
-        PluginVerb::Start { plugins, options } => start(&plugins, &options, global).await,
+        PluginVerb::Start { plugins, options } => start(&plugins, &options, global, async { Ok(()) }).await,
+        PluginVerb::Stop { plugins, all } => stop::run(if all { &[] } else { &plugins }, global).await,
         PluginVerb::Ls => list(global).await,
         PluginVerb::Test { plugin, properties } => test(&plugin, &properties, global).await,
     }
 }
 
-async fn start(desired: &[String], options: &[String], global: &Global) -> Result<u8, Failure> {
+/// Serves plugins until it is told to stop. `then` is done once they are served; if it fails, they are stopped.
+pub(super) async fn start(
+    desired: &[String],
+    options: &[String],
+    global: &Global,
+    then: impl Future<Output = Result<(), Failure>>,
+) -> Result<u8, Failure> {
     start_logging(global)?;
+    let is_manager = |entry: &String| single::KINDS.contains(&entry.split(':').next().unwrap_or_default());
+    let (managers, desired): (Vec<_>, Vec<_>) = desired.iter().cloned().partition(is_manager);
+    let desired = &desired[..];
     // Programs of others, and those that `exec` runs, have their pages as they like.
     let kinds = desired.iter().map(|entry| entry.split_once(':').map_or(entry.as_str(), |(kind, _)| kind));
     if kinds.filter_map(builtin::kind).filter(|kind| kind.name != "exec").count() == desired.len() {
         use_small_pages();
     }
     let directory = plugins_dir(global)?;
-    if let [entry] = desired {
+    if let Some(named) = managers.iter().find(|it| it.contains(':') && !it.ends_with(":group")) {
+        report::warn(&format!("`{named}`: the socket of a manager is always called `group`"));
+    }
+    let config = managers.first().map(|_| single::config(&directory)).transpose()?;
+    if let ([entry], None) = (desired, &config) {
         let (kind, name) = entry.split_once(':').unwrap_or((entry, entry));
         if builtin::kind(kind).is_none() && !name.is_empty() && !name.contains('/') {
             // It takes the place of this process: whoever stops one stops the other.
@@ -71,6 +101,7 @@ async fn start(desired: &[String], options: &[String], global: &Global) -> Resul
     let mut unused: Vec<&String> = all.keys().collect();
     let mut running = Vec::new();
     let mut others = tokio::task::JoinSet::new();
+    let stop_others = watch::Sender::new(());
     for entry in desired {
         let (kind, name) = entry.split_once(':').unwrap_or((entry, entry));
         if name.is_empty() || name.contains('/') {
@@ -83,7 +114,8 @@ async fn start(desired: &[String], options: &[String], global: &Global) -> Resul
             unused.retain(|key| {
                 !theirs.iter().any(|it| it.split_once('=').is_some_and(|(known, _)| known == *key))
             });
-            others.spawn(beside(kind.to_owned(), name.to_owned(), external(kind, name, &theirs, &directory)));
+            let command = external(kind, name, &theirs, &directory);
+            others.spawn(beside(kind.to_owned(), name.to_owned(), command, stop_others.subscribe()));
             continue;
         };
         let own: BTreeMap<String, String> = all
@@ -111,14 +143,31 @@ async fn start(desired: &[String], options: &[String], global: &Global) -> Resul
     if let Some(key) = unused.first() {
         return Err(Failure::usage(format!("--set {key}: no plugin started here has this option")));
     }
-    let failed = tokio::select! {
+    let (stop_manager, is_told) = tokio::sync::oneshot::channel::<()>();
+    let manager = match config {
+        Some(config) => Some(manager::start(config, async { drop(is_told.await) }).await?),
+        None => None,
+    };
+    manager.iter().for_each(|it| tracing::info!("{}", it.describe()));
+    let mut manager: FuturesUnordered<_> = manager.into_iter().map(|it| it.finished()).collect();
+    let mut failed = tokio::select! {
+        biased;
         () = &mut stopped => None,
         Some(Ok(Err(failure))) = others.join_next() => Some(failure),
+        Some(ended) = manager.next() => ended.err().map(Failure::from),
+        Err(failure) = then => Some(failure),
     };
+    // Before the plugins that it calls.
+    drop(stop_manager);
+    if let Some(Err(error)) = manager.next().await {
+        failed.get_or_insert(error.into());
+    }
     // Together: a call of one may wait for another. Whoever says so twice does not wait.
     let again = stop_signal();
     let patience = async move { drop(tokio::time::timeout(CALLS_END, again).await) }.shared();
+    drop(stop_others);
     futures_util::future::join_all(running.into_iter().map(|plugin| plugin.stop(patience.clone()))).await;
+    futures_util::future::select(Box::pin(others.join_all()), patience).await;
     failed.map_or(Ok(0), Err)
 }
 
@@ -139,7 +188,8 @@ pub(crate) fn kinds() -> String {
     let mut text = "Start plugins in this process, in the foreground\n\n\
                     KIND is one of those below, and NAME defaults to it; any other KIND runs the program \
                     infrakit-plugin-KIND, with the options that no kind below that is started here takes. Below each \
-                    kind are its options, for --set.\n"
+                    kind are its options, for --set.\n\n\
+                    manager: a cluster of one manager, with its state in $INFRAKIT_HOME/manager\n"
         .to_owned();
     for kind in builtin::KINDS {
         text.push_str(&format!("\n{}: {}\n", kind.name, kind.summary));
@@ -167,11 +217,27 @@ fn unknown(kind: &str, error: &std::io::Error, command: &Command) -> Failure {
         .remedy(format!("the built-in kinds are {}", names()))
 }
 
-/// Runs such a program beside this one.
-async fn beside(kind: String, name: String, command: Command) -> Result<(), Failure> {
+/// Runs such a program beside this one, and tells it to stop when the sender of `stop` is gone.
+async fn beside(
+    kind: String,
+    name: String,
+    command: Command,
+    mut stop: watch::Receiver<()>,
+) -> Result<(), Failure> {
     let mut command = tokio::process::Command::from(command);
-    match command.kill_on_drop(true).status().await {
-        Ok(status) if status.success() => Ok(()),
+    let ended = async {
+        let mut child = command.kill_on_drop(true).spawn()?;
+        tokio::select! {
+            ended = child.wait() => return ended,
+            _ = stop.changed() => {}
+        }
+        if let Some(pid) = child.id().and_then(|it| Pid::from_raw(it.cast_signed())) {
+            kill_process(pid, Signal::TERM)?;
+        }
+        child.wait().await
+    };
+    match ended.await {
+        Ok(status) if status.success() || status.signal() == Some(Signal::TERM.as_raw()) => Ok(()),
         Ok(status) => Err(Failure::new(format!("plugin `{name}` exited")).cause(status.to_string())),
         Err(error) => Err(unknown(&kind, &error, command.as_std())),
     }

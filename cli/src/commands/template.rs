@@ -3,13 +3,15 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use serde_json::json;
+use model::draft::{self, Yaml};
+use serde_json::{Value, json};
 use template::Pass;
 
 use crate::files::{self, Variables};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
+use crate::yaml;
 
 #[derive(Args)]
 pub(crate) struct TemplateArgs {
@@ -23,6 +25,9 @@ pub(crate) struct TemplateArgs {
     /// An unknown variable, and an absent key of a map, is an error
     #[arg(long, conflicts_with = "is_final")]
     strict: bool,
+    /// Do not render it, but print the JSON or YAML document in this format
+    #[arg(long, value_name = "FORMAT", value_parser = ["json", "yaml"], conflicts_with_all = ["is_final", "strict"])]
+    convert: Option<String>,
 }
 
 pub(crate) async fn run(args: TemplateArgs, global: &Global) -> Result<u8, Failure> {
@@ -32,6 +37,14 @@ pub(crate) async fn run(args: TemplateArgs, global: &Global) -> Result<u8, Failu
         _ => Pass::Early,
     };
     let (name, bytes) = files::read(&args.file).await?;
+    if let Some(format) = args.convert {
+        let converted = draft::to_json(&name, &bytes, Yaml::V1_1)?;
+        files::warn(&converted.warnings);
+        let value: Value = serde_json::from_str(&converted.json)
+            .map_err(|error| Failure::new(format!("{name}: {error}")))?;
+        let text = if format == "json" { format!("{value:#}") } else { yaml::write(&value) };
+        return output::block(text.trim_end()).map(|()| 0);
+    }
     let rendered = args.variables.render(&name, bytes, pass).await?;
     // What it says is for its author, not for whoever reads the text.
     rendered.said.iter().for_each(|said| report::note(said));

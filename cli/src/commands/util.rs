@@ -11,7 +11,7 @@ use spi::mux::Mux;
 use tokio::net::TcpListener;
 
 use super::group::{Declared, Named};
-use super::{plugins_dir, start_logging};
+use super::{bootstrap, plugins_dir, start_logging};
 use crate::files::Reading;
 use crate::global::Global;
 use crate::output;
@@ -53,6 +53,12 @@ pub(crate) struct InitArgs {
     /// Let the managers replace the first machine when all are ready
     #[arg(long)]
     disposable_seed: bool,
+    /// Print only what the flavor of this group makes for a member, as Docker's InfraKit did
+    #[arg(long, value_name = "GROUP", conflicts_with = "disposable_seed")]
+    group_id: Option<String>,
+    /// With --group-id: the number of that member, from 0 on
+    #[arg(long, value_name = "N", default_value_t = 0, requires = "group_id")]
+    sequence: u32,
 }
 
 /// What providers take as user data at most: OpenStack 64 KiB, AWS 16 KiB, of which its script is a part.
@@ -60,7 +66,7 @@ const LARGEST: usize = 16 << 10;
 
 pub(crate) async fn run(verb: UtilVerb, global: &Global) -> Result<u8, Failure> {
     match verb {
-        UtilVerb::Init(args) => init(args).await,
+        UtilVerb::Init(args) => init(args, global).await,
         UtilVerb::Track(args) => track::run(args, global).await,
         UtilVerb::Fileserver(args) => fileserver::run(args, global).await,
         UtilVerb::Mux { listen } => mux(&listen, global).await,
@@ -93,10 +99,20 @@ async fn mux(listen: &str, global: &Global) -> Result<u8, Failure> {
     Ok(0)
 }
 
-async fn init(args: InitArgs) -> Result<u8, Failure> {
+async fn init(args: InitArgs, global: &Global) -> Result<u8, Failure> {
     let texts = args.named.texts(&args.reading).await?;
     // What is wrong with them is found here, and not on the machine.
-    Declared::in_texts(&texts, &args.reading)?;
+    let declared = Declared::in_texts(&texts, &args.reading)?;
+    if let Some(id) = &args.group_id {
+        let group = declared.specs.iter().find(|it| it.id.as_str() == id);
+        let group = group
+            .ok_or_else(|| Failure::new(format!("the files have no group `{id}`")).exit(report::NOT_FOUND))?;
+        if group.template.makes_managers() {
+            return Err(Failure::usage(format!("the boot script of `{id}` needs a token of its cluster"))
+                .remedy("leave --group-id out for the script of the first machine"));
+        }
+        return output::raw(bootstrap::init_of(group, args.sequence, global).await?.as_bytes()).map(|()| 0);
+    }
     let documents: Vec<String> =
         texts.iter().map(|(_, text)| String::from_utf8_lossy(text).into_owned()).collect();
     let script = script(&documents, args.disposable_seed);

@@ -31,7 +31,7 @@ pub(super) struct Boot {
 
 /// What the flavors made for this machine.
 pub(super) struct Prepared {
-    init: String,
+    pub(super) init: String,
     tags: Tags,
 }
 
@@ -153,6 +153,7 @@ fn interpreter(script: &str) -> Result<(&str, Option<&str>), Failure> {
 /// Has the flavors of the group prepare this machine, as they prepare every other member.
 pub(super) async fn prepared(
     seat: &Seat<'_>,
+    sequence: u32,
     options: &[String],
     global: &Global,
 ) -> Result<Prepared, Failure> {
@@ -163,11 +164,18 @@ pub(super) async fn prepared(
             .remedy("leave it out of the Init of the managers; nothing was changed")
             .exit(report::INVALID_FILE));
     }
-    let plugins = Plugins::serve(&[], options, seat.logical_id, global).await?;
-    prepare(seat, &flavor.plugin, plugins.directory()).await
+    let plugins =
+        Plugins::serve(&[flavor.plugin.lookup()], options, seat.logical_id.filter(|_| sequence == 0), global)
+            .await?;
+    prepare(seat, sequence, &flavor.plugin, plugins.directory()).await
 }
 
-async fn prepare(seat: &Seat<'_>, plugin: &PluginName, directory: &Path) -> Result<Prepared, Failure> {
+async fn prepare(
+    seat: &Seat<'_>,
+    sequence: u32,
+    plugin: &PluginName,
+    directory: &Path,
+) -> Result<Prepared, Failure> {
     let group = seat.group;
     let of_flavor = |error: spi::Error| {
         let failure = Failure::from(error);
@@ -190,10 +198,10 @@ async fn prepare(seat: &Seat<'_>, plugin: &PluginName, directory: &Path) -> Resu
         logical_id: seat.logical_id.cloned(),
         attachments: Vec::new(),
     };
-    let index = Index { group: group.id.clone(), sequence: 0 };
+    let index = Index { group: group.id.clone(), sequence };
     let made = flavors.prepare(&group.template.flavor.properties, spec, &group.allocation, &index).await;
     let made = made.map_err(of_flavor)?;
-    if !joining::asks_for_token(&made.init) {
+    if group.template.makes_managers() && !joining::asks_for_token(&made.init) {
         return Err(Failure::new(format!("the boot script of `{}` starts no manager", group.id))
             .cause("it has no infrakit://join-token")
             .remedy("docs/swarm.md has an example; nothing was changed")

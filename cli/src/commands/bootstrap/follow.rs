@@ -20,7 +20,7 @@ pub(super) const FIRST_MANAGER: u64 = 1;
 /// Declares groups that are not there yet, if there are any.
 pub(super) async fn declare(missing: &Declared, client: &Client, steps: &mut Steps) -> Result<(), Failure> {
     if !missing.specs.is_empty() {
-        let reply = missing.create(client).await?;
+        let reply = missing.commit(client, Some(0)).await?;
         let names: Vec<&str> = reply.committed.iter().map(|it| it.group.as_str()).collect();
         steps.done(&format!("declared: {}", names.join(", ")));
     }

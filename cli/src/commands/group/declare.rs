@@ -125,9 +125,13 @@ impl Declared {
         Self { specs, parts }
     }
 
-    /// Declares these groups, none of which may be there yet.
-    pub(in crate::commands) async fn create(&self, client: &Client) -> Result<pb::CommitReply, Failure> {
-        let request = self.request(false, Some(0));
+    /// Declares these groups; with `if_revision` 0, none of them may be there yet.
+    pub(in crate::commands) async fn commit(
+        &self,
+        client: &Client,
+        if_revision: Option<u64>,
+    ) -> Result<pb::CommitReply, Failure> {
+        let request = self.request(false, if_revision);
         let reply = client.call(async |c| c.groups().commit(request.clone()).await).await;
         reply.map_err(|error| placed(error, &self.parts))
     }

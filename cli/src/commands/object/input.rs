@@ -18,6 +18,9 @@ pub(super) struct Input {
     file: PathBuf,
     #[command(flatten)]
     variables: Variables,
+    /// An unknown variable becomes `<no value>`, and is not kept for a later pass
+    #[arg(long = "final", short = 'f')]
+    is_final: bool,
 }
 
 /// What a file declares.
@@ -39,13 +42,17 @@ impl Declared {
 }
 
 impl Input {
+    async fn read(&self) -> Result<(String, Vec<u8>), Failure> {
+        read(&self.file, &self.variables, if self.is_final { Pass::Final } else { Pass::Early }).await
+    }
+
     pub(super) async fn json(&self) -> Result<Opaque, Failure> {
-        json(&self.file, &self.variables).await
+        converted(self.read().await?)
     }
 
     /// A map with these fields, and the name of the file.
     pub(super) async fn map(&self, known: &[&'static str]) -> Result<(String, String), Failure> {
-        let (name, bytes) = read(&self.file, &self.variables).await?;
+        let (name, bytes) = self.read().await?;
         let converted = draft::map_to_json(&name, &bytes, Yaml::V1_1, known)?;
         files::warn(&converted.warnings);
         Ok((name, converted.json))
@@ -53,22 +60,25 @@ impl Input {
 
     /// Groups in any of the three forms that they have, or one spec of another kind.
     pub(super) async fn specs(&self) -> Result<Vec<Declared>, Failure> {
-        let (name, bytes) = read(&self.file, &self.variables).await?;
+        let (name, bytes) = self.read().await?;
         declared(&name, &bytes)
     }
 }
 
 /// A document for a plugin.
 pub(super) async fn json(file: &Path, variables: &Variables) -> Result<Opaque, Failure> {
-    let (name, bytes) = read(file, variables).await?;
+    converted(read(file, variables, Pass::Early).await?)
+}
+
+fn converted((name, bytes): (String, Vec<u8>)) -> Result<Opaque, Failure> {
     let converted = draft::to_json(&name, &bytes, Yaml::V1_1)?;
     files::warn(&converted.warnings);
     Ok(Opaque::from_json(converted.json))
 }
 
-async fn read(file: &Path, variables: &Variables) -> Result<(String, Vec<u8>), Failure> {
+async fn read(file: &Path, variables: &Variables, pass: Pass) -> Result<(String, Vec<u8>), Failure> {
     let (name, bytes) = files::read(file).await?;
-    let rendered = variables.render(&name, bytes, Pass::Early).await?;
+    let rendered = variables.render(&name, bytes, pass).await?;
     rendered.said.iter().for_each(|said| report::note(said));
     Ok((name, rendered.text.into_bytes()))
 }

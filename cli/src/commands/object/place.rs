@@ -1,34 +1,21 @@
 //! Where the plugins are that `infrakit local` drives: in a directory of this machine, or behind the mux of others, for which
 //! the hosts file of Docker's InfraKit has a name.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use model::draft::{self, Yaml};
-use serde::Deserialize;
 use spi::{Directory, Found, mux};
 
-use crate::commands::{LOCAL, plugins_dir};
+use crate::commands::{LOCAL, other_host, plugins_dir};
 use crate::contexts;
 use crate::global::Global;
+use crate::hosts;
 use crate::report::{self, Failure};
-
-/// Machines, as the hosts file has them.
-#[derive(Deserialize, Default)]
-#[serde(default)]
-struct Host {
-    /// `HOST:PORT[,HOST:PORT...]`.
-    #[serde(rename = "Endpoints")]
-    endpoints: String,
-    #[serde(rename = "SSH")]
-    ssh: String,
-}
 
 /// The plugins that the user means, each of which may take so long to answer.
 pub(super) async fn plugins(global: &Global, within: Duration) -> Result<Vec<Found>, Failure> {
     let host = global.host.as_deref().filter(|it| !it.is_empty());
-    if let (Some(host), Some(file)) = (host, file())
+    if let (Some(host), Some(file)) = (host, hosts::file())
         && let Some(endpoints) = endpoints(host, file)?
     {
         return behind(host, &endpoints, within).await;
@@ -39,29 +26,23 @@ pub(super) async fn plugins(global: &Global, within: Duration) -> Result<Vec<Fou
     })
 }
 
-/// The hosts file, if there is a place for one.
-fn file() -> Option<PathBuf> {
-    let set = |name: &str| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
-    set("INFRAKIT_HOSTS_FILE")
-        .or_else(|| Some(set("INFRAKIT_HOME")?.join("hosts")))
-        .or_else(|| Some(std::env::home_dir()?.join(".infrakit/hosts")))
+/// Fails if the user has named managers, for the plugins of this machine may be those of another cluster.
+pub(super) fn refuse_managers(global: &Global) -> Result<(), Failure> {
+    match other_host(global) {
+        Some(host) if !hosts::all()?.contains_key(host) => Err(Failure::usage(format!(
+            "this command talks to plugins, and `{host}` names no mux"
+        ))
+        .remedy(
+            "use `infrakit group` or `var` for those managers, or `-H local` for the plugins of this machine",
+        )),
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// The addresses of a name in this file; none if it names something else.
 fn endpoints(host: &str, file: PathBuf) -> Result<Option<Vec<String>>, Failure> {
     let name = file.display().to_string();
-    let invalid = |what: String| Failure::new(what).exit(report::INVALID_FILE);
-    let bytes = match std::fs::read(&file) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(invalid(format!("{name} cannot be read")).cause(error.to_string())),
-    };
-    let json = draft::to_json(&name, &bytes, Yaml::V1_2)?.json;
-    let mut hosts: BTreeMap<String, Host> = serde_json::from_str(&json).map_err(|error| {
-        invalid(format!("{name} has no hosts"))
-            .cause(error.to_string())
-            .remedy("write `NAME: {Endpoints: \"HOST:PORT\"}`")
-    })?;
+    let Some(mut hosts) = hosts::read(&file)? else { return Ok(None) };
     let Some(found) = hosts.remove(host) else {
         // Managers are named in the same way.
         if host == LOCAL || host.contains([':', ',', '/']) || contexts::load(host)?.is_some() {

@@ -14,7 +14,21 @@ pub(super) const VERBS: &[Verb] = &[
     Verb::of::<Inspect>("inspect"),
     Verb::of::<Enforce>("enforce"),
     Verb::of::<Terminate>("terminate"),
+    Verb::of::<Leader>("leader"),
 ];
+
+/// Say whether changes are accepted here, and where the leader is
+#[derive(Args)]
+struct Leader {}
+
+impl Act for Leader {
+    async fn run(self, target: &Target) -> Result<u8, Failure> {
+        let stack = target.client.stack();
+        let (leads, at) = (stack.is_leader().await?, stack.leader_location().await?.unwrap_or_default());
+        let item = serde_json::json!({"IsLeader": leads, "LeaderLocation": at});
+        target.done(&format!("IsLeader: {leads}\nLeaderLocation: {at}"), &[item])
+    }
+}
 
 /// List what is declared
 #[derive(Args)]

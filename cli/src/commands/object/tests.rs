@@ -152,7 +152,9 @@ async fn a_load_balancer_gets_routes_and_backends() {
         ("info-l4 api", 0),
     ] {
         let words = format!("simulator/lb1 {line}").split(' ').map(str::to_owned).collect();
-        let exited = run(LocalArgs { words }, &global).await.unwrap_or_else(|failure| failure.exit);
+        let exited = run(LocalArgs { words, ..Default::default() }, &global)
+            .await
+            .unwrap_or_else(|failure| failure.exit);
         assert_eq!(exited, exit, "{line}");
     }
     let client = Directory::new(global.plugins_dir.expect("it is given")).find(&"simulator".into());
@@ -169,13 +171,16 @@ async fn of_an_object_that_is_not_there_a_close_one_is_named() {
     for (name, near) in
         [("simulater/compute", "simulator/compute"), ("simulator/compte", "simulator/compute")]
     {
-        let args = LocalArgs { words: vec![name.to_owned(), "describe".to_owned()] };
+        let args = LocalArgs { words: vec![name.to_owned(), "describe".to_owned()], ..Default::default() };
         let failure = run(args, &global).await.expect_err("it is not there");
         assert_eq!(failure.exit, report::NOT_FOUND);
         let wanted = format!("there is no object `{name}`; did you mean `{near}`?");
         assert_eq!(failure.what, wanted);
     }
     let words = ["simulator/compute", "descibe"].map(str::to_owned).into();
-    assert_eq!(run(LocalArgs { words }, &global).await.expect_err("a slip").exit, report::USAGE);
+    assert_eq!(
+        run(LocalArgs { words, ..Default::default() }, &global).await.expect_err("a slip").exit,
+        report::USAGE
+    );
     running.stop(async {}).await;
 }

@@ -1,0 +1,85 @@
+//! `infrakit up`: one command from a file with groups to their members.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use clap::Args;
+use model::{GroupSpec, PluginName};
+use serde_json::Value;
+use spi::Directory;
+use tokio::time::{Instant, sleep};
+
+use super::group::Named;
+use super::{client, plugin, plugins_dir};
+use crate::files::Reading;
+use crate::global::Global;
+use crate::output;
+use crate::report::Failure;
+
+const STARTS_WITHIN: Duration = Duration::from_secs(30);
+
+#[derive(Args)]
+pub(crate) struct UpArgs {
+    #[command(flatten)]
+    named: Named,
+    #[command(flatten)]
+    reading: Reading,
+    /// An option for every plugin started here that supports it, as KEY=VALUE
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    options: Vec<String>,
+}
+
+pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
+    let declared = args.named.read(&args.reading).await?;
+    if let Some(group) = declared.specs.iter().find(|it| it.template.makes_managers()) {
+        return Err(Failure::usage(format!("`{}` makes managers", group.id))
+            .remedy("`infrakit bootstrap` starts a cluster that manages itself"));
+    }
+    let directory = Directory::new(plugins_dir(global)?);
+    let mut kinds = vec!["manager".to_owned()];
+    for name in plugins(&declared.specs) {
+        if !answers(&directory, &name).await {
+            kinds.push(name);
+        }
+    }
+    let commit = async {
+        // Programs of others take their time. Of one that takes longer, the commit says that it is missing.
+        let until = Instant::now() + STARTS_WITHIN;
+        for name in &kinds[1..] {
+            while !answers(&directory, name).await && Instant::now() < until {
+                sleep(Duration::from_millis(50)).await;
+            }
+        }
+        // The manager of this process, whichever cluster is the default of this user.
+        let client = client(&Global { host: Some(plugin::MANAGER_AT.to_owned()), ..global.clone() })?;
+        let reply = declared.commit(&client, None).await?;
+        let names: Vec<&str> = reply.committed.iter().map(|it| it.group.as_str()).collect();
+        let said =
+            format!("committed {}; `infrakit top` shows them, and Ctrl-C ends the manager", names.join(", "));
+        output::done(global.output, &said)
+    };
+    plugin::start(&kinds, &args.options, global, commit).await
+}
+
+async fn answers(directory: &Directory, name: &str) -> bool {
+    let Ok(found) = directory.find(&name.into()) else { return false };
+    found.client().hello().await.is_ok()
+}
+
+/// The plugins that groups name, with the parts of flavors.
+fn plugins(specs: &[GroupSpec]) -> BTreeSet<String> {
+    let mut names: Vec<PluginName> = Vec::new();
+    for template in specs.iter().map(|it| &it.template) {
+        names.extend([template.instance.plugin.clone(), template.flavor.plugin.clone()]);
+        parts(&serde_json::from_str(template.flavor.properties.as_json()).unwrap_or_default(), &mut names);
+    }
+    names.iter().filter_map(|it| it.lookup().split('@').next()).map(str::to_owned).collect()
+}
+
+/// The flavors in properties of the form that `combo` has.
+fn parts(properties: &Value, names: &mut Vec<PluginName>) {
+    for part in properties.get("Flavors").unwrap_or(properties).as_array().into_iter().flatten() {
+        names.extend(part["Plugin"].as_str().map(PluginName::from));
+        parts(&part["Properties"], names);
+    }
+}
