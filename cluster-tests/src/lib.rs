@@ -17,5 +17,5 @@ pub use history::{Call, History};
 pub use linear::{Kind, Operation, is_linearizable, unexplained};
 pub use machines::Machines;
 pub use network::Network;
-pub use process::{Process, Surroundings, program, until};
+pub use process::{Process, Surroundings, program, until, within};
 pub use remote::over_the_network;

@@ -95,10 +95,14 @@ impl Drop for Process {
 }
 
 /// Waits until `there` gives something, or fails with the sentence.
-pub async fn until<T>(sentence: &str, mut there: impl AsyncFnMut() -> Option<T>) -> T {
-    let began = Instant::now();
+pub async fn until<T>(sentence: &str, there: impl AsyncFnMut() -> Option<T>) -> T {
     // Ten times what the slowest story needs on two busy cores.
-    let deadline = Duration::from_secs(60);
+    within(Duration::from_secs(60), sentence, there).await
+}
+
+/// The same for what takes longer.
+pub async fn within<T>(deadline: Duration, sentence: &str, mut there: impl AsyncFnMut() -> Option<T>) -> T {
+    let began = Instant::now();
     loop {
         if let Some(found) = there().await {
             return found;

@@ -1,12 +1,15 @@
 //! Real machines, while their plugins and the manager are killed at any moment: there is one for each member, and no other.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use cluster_tests::{Cluster, Process, until};
+use cluster_tests::{Cluster, Process, until, within};
 
 /// How often somebody is killed. `INFRAKIT_TEST_ROUNDS=100` shows more.
 const ROUNDS: u32 = 12;
+/// How long it may take to make and destroy all machines that are under way: Vagrant needs ten seconds of a core for each.
+const SETTLES: Duration = Duration::from_secs(600);
 
 /// A group of three to five members, by the properties of its instances.
 fn group(plugin: &str, size: u32, properties: &str) -> String {
@@ -51,11 +54,14 @@ async fn whoever_is_killed(
         let text = group(plugin, size, &properties(version));
         until("the change is accepted", async || cluster.commit(&text).await.ok()).await;
     }
-    let settled = cluster.settles("web", u64::from(size)).await;
-    assert_eq!(settled.slots.len(), size as usize);
-    until("no other machine is there", async || (there() == size as usize).then_some(())).await;
-    cluster.commit(&group(plugin, 0, &properties(version))).await.expect("it is accepted");
-    until("none is there", async || (there() == 0).then_some(())).await;
+    for size in [size, 0] {
+        cluster.commit(&group(plugin, size, &properties(version))).await.expect("it is accepted");
+        let has_settled = |it: &api::proto::Group| {
+            it.converged && it.ready == u64::from(size) && it.slots.len() == size as usize
+        };
+        within(SETTLES, "the group rests", async || cluster.describe("web").await.filter(has_settled)).await;
+        until("no other machine is there", async || (there() == size as usize).then_some(())).await;
+    }
 }
 
 /// A machine is a directory, which the provisioners of `terraform_data` make and remove.
@@ -138,23 +144,22 @@ async fn libvirt_makes_no_machine_twice_and_forgets_none() {
     whoever_is_killed(cluster, "libvirt", &options, properties, || processes(&dir)).await;
 }
 
-/// With a stand-in, as in the tests of the plugin: Vagrant needs ten seconds for each machine.
+/// With the provider `docker`, and only if an image of `deploy/vagrant-image` is named in `INFRAKIT_TEST_VAGRANT`.
 #[tokio::test(flavor = "multi_thread")]
 async fn vagrant_makes_no_machine_twice_and_forgets_none() {
+    let Ok(image) = std::env::var("INFRAKIT_TEST_VAGRANT") else { return };
     let cluster = Cluster::of(1).await;
-    let (program, world) = (cluster.path().join("vagrant"), cluster.path().join("world"));
-    std::fs::create_dir(&world).expect("a directory");
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../plugins/instance/vagrant/tests/vagrant");
-    std::fs::copy(script, &program).expect("it is there");
-    std::fs::write(cluster.path().join("slow"), "").expect("a file");
-    let options = [
-        format!("dir={}", cluster.path().join("vagrant-machines").display()),
-        format!("program={}", program.display()),
-        "refresh=1s".to_owned(),
-    ];
-    let properties = |version| format!("{{Box: debian/12, Memory: {}}}", 64 + version);
-    let there = || std::fs::read_dir(&world).expect("a directory").count();
-    whoever_is_killed(cluster, "vagrant", &options, properties, there).await;
+    let options =
+        [format!("dir={}", cluster.path().join("machines").display()), "provider=docker".to_owned()];
+    let properties = |version| format!("{{Box: \"{image}\", Memory: {}}}", 64 + version);
+    let containers = || {
+        let words = ["ps", "--all", "--quiet", "--filter", &format!("ancestor={image}")];
+        let listed = std::process::Command::new("docker").args(words).output().expect("docker is there");
+        String::from_utf8_lossy(&listed.stdout).lines().map(str::to_owned).collect::<BTreeSet<_>>()
+    };
+    let before = containers();
+    whoever_is_killed(cluster, "vagrant", &options, properties, || containers().difference(&before).count())
+        .await;
 }
 
 /// With the Incus of `deploy/incus-lab`, and only if its socket is in `INFRAKIT_TEST_INCUS`.

@@ -1,5 +1,5 @@
 # A ZooKeeper ensemble whose members are containers. `deploy/zookeeper-demo` gives the variables: `network`, the first
-# three parts of all addresses, and `members`, their number.
+# three parts of all addresses, `members`, their number, and `plugin`: docker or vagrant.
 {{ $network := var "network" }}
 kind: group
 metadata:
@@ -11,14 +11,18 @@ properties:
       - {{ $network }}.{{ add 11 . }}
       {{- end }}
   Instance:
-    Plugin: docker
+    Plugin: {{ var "plugin" }}
     Properties:
+      {{- if eq (var "plugin") "vagrant" }}
+      Box: infrakit-test:zookeeper-box
+      {{- else }}
       Config:
         Image: infrakit-test:zookeeper
         # What is configured runs again when the container does.
         Cmd: [sh, -c, "[ ! -e /var/lib/zookeeper/zoo.cfg ] || /etc/init.d/zookeeper start; exec sleep infinity"]
       HostConfig: {Init: true, NetworkMode: infrakit-zookeeper-demo}
       NetworkAttachments: [{Name: infrakit-zookeeper-demo}]
+      {{- end }}
   Flavor:
     Plugin: zookeeper
     Properties:

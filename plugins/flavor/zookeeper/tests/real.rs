@@ -1,4 +1,6 @@
 //! The plugin, over its socket, with real servers that its own scripts configure and start.
+//!
+//! It needs root, a Docker engine, and a minute or two: `deploy/test` sets `INFRAKIT_TEST_MACHINES` where it can run.
 #![allow(clippy::print_stderr, reason = "the times are for whoever runs this by hand")]
 
 use std::collections::BTreeSet;
@@ -197,8 +199,10 @@ fn said(what: &str, since: Instant) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "it needs root, a Docker engine, and minutes: cargo test --test real -- --ignored --nocapture"]
 async fn an_ensemble_loses_machines_grows_and_shrinks_and_no_write() {
+    if std::env::var_os("INFRAKIT_TEST_MACHINES").is_none() {
+        return;
+    }
     let make = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../deploy/machine-image");
     run(make, &[IMAGE, "zookeeperd"], "").expect("the image is made");
     let place = tempfile::tempdir().expect("a directory");
@@ -222,6 +226,10 @@ async fn an_ensemble_loses_machines_grows_and_shrinks_and_no_write() {
     let writer = Writer::start(&lab, &five);
 
     let leader = three.into_iter().find(|last| mode(*last).as_deref() == Some("leader")).expect("one leads");
+    for (last, member) in three.into_iter().zip(&members) {
+        let verdict = lab.client.flavors("").healthy(&Lab::properties(), member).await.expect("a verdict");
+        assert_eq!(verdict.leads, last == leader, "{last}");
+    }
     let began = Instant::now();
     lab.replace(leader, &three).await;
     said("the leader was lost with its disk, and another machine has its place and its data", began);
