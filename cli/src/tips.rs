@@ -51,9 +51,9 @@ pub(crate) fn mend(error: &mut Error) {
         _ => return,
     };
     // Whoever means one of those is not led to any other.
-    let is_like = |name: &str| strsim::damerau_levenshtein(name, &typed) <= FARTHEST;
-    let means_harm = NEVER.iter().any(|name| is_like(name));
-    let is_near = |name: &String| is_like(name) && !means_harm;
+    let distance = |name: &str| strsim::damerau_levenshtein(name, &typed);
+    let is_near =
+        |name: &String| distance(name) <= FARTHEST && NEVER.iter().all(|it| distance(it) > distance(name));
     let tips = match error.remove(ContextKind::SuggestedSubcommand) {
         Some(ContextValue::Strings(names)) => names,
         Some(ContextValue::String(name)) => vec![name],

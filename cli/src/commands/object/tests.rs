@@ -28,7 +28,7 @@ fn the_verbs_of_an_object_follow_from_its_interfaces() {
     let groups =
         "ls scale inspect commit-group destroy destroy-instance free-group groups commit describe free";
     for (name, verbs) in [
-        ("group", "specs inspect enforce terminate topics tail info".to_owned()),
+        ("group", "specs inspect enforce terminate leader topics tail info".to_owned()),
         ("group/groups", format!("{groups} info")),
         ("group/status", "keys cat change info".to_owned()),
         ("group/vars", "keys cat change info".to_owned()),

@@ -49,7 +49,7 @@ async fn replay(exchange: &Exchange) -> Result<(), String> {
         let said = found.expect("found").client().instances("").validate(&Opaque::null()).await;
         return check(said.as_ref().is_err_and(|it| it.class == Class::Unsure), format!("{said:?}"));
     }
-    if is_handshake(exchange) && exchange.error().is_some() {
+    if is_handshake(exchange) && (exchange.error().is_some() || exchange.file == "http-errors") {
         // Each generation knew its own handshake only. Our server knows all.
         let (_, reply) = server::Served::new(plugin::plugin(exchange).0).send(exchange).await;
         return check(serde_json::from_str::<Value>(&reply).is_ok_and(|it| it["result"].is_object()), reply);
