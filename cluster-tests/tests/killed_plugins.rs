@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster_tests::{Cluster, Process, until, within};
 
-/// How often somebody is killed. `INFRAKIT_TEST_ROUNDS=100` shows more.
+/// How often somebody is killed. `INFRAKIT_TEST_ROUNDS=134` kills each plugin a hundred times.
 const ROUNDS: u32 = 12;
 /// How long it may take to make and destroy all machines that are under way: Vagrant needs ten seconds of a core for each.
 const SETTLES: Duration = Duration::from_secs(600);

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use cluster_tests::{Cluster, Process, program, until};
+use cluster_tests::{Cluster, Process, Surroundings, program, until};
 use model::tags::Tags;
 use spi::{Directory, Instances};
 use tempfile::TempDir;
@@ -17,10 +17,15 @@ const TIMES: usize = 3;
 const MACHINES: u32 = 10;
 const DOMAINS: usize = 100;
 /// How long plugins are watched that have nothing to do.
-const AT_REST: Duration = Duration::from_secs(20);
+const AT_REST: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run() -> Vec<Row> {
-    vec![terraform().await, libvirt().await, at_rest().await]
+    vec![
+        terraform().await,
+        libvirt().await,
+        at_rest("as programs of their own", alone).await,
+        at_rest("by `infrakit plugin start`", served).await,
+    ]
 }
 
 fn done(program: &str, words: &[&str], dir: &Path) {
@@ -34,6 +39,18 @@ async fn served(plugins: &Path, words: &[&str]) -> Process {
     let shown = plugins.display().to_string();
     let all = [&["plugin", "start", "--plugins-dir", &shown], words].concat();
     let process = Process::start(&all, &plugins.join(format!("{}.log", words[0])));
+    until("the plugin serves", async || plugins.join(words[0]).exists().then_some(())).await;
+    process
+}
+
+/// As `served`, by the program `infrakit-plugin-KIND`.
+async fn alone(plugins: &Path, words: &[&str]) -> Process {
+    let surroundings = Surroundings {
+        before: vec!["env".to_owned(), format!("INFRAKIT_PLUGINS_DIR={}", plugins.display())],
+        program: Some(program().with_file_name(format!("infrakit-plugin-{}", words[0]))),
+        ..Surroundings::default()
+    };
+    let process = Process::start_in(&surroundings, words, &plugins.join(format!("{}.log", words[0])));
     until("the plugin serves", async || plugins.join(words[0]).exists().then_some(())).await;
     process
 }
@@ -103,7 +120,7 @@ async fn libvirt() -> Row {
 }
 
 /// Each plugin in a process of its own, with nothing to do.
-async fn at_rest() -> Row {
+async fn at_rest(how: &str, start: impl AsyncFn(&Path, &[&str]) -> Process) -> Row {
     let dir = TempDir::new().expect("a directory");
     let home = format!("dir={}", dir.path().join("home").display());
     let mut told = Vec::new();
@@ -114,7 +131,7 @@ async fn at_rest() -> Row {
         ("incus", "project=default"),
         ("libvirt", "uris=test:///default"),
     ] {
-        let mut process = served(dir.path(), &[name, "--set", option]).await;
+        let mut process = start(dir.path(), &[name, "--set", option]).await;
         let pid = process.pid();
         let before = cpu_seconds(pid);
         tokio::time::sleep(AT_REST).await;
@@ -124,5 +141,5 @@ async fn at_rest() -> Row {
     }
     let program = program().display().to_string();
     let kind = if program.contains("/debug/") { " (debug build)" } else { "" };
-    row(&format!("plugins at rest{kind}"), "≤ 1 % of a core, ≤ 20 MiB each", told.join("; "))
+    row(&format!("plugins at rest, {how}{kind}"), "≤ 1 % of a core, ≤ 20 MiB each", told.join("; "))
 }

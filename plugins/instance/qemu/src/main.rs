@@ -1,0 +1,7 @@
+//! The plugin as a small program of its own, which builds without RocksDB.
+
+use std::process::ExitCode;
+
+fn main() -> ExitCode {
+    spi::run(&qemu::KIND)
+}
