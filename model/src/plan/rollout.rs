@@ -100,7 +100,11 @@ impl<'a> Planner<'a> {
         }
         // Whoever was cut off may need longer than that to be well again.
         let patience = self.group.spec.healing.patience().max(MANAGERS_REST);
-        let ill = self.running.iter().filter_map(|it| match it.health {
+        // One whose drain was broken off is ill by this rollout's own doing, and the cluster lacks a voter until it goes on.
+        let has_left = |it: &RunningMember<'_>| {
+            it.template != self.group.target && !self.observed.bounds.hosts.has(it.instance)
+        };
+        let ill = self.running.iter().filter(|it| !has_left(it)).filter_map(|it| match it.health {
             Verdict::Unhealthy { since } => Some(since + patience),
             Verdict::Booting | Verdict::Ready => None,
         });

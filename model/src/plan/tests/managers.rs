@@ -137,3 +137,28 @@ fn after_nobody_could_say_how_managers_are_they_are_left_alone_for_a_while() {
     let plan = story.plan();
     assert!(!plan.waits.iter().any(|it| matches!(it, Wait::Unsettled { .. })), "{plan:?}");
 }
+
+/// As when its drain takes more than one call.
+#[test]
+fn a_member_that_is_ill_because_its_manager_has_left_goes_at_once_and_no_other() {
+    let three = || Allocation::LogicalIds(["a", "b", "c"].map(LogicalId::from).into());
+    let mut story = Story::new(managers("v1", three())).settles();
+    join(&mut story);
+    story.commit(managers("v2", three()));
+    story.step();
+    let plan = story.plan();
+    assert!(leave(&mut story, &plan), "{plan:?}");
+    let instance = plan.retire.first().expect("it has left").clone();
+    let slot = story.group().roster.slot_of(&instance).expect("it is a member").clone();
+    let ill = Fact::Unhealthy { slot: slot.clone(), instance: instance.clone(), since: story.now };
+    let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_facts([ill]);
+    story.apply(Change::Report(report));
+    story.look();
+    story
+        .observed
+        .health
+        .insert(instance, HealthSample::after(None, Health::Unhealthy, String::new(), story.now));
+    let plan = story.plan();
+    assert_eq!(Vec::from_iter(plan.actions.iter().filter_map(Action::destroys_in)), [slot], "{plan:?}");
+    assert!(plan.retire.is_empty(), "{plan:?}");
+}
