@@ -317,7 +317,7 @@ async fn what_was_set_is_removed_and_a_manager_describes_itself() {
     // Whoever is asked, the manager itself answers.
     for name in shell.cluster.names("Voter").await.into_iter().chain(shell.cluster.names("Leader").await) {
         let shown = text(&shell.run(&["node", "inspect", &name]).stdout);
-        for said in ["certificate  valid until ", " are free", "log          last entry "] {
+        for said in ["certificate  valid until ", " are free", "log          entries 0 to "] {
             assert!(shown.contains(said), "{name}: {shown}");
         }
         let object = shell.run(&["node", "inspect", &name, "-o", "json"]).stdout;

@@ -127,6 +127,11 @@ async fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot
     }
     let follower = (cluster.leader().await + 1) % 3;
     cluster.kill(follower);
+    let log_of_leader = async |cluster: &Cluster| {
+        let request = pb::InspectNodeRequest { manager: format!("m{}", cluster.leader().await + 1) };
+        cluster.client().call(async |c| c.nodes().inspect(request.clone()).await).await.ok()
+    };
+    let had = until("the leader tells its log", async || log_of_leader(&cluster).await).await.log_last;
     // More than a snapshot every 5,000 entries and the 10,000 that are kept behind it.
     let client = cluster.client();
     let writers = (0..64).map(|writer| {
@@ -143,6 +148,11 @@ async fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot
         }
     });
     futures_util::future::join_all(writers).await;
+    // Entries are dropped only between two attempts to send them.
+    until("the log has dropped what the follower lacks", async || {
+        (log_of_leader(&cluster).await?.log_first > had + 1).then_some(())
+    })
+    .await;
     cluster.start(follower);
     cluster.until_voters(3).await;
     // With the other follower gone, the one that was behind must vote and lead or follow correctly.

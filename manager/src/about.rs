@@ -52,6 +52,7 @@ impl About {
             data_bytes,
             disk_bytes,
             disk_free_bytes,
+            log_first: log.first,
             log_last: log.last,
             log_applied: self.replica.published().index.0,
             log_snapshot: log.snapshot,

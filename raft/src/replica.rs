@@ -42,7 +42,8 @@ const FRESH: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicaMetrics {
     pub role: Role,
-    /// The last entry of its log, and the last that its snapshot covers.
+    /// The first and the last entry of its log, and the last that its snapshot covers.
+    pub first: u64,
     pub last: u64,
     pub snapshot: u64,
     pub voters: usize,
@@ -375,6 +376,7 @@ impl Replica {
         let role = *self.role.borrow();
         ReplicaMetrics {
             role,
+            first: metrics.purged.map_or(0, |id| id.index + 1),
             last: metrics.last_log_index.unwrap_or(0),
             snapshot: metrics.snapshot.map_or(0, |id| id.index),
             voters: voters.len(),

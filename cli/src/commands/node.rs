@@ -185,7 +185,7 @@ fn details_json(it: &pb::NodeDetails) -> Value {
         "dataBytes": it.data_bytes,
         "diskBytes": it.disk_bytes,
         "diskFreeBytes": it.disk_free_bytes,
-        "log": {"last": it.log_last, "applied": it.log_applied, "snapshot": it.log_snapshot},
+        "log": {"first": it.log_first, "last": it.log_last, "applied": it.log_applied, "snapshot": it.log_snapshot},
     })
 }
 
@@ -205,8 +205,8 @@ fn details_lines(it: &pb::NodeDetails) -> Vec<(&'static str, String)> {
         (
             "log",
             format!(
-                "last entry {}, applied {}, snapshot up to {}",
-                it.log_last, it.log_applied, it.log_snapshot
+                "entries {} to {}, applied {}, snapshot up to {}",
+                it.log_first, it.log_last, it.log_applied, it.log_snapshot
             ),
         ),
     ]
