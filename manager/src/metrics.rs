@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use model::bounds::Bounds;
 use model::status::{GroupStatus, SlotState, status};
-use model::{Outcome, PluginName, State, Timestamp};
+use model::{LogIndex, Outcome, PluginName, State, Timestamp};
 use prometheus_client::encoding::text;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -258,7 +257,7 @@ impl Export<'_> {
             revision.get_or_create(&labels).set(status.revision.0 as f64);
             let ratio = if status.desired == 0 { 1.0 } else { status.updated as f64 / status.desired as f64 };
             progress.get_or_create(&labels).set(ratio);
-            let is_open = group.breaker(&Bounds::default()).is_some();
+            let is_open = group.breaker(&state.bounds(LogIndex(0), id)).is_some();
             breakers.get_or_create(&labels).set(if is_open { 1.0 } else { 0.0 });
             orphans.get_or_create(&labels).set(status.strays.len() as f64);
             open.get_or_create(&labels).set(group.intents.len() as f64);

@@ -178,6 +178,8 @@ impl Plugins {
         };
         self.followers().insert(plugin.clone(), follower);
         let items = items.map_err(|error| error.message)?;
+        let state = self.secrets.borrow().state.clone();
+        let items = resolve::without_secrets(items, &state);
         let guarantees = Guarantees {
             class: known.hello.class(),
             lists_within: known.hello.lists_within(),

@@ -107,6 +107,7 @@ kinds! {
     InstanceLost,
     InstanceReady,
     InstanceUnhealthy,
+    InstanceFailed,
     InstanceDestroyed,
     ProvisionRefused,
     DestroyRefused,

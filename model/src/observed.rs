@@ -69,6 +69,8 @@ pub struct Observed {
     pub not_compared: BTreeMap<(Revision, Revision), Backoff>,
     /// When the flavor was last called to bring a member to its template.
     pub update_called: BTreeMap<InstanceRef, Timestamp>,
+    /// The member that is being restarted, until the state has that.
+    pub restarting: Option<InstanceRef>,
     /// The instance that this leader runs on: of the machines of managers it goes last.
     pub leader_on: Option<InstanceRef>,
     /// The member of which its flavor has said last that it leads the others: a rollout replaces them before it.

@@ -28,6 +28,8 @@ pub enum Fact {
     Outcome(IntentId, Outcome),
     /// It was destroyed without its drain, for this reason.
     NotDrained { instance: InstanceRef, message: String },
+    /// Its plugin lists it as failed; the message has the last output of an Init that ended badly.
+    Failed { instance: InstanceRef, message: String },
     /// It had stopped, and was started again.
     Started { instance: InstanceRef },
     /// It was unhealthy, or an operator asked for it, and it was restarted.
@@ -76,6 +78,10 @@ pub enum Finding {
     CanariesHealthy,
     /// They were healthy for as long as they are watched.
     CanariesProven,
+    /// All members are done but those that stay: protected ones, and the machines of managers.
+    OnlyStayingLeft,
+    /// One of those may be replaced now.
+    MoreToReplace,
 }
 
 /// An instance that fills an empty slot.
@@ -135,6 +141,7 @@ impl Report {
         self.facts.iter().filter_map(|fact| match fact {
             Fact::Outcome(intent, outcome) => Some((*intent, outcome)),
             Fact::NotDrained { .. }
+            | Fact::Failed { .. }
             | Fact::Started { .. }
             | Fact::Restarted { .. }
             | Fact::Drained { .. }
@@ -158,6 +165,7 @@ impl Report {
         let fact = |fact: &Fact| match fact {
             Fact::Unhealthy { .. }
             | Fact::NotDrained { .. }
+            | Fact::Failed { .. }
             | Fact::Started { .. }
             | Fact::Restarted { .. }
             | Fact::Drained { .. }

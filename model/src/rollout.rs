@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use imbl::OrdSet;
+use imbl::{OrdMap, OrdSet};
 
 use crate::command::Actor;
 use crate::ids::{Generation, Revision, Slot};
@@ -32,7 +32,7 @@ pub enum Phase {
     Running { to: Revision },
     /// The canaries are there and healthy, and are watched.
     Baking { to: Revision },
-    /// No further member is replaced until an operator says how it goes on.
+    /// No further member is replaced until an operator says how it goes on, or until those that stay may go.
     Paused { to: Revision },
     /// The template of before was declared again, for the reason in [`Rollout::cause`].
     RollingBack { to: Revision },
@@ -68,6 +68,8 @@ pub struct Rollout {
     /// New members that had failed when an operator resumed it. They are not counted; those that take a slot over and are
     /// not ready yet make room for another try.
     pub forgiven: OrdSet<(Slot, Generation)>,
+    /// When each new member became ready, where the group has a `Monitor`: it is watched from then on.
+    pub ready_at: OrdMap<(Slot, Generation), Timestamp>,
 }
 
 /// Why a rollout does not go on to its target.
@@ -79,6 +81,8 @@ pub enum Cause {
     NoProgress,
     /// An operator.
     Operator(Actor),
+    /// Whoever is left to be replaced is protected, or the machine of a manager. It goes on by itself when that changes.
+    MembersStay,
 }
 
 /// Why an operator cannot do that to a rollout.
@@ -142,6 +146,11 @@ impl Rollout {
     /// One that begins now. What a rollback goes back to stays what it was.
     pub(crate) fn begun(at: Timestamp, stable: Option<Revision>) -> Self {
         Rollout { began: at, since: at, progressed: at, stable, ..Rollout::default() }
+    }
+
+    /// Whether it has done all that it may, and is paused for that alone.
+    pub fn is_held_by_members(&self) -> bool {
+        self.cause == Some(Cause::MembersStay)
     }
 
     /// Whether this new member has failed.
@@ -244,6 +253,7 @@ impl Cause {
             Cause::Failures(_) => "TooManyFailures",
             Cause::NoProgress => "ProgressDeadlineExceeded",
             Cause::Operator(_) => "ByOperator",
+            Cause::MembersStay => "MembersStay",
         }
     }
 }
@@ -255,6 +265,9 @@ impl fmt::Display for Cause {
             Cause::Failures(failed) => write!(f, "{failed} new members failed"),
             Cause::NoProgress => f.write_str("no new member became ready within its ProgressDeadline"),
             Cause::Operator(by) => write!(f, "by {by}"),
+            Cause::MembersStay => {
+                f.write_str("the members that are left are protected, or machines of managers")
+            }
         }
     }
 }

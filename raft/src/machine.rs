@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -55,12 +56,14 @@ pub(crate) struct Readers {
 #[derive(Clone)]
 pub(crate) struct History {
     kept: Arc<Mutex<VecDeque<Arc<Event>>>>,
+    /// The last entry of which events may be missing.
+    dropped: Arc<AtomicU64>,
     live: broadcast::Sender<Arc<Event>>,
 }
 
 impl History {
     fn new() -> Self {
-        Self { kept: Arc::default(), live: broadcast::Sender::new(EVENTS_KEPT) }
+        Self { kept: Arc::default(), dropped: Arc::default(), live: broadcast::Sender::new(EVENTS_KEPT) }
     }
 
     fn add(&self, events: Vec<Event>) {
@@ -68,7 +71,7 @@ impl History {
         for event in events {
             let event = Arc::new(event);
             if kept.len() == EVENTS_KEPT {
-                kept.pop_front();
+                self.drop_until(kept.pop_front().expect("it is full").index);
             }
             kept.push_back(event.clone());
             // Nobody may be listening.
@@ -79,7 +82,18 @@ impl History {
     /// Events of entries that are not known here, beside others that are.
     fn catch_up(&self, events: Vec<Event>) {
         let known = self.follow().0.last().map_or(LogIndex(0), |event| event.index);
+        if events.len() >= EVENTS_STORED && events[0].index > known {
+            self.drop_until(events[0].index);
+        }
         self.add(events.into_iter().filter(|event| event.index > known).collect());
+    }
+
+    fn drop_until(&self, entry: LogIndex) {
+        self.dropped.fetch_max(entry.0, Ordering::SeqCst);
+    }
+
+    pub(crate) fn dropped(&self) -> LogIndex {
+        LogIndex(self.dropped.load(Ordering::SeqCst))
     }
 
     /// What is kept, and what follows without a gap.
@@ -97,7 +111,7 @@ impl Machine {
             None => Default::default(),
             Some(stored) => {
                 let state = codec::decode_state(&stored.snapshot)?;
-                history.add(codec::decode_events(&stored.snapshot)?);
+                history.catch_up(codec::decode_events(&stored.snapshot)?);
                 (state, stored.meta.last_log_id, stored.meta.last_membership)
             }
         };

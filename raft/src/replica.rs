@@ -247,6 +247,11 @@ impl Replica {
         self.history.follow()
     }
 
+    /// The last entry whose events are no longer all retained, or never came here; 0 if there is none.
+    pub fn events_dropped(&self) -> model::LogIndex {
+        self.history.dropped()
+    }
+
     /// The role, at every change. Ends with the replica.
     pub fn watch_role(&self) -> watch::Receiver<Role> {
         self.role.clone()

@@ -74,7 +74,8 @@ pub(crate) async fn follow(
         shown.skips = shown.of_entry;
         loop {
             match stream.next().await {
-                Some(Ok(event)) if shown.is_new(event.index) => each(event).await?,
+                // What tells of a gap is of no entry.
+                Some(Ok(event)) if event.index == 0 || shown.is_new(event.index) => each(event).await?,
                 Some(Ok(_)) => {}
                 Some(Err(status)) if forever && api::goes_on_elsewhere(&status) => break,
                 None if forever => break,

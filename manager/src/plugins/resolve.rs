@@ -1,6 +1,9 @@
 //! What stands for something else in the parts of a spec: the secrets that it references.
 
+use std::sync::Arc;
+
 use model::access::Secret;
+use model::observed::{InstanceState, Item, Items};
 use model::secret::{self, Missing, SecretName, redacted};
 use model::{Part, Problem};
 use spi::Class;
@@ -27,6 +30,25 @@ impl ResolvedPart {
 }
 
 impl Plugins {
+    /// A listing with the secrets redacted from what it says of each instance's state, which may be the output of a boot script.
+    pub(super) fn without_secrets(&self, items: Items) -> Items {
+        let secrets = self.secrets.borrow().state.secrets.clone();
+        if secrets.is_empty() {
+            return items;
+        }
+        let held: Vec<_> = secrets.iter().map(|(name, it)| (name.clone(), it.value.clone())).collect();
+        let mut clean = items.clone();
+        for (id, item) in &items {
+            let Some(said) = &item.state else { continue };
+            let message = redacted(&said.message, &held);
+            if message != said.message {
+                let state = Some(InstanceState { message, ..said.clone() });
+                clean.insert(id.clone(), Arc::new(Item { state, ..(**item).clone() }));
+            }
+        }
+        clean
+    }
+
     /// The part for this plugin, with the secrets that its properties reference and no others.
     pub(super) fn resolve(&self, part: &Part) -> Result<ResolvedPart, spi::Error> {
         let state = self.secrets.borrow().state.clone();

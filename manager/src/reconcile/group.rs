@@ -69,6 +69,8 @@ pub(super) struct Reconciler<W> {
     tending: BTreeSet<InstanceRef>,
     /// Members that were started, and when: an older listing still shows them as stopped.
     started: BTreeMap<InstanceRef, Timestamp>,
+    /// Members whose failure this leader has told.
+    failed: BTreeSet<InstanceRef>,
     comparing: BTreeSet<(Revision, Revision)>,
     /// Members whose flavor has brought them to this template, and has still to call them healthy.
     brought: BTreeMap<InstanceRef, Revision>,
@@ -129,6 +131,7 @@ impl<W: World> Reconciler<W> {
             asks: Arc::new(Semaphore::new(ASKED_AT_ONCE)),
             tending: BTreeSet::new(),
             started: BTreeMap::new(),
+            failed: BTreeSet::new(),
             comparing: BTreeSet::new(),
             brought: BTreeMap::new(),
             validated: (Revision(0), Timestamp(0)),
@@ -240,6 +243,10 @@ impl<W: World> Reconciler<W> {
         let is_updating = |it: &InstanceRef| group.care.mark(it).is_updating();
         self.observed.update_called.retain(|it, _| is_updating(it));
         self.brought.retain(|it, _| is_updating(it));
+        self.observed.restarting.take_if(|it| {
+            !self.tending.contains(it) && !self.remarks.contains(&Fact::Restarted { instance: it.clone() })
+        });
+        self.failed.retain(|it| group.occupied(it).is_some_and(|it| !it.is_ready()));
         self.observed.held_off.retain(|_, backoff| now < backoff.until + LAST_PAUSE);
         self.strays.retain(|instance, _| self.observed.held_off.contains_key(instance));
         self.refused.retain(|_, refused| now < refused.last + LAST_PAUSE + LAST_PAUSE);
@@ -349,6 +356,7 @@ impl<W: World> Reconciler<W> {
             matches!(
                 fact,
                 Fact::NotDrained { .. }
+                    | Fact::Failed { .. }
                     | Fact::Started { .. }
                     | Fact::Restarted { .. }
                     | Fact::Drained { .. }

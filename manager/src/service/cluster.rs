@@ -7,6 +7,7 @@ use api::{Error, Services, proto as pb};
 use futures_util::Stream;
 use model::{GroupId, Millis, NodeId};
 use raft::{Published, Role};
+use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status};
@@ -154,6 +155,19 @@ impl Service {
     /// The events that are kept, and new ones as they happen if the request asks to follow them.
     pub(super) fn told(&self, request: pb::EventsRequest) -> ReceiverStream<Result<pb::Event, Status>> {
         let (kept, mut live) = self.replica.events();
+        let replica = self.replica.clone();
+        let dropped = replica.events_dropped();
+        let gap = (request.after > 0 && request.after < dropped.0).then(|| pb::Event {
+            at_ms: self.clock.now().0,
+            by: "manager".into(),
+            kind: "EventsLost".into(),
+            message: format!(
+                "events of the log entries {} to {dropped} are no longer kept, and may be missing here",
+                request.after + 1
+            ),
+            ..Default::default()
+        });
+        let mut last = kept.last().map_or(dropped, |event| event.index.max(dropped));
         let desired = move |event: &model::event::Event| {
             let of_group = |group: &GroupId| group.as_str() == request.group;
             event.index.0 > request.after
@@ -161,8 +175,9 @@ impl Service {
         };
         let (events, stream) = mpsc::channel(64);
         tokio::spawn(async move {
-            for event in kept.iter().filter(|event| desired(event)) {
-                if events.send(Ok(api::event(event))).await.is_err() {
+            let kept = kept.iter().filter(|event| desired(event)).map(|event| api::event(event));
+            for event in gap.into_iter().chain(kept) {
+                if events.send(Ok(event)).await.is_err() {
                     return;
                 }
             }
@@ -175,21 +190,19 @@ impl Service {
                     () = events.closed() => return,
                 };
                 match event {
-                    Ok(event) if desired(&event) => {
-                        if events.send(Ok(api::event(&event))).await.is_err() {
+                    // A snapshot that this manager was sent may have left some out.
+                    Ok(event) if replica.events_dropped() <= last => {
+                        last = event.index;
+                        if desired(&event) && events.send(Ok(api::event(&event))).await.is_err() {
                             return;
                         }
                     }
-                    Ok(_) => {}
-                    Err(tokio::sync::broadcast::error::RecvError::Lagged(lost)) => {
-                        let told = Status::data_loss(format!(
-                            "{lost} events were lost, because they came faster than they were read; call again to \
-                             follow new ones"
-                        ));
-                        let _ = events.send(Err(told)).await;
+                    Ok(_) | Err(RecvError::Lagged(_)) => {
+                        let told = "events came faster than they were read; call again to follow new ones";
+                        let _ = events.send(Err(Status::data_loss(told))).await;
                         return;
                     }
-                    Err(tokio::sync::broadcast::error::RecvError::Closed) => return,
+                    Err(RecvError::Closed) => return,
                 }
             }
         });

@@ -65,6 +65,8 @@ pub(crate) struct Instance {
     pub(crate) lives: bool,
     /// It has stopped, and is still there.
     pub(crate) stopped: bool,
+    /// What it said, if it has stopped because it failed.
+    failure: Option<String>,
 }
 
 /// One call, as it was made.
@@ -136,9 +138,19 @@ impl Tabletop {
 
     /// The instance of a slot stops, and can be started.
     pub(crate) fn stop(&self, slot: &Slot) {
+        self.end(slot, None);
+    }
+
+    /// The same by a failure, with its last words.
+    pub(crate) fn fail(&self, slot: &Slot, message: &str) {
+        self.end(slot, Some(message.to_owned()));
+    }
+
+    fn end(&self, slot: &Slot, failure: Option<String>) {
         self.touch(|table| {
             let it = table.instances.iter_mut().find(|it| it.lives && it.slot.as_ref() == Some(slot));
-            it.expect("somebody lives in the slot").stopped = true;
+            let it = it.expect("somebody lives in the slot");
+            (it.stopped, it.failure) = (true, failure);
         });
     }
 
@@ -271,6 +283,7 @@ impl Table {
             booted: born + self.script.boots,
             lives: true,
             stopped: false,
+            failure: None,
         });
         id
     }
@@ -313,11 +326,11 @@ impl Table {
                 tags: it.tags.clone(),
                 properties: None,
                 state: it.stopped.then(|| InstanceState {
-                    status: RunStatus::Stopped,
+                    status: if it.failure.is_some() { RunStatus::Failed } else { RunStatus::Stopped },
                     ended: true,
-                    exit_code: Some(0),
+                    exit_code: it.failure.is_none().then_some(0),
                     since: None,
-                    message: String::new(),
+                    message: it.failure.clone().unwrap_or_default(),
                 }),
             })
         };
@@ -438,6 +451,7 @@ impl World for Tabletop {
                 Upkeep::Start => table.instances[at].stopped = false,
                 Upkeep::Restart => {
                     table.instances[at].stopped = false;
+                    table.instances[at].booted = Instant::now() + table.script.boots;
                     table.script.health.remove(&table.instances[at].id);
                 }
                 Upkeep::Drain | Upkeep::Activate => {}

@@ -10,7 +10,7 @@ use crate::ids::{InstanceRef, Slot};
 use crate::limits::{
     ASKED_AT_REST, ASKED_WHEN_ILL, HEALTH_AGREES, HEALTH_AT_REST, HEALTH_EVERY, LARGEST_ROUND,
 };
-use crate::observed::{Backoff, Health, InstanceState};
+use crate::observed::{Backoff, Health, InstanceState, RunStatus};
 use crate::plugin::PluginClass;
 use crate::state::{Lifecycle, Verdict};
 use crate::time::{Millis, Timestamp};
@@ -67,6 +67,9 @@ impl Planner<'_> {
             }
             Verdict::Ready | Verdict::Booting => listed_at,
         };
+        if state.status == RunStatus::Failed && self.observed.bounds.level >= 2 {
+            self.plan.failed.push((instance.clone(), state.to_string()));
+        }
         let overdue = self.is_overdue(member, &state.to_string());
         let acts = self.group.lifecycle == Lifecycle::Managed && self.group.paused.is_none();
         if acts && self.group.spec.healing.start && state.can_be_started() {

@@ -11,7 +11,7 @@ use crate::report::Finding;
 use crate::rollout::Phase;
 use crate::spec::{HealthGate, Windows};
 use crate::state::Verdict;
-use crate::time::Millis;
+use crate::time::{Millis, Timestamp};
 
 impl<'a> Planner<'a> {
     /// Tells which new members have failed, and whether nothing gets on.
@@ -30,7 +30,11 @@ impl<'a> Planner<'a> {
         let rolls_back = matches!(self.group.phase, Phase::RollingBack { .. });
         let new = self.running.iter().filter(|it| it.template == standing.to && !rolls_back);
         // Whoever is watched fails at once when it turns ill; others have as long as they had to become ready.
-        let is_watched = updating.monitor > Millis(0) || matches!(self.group.phase, Phase::Baking { .. });
+        let is_watched = |member: &RunningMember<'_>, at: Timestamp| {
+            let ready_at = rollout.ready_at.get(&(member.slot.clone(), member.generation));
+            let bakes = matches!(self.group.phase, Phase::Baking { .. });
+            at >= rollout.since && (bakes || ready_at.is_some_and(|it| at <= *it + updating.monitor))
+        };
         let mut findings = Vec::new();
         let mut wakes = Vec::new();
         for member in new {
@@ -44,7 +48,7 @@ impl<'a> Planner<'a> {
                 Verdict::Ready if updated.is_some_and(|it| !it.done) => (from, within),
                 Verdict::Ready => continue,
                 Verdict::Booting => (from, within),
-                Verdict::Unhealthy { since } if is_watched && since >= rollout.since => (since, Millis(0)),
+                Verdict::Unhealthy { since } if is_watched(member, since) => (since, Millis(0)),
                 Verdict::Unhealthy { since } => (since.max(rollout.since), within),
             };
             wakes.push(from.max(self.observed.leading_since) + within);
@@ -52,7 +56,8 @@ impl<'a> Planner<'a> {
             if has_failed {
                 let refused = self.observed.held_off.get(member.instance).map(|it| &it.message);
                 let said = refused.or(self.observed.health.get(member.instance).map(|it| &it.message));
-                let message = said.cloned().unwrap_or_default();
+                let ended = self.not_running(member).map(|state| format!("it {state}"));
+                let message = ended.or(said.cloned()).unwrap_or_default();
                 findings.push(Finding::Failed {
                     slot: member.slot.clone(),
                     generation: member.generation,
@@ -60,16 +65,14 @@ impl<'a> Planner<'a> {
                 });
             }
         }
-        // Whoever bakes is not to get on before that is over, and where managers run nobody goes.
+        // Whoever bakes is not to get on before that is over.
         let most: Option<Millis> = match (self.group.phase, updating.canary) {
             (Phase::Baking { .. }, Some(canary)) if canary.manual => None,
             (Phase::Baking { .. }, Some(canary)) => Some(canary.bake + updating.progress_within()),
             _ => Some(updating.progress_within()),
         };
-        let is_possible =
-            standing.outdated.is_empty() || standing.outdated.iter().any(|it| !self.stays(it.instance));
         let gets_on = !findings.is_empty() || !self.becomes_ready.is_empty();
-        if let Some(most) = most.filter(|_| !gets_on && is_possible) {
+        if let Some(most) = most.filter(|_| !gets_on) {
             // It cannot get on while its windows are shut; what is taken back waits for none.
             let windows = if rolls_back { Windows::default() } else { updating.windows };
             let since = rollout.progressed.max(self.observed.leading_since);
@@ -86,7 +89,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Nobody has another template: it is over when everybody is there, ready, and was watched for long enough.
+    /// Nobody is left to be replaced: it is over when everybody is there, ready, and was watched for long enough. If some with
+    /// another template stay, it pauses then.
     pub(super) fn conclude(&mut self, standing: &Standing<'a>) {
         // A label changes nothing about who is there; whoever is about to be taken in does.
         let acts = |action: &Action| !matches!(action, Action::Label { .. });
@@ -96,10 +100,20 @@ impl<'a> Planner<'a> {
             && self.plan.gone.is_empty()
             && self.plan.adopt.is_empty();
         // Who has no work by an operator's word is not waited for.
-        let is_done = |it: &RunningMember<'_>| it.is_ready() || self.mark_of(it).drained.is_some();
+        let is_done = |it: &RunningMember<'_>| {
+            it.is_ready() || it.template != standing.to || self.mark_of(it).drained.is_some()
+        };
         let is_updating = self.group.care.marks.values().any(|mark| mark.is_updating());
         let all_ready = self.running.iter().all(is_done) && !is_updating;
         if !quiet || self.present != self.group.desired() || !all_ready {
+            return;
+        }
+        let goes_on = matches!(
+            self.group.phase,
+            Phase::Running { .. } | Phase::Baking { .. } | Phase::RollingBack { .. }
+        );
+        let may_pause = goes_on && self.observed.bounds.level >= 2;
+        if !standing.outdated.is_empty() && !may_pause {
             return;
         }
         // Canaries that are the whole group are watched, too.
@@ -107,15 +121,23 @@ impl<'a> Planner<'a> {
             return;
         }
         let (rollout, watch) = (&self.group.rollout, self.group.spec.updating.monitor);
-        // Whoever is ready only now is watched from now on.
-        let from = if self.becomes_ready.is_empty() { rollout.progressed } else { self.now };
+        let from = self.last_progress();
         if rollout.stable.is_some() && evidence::age(self.observed, from, self.now) < watch {
             let until = from.max(self.observed.leading_since) + watch;
             self.wake(until);
             self.plan.waits.push(Wait::Monitor { until });
             return;
         }
-        self.plan.replaced = Some(standing.to);
+        if standing.outdated.is_empty() {
+            self.plan.replaced = Some(standing.to);
+        } else {
+            self.plan.findings.push(Finding::OnlyStayingLeft);
+        }
+    }
+
+    /// When a member became ready last, those of this plan included.
+    pub(super) fn last_progress(&self) -> Timestamp {
+        if self.becomes_ready.is_empty() { self.group.rollout.progressed } else { self.now }
     }
 
     /// Whether a new member has been well for as long as was asked; if not, it is asked.

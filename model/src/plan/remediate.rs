@@ -7,12 +7,12 @@ use super::evidence;
 use super::planner::{Planner, RunningMember};
 use super::steps::Action;
 use super::waiting::Wait;
-use crate::ids::Slot;
+use crate::ids::{InstanceRef, Slot};
 use crate::intent::Reason;
 use crate::limits::{HEALTH_EVERY, REMEDIES_WINDOW};
 use crate::observed::{Backoff, Health};
 use crate::remediation::Asked;
-use crate::state::Verdict;
+use crate::state::{Occupied, Verdict};
 use crate::time::Timestamp;
 
 /// What becomes of a member.
@@ -172,22 +172,40 @@ impl<'a> Planner<'a> {
         true
     }
 
-    /// One at a time: each is away for a while.
+    /// One at a time, as soon as the group can spare it: each is away for a while.
     fn restart(&mut self, member: &RunningMember<'_>) {
         if let Some(Backoff { until, message, .. }) = self.held_off(member.instance) {
             let slot = member.slot.clone();
             self.plan.waits.push(Wait::Backoff { slot, until, message: format!("restart: {message}") });
-        } else if self.plan.restart.is_empty() {
+        } else if self.restarting().is_some() {
+            self.wake(self.now + HEALTH_EVERY);
+        } else if member.is_ready() && !self.can_spare_another() {
+            self.plan.waits.push(Wait::OthersAway { slot: member.slot.clone() });
+        } else {
             self.plan.restart.push(member.instance.clone());
         }
+    }
+
+    fn restarting(&self) -> Option<&InstanceRef> {
+        self.observed.restarting.as_ref().or(self.plan.restart.first())
+    }
+
+    /// Whether one more member that serves may be away by an operator's word.
+    fn can_spare_another(&self) -> bool {
+        let going = self.plan.actions.iter().filter_map(Action::destroys_in).count();
+        self.serving() + self.group.away_at_once() > self.group.desired() + going
+    }
+
+    /// How many members serve, and are neither about to be drained nor being restarted.
+    fn serving(&self) -> usize {
+        let restarting = self.restarting().and_then(|it| self.group.occupied(it));
+        self.group.serving().saturating_sub(usize::from(restarting.is_some_and(Occupied::is_ready)))
     }
 
     /// As soon as the group can spare it. One by which the group has become smaller is not missed.
     fn destroy_as_ordered(&mut self, member: &RunningMember<'_>) {
         let is_missed = member.is_ready() && self.mark_of(member).asked == Some(Asked::Destroy);
-        let going =
-            self.plan.actions.iter().filter_map(Action::destroys_in).count() + self.plan.restart.len();
-        if is_missed && self.group.serving() + self.group.away_at_once() <= self.group.desired() + going {
+        if is_missed && !self.can_spare_another() {
             self.plan.waits.push(Wait::OthersAway { slot: member.slot.clone() });
         } else {
             self.destroy(member, Reason::Remediation);
@@ -200,8 +218,8 @@ impl<'a> Planner<'a> {
             let slot = member.slot.clone();
             self.plan.waits.push(Wait::Backoff { slot, until, message: format!("drain: {message}") });
         } else if self.plan.drain.is_empty() {
-            let roster = &self.group.roster;
-            if member.is_ready() && roster.ready() + self.group.away_at_once() <= self.group.desired() {
+            let ready = self.group.roster.ready().saturating_sub(self.restarting().iter().count());
+            if member.is_ready() && ready + self.group.away_at_once() <= self.group.desired() {
                 self.plan.waits.push(Wait::OthersAway { slot: member.slot.clone() });
             } else {
                 self.plan.drain.push(member.instance.clone());
@@ -240,7 +258,7 @@ impl<'a> Planner<'a> {
         }
         let least = self.group.desired().saturating_sub(may.unavailable);
         let serves = member.is_ready() && !self.is_to_leave(member.instance);
-        if (!serves || self.group.serving() > least) && self.may_be_refilled() && self.rate_allows() {
+        if (!serves || self.serving() > least) && self.may_be_refilled() && self.rate_allows() {
             self.destroy(member, Reason::Remediation);
         }
     }

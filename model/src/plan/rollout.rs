@@ -45,10 +45,17 @@ impl<'a> Planner<'a> {
         };
         let standing = self.standing(to);
         self.judge(&standing);
-        if standing.outdated.is_empty() {
+        let is_held = self.group.rollout.is_held_by_members();
+        if standing.outdated.iter().all(|it| self.stays(it.instance)) {
             self.conclude(&standing);
+        } else if is_held {
+            self.plan.findings.push(Finding::MoreToReplace);
         }
-        if !acts && self.plan.replaced.is_none() {
+        if is_held {
+            for old in &standing.outdated {
+                self.must_stay(old.instance);
+            }
+        } else if !acts && self.plan.replaced.is_none() {
             let (phase, cause) = (self.group.phase, self.group.rollout.cause.clone());
             self.wait_once(Wait::Rollout { phase, cause });
         }
@@ -140,6 +147,7 @@ impl<'a> Planner<'a> {
         old.retain(|it| proven.binary_search(it).is_err());
         // Whoever is about to be without work is away for everybody else.
         let leaving = self.group.care.marks.keys().filter(|it| self.is_to_leave(it));
+        let leaving = leaving.chain(&self.observed.restarting);
         let leaving: BTreeSet<&Slot> = leaving.filter_map(|it| self.group.roster.slot_of(it)).collect();
         let leaving = leaving.iter().filter(|it| proven.binary_search(it).or(old.binary_search(it)).is_ok());
         let passed = proven.len() + self.resting;
@@ -341,18 +349,21 @@ impl<'a> Planner<'a> {
             return usize::MAX;
         }
         let count = canary.count as usize;
+        let are_healthy = standing.passed >= count.min(self.group.desired()) && standing.at_risk == 0;
         if let Phase::Baking { .. } = self.group.phase {
-            let until = rollout.since.max(self.observed.leading_since) + canary.bake;
-            let is_over = evidence::age(self.observed, rollout.since, self.now) >= canary.bake;
+            // One that takes the place of a canary that failed bakes as long.
+            let from = self.last_progress().max(rollout.since);
+            let until = from.max(self.observed.leading_since) + canary.bake;
+            let is_over = evidence::age(self.observed, from, self.now) >= canary.bake;
             if !is_over {
                 self.wake(until);
-            } else if !canary.manual && standing.at_risk == 0 {
+            } else if !canary.manual && are_healthy {
                 self.plan.findings.push(Finding::CanariesProven);
             }
             self.plan
                 .waits
                 .push(Wait::Canary { canaries: count, until: (!is_over || !canary.manual).then_some(until) });
-        } else if standing.passed >= count.min(self.group.desired()) && standing.at_risk == 0 {
+        } else if are_healthy {
             self.plan.findings.push(Finding::CanariesHealthy);
         }
         count.saturating_sub(standing.passed + standing.at_risk)

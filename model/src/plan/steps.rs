@@ -22,6 +22,8 @@ pub struct Plan {
     pub ready: Vec<(Slot, InstanceRef)>,
     /// Members that were ready and are unhealthy now, and since when.
     pub unhealthy: Vec<(Slot, InstanceRef, Timestamp)>,
+    /// Members that their plugin lists as failed, with what it says of that.
+    pub failed: Vec<(InstanceRef, String)>,
     /// Instances of this group that are adopted into an empty slot.
     pub adopt: Vec<Adoption>,
     pub actions: Vec<Action>,

@@ -364,7 +364,7 @@ impl fmt::Display for Wait {
             ),
             Wait::OthersAway { slot } => write!(
                 f,
-                "the member in slot {slot} is drained as soon as enough others serve: `infrakit instance \
+                "the member in slot {slot} is taken out of service as soon as enough others serve: `infrakit instance \
                  activate` gives others their work again, and `infrakit instance destroy PLUGIN ID` waits for nobody"
             ),
             Wait::Rollout { phase: Phase::Failed { .. }, cause } => write!(

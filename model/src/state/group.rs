@@ -420,7 +420,8 @@ impl GroupState {
     pub fn remedies_now(&self) -> bool {
         let is_first = self.rollout.stable.is_none() && matches!(self.phase, Phase::Running { .. });
         let is_over = matches!(self.phase, Phase::Succeeded { .. } | Phase::RolledBack { .. });
-        self.lifecycle == Lifecycle::Managed && self.paused.is_none() && (is_over || is_first)
+        let rests = is_over || self.rollout.is_held_by_members();
+        self.lifecycle == Lifecycle::Managed && self.paused.is_none() && (rests || is_first)
     }
 
     /// Whether a member may hold this slot at all.

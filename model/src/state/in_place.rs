@@ -80,7 +80,7 @@ impl GroupState {
         let Some(begun) = mark.updated.filter(|it| has_it && !it.done) else { return };
         self.care.update(instance, |it| it.updated = Some(InPlace { done: true, ..begun }));
         if template == self.target {
-            self.rollout.progressed = context.at;
+            self.progress(context, instance);
         }
         let what =
             format!("{instance} has the template of revision {template}, without another in its place");

@@ -215,6 +215,9 @@ impl GroupState {
             it.restarted = Some(context.at);
             it.asked = it.asked.filter(|asked| *asked != Asked::Restart);
         });
+        if self.occupied(instance).is_some_and(Occupied::is_ready) {
+            self.excuse(context, instance);
+        }
         // It has as long to get well as it had to fall ill.
         self.roster.update_instance(instance, |it| {
             if let Verdict::Unhealthy { since } = &mut it.health {
@@ -269,13 +272,7 @@ impl GroupState {
         }
         self.care.update(instance, |it| (it.asked, it.drained) = (None, None));
         if mark.drained.is_some() {
-            self.roster.update_instance(instance, |it| it.health = Verdict::Unhealthy { since: context.at });
-            // That it was away says nothing about the template that it has.
-            let slot = self.roster.slot_of(instance).cloned();
-            let generation = self.occupied(instance).map(|it| it.generation);
-            if let (Some(slot), Some(generation), false) = (slot, generation, self.phase.is_over()) {
-                self.rollout.forgiven.insert((slot, generation));
-            }
+            self.excuse(context, instance);
         }
         let what = format!("{instance} gets work again");
         let what = Sentence::about(what, self.roster.slot_of(instance), Some(&instance.id));

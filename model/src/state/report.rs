@@ -101,6 +101,11 @@ impl GroupState {
                 let what = Sentence::about(what, None, Some(&instance.id));
                 context.emit(Some(id), Kind::InstanceNotDrained, what);
             }
+            Fact::Failed { instance, message } => {
+                let what = format!("{instance} {message}");
+                let what = Sentence::about(what, self.roster.slot_of(instance), Some(&instance.id));
+                context.emit(Some(id), Kind::InstanceFailed, what);
+            }
             Fact::Started { instance } => {
                 let what = format!("{instance} had stopped, and was started again");
                 let what = Sentence::about(what, None, Some(&instance.id));
@@ -310,7 +315,7 @@ impl GroupState {
             // Whoever was ready before is no progress.
             let is_new = healthy.health == Verdict::Booting && healthy.template == self.target;
             if context.level >= 2 && is_new {
-                self.rollout.progressed = context.at;
+                self.progress(context, &healthy.instance);
             }
             context.emit(Some(id), Kind::InstanceReady, of_slot(&healthy.instance, Some(slot)));
         }

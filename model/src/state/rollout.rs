@@ -2,7 +2,7 @@
 
 use super::context::Context;
 use super::group::{GroupState, Lifecycle};
-use super::slot::Member;
+use super::slot::{Member, Verdict};
 use crate::command::Steer;
 use crate::event::{Kind, Sentence};
 use crate::ids::{Generation, GroupId, InstanceRef, IntentId, Revision, Slot};
@@ -10,7 +10,7 @@ use crate::intent::{Intent, Task};
 use crate::report::Finding;
 use crate::rollout::{Cause, NoSteer, Phase, Rollout};
 use crate::spec::{GroupSpec, OnFailure};
-use crate::time::Timestamp;
+use crate::time::{Millis, Timestamp};
 
 impl GroupState {
     /// Every desired member is ready at this template.
@@ -21,7 +21,7 @@ impl GroupState {
             after => after,
         };
         // Why it was taken back is still of interest.
-        let cause = self.rollout.cause.take().filter(|_| self.rollout.back);
+        let cause = self.rollout.cause.take().filter(|it| self.rollout.back && *it != Cause::MembersStay);
         self.enter(context, after, cause);
         if context.level >= 2 {
             self.rollout.stable = Some(self.revision);
@@ -30,6 +30,7 @@ impl GroupState {
             }
             self.rollout.failed.clear();
             self.rollout.forgiven.clear();
+            self.rollout.ready_at.clear();
             self.rollout.restart = false;
             self.forget_updates();
         }
@@ -67,6 +68,12 @@ impl GroupState {
                 let what = format!("the canaries of revision {to} have stayed healthy; the others follow");
                 context.emit(Some(id), Kind::RolloutPromoted, what);
             }
+            (Finding::OnlyStayingLeft, Phase::Running { .. } | Phase::RollingBack { .. }) => {
+                self.stop(context, id, Cause::MembersStay);
+            }
+            (Finding::MoreToReplace, Phase::Paused { .. }) if self.rollout.is_held_by_members() => {
+                self.resume(context, id);
+            }
             _ => {}
         }
     }
@@ -84,17 +91,14 @@ impl GroupState {
         }
         let by = Cause::Operator(context.by.clone());
         match (steer, self.phase) {
-            (Steer::Pause, Phase::Paused { .. }) => Ok(()),
-            (Steer::Pause, Phase::Running { .. } | Phase::Baking { .. } | Phase::RollingBack { .. }) => {
+            (Steer::Pause, Phase::Paused { .. }) if !self.rollout.is_held_by_members() => Ok(()),
+            (Steer::Pause, phase) if !phase.is_over() => {
                 self.stop(context, id, by);
                 Ok(())
             }
             (Steer::Pause, _) => Err(NoSteer::NotGoingOn),
-            (Steer::Resume, Phase::Paused { to } | Phase::Failed { to }) => {
-                let phase = if self.rollout.back { Phase::RollingBack { to } } else { Phase::Running { to } };
-                self.enter(context, phase, None);
-                self.forgive();
-                context.emit(Some(id), Kind::RolloutResumed, format!("to the template of revision {to}"));
+            (Steer::Resume, Phase::Paused { .. } | Phase::Failed { .. }) => {
+                self.resume(context, id);
                 Ok(())
             }
             (Steer::Resume, Phase::Running { .. } | Phase::Baking { .. } | Phase::RollingBack { .. }) => {
@@ -104,6 +108,9 @@ impl GroupState {
             (Steer::Promote, Phase::Running { to } | Phase::Baking { to } | Phase::Paused { to })
                 if self.spec.updating.canary.is_some() && !self.rollout.promoted =>
             {
+                if let Phase::Paused { .. } = self.phase {
+                    self.forgive();
+                }
                 self.promote(context, to);
                 context.emit(Some(id), Kind::RolloutPromoted, format!("by {}", context.by));
                 Ok(())
@@ -119,7 +126,11 @@ impl GroupState {
                 Ok(())
             }
             // It would make the broken version again.
-            (Steer::Restart, Phase::Paused { .. } | Phase::Failed { .. }) => Err(NoSteer::NotOver),
+            (Steer::Restart, Phase::Paused { .. } | Phase::Failed { .. })
+                if !self.rollout.is_held_by_members() =>
+            {
+                Err(NoSteer::NotOver)
+            }
             (Steer::Restart, _) => {
                 self.restart(context, id);
                 Ok(())
@@ -145,6 +156,34 @@ impl GroupState {
         self.keep_revision();
         let what = format!("revision {} restarts every member: the template stays the same", self.revision);
         context.emit(Some(id), Kind::RolloutStarted, what);
+    }
+
+    fn resume(&mut self, context: &mut Context<'_>, id: &GroupId) {
+        let to = self.phase.target();
+        let phase = if self.rollout.back { Phase::RollingBack { to } } else { Phase::Running { to } };
+        self.enter(context, phase, None);
+        self.forgive();
+        context.emit(Some(id), Kind::RolloutResumed, format!("to the template of revision {to}"));
+    }
+
+    /// A member is ready at the target's template for the first time.
+    pub(super) fn progress(&mut self, context: &Context<'_>, instance: &InstanceRef) {
+        self.rollout.progressed = context.at;
+        if self.spec.updating.monitor > Millis(0) && !self.phase.is_over() {
+            self.rollout.ready_at.extend(self.incarnation(instance).map(|it| (it, context.at)));
+        }
+    }
+
+    /// It is out of service by an operator's word until its flavor calls it healthy, which says nothing about its template.
+    pub(super) fn excuse(&mut self, context: &Context<'_>, instance: &InstanceRef) {
+        self.roster.update_instance(instance, |it| it.health = Verdict::Unhealthy { since: context.at });
+        if !self.phase.is_over() {
+            self.rollout.forgiven.extend(self.incarnation(instance));
+        }
+    }
+
+    fn incarnation(&self, instance: &InstanceRef) -> Option<(Slot, Generation)> {
+        Some((self.roster.slot_of(instance)?.clone(), self.occupied(instance)?.generation))
     }
 
     /// Failures are counted from zero. Whoever failed and was to take a slot over makes room for another.

@@ -117,11 +117,8 @@ fn fact(fact: &Fact) -> pb::Fact {
     pb::Fact {
         fact: Some(match fact {
             Fact::Outcome(id, it) => Written::Outcome(outcome(*id, it)),
-            Fact::NotDrained { instance, message } => Written::NotDrained(pb::NotDrained {
-                instance: instance.id.to_string(),
-                plugin: instance.plugin.to_string(),
-                message: message.clone(),
-            }),
+            Fact::NotDrained { instance, message } => Written::NotDrained(remark(instance, message)),
+            Fact::Failed { instance, message } => Written::Failed(remark(instance, message)),
             Fact::Started { instance } => Written::Started(pb::Started {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
@@ -167,6 +164,10 @@ fn from_fact(read: pb::Fact) -> Result<Fact, Corrupt> {
     let unknown = || Corrupt("a fact that this program does not know: use the newer program".into());
     Ok(match read.fact.ok_or_else(unknown)? {
         Written::Outcome(it) => from_outcome(it)?,
+        Written::Failed(it) => Fact::Failed {
+            instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() },
+            message: it.message,
+        },
         Written::NotDrained(it) => Fact::NotDrained {
             instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() },
             message: it.message,
@@ -206,6 +207,11 @@ fn from_fact(read: pb::Fact) -> Result<Fact, Corrupt> {
     })
 }
 
+fn remark(instance: &InstanceRef, message: &str) -> pb::Remark {
+    let (instance, plugin) = (instance.id.to_string(), instance.plugin.to_string());
+    pb::Remark { instance, plugin, message: message.to_owned() }
+}
+
 fn rollout(to: Revision, finding: &Finding) -> pb::RolloutFinding {
     use pb::rollout_finding::Finding as Written;
     let written = match finding {
@@ -213,10 +219,16 @@ fn rollout(to: Revision, finding: &Finding) -> pb::RolloutFinding {
         Finding::NoProgress => Written::NoProgress(pb::Blank {}),
         Finding::CanariesHealthy => Written::CanariesHealthy(pb::Blank {}),
         Finding::CanariesProven => Written::CanariesProven(pb::Blank {}),
+        Finding::OnlyStayingLeft => Written::OnlyStayingLeft(pb::Blank {}),
+        Finding::MoreToReplace => Written::MoreToReplace(pb::Blank {}),
     };
     let message = match finding {
         Finding::Failed { message, .. } => message.clone(),
-        Finding::NoProgress | Finding::CanariesHealthy | Finding::CanariesProven => String::new(),
+        Finding::NoProgress
+        | Finding::CanariesHealthy
+        | Finding::CanariesProven
+        | Finding::OnlyStayingLeft
+        | Finding::MoreToReplace => String::new(),
     };
     pb::RolloutFinding { to: to.0, finding: Some(written), message }
 }
@@ -231,6 +243,8 @@ fn from_rollout(read: pb::RolloutFinding) -> Result<Fact, Corrupt> {
         Written::NoProgress(_) => Finding::NoProgress,
         Written::CanariesHealthy(_) => Finding::CanariesHealthy,
         Written::CanariesProven(_) => Finding::CanariesProven,
+        Written::OnlyStayingLeft(_) => Finding::OnlyStayingLeft,
+        Written::MoreToReplace(_) => Finding::MoreToReplace,
     };
     Ok(Fact::Rollout { to: Revision(read.to), finding })
 }
@@ -286,6 +300,7 @@ pub(super) fn round(report: &Report) -> pb::Round {
             Fact::Emptied => round.finished = true,
             Fact::Unhealthy { .. }
             | Fact::NotDrained { .. }
+            | Fact::Failed { .. }
             | Fact::Started { .. }
             | Fact::Restarted { .. }
             | Fact::Drained { .. }

@@ -331,16 +331,23 @@ fn rollout(it: &Rollout) -> pb::Rollout {
             Cause::Failures(failed) => pb::rollout::Cause::Failures(*failed),
             Cause::NoProgress => pb::rollout::Cause::NoProgress(pb::Blank {}),
             Cause::Operator(by) => pb::rollout::Cause::Operator(by.0.clone()),
+            Cause::MembersStay => pb::rollout::Cause::MembersStay(pb::Blank {}),
         }),
         stable: it.stable.map(|it| it.0),
         back: it.back,
         restart: it.restart,
         forgiven: it.forgiven.iter().map(|(slot, of)| generation(slot, *of)).collect(),
+        ready_at: it
+            .ready_at
+            .iter()
+            .map(|((slot, of), at)| pb::ReadyAt { member: Some(generation(slot, *of)), at: at.0 })
+            .collect(),
     }
 }
 
 fn from_rollout(read: Option<pb::Rollout>) -> Result<Rollout, Corrupt> {
     let read = read.unwrap_or_default();
+    let ready_at = |it: pb::ReadyAt| Ok((from_generation(it.member.unwrap_or_default())?, Timestamp(it.at)));
     Ok(Rollout {
         began: Timestamp(read.began),
         since: Timestamp(read.since),
@@ -351,11 +358,13 @@ fn from_rollout(read: Option<pb::Rollout>) -> Result<Rollout, Corrupt> {
             pb::rollout::Cause::Failures(failed) => Cause::Failures(failed),
             pb::rollout::Cause::NoProgress(_) => Cause::NoProgress,
             pb::rollout::Cause::Operator(by) => Cause::Operator(Actor(by)),
+            pb::rollout::Cause::MembersStay(_) => Cause::MembersStay,
         }),
         stable: read.stable.map(Revision),
         back: read.back,
         restart: read.restart,
         forgiven: read.forgiven.into_iter().map(from_generation).collect::<Result<_, Corrupt>>()?,
+        ready_at: read.ready_at.into_iter().map(ready_at).collect::<Result<_, Corrupt>>()?,
     })
 }
 

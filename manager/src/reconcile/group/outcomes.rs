@@ -152,7 +152,10 @@ impl<W: World> Reconciler<W> {
                         self.started.insert(of.clone(), now);
                         self.remarks.push(Fact::Started { instance: of });
                     }
-                    Upkeep::Restart => self.remarks.push(Fact::Restarted { instance: of }),
+                    Upkeep::Restart => {
+                        self.observed.health.remove(&of);
+                        self.remarks.push(Fact::Restarted { instance: of });
+                    }
                     Upkeep::Drain => self.remarks.push(Fact::Drained { instance: of }),
                     Upkeep::Activate => self.remarks.push(Fact::Activated { instance: of }),
                     // Who has no work by an operator's word is not asked how it is.

@@ -75,6 +75,9 @@ impl<W: World> Reconciler<W> {
                 self.tend(group, instance, what);
             }
         }
+        for (instance, message) in plan.failed.iter().filter(|(it, _)| self.failed.insert(it.clone())) {
+            self.remarks.push(Fact::Failed { instance: instance.clone(), message: message.clone() });
+        }
         for template in &plan.compare {
             self.compare(group, *template);
         }
@@ -135,6 +138,9 @@ impl<W: World> Reconciler<W> {
             || !self.tending.insert(instance.clone())
         {
             return;
+        }
+        if what == Upkeep::Restart {
+            self.observed.restarting = Some(instance.clone());
         }
         if what == Upkeep::Update {
             self.observed.update_called.insert(instance.clone(), self.shared.clock.now());

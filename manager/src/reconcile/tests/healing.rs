@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use model::command::{MemberOrder, Order};
 use model::event::Kind;
 use model::plan::Wait;
-use model::{Answer, Change, GroupSpec, GroupState, Health, InstanceRef, Refusal};
+use model::rollout::Phase;
+use model::spec::OnFailure;
+use model::{Answer, Change, GroupSpec, GroupState, Health, InstanceRef, Refusal, Revision};
 
 use super::*;
 use crate::world::Rejection;
@@ -326,4 +328,59 @@ async fn the_member_that_leads_the_others_is_replaced_last() {
     manager.commit(group("web", 3, "v2")).await;
     world.until("the leader is gone", |table| table.living().all(|it| it.id != leader)).await;
     assert!(living(&world).is_disjoint(&before));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollout_that_only_protected_members_hold_up_pauses_heals_and_goes_on_when_they_may_go() {
+    let (world, manager) = impatient(4).await;
+    let dear = holder(&manager, 0);
+    assert_eq!(order(&manager, &dear, Order::Protect).await, Answer::Done);
+    let mut changed = impatient_spec(4);
+    changed.template.instance.properties = model::Opaque::from_json("\"v2\"");
+    changed.updating.on_failure = OnFailure::Rollback;
+    manager.commit(changed).await;
+    manager.until_group("web", "it pauses", |group| group.rollout.is_held_by_members()).await;
+    let sick = holder(&manager, 2);
+    world.is(&sick, Health::Unhealthy);
+    pass(3600).await;
+    assert!(!living(&world).contains(&sick), "it is healed");
+    assert_eq!(
+        manager.group("web").phase,
+        Phase::Paused { to: Revision(2) },
+        "and nothing is taken back for it"
+    );
+    assert_eq!(waits(&manager), [Wait::Protected { instance: dear.clone() }]);
+    assert_eq!(order(&manager, &dear, Order::Unprotect).await, Answer::Done);
+    manager.until_group("web", "it ends", |group| group.phase == Phase::Succeeded { at: Revision(2) }).await;
+    assert!(!living(&world).contains(&dear));
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_that_an_operator_restarts_go_one_after_the_other_is_well_again() {
+    let (world, manager) = impatient(3).await;
+    world.promises(Guarantees { restarts: true, ..foreign(Millis(0)) });
+    world.boots_in(Duration::from_secs(20));
+    let all = living(&world);
+    let orders = all.iter().map(|it| order(&manager, it, Order::Restart));
+    assert!(futures_util::future::join_all(orders).await.iter().all(|it| *it == Answer::Done));
+    world.until("all are restarted", |table| table.calls(CallKind::Restart).count() == 3).await;
+    let restarts = calls(&world, CallKind::Restart);
+    assert!(restarts.windows(2).all(|it| it[1].at - it[0].at >= Duration::from_secs(20)), "{restarts:?}");
+    pass(60).await;
+    assert_eq!((manager.group("web").roster.ready(), living(&world)), (3, all));
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_member_said_when_it_failed_is_in_one_event_whether_it_was_ready_or_not() {
+    let (world, manager) = impatient(2).await;
+    world.boots_in(Duration::from_secs(100));
+    manager.commit(impatient_spec(3)).await;
+    world.until("a third boots", |table| table.living().count() == 3).await;
+    world.fail(&slot(0), "out of memory");
+    world.fail(&slot(2), "Init exited with 6: late");
+    pass(30).await;
+    let (events, _) = manager.replica.events();
+    let failed: Vec<_> = events.iter().filter(|it| it.kind == Kind::InstanceFailed).collect();
+    assert_eq!(failed.len(), 2, "{failed:?}");
+    assert!(failed.iter().any(|it| it.message.contains("Init exited with 6: late")), "{failed:?}");
 }

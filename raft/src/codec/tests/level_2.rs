@@ -249,5 +249,10 @@ pub(super) fn changes_of_level_2() -> Vec<Change> {
         terraform(Step::Write { lock: Some("1".into()), content: Secret::new(&b"[]"[..]) }),
         terraform(Step::Lock { id: "3".into(), about: "{}".into() }),
         Change::Terraform { name: StateName::new("other"), step: Step::Remove { lock: None } },
+        Change::Report(
+            of_sick().with_facts([Fact::Failed { instance: of_compute("s1"), message: "has failed".into() }]),
+        ),
+        finding(Finding::OnlyStayingLeft),
+        finding(Finding::MoreToReplace),
     ]
 }

@@ -111,3 +111,71 @@ fn what_is_taken_back_ends_though_the_old_one_of_a_pair_is_ill() {
     assert_eq!(end, Phase::Succeeded { at: Revision(1) }, "{:?}", story.plan());
     assert_eq!((story.of_image("v1"), story.of_image("v2")), (2, 0));
 }
+
+/// The instance that was made last.
+fn newest(story: &Story) -> InstanceId {
+    story.provider.last().expect("there is one").0.clone()
+}
+
+impl Story {
+    /// So many seconds pass, in which only these are ill.
+    fn lasts(&mut self, seconds: u32, ill: &[&InstanceId]) {
+        let mut chance = seeded(47);
+        for _ in 0..seconds {
+            for (id, _, health) in &mut self.provider {
+                *health = if ill.contains(&&*id) { Health::Unhealthy } else { Health::Healthy };
+            }
+            self.pass(9, &mut chance);
+        }
+    }
+}
+
+/// Ten members, whose canary has just begun to bake for a minute.
+fn with_canary(max_failures: u32) -> Story {
+    let canary = Some(Canary { count: 1, bake: Millis::seconds(60), manual: false });
+    let updating = Updating { canary, max_failures: Some(max_failures), ..Updating::default() };
+    let mut story = Story::new(updated("v1", 10, updating)).settles();
+    story.commit(updated("v2", 10, updating));
+    story.lasts(10, &[]);
+    assert_eq!(story.group().phase, Phase::Baking { to: Revision(2) });
+    story
+}
+
+#[test]
+fn one_that_follows_a_failed_canary_bakes_as_long() {
+    let mut story = with_canary(500);
+    story.lasts(35, &[]);
+    let first = newest(&story);
+    story.lasts(45, &[&first]);
+    assert_eq!((story.group().phase, story.of_image("v2")), (Phase::Baking { to: Revision(2) }, 2));
+    story.lasts(30, &[&first]);
+    assert!(story.group().rollout.promoted);
+}
+
+#[test]
+fn canaries_that_are_promoted_in_spite_of_a_failure_are_followed_by_the_others() {
+    let mut story = with_canary(100);
+    let canary = newest(&story);
+    story.lasts(5, &[&canary]);
+    assert_eq!(story.group().rollout.cause, Some(Cause::Failures(1)));
+    assert_eq!(story.steers(Steer::Promote), Answer::Done);
+    story.lasts(60, &[]);
+    assert_eq!(story.group().phase, Phase::Succeeded { at: Revision(2) }, "{:?}", story.plan());
+}
+
+#[test]
+fn each_new_member_is_watched_for_its_own_time() {
+    for (ill_after, fails) in [(0, true), (30, false)] {
+        let gate = HealthGate::Duration(Millis::seconds(5));
+        let updating = Updating { gate, monitor: Millis::seconds(20), ..Updating::default() };
+        let mut story = Story::new(updated("v1", 20, updating)).settles();
+        story.commit(updated("v2", 20, updating));
+        story.lasts(3, &[]);
+        let first = newest(&story);
+        story.lasts(ill_after, &[]);
+        story.lasts(5, &[&first]);
+        let expected =
+            if fails { Phase::Paused { to: Revision(2) } } else { Phase::Running { to: Revision(2) } };
+        assert_eq!(story.group().phase, expected, "ill after {ill_after} s");
+    }
+}
