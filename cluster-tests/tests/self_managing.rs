@@ -29,25 +29,29 @@ async fn voters(client: &Client) -> Option<BTreeSet<String>> {
 
 /// Waits until exactly the managers on the machines are the cluster, and their group is at rest.
 async fn until_they_are_it(machines: &Machines, without: &BTreeSet<InstanceId>) -> Client {
+    until_so_many_are_it(3, machines, without).await
+}
+
+async fn until_so_many_are_it(many: u64, machines: &Machines, without: &BTreeSet<InstanceId>) -> Client {
     let mut seen = String::new();
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let there = machines.addresses();
         let client = Cluster::client_of(&there.values().cloned().collect::<Vec<_>>().join(","));
-        let is_new = there.len() == 3 && there.keys().all(|id| !without.contains(id));
+        let is_new = there.len() as u64 == many && there.keys().all(|id| !without.contains(id));
         if is_new {
             let request = pb::GroupRequest { group: "managers".into(), ..Default::default() };
             let group = client.call(async |c| c.groups().describe(request.clone()).await).await.ok();
             let voters = voters(&client).await;
             seen = format!("{voters:?}\n{group:?}");
-            let is_settled = group.is_some_and(|it| it.ready == 3 && it.updated == 3 && it.running == 3);
+            let is_settled = group.is_some_and(|it| [it.ready, it.updated, it.running] == [many; 3]);
             if is_settled && voters == Some(there.values().cloned().collect()) {
                 return client;
             }
         }
         if Instant::now() > deadline {
             let logs: Vec<String> = there.keys().map(|id| machines.log(id)).collect();
-            panic!("waited in vain for three new managers; {there:?}\n{seen}\n{}", logs.join("\n---\n"));
+            panic!("waited in vain for {many} new managers; {there:?}\n{seen}\n{}", logs.join("\n---\n"));
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -81,6 +85,45 @@ async fn a_seed_makes_three_managers_which_outlive_it_and_replace_one_another() 
     machines.lose(&lost);
     until_they_are_it(&machines, &BTreeSet::from([lost])).await;
     drop(client);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_of_five_machines_that_burn_down_together_are_replaced() {
+    let mut cluster = Cluster::of(1).await;
+    let machines = Machines::serve(&cluster.plugins_dir(), &cluster.path().join("machines"));
+    let five = managers(&cluster.plugins_dir().display().to_string(), 1).replace("Size: 3", "Size: 5");
+    cluster.commit(&five).await.expect("it is accepted");
+    until("five managers beside the seed vote", async || {
+        voters(&cluster.client()).await.filter(|it| it.len() == 6)
+    })
+    .await;
+    cluster.set_member_role(&["m1"], pb::MemberRole::Removed, false).await.expect("five are left");
+    cluster.kill(0);
+    until_so_many_are_it(5, &machines, &BTreeSet::new()).await;
+
+    let lost: BTreeSet<InstanceId> = machines.addresses().into_keys().take(2).collect();
+    lost.iter().for_each(|it| machines.lose(it));
+    let client = until_so_many_are_it(5, &machines, &lost).await;
+    until("the dead ones are no members any more", async || {
+        (client.status().await.ok()?.nodes.len() == 5).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_its_flavor_refuses_is_told_before_the_boot_script_runs() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (groups, state) = (dir.path().join("groups.yaml"), dir.path().join("state"));
+    let workers = cluster_tests::group("workers", 1, "v1")
+        .replace("Init: [echo hi]", "InitScriptTemplateURL: 'file:///etc/passwd'");
+    std::fs::write(&groups, format!("{}---\n{workers}", managers("nowhere", 1))).expect("it can be written");
+    let mut command = Command::new(program());
+    command.arg("bootstrap").arg(&groups).arg("--state-dir").arg(&state).arg("--plugins-dir").arg(dir.path());
+    let output =
+        command.args(["--host", &format!("127.0.0.1:{}", free_ports(1)[0])]).output().await.expect("it ends");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(65) && said.contains("group `workers`"), "{said}");
+    assert!(!state.join("init").exists(), "no script was written");
 }
 
 /// One command on one machine: it becomes the first of three managers, which then replace it. Whoever interrupts that and

@@ -46,6 +46,8 @@ pub struct Work {
     pub seen: Option<Arc<Description>>,
     /// For how long the same was refused before, as far as this leader knows.
     pub refused_for: Duration,
+    /// The whole group is being destroyed.
+    pub group_ends: bool,
     /// What becomes known beside the outcome.
     pub notes: Arc<Notes>,
     /// Asked right before every call that changes something.
@@ -63,13 +65,16 @@ pub struct Notes {
 
 impl Work {
     /// Whether a member stays when its flavor refuses to drain it (decision 43). Where an operator asked for its end, by
-    /// a smaller size or the end of the group, it does not stay for ever.
-    pub fn stays_undrained(&self) -> bool {
+    /// a smaller size or the end of the group, it does not stay for ever, unless a quorum may depend on it in a group that goes on:
+    /// managers run on it, or its flavor says that it `is_needed`.
+    pub fn stays_undrained(&self, is_needed: bool) -> bool {
         if is_left_out(Protection::RefusedDrain) {
             return false;
         }
+        let may_vote = is_needed || self.known.template.makes_managers();
         match self.intent.task {
             Task::Destroy { reason: Reason::RollingUpdate, .. } => true,
+            Task::Destroy { slot: Some(_), .. } if may_vote && !self.group_ends => true,
             Task::Destroy { .. } => self.refused_for < DRAIN_PATIENCE,
             Task::Provision { .. } | Task::Label { .. } => false,
         }

@@ -235,7 +235,7 @@ impl World for Sight {
         self.awake().await;
         if let model::Task::Destroy { instance, .. } = &work.intent.task {
             tokio::time::sleep(Duration::from_millis(raft::between(1, 500))).await;
-            if !self.cloud().drain(instance) && work.stays_undrained() {
+            if !self.cloud().drain(instance) && work.stays_undrained(false) {
                 return Outcome::Refused { message: "simulated: not drained".into(), retryable: true };
             }
         }

@@ -82,13 +82,15 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
     if !boot.is_done() && !has_groups(&client).await {
         steps.waits("the boot script of this machine runs", "");
         let prepared = boot::prepared(&seat, 0, &args.options, global).await?;
+        boot::validate(&declared.specs, &seat, &args.options, global).await?;
         boot.run(&prepared, &seat.peers(&args.peers)).await?;
         steps.done("the boot script of this machine has run");
     }
     let no_manager = || {
         format!(
-            "the boot script has to start one, which finds its token and its peers there; its output is in {}. If the manager \
-             listens elsewhere, give --host",
+            "the boot script has to start one, which finds its token and its peers there; its output is in {}. A manager that \
+             refuses to start, as over the instances of another cluster, says why in its own log. If it listens elsewhere, give \
+             --host",
             boot.log().display()
         )
     };

@@ -144,7 +144,7 @@ impl Plugins {
             let (seen, is_listed) = self.for_drain(work, instance).await;
             let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Drain");
             if let Err(error) = span.ended(self.drain(&template.flavor, &seen, &work.lease).await) {
-                if is_listed && work.stays_undrained() {
+                if is_listed && work.stays_undrained(error.class == Class::Conflict) {
                     // Half drained, it is of no use any more: its end is not taken back, whatever is planned next.
                     return match error.class {
                         Class::Unsure => unsure(&template.flavor, &error),

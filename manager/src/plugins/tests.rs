@@ -65,6 +65,7 @@ struct Careless {
     keeps: Arc<AtomicBool>,
     /// It has begun, and goes on with the next call.
     is_halfway: Arc<AtomicBool>,
+    is_needed: Arc<AtomicBool>,
 }
 
 #[async_trait]
@@ -93,6 +94,9 @@ impl spi::Flavors for Careless {
         if self.is_halfway.load(Ordering::SeqCst) {
             return Err(spi::Error::unsure("its work is on its way"));
         }
+        if self.is_needed.load(Ordering::SeqCst) {
+            return Err(spi::Error::new(Class::Conflict, "the others would have no quorum"));
+        }
         let keeps = self.keeps.load(Ordering::SeqCst);
         if keeps { Err(spi::Error::internal(format!("not now: {}", properties.as_json()))) } else { Ok(()) }
     }
@@ -103,6 +107,7 @@ struct Stage {
     parrot: Arc<Parrot>,
     keeps: Arc<AtomicBool>,
     is_halfway: Arc<AtomicBool>,
+    is_needed: Arc<AtomicBool>,
     manager: Alone,
     term: Term,
     _dir: tempfile::TempDir,
@@ -125,9 +130,15 @@ async fn staged() -> Stage {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let parrot = Arc::new(Parrot::default());
     let instances = Plugin::default().with_instances("compute", parrot.clone()).knowing_tokens();
-    let (keeps, is_halfway) = <(Arc<AtomicBool>, Arc<AtomicBool>)>::default();
-    let flavor = Plugin::default()
-        .with_flavor("", Arc::new(Careless { keeps: keeps.clone(), is_halfway: is_halfway.clone() }));
+    let [keeps, is_halfway, is_needed] = <[Arc<AtomicBool>; 3]>::default();
+    let flavor = Plugin::default().with_flavor(
+        "",
+        Arc::new(Careless {
+            keeps: keeps.clone(),
+            is_halfway: is_halfway.clone(),
+            is_needed: is_needed.clone(),
+        }),
+    );
     let serve = |name, plugin| spi::serve(dir.path(), name, plugin).expect("it is served");
     let running = [serve("tabletop", instances), serve("vanilla", flavor)];
     let plugins = Plugins::new(Directory::new(dir.path()), watch, Metrics::default());
@@ -136,6 +147,7 @@ async fn staged() -> Stage {
         parrot,
         keeps,
         is_halfway,
+        is_needed,
         manager,
         term,
         _dir: dir,
@@ -168,6 +180,7 @@ impl Stage {
             tags: Tags::from([(model::tags::GROUP.into(), "web".into())]),
             seen: None,
             refused_for: std::time::Duration::ZERO,
+            group_ends: false,
             notes: Default::default(),
             lease: Lease::new(self.manager.replica.clone(), term),
         }
@@ -272,6 +285,16 @@ async fn a_member_that_cannot_be_drained_stays_unless_an_operator_has_waited_for
     assert_eq!(destroyed(), 1);
     let refused_for = std::time::Duration::from_secs(60);
     let waited_for = Work { seen, refused_for, ..stage.destroy(Reason::Terminate) };
+    // Not where a quorum depends on it, as long as its group goes on.
+    stage.is_needed.store(true, Ordering::SeqCst);
+    let outcome = stage.plugins.perform(&waited_for).await;
+    assert!(matches!(outcome, Outcome::Refused { retryable: true, .. }), "{outcome:?}");
+    assert!(!Work { group_ends: true, ..waited_for.clone() }.stays_undrained(true));
+    stage.is_needed.store(false, Ordering::SeqCst);
+    let mut of_managers = waited_for.clone();
+    let init = Opaque::from_json(r#"{"Init":["infrakit://join-token"]}"#);
+    Arc::make_mut(&mut of_managers.known).template.flavor.properties = init;
+    assert!(of_managers.stays_undrained(false));
     assert_eq!(stage.plugins.perform(&waited_for).await, Outcome::Done("i-1".into()));
     let why = waited_for.notes.not_drained.get().expect("it is said that it was not drained");
     assert!(why.starts_with("vanilla: "), "{why}");

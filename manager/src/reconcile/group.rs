@@ -459,6 +459,7 @@ impl<W: World> Reconciler<W> {
             tags: own,
             seen,
             refused_for: self.refused_for(&intent.task, now),
+            group_ends: group.lifecycle == Lifecycle::Destroying,
             notes: Arc::default(),
             lease: self.shared.lease.clone(),
         };

@@ -238,7 +238,7 @@ impl Tabletop {
             let fate = self.record(call_of(work, CallKind::Drain));
             let nothing = instance.clone();
             let drained = self.carry_out(fate, |_| nothing).await;
-            if !matches!(drained, Outcome::Done(_)) && work.stays_undrained() {
+            if !matches!(drained, Outcome::Done(_)) && work.stays_undrained(false) {
                 return Outcome::Refused { message: "told so: it is not drained".into(), retryable: true };
             }
         }

@@ -1,5 +1,6 @@
 //! The boot script of the first manager: that of every other one, run here, and no more than once at a time.
 
+use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -9,8 +10,8 @@ use std::process::Stdio;
 use model::joining::{self, Joining};
 use model::secret;
 use model::tags::Tags;
-use model::{Generation, PluginName, Slot, tags as names};
-use spi::{Directory, Flavors, Index, InstanceSpec};
+use model::{Generation, GroupSpec, Part, PluginName, Slot, tags as names};
+use spi::{Class, Directory, Flavors, Index, InstanceSpec};
 use tokio::process::Command;
 
 use super::plugins::Plugins;
@@ -168,6 +169,36 @@ pub(super) async fn prepared(
         Plugins::serve(&[flavor.plugin.lookup()], options, seat.logical_id.filter(|_| sequence == 0), global)
             .await?;
     prepare(seat, sequence, &flavor.plugin, plugins.directory()).await
+}
+
+/// Asks the flavors of all these groups whether they accept them, before anything is changed. What only the cluster can ask
+/// is left to it: a flavor that is not there yet, and properties with secrets.
+pub(super) async fn validate(
+    groups: &[GroupSpec],
+    seat: &Seat<'_>,
+    options: &[String],
+    global: &Global,
+) -> Result<(), Failure> {
+    let named: BTreeSet<&str> = groups.iter().map(|it| it.template.flavor.plugin.lookup()).collect();
+    let plugins = Plugins::serve(&Vec::from_iter(named), options, seat.logical_id, global).await?;
+    let directory = Directory::new(plugins.directory());
+    for group in groups {
+        let Part { plugin, properties, .. } = &group.template.flavor;
+        let Ok(found) = directory.find(plugin) else { continue };
+        if !secret::named_in(properties).is_empty() {
+            continue;
+        }
+        match found.client().flavors(plugin.subtype()).validate(properties, &group.allocation).await {
+            Err(error) if error.class == Class::InvalidSpec => {
+                return Err(Failure::new(format!("flavor `{plugin}` does not accept group `{}`", group.id))
+                    .cause(error.message)
+                    .remedy("repair the group, or give the flavor's options with --set; nothing was changed")
+                    .exit(report::INVALID_FILE));
+            }
+            Ok(()) | Err(_) => {}
+        }
+    }
+    Ok(())
 }
 
 async fn prepare(

@@ -208,16 +208,20 @@ impl Flavors for Combo {
 
     /// Drains all of them, even if one fails; all failures are reported.
     async fn drain(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
-        let mut failures = Vec::new();
+        let (mut failures, mut class) = (Vec::new(), Class::Internal);
         for child in self.children(properties)? {
             if let Err(error) = child.flavor.drain(&child.properties, instance).await {
+                // That the others need the member keeps it, whatever else fails.
+                if error.class == Class::Conflict {
+                    class = Class::Conflict;
+                }
                 failures.push(format!("{}: {}", child.name, error.message));
             }
         }
         if failures.is_empty() {
             Ok(())
         } else {
-            Err(Error::internal(format!("combo: {}", failures.join(", "))))
+            Err(Error::new(class, format!("combo: {}", failures.join(", "))))
         }
     }
 
@@ -306,7 +310,7 @@ mod tests {
         }
 
         async fn drain(&self, _: &Opaque, _: &Description) -> Result<(), Error> {
-            if self.1 == Health::Healthy { Ok(()) } else { Err(Error::internal("cannot")) }
+            if self.1 == Health::Healthy { Ok(()) } else { Err(Error::new(Class::Conflict, "cannot")) }
         }
     }
 
@@ -361,7 +365,8 @@ mod tests {
         let sick = Opaque::from_json(r#"[{"Plugin":"A"},{"Plugin":"C"}]"#);
         let verdict = combo.healthy(&sick, &instance).await.expect("a verdict");
         assert_eq!((verdict.health, verdict.message.as_str()), (Health::Unhealthy, "C: C says so"));
-        assert!(combo.drain(&sick, &instance).await.expect_err("C cannot").message.contains("C: cannot"));
+        let refused = combo.drain(&sick, &instance).await.expect_err("C cannot");
+        assert!(refused.class == Class::Conflict && refused.message.contains("C: cannot"), "{refused}");
 
         let told = async |properties: &str| {
             let checked = combo.validate(&Opaque::from_json(properties), &Allocation::Size(1)).await;

@@ -11,7 +11,8 @@ hidden() { sed 's/SWMTKN-[^ "]*/SWMTKN-(hidden)/g'; }
 has() { command -v "$1" >/dev/null 2>&1; }
 answers() { docker info >/dev/null 2>&1; }
 engine() { docker info --format "$1" 2>/dev/null || true; }
-labelled() { engine '{{range .Labels}}{{println .}}{{end}}' | grep -qxF "infrakit_link=$LINK"; }
+labels() { engine '{{range .Labels}}{{println .}}{{end}}'; }
+labelled() { labels | grep -qxF "infrakit_link=$LINK"; }
 until_true() { # SECONDS COMMAND...
   left=$1; shift
   until "$@"; do
@@ -44,7 +45,11 @@ install_engine() {
 has awk || fail "awk is missing, which puts the engine's labels into its configuration: install it in the image"
 
 member() { [ "$(engine '{{.Swarm.LocalNodeState}}')" = active ]; }
-if member && ! engine '{{range .Labels}}{{println .}}{{end}}' | grep -q ^infrakit_link=; then
+if docker --version 2>/dev/null | grep -qE '^Docker version (0|1\.([0-9]|1[01]))\.'; then
+  fail "the Docker engine of this machine is too old: Swarm came with 1.12. Update it"
+fi
+# Its labels say for which Swarm it was made; the first node of a Swarm could not know that.
+if member && ! labels | grep -qF -e "infrakit_link_context=swarm::${CLUSTER:-?}::" -e 'infrakit_link_context=swarm::?::'; then
   fail "this engine is a node of another Swarm already: run docker swarm leave --force on it if it is to move"
 fi
 

@@ -96,13 +96,13 @@ impl Members {
     fn may_begin(&self, address: IpAddr, answers: &[(IpAddr, Answer)], tags: &Tags) -> Result<(), Error> {
         let mut waiting = self.waiting.lock().expect("nobody panics while holding this");
         let was_there = tags.get(tags::GENERATION).is_some_and(|it| it != "1");
-        let alone = answers.iter().find(|(_, answer)| *answer == Answer::NoQuorum).filter(|_| was_there);
-        if let Some((other, _)) = alone {
+        // One that does not answer may be rebooting, with data that nobody else has.
+        if was_there && !answers.is_empty() {
             let since = *waiting.entry(address).or_insert_with(Instant::now);
             if since.elapsed() < WAITS {
                 return Err(not_yet(format!(
-                    "{other} runs and has no quorum; this machine, which may have been a member before, waits {WAITS:?} for \
-                     the others to come back with their data"
+                    "the others have no quorum, or do not answer; this machine, which may have been a member before, waits \
+                     {WAITS:?} for them to come back with their data"
                 )));
             }
         }
@@ -203,7 +203,8 @@ impl Members {
 
     /// Takes the vote of a member away, or makes sure that the others do without it.
     async fn leave(&self, properties: &Properties, address: IpAddr) -> Result<(), Error> {
-        let stays = |why: String| not_yet(format!("{address} stays for now: {why}"));
+        let stays =
+            |why: String| Error::new(Class::Conflict, format!("zookeeper: {address} stays for now: {why}"));
         let own = self.ask(address).await;
         let known = self.known(address).map(|(ensemble, _)| ensemble);
         let others = known.iter().flat_map(|it| it.voters()).filter(|it| *it != address);

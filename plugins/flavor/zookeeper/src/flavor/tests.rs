@@ -96,7 +96,9 @@ async fn a_machine_that_lost_its_disk_begins_nothing_while_the_others_have_no_qu
     assert!(prepare(&flavor, WITH, &[1, 2, 3], base(2, 1)).await.is_ok(), "the first ones come one by one");
     let error = prepare(&flavor, WITH, &[1, 2, 3], base(2, 2)).await.expect_err("its data may come back");
     assert_eq!(error.class, Class::Unavailable, "{error}");
-    assert!(error.message.contains("127.0.0.1 runs and has no quorum"), "{error}");
+    assert!(error.message.contains("the others have no quorum"), "{error}");
+    lab.kill(1).await;
+    prepare(&flavor, WITH, &[1, 2, 3], base(2, 2)).await.expect_err("the others may be rebooting");
     let long_ago = Instant::now().checked_sub(WAITS).expect("the machine runs for longer");
     flavor.waiting.lock().expect("nobody else").insert(ip(2), long_ago);
     assert!(prepare(&flavor, WITH, &[1, 2, 3], base(2, 2)).await.is_ok(), "the others are lost");
@@ -157,7 +159,7 @@ async fn an_ensemble_grows_and_shrinks_one_vote_at_a_time() {
 
     lab.state().refuses.push(-14);
     let busy = flavor.drain(&json(WITH), &instance(5)).await.expect_err("another change goes on");
-    assert!(busy.class.is_retryable() && busy.message.contains("another change"), "{busy}");
+    assert!(busy.class == Class::Conflict && busy.message.contains("another change"), "{busy}");
     lab.state().ends_sessions = true;
     assert_eq!(flavor.drain(&json(WITH), &instance(5)).await, Ok(()), "the others know what it did not say");
     lab.state().ends_sessions = false;
