@@ -163,6 +163,11 @@ async fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot
     let number =
         |name| line.split(' ').find_map(|it| it.strip_prefix(name)?.parse::<u64>().ok()).expect(line);
     assert!(number("sent=") + 500_000 < number("bytes="), "what it had was sent again: {line}");
+    // Whoever has followed the events until then is told that some are gone.
+    let request = pb::EventsRequest { after: had, ..Default::default() };
+    let mut events =
+        cluster.client().call(async |c| c.cluster().events(request.clone()).await).await.expect("a stream");
+    assert_eq!(events.message().await.expect("it is read").expect("there are some").kind, "EventsLost");
     cluster.kill(other);
     let request = pb::GetVariableRequest { key: "k63".into() };
     let read = cluster.client().call(async |c| c.variables().get(request.clone()).await).await;

@@ -151,3 +151,28 @@ async fn free_leaves_the_instances_and_a_new_commit_takes_them_in_again() {
     until("nothing of it is left", async || cluster.describe("web").await.is_none().then_some(())).await;
     assert!(cluster.simulator().describe(&Tags::new(), false).await.expect("a listing").is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seed_is_labelled_with_the_hash_of_its_group_and_keeps_its_other_tags() {
+    use model::tags::{BOOTSTRAP, CONFIG_HASH, GROUP};
+    let cluster = Cluster::of(1).await;
+    let tags = [(GROUP, "web"), (CONFIG_HASH, BOOTSTRAP), ("mine", "kept")];
+    let spec = spi::InstanceSpec {
+        properties: model::Opaque::from_json(r#"{"image":"v1"}"#),
+        tags: Tags::from(tags.map(|(key, value)| (key.to_owned(), value.to_owned()))),
+        init: String::new(),
+        logical_id: None,
+        attachments: Vec::new(),
+    };
+    let seed = cluster.simulator().provision(&spec, &spi::Call::default()).await.expect("it is made");
+    cluster.commit(&group("web", 2, "v1")).await.expect("it is accepted");
+    let web = cluster.settles("web", 2).await;
+    let listed = until("it is labelled", async || {
+        let listed = cluster.simulator().describe(&Tags::new(), false).await.ok()?;
+        listed.iter().all(|it| it.tags[CONFIG_HASH] == web.config_hash).then_some(listed)
+    })
+    .await;
+    assert_eq!(listed.len(), 2, "it is one of the two");
+    let tags = &listed.iter().find(|it| it.id == seed).expect("it stays").tags;
+    assert_eq!([GROUP, "mine"].map(|key| tags[key].as_str()), ["web", "kept"]);
+}

@@ -248,3 +248,39 @@ impl RaftSnapshotBuilder<Types> for Builder {
         .await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use model::Timestamp;
+    use model::event::{Kind, Subject};
+
+    use super::*;
+
+    fn events(entries: std::ops::RangeInclusive<usize>) -> Vec<Event> {
+        let event = |entry| Event {
+            index: LogIndex(entry as u64),
+            at: Timestamp(0),
+            by: "a test".into(),
+            group: None,
+            kind: Kind::VariableSet,
+            message: String::new(),
+            about: Subject::default(),
+        };
+        entries.map(event).collect()
+    }
+
+    #[test]
+    fn a_history_knows_up_to_where_it_lacks_events() {
+        let history = History::new();
+        history.add(events(1..=EVENTS_KEPT));
+        assert_eq!(history.dropped(), LogIndex(0));
+        history.catch_up(events(EVENTS_KEPT + 3 - EVENTS_STORED..=EVENTS_KEPT + 2));
+        assert_eq!(history.dropped(), LogIndex(2), "the snapshot follows on, and the oldest make room");
+        history.catch_up(events(9_001..=9_000 + EVENTS_STORED));
+        assert_eq!(
+            history.dropped(),
+            LogIndex(9_001),
+            "what came before the events of the snapshot is unknown"
+        );
+    }
+}

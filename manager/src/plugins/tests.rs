@@ -14,6 +14,8 @@ use spi::{Index, InstanceSpec, Plugin, Running, Verdict};
 use model::access::Secret;
 use model::secret::SecretName;
 
+use model::observed::{InstanceState, RunStatus};
+
 use super::*;
 use crate::alone::{Alone, group};
 
@@ -86,6 +88,9 @@ impl spi::Flavors for Careless {
     }
 
     async fn healthy(&self, properties: &Opaque, _: &Description) -> Result<Verdict, spi::Error> {
+        if self.keeps.load(Ordering::SeqCst) {
+            return Err(spi::Error::internal("not now"));
+        }
         let message = format!("tried {}", properties.as_json());
         Ok(Verdict::new(Health::Unhealthy, message))
     }
@@ -193,7 +198,7 @@ impl Stage {
 
     fn destroy(&self, reason: Reason) -> Work {
         let (instance, template) = (InstanceRef::new(&"compute".into(), &"i-1".into()), Revision(1));
-        self.work(Task::Destroy { instance, slot: None, template, reason })
+        self.work(Task::Destroy { instance, slot: Some(model::Slot::Ordinal(0)), template, reason })
     }
 
     fn says(&self, class: Class) {
@@ -362,4 +367,33 @@ async fn a_group_that_asks_for_starts_needs_a_plugin_that_can_start() {
     assert!(!needs(stage.plugins.validate(&spec).await));
     spec.healing.start = true;
     assert!(needs(stage.plugins.validate(&spec).await));
+}
+
+#[tokio::test]
+async fn a_flavor_that_fails_to_say_how_a_member_is_has_not_called_it_ill() {
+    let stage = staged().await;
+    stage.keeps.store(true, Ordering::SeqCst);
+    let bare =
+        Description { id: "i-1".into(), logical_id: None, tags: Tags::new(), properties: None, state: None };
+    let Verdict { health, message, .. } = stage.plugins.health(&spec().template.flavor, &bare).await;
+    assert!(health == Health::Unknown && message.contains("not now"), "{health:?}: {message}");
+}
+
+#[tokio::test]
+async fn what_a_listing_says_of_a_failure_is_told_without_secrets() {
+    let stage = staged().await;
+    let message = format!("Init exited with 1: + login {PASSWORD}");
+    let failed =
+        InstanceState { status: RunStatus::Failed, ended: true, exit_code: None, since: None, message };
+    let item = Description {
+        id: "i-1".into(),
+        logical_id: None,
+        tags: Tags::new(),
+        properties: None,
+        state: Some(failed),
+    };
+    let listed = stage.plugins.without_secrets(Description::listed([item]));
+    let said =
+        listed.values().filter_map(|it| it.state.as_ref()).map(ToString::to_string).collect::<String>();
+    assert!(said.contains("Init exited with 1") && !said.contains(PASSWORD), "{said}");
 }

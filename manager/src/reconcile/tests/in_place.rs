@@ -71,3 +71,12 @@ async fn a_change_that_makes_members_ill_stops_at_the_first_and_goes_back_withou
     manager.until_ready("web").await;
     assert_eq!(calls(&world, CallKind::Provision).len(), 5, "nobody was made for it");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_its_flavor_cannot_bring_to_them_replaces_everybody() {
+    let (world, manager) = at_rest(3).await;
+    manager.commit(probed(3, "9090")).await;
+    manager.until_ready("web").await;
+    let made = [CallKind::Provision, CallKind::Destroy, CallKind::Update].map(|it| calls(&world, it).len());
+    assert_eq!(made, [6, 3, 0]);
+}

@@ -101,3 +101,50 @@ async fn a_member_that_two_plugins_list_is_one() {
     assert_eq!(world.see(|table| table.living().count()), 3);
     assert_eq!(world.see(|table| table.instances.len()), 6, "each is replaced once");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rollout_waits_for_a_member_whose_destroy_is_refused_and_goes_on_when_it_is_gone() {
+    let (world, manager) = at_rest(3).await;
+    let before = [0, 1, 2].map(|n| holder(&manager, n));
+    let lives = |id: &InstanceId| world.see(|table| table.living().any(|it| it.id == *id));
+    let drained = |n| calls(&world, CallKind::Drain).iter().any(|call| call.slot == Some(slot(n)));
+    world.ends_in(CallKind::Destroy, &slot(1), Fate::Refused);
+    manager.commit(group("web", 3, "v2")).await;
+    pass(120).await;
+    assert_eq!(before.each_ref().map(lives), [false, true, true]);
+    assert_eq!([0, 1, 2].map(drained), [true, true, false], "the third is not touched");
+    assert!(!manager.group("web").phase.is_over(), "and it is not called done");
+    world.ends_in(CallKind::Destroy, &slot(1), Fate::Done);
+    world.until("the old ones are gone", |table| table.living().all(|it| !before.contains(&it.id))).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_member_of_a_group_that_is_destroyed_is_drained_first() {
+    let (world, manager) = at_rest(3).await;
+    let members = [0, 1, 2].map(|n| holder(&manager, n));
+    manager.propose(Change::Object { key: ObjectKey::group(&"web".into()), verb: Verb::Destroy }).await;
+    manager.until("the group is gone", |state| state.groups.is_empty()).await;
+    for id in members {
+        let to_it = |call: &&Call| call.kind.changes_something() && call.instance.as_ref() == Some(&id);
+        let done: Vec<CallKind> =
+            world.see(|table| table.calls.iter().filter(to_it).map(|call| call.kind).collect());
+        assert_eq!(done, [CallKind::Drain, CallKind::Destroy], "{id}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pets_have_their_names_in_their_tags_after_a_rollout() {
+    let world = Tabletop::new();
+    let manager = Alone::with(world.clone()).await;
+    for version in ["v1", "v2"] {
+        let mut pets = group("web", 0, version);
+        pets.allocation = model::Allocation::LogicalIds(vec!["a".into(), "b".into(), "c".into()]);
+        manager.commit(pets).await;
+        manager.until_ready("web").await;
+    }
+    let mut names: Vec<String> =
+        world.see(|table| table.living().map(|it| it.tags[model::tags::LOGICAL_ID].clone()).collect());
+    names.sort();
+    assert_eq!(names, ["a", "b", "c"]);
+    assert_eq!(world.see(|table| table.instances.len()), 6, "each was replaced once");
+}
