@@ -5,8 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use api::proto as pb;
-use cluster_tests::{Cluster, Process, group, until};
+use cluster_tests::{Cluster, Process, free_ports, group, until};
+use model::tags::{self, Tags};
 use serde_json::{Value, json};
+use spi::Instances;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
@@ -105,6 +107,27 @@ async fn a_group_is_declared_scaled_and_destroyed_by_the_socket_though_the_leade
     let value = json!({"Name": "group/web", "Path": "status/ready"});
     assert_eq!(done("Metadata.Get", value).await["Value"], 5);
 
+    for name in ["", "simulator", "group"] {
+        let answer = ask(&socket, "Controller.Free", json!({"Name": name, "Metadata": null})).await;
+        assert!(
+            matches!(&answer, Some(Err(why)) if why.contains("means all groups")),
+            "`{name}`: {answer:?}"
+        );
+    }
+    let ids = [&left[0]["ID"], &left[1]["ID"]];
+    assert!(cluster.run(&["instance", "protect", ids[1].as_str().expect("an id")], b"").status.success());
+    until("it is refused", async || {
+        let both = json!({"Name": "group/web", "ID": "web", "Instances": [ids[1], ids[0]]});
+        ask(&socket, "Group.DestroyInstances", both)
+            .await?
+            .err()
+            .filter(|why| why.contains("nothing was destroyed"))
+    })
+    .await;
+    let both = json!({"Name": "group/web", "ID": "web", "Instances": ids});
+    assert!(matches!(ask(&socket, "Group.DestroyInstances", both).await, Some(Err(_))));
+    assert_eq!(done("Group.Size", web.clone()).await["Size"], 5, "all or none");
+
     let metadata = json!({"name": "group/web", "tags": null});
     let freed = done("Controller.Free", json!({"Name": "group/web", "Metadata": metadata})).await;
     assert_eq!(freed["Objects"][0]["state"]["Instances"].as_array().map(Vec::len), Some(5));
@@ -113,6 +136,11 @@ async fn a_group_is_declared_scaled_and_destroyed_by_the_socket_though_the_leade
     assert_eq!(why, "Group 'web' is not being watched");
     assert_eq!(cluster.history().made("web"), 6, "none was made twice, and its instances stay");
 
+    for (name, method) in [("kept", "Group.FreeGroup"), ("ended", "Group.DestroyGroup")] {
+        done("Controller.Commit", change(name, 1, 0)).await;
+        cluster.settles(name, 1).await;
+        done(method, json!({"Name": format!("group/{name}"), "ID": name})).await;
+    }
     done("Controller.Commit", change("db", 2, 0)).await;
     cluster.settles("db", 2).await;
     done("Controller.Commit", change("db", 2, 1)).await;
@@ -120,6 +148,121 @@ async fn a_group_is_declared_scaled_and_destroyed_by_the_socket_though_the_leade
         cluster.client().call(async |c| c.groups().list(pb::ListRequest::default()).await).await.ok()
     };
     until("it is destroyed", async || gone().await?.groups.is_empty().then_some(())).await;
+    let left = cluster.simulator().describe(&Tags::new(), false).await.expect("a listing");
+    let groups: BTreeSet<&str> = left.iter().map(|it| it.tags[tags::GROUP].as_str()).collect();
+    assert_eq!(groups, BTreeSet::from(["kept", "web"]), "those that were freed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_without_plugins_describes_a_group_as_the_leader_sees_it() {
+    let cluster = Cluster::of(1).await;
+    cluster.commit(&group("web", 3, "v1")).await.expect("it is valid");
+    cluster.settles("web", 3).await;
+    let [data, plugins] = ["data", "bare"].map(|it| cluster.path().join(it).display().to_string());
+    let (listen, join) = (format!("127.0.0.1:{}", free_ports(1)[0]), cluster.addresses());
+    let own = [
+        "--name",
+        "m2",
+        "--data-dir",
+        &data,
+        "--plugins-dir",
+        &plugins,
+        "--listen",
+        &listen,
+        "--join",
+        &join,
+    ];
+    let _follower =
+        Process::start(&[&["manager", "start"], &own[..]].concat(), &cluster.path().join("m2.log"));
+    let (socket, web) = (Path::new(&plugins).join("group"), json!({"Name": "group/web", "ID": "web"}));
+    let told =
+        until("it answers", async || ask(&socket, "Group.DescribeGroup", web.clone()).await?.ok()).await;
+    let members = told["Description"]["Instances"].as_array().expect("a list");
+    assert!(members.len() == 3 && members[0]["Properties"]["Init"] == "echo hi", "{told}");
+}
+
+/// One round of a group controller from before Hello, with the calls that version 0.5 was recorded to make: returns the members
+/// that it found.
+async fn converge(plugins: &Path, size: usize) -> Vec<Value> {
+    let call = async |plugin: &str, method: &str, params: Value| {
+        let socket = plugins.join(plugin);
+        let known =
+            ask(&socket, "Handshake.Implements", json!({})).await.expect("it answers").expect("it is known");
+        let interface = method.split('.').next().expect("a first part");
+        assert!(
+            known["APIs"].as_array().expect("a list").iter().any(|it| it["Name"] == interface),
+            "{known}"
+        );
+        ask(&socket, method, params)
+            .await
+            .expect("it answers")
+            .unwrap_or_else(|why| panic!("{method}: {why}"))
+    };
+    let (tags, flavor) = (json!({"infrakit.group": "old"}), json!({"Init": ["echo hi"]}));
+    let listed =
+        call("file", "Instance.DescribeInstances", json!({"Type": "", "Tags": tags, "Properties": false}))
+            .await;
+    let members = listed["Descriptions"].as_array().cloned().unwrap_or_default();
+    for sequence in members.len()..size {
+        let spec =
+            json!({"Properties": {"a": 1}, "Tags": tags, "Init": "", "LogicalID": null, "Attachments": null});
+        let (allocation, index) =
+            (json!({"Size": size, "LogicalIDs": null}), json!({"Group": "old", "Sequence": sequence}));
+        let asked =
+            json!({"Type": "", "Properties": flavor, "Spec": spec, "Allocation": allocation, "Index": index});
+        let prepared = call("vanilla", "Flavor.Prepare", asked).await;
+        call("file", "Instance.Provision", json!({"Type": "", "Spec": prepared["Spec"]})).await;
+    }
+    for (at, member) in members.iter().enumerate() {
+        let about = json!({"Type": "", "Properties": flavor, "Instance": member});
+        if at < size {
+            assert_eq!(call("vanilla", "Flavor.Healthy", about).await["Health"], 1, "healthy");
+        } else {
+            call("vanilla", "Flavor.Drain", about).await;
+            call("file", "Instance.Destroy", json!({"Type": "", "Instance": member["ID"]})).await;
+        }
+    }
+    members
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_controller_of_the_old_kind_keeps_five_heals_and_scales_with_our_plugins() {
+    let mut cluster = Cluster::of(1).await;
+    let (files, plugins) = (cluster.start_files(), cluster.plugins_dir());
+    until("the plugin serves", async || UnixStream::connect(plugins.join("file")).await.ok()).await;
+    let settled = async |size: usize| {
+        converge(&plugins, size).await;
+        let members = converge(&plugins, size).await;
+        assert_eq!(members.len(), size);
+        members
+    };
+    let first = settled(5).await;
+    assert_eq!(settled(5).await, first, "it keeps them");
+    let lost = first[0]["ID"].as_str().expect("an id");
+    std::fs::remove_file(files.join(format!("{lost}.json"))).expect("it is a file");
+    assert!(settled(5).await.iter().all(|it| it["ID"] != lost));
+    settled(8).await;
+    settled(2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_commits_that_saw_the_same_variables_one_wins_whichever_they_change() {
+    let cluster = Cluster::of(1).await;
+    let socket = cluster.plugins_dir().join("group");
+    let whole = json!({"Name": "group/vars", "Changes": []});
+    let shown =
+        until("it answers", async || ask(&socket, "Updatable.Changes", whole.clone()).await?.ok()).await;
+    let commits = (0..16).map(|n| {
+        let mut proposed = shown["Proposed"].clone();
+        proposed[format!("key{n}")] = json!(n);
+        ask(
+            &socket,
+            "Updatable.Commit",
+            json!({"Name": "group/vars", "Proposed": proposed, "Cas": shown["Cas"]}),
+        )
+    });
+    let answers = futures_util::future::join_all(commits).await;
+    assert_eq!(answers.iter().filter(|it| matches!(it, Some(Ok(_)))).count(), 1, "{answers:?}");
 }
 
 /// How often two writers change one variable in all, and how often the leader dies meanwhile. `INFRAKIT_TEST_ROUNDS=10000`

@@ -12,7 +12,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use futures_util::{Stream, StreamExt};
+use model::GroupId;
 use model::intent::Task;
+use model::observed::Items;
 use model::plugin::Guarantees;
 use model::secret::redacted;
 use model::state::TemplateRecord;
@@ -126,6 +128,17 @@ impl Plugins {
             .await
     }
 
+    /// The instances with the tag of a group, as their plugin lists them now.
+    pub(crate) async fn instances_of(
+        &self,
+        group: &GroupId,
+        plugin: &PluginName,
+    ) -> Result<Items, spi::Error> {
+        let instances = self.plugin(plugin, interface::INSTANCE).await?.client.instances(plugin.subtype());
+        let tags = model::tags::Tags::from([(model::tags::GROUP.to_owned(), group.to_string())]);
+        Ok(Description::listed(instances.describe(&tags, true).await?))
+    }
+
     /// Whether this flavor can move the work of a member away and back.
     pub(crate) async fn maintains(&self, flavor: &PluginName) -> Result<(), spi::Error> {
         self.able(flavor, interface::FLAVOR, interface::MAINTENANCE).await.map(drop)
@@ -177,9 +190,7 @@ impl Plugins {
             Some(items) => items,
         };
         self.followers().insert(plugin.clone(), follower);
-        let items = items.map_err(|error| error.message)?;
-        let state = self.secrets.borrow().state.clone();
-        let items = resolve::without_secrets(items, &state);
+        let items = self.without_secrets(items.map_err(|error| error.message)?);
         let guarantees = Guarantees {
             class: known.hello.class(),
             lists_within: known.hello.lists_within(),

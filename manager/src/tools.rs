@@ -4,7 +4,7 @@
 mod events;
 mod variables;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -14,10 +14,11 @@ use std::time::{Duration, Instant};
 use api::{Code, Services, proto as pb};
 use hyper_util::rt::TokioIo;
 use model::draft::{self, Yaml};
-use model::tags::{self, Tags};
-use model::{Description, GroupId, InstanceId, Opaque, PluginName, Revision};
+use model::{GroupId, GroupState, InstanceId, Opaque, Revision};
 use raft::{Replica, Role};
-use spi::{Class, Directory, Error, Instances, Members, Plugin};
+use serde_json::Value;
+use serde_json::value::RawValue;
+use spi::{Class, Directory, Error, Members, Plugin};
 use tonic::async_trait;
 use tonic::transport::Endpoint;
 
@@ -35,7 +36,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 struct Cluster {
     replica: Replica,
     manager: Services,
-    plugins: Directory,
 }
 
 /// Makes a call, until somebody leads who answers it. It takes effect once: what changes something has a request id.
@@ -59,7 +59,7 @@ macro_rules! ask {
 pub(crate) async fn keep(replica: Replica, manager: PathBuf, plugins: Directory) {
     let place = plugins.path().to_owned();
     let events = events::of(&replica);
-    let cluster = Arc::new(Cluster { replica: replica.clone(), manager: services_of(manager), plugins });
+    let cluster = Arc::new(Cluster { replica: replica.clone(), manager: services_of(manager) });
     let mut was_told = false;
     let _serving = loop {
         let (place, plugin) =
@@ -130,7 +130,7 @@ fn request_id() -> Vec<u8> {
 }
 
 /// The properties of a group, with all the fields that Docker's InfraKit writes.
-fn properties_of(spec: pb::Spec) -> serde_json::Value {
+fn properties_of(spec: pb::Spec) -> Value {
     let mut properties = api::written_spec(spec)["properties"].take();
     let usual = serde_json::json!({
         "Allocation": {"Size": 0, "LogicalIDs": null},
@@ -151,12 +151,29 @@ fn spec_of(id: &GroupId, properties: &Opaque) -> Result<pb::Spec, Error> {
     if properties.is_null() {
         return Err(Error::invalid("Allocation must not be blank"));
     }
-    let name = serde_json::Value::from(id.as_str());
+    let name = Value::from(id.as_str());
     let text =
         format!(r#"{{"kind":"group","metadata":{{"name":{name}}},"properties":{}}}"#, properties.as_json());
     let read = draft::read("properties", text.as_bytes(), Yaml::Unsaid);
-    let draft = read.map_err(|problems| Error::invalid(format!("Invalid properties: {problems}")))?;
+    let draft = read.map_err(|problems| Error::invalid(format!("{}: {problems}", complaint(properties))))?;
     Ok(api::spec(&draft.specs[0], Revision(0)))
+}
+
+/// What Docker's InfraKit says of properties that are not valid: scripts look for these words.
+fn complaint(properties: &Opaque) -> &'static str {
+    let properties = json(properties);
+    let has = |path: &str| match properties.pointer(path) {
+        Some(Value::Number(number)) => number.as_u64() != Some(0),
+        Some(Value::Array(all)) => !all.is_empty(),
+        Some(Value::String(span)) => span.contains(|it| ('1'..='9').contains(&it)),
+        _ => false,
+    };
+    match (has("/Allocation/Size"), has("/Allocation/LogicalIDs")) {
+        (true, true) => "Only one Allocation method may be used",
+        _ if has("/Updating/Count") && has("/Updating/Duration") => "Only one Updating method may be used",
+        (false, false) if properties.pointer("/Allocation/Size").is_none() => "Allocation must not be blank",
+        _ => "Invalid properties",
+    }
 }
 
 impl Cluster {
@@ -167,25 +184,6 @@ impl Cluster {
 
     async fn variables(&self) -> Result<Vec<pb::Variable>, Error> {
         ask!(self.variables.list(pb::ListVariablesRequest {})).map(|it| it.variables).map_err(told)
-    }
-
-    /// The members as their plugins list them.
-    async fn members(&self, group: &pb::Group) -> Result<Vec<Arc<Description>>, Error> {
-        let known: BTreeSet<&str> = group.slots.iter().map(|it| it.instance.as_str()).collect();
-        let wanted = Tags::from([(tags::GROUP.to_owned(), group.id.clone())]);
-        // Those of an earlier template may have another plugin.
-        let state = self.replica.published().state;
-        let used = state.group(&group.id.as_str().into()).map(|it| {
-            it.templates.values().map(|known| known.template.instance.plugin.clone()).collect::<BTreeSet<_>>()
-        });
-        let used = used.unwrap_or_else(|| BTreeSet::from([PluginName::new(&group.instance_plugin)]));
-        let mut all = Vec::new();
-        for plugin in used {
-            let instances = self.plugins.find(&plugin)?.client().instances(plugin.subtype());
-            let found = instances.describe(&wanted, true).await?;
-            all.extend(found.into_iter().filter(|it| known.contains(it.id.as_str())).map(Arc::new));
-        }
-        Ok(all)
     }
 }
 
@@ -213,8 +211,16 @@ impl spi::Groups for Cluster {
     }
 
     async fn describe(&self, id: &GroupId) -> Result<Members, Error> {
-        let group = self.group(id).await?;
-        Ok(Members { instances: self.members(&group).await?, converged: group.converged })
+        Members::from_json(&self.describe_as_json(id).await?)
+    }
+
+    async fn describe_as_json(&self, id: &GroupId) -> Result<Box<RawValue>, Error> {
+        let mut chunks = ask!(self.groups.instances(request(id))).map_err(about(id))?;
+        let mut json = Vec::new();
+        while let Some(chunk) = chunks.message().await.map_err(|status| told(status.into()))? {
+            json.extend(chunk.json);
+        }
+        RawValue::from_string(String::from_utf8(json).map_err(Error::internal)?).map_err(Error::internal)
     }
 
     async fn destroy(&self, id: &GroupId) -> Result<(), Error> {
@@ -240,16 +246,26 @@ impl spi::Groups for Cluster {
     async fn destroy_instances(&self, id: &GroupId, instances: &[InstanceId]) -> Result<(), Error> {
         let group = self.group(id).await?;
         // All or none, as far as that can be known before.
-        let member = |it: &InstanceId| group.slots.iter().find(|slot| slot.instance == it.as_str());
-        if let Some(other) = instances.iter().find(|it| member(it).is_none()) {
+        let is_member = |it: &InstanceId| group.slots.iter().any(|slot| slot.instance == it.as_str());
+        if let Some(other) = instances.iter().find(|it| !is_member(it)) {
             return Err(Error::not_found(format!(
                 "Group '{id}' has no instance '{other}'; nothing was destroyed"
             )));
         }
-        for slot in instances.iter().filter_map(member) {
+        let state = self.replica.published().state;
+        let stays = |it: &&InstanceId| {
+            state.group(id).is_some_and(|group| group.roster.with_id(it).any(|it| state.keeps(id, it)))
+        };
+        if let Some(kept) = instances.iter().find(stays) {
+            let why =
+                format!("instance '{kept}' is protected, or a manager runs on it; nothing was destroyed");
+            return Err(Error::new(Class::Conflict, why));
+        }
+        for instance in instances {
             let asked = pb::MemberRequest {
                 request_id: request_id(),
-                member: format!("{id}/{}", slot.slot),
+                group: id.to_string(),
+                member: instance.to_string(),
                 order: pb::member_request::Order::Shrink.into(),
             };
             ask!(self.members.order(asked)).map_err(told)?;
@@ -264,7 +280,17 @@ impl spi::Groups for Cluster {
     async fn set_size(&self, id: &GroupId, size: u32) -> Result<(), Error> {
         let asked =
             pb::ScaleRequest { request_id: request_id(), group: id.to_string(), size, if_revision: None };
-        ask!(self.groups.scale(asked)).map(drop).map_err(about(id))
+        let has_names = |it: &Arc<GroupState>| it.spec.allocation.logical_ids().is_some();
+        match ask!(self.groups.scale(asked)) {
+            Ok(_) => Ok(()),
+            Err(error)
+                if error.code == Code::Conflict
+                    && self.replica.published().state.group(id).is_some_and(has_names) =>
+            {
+                Err(Error::new(Class::Conflict, "cannot set size when logical ids are explicitly set"))
+            }
+            Err(error) => Err(about(id)(error)),
+        }
     }
 }
 
@@ -293,13 +319,13 @@ impl spi::Metadata for Cluster {
         spi::Groups::ids(self).into_iter().map(|id| id.to_string()).collect()
     }
 
-    async fn tree(&self, name: &str) -> Result<serde_json::Value, Error> {
+    async fn tree(&self, name: &str) -> Result<Value, Error> {
         let id = GroupId::new(name);
         let group = self.group(&id).await?;
         let asked = request(&id);
         let spec = ask!(self.groups.inspect(asked));
         let spec = properties_of(spec.map_err(about(&id))?);
-        let members: BTreeMap<&str, serde_json::Value> = group.slots.iter().map(member).collect();
+        let members: BTreeMap<&str, Value> = group.slots.iter().map(member).collect();
         Ok(serde_json::json!({
             "spec": spec,
             "members": members,
@@ -322,28 +348,30 @@ impl spi::Updatable for Cluster {
         [STATUS, VARIABLES].map(str::to_owned).into()
     }
 
-    async fn tree(&self, name: &str) -> Result<(serde_json::Value, Option<String>), Error> {
+    async fn tree(&self, name: &str) -> Result<(Value, Option<String>), Error> {
         if name == STATUS {
             let leads = spi::Leadership::accepts_changes(self).await;
             let all = spi::Groups::inspect(self).await?;
-            let configs: BTreeMap<String, serde_json::Value> =
+            let configs: BTreeMap<String, Value> =
                 all.into_iter().map(|(id, it)| (id.to_string(), json(&it))).collect();
             return Ok((serde_json::json!({ "leader": leads, "configs": configs }), None));
         }
         let known = self.variables().await?;
-        Ok((variables::tree(&known), Some(variables::version(&known))))
+        Ok((variables::tree(&known), Some(variables::version(&known).to_string())))
     }
 
-    async fn store(&self, _: &str, proposed: &serde_json::Value, version: &str) -> Result<bool, Error> {
+    async fn store(&self, _: &str, proposed: &Value, version: &str) -> Result<bool, Error> {
         let known = self.variables().await?;
-        if variables::version(&known) != version {
+        let current = variables::version(&known);
+        if current.to_string() != version {
             return Ok(false);
         }
         let changes = variables::changes(&known, proposed);
         if changes.is_empty() {
             return Ok(true);
         }
-        let asked = pb::ChangeVariablesRequest { request_id: request_id(), changes };
+        let if_version = Some(pb::VariablesVersion { last: current.last.0, count: current.count });
+        let asked = pb::ChangeVariablesRequest { request_id: request_id(), changes, if_version };
         match ask!(self.variables.change(asked)) {
             Ok(_) => Ok(true),
             // Somebody was faster.
@@ -353,11 +381,11 @@ impl spi::Updatable for Cluster {
     }
 }
 
-fn json(opaque: &Opaque) -> serde_json::Value {
+fn json(opaque: &Opaque) -> Value {
     serde_json::from_str(opaque.as_json()).unwrap_or_default()
 }
 
-fn member(slot: &pb::Slot) -> (&str, serde_json::Value) {
+fn member(slot: &pb::Slot) -> (&str, Value) {
     (
         &slot.slot,
         serde_json::json!({ "instance": slot.instance, "state": slot.state, "message": slot.message }),
@@ -371,7 +399,15 @@ mod tests {
     #[test]
     fn what_is_wrong_with_properties_is_told_with_its_place() {
         let error = |json: &str| spec_of(&"web".into(), &Opaque::from_json(json)).expect_err(json).message;
-        assert_eq!(error("null"), "Allocation must not be blank");
+        for (properties, words) in [
+            ("null", "Allocation must not be blank"),
+            (r#"{"Allocation":{}}"#, "Allocation must not be blank"),
+            (r#"{"Allocation":{"Size":1,"LogicalIDs":["a"]}}"#, "Only one Allocation method may be used"),
+            (r#"{"Updating":{"Count":1,"Duration":"1s"}}"#, "Only one Updating method may be used"),
+            (r#"{"Allocation":{"Size":1},"Updating":{"Count":1,"Duration":"0s"}}"#, "Invalid properties"),
+        ] {
+            assert!(error(properties).starts_with(words), "{}", error(properties));
+        }
         let size = r#"{"Allocation":{"Size":-1},"Instance":{"Plugin":"a"},"Flavor":{"Plugin":"b"}}"#;
         assert!(error(size).contains("properties.Allocation.Size"), "{}", error(size));
     }

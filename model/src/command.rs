@@ -116,12 +116,40 @@ pub enum Change {
         key: String,
     },
     /// Store and remove variables: all of them, and only while each is as its caller knows it.
-    ChangeVariables(Vec<VariableChange>),
+    ChangeVariables {
+        changes: Vec<VariableChange>,
+        /// Only while no other variable has changed either.
+        if_version: Option<VariablesVersion>,
+    },
     /// Do this to one of Terraform's states.
     Terraform {
         name: StateName,
         step: Step,
     },
+}
+
+/// Another one after every change of any variable: what is written has a higher index than all before it, and what is removed
+/// leaves fewer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct VariablesVersion {
+    /// The highest index of a variable.
+    pub last: LogIndex,
+    /// How many are set.
+    pub count: u64,
+}
+
+impl VariablesVersion {
+    /// That of the variables with these indexes.
+    pub fn of(indexes: impl Iterator<Item = LogIndex>) -> Self {
+        let none = Self { last: LogIndex(0), count: 0 };
+        indexes.fold(none, |it, index| Self { last: it.last.max(index), count: it.count + 1 })
+    }
+}
+
+impl std::fmt::Display for VariablesVersion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}-{}", self.last, self.count)
+    }
 }
 
 /// What becomes of one variable.
@@ -209,7 +237,7 @@ impl Change {
             | Change::Lead { .. }
             | Change::Duplicate { .. }
             | Change::RemoveVariable { .. }
-            | Change::ChangeVariables(_)
+            | Change::ChangeVariables { .. }
             | Change::Terraform { .. } => 2,
             Change::CreateToken(new) if new.seat.is_some() => 2,
             Change::Bootstrap { .. }

@@ -137,7 +137,9 @@ impl State {
             Change::SetSecret { name, value } => self.set_secret(&mut context, name, value),
             Change::RemoveSecret { name } => self.remove_secret(&mut context, name),
             Change::RemoveVariable { key } => self.remove_variable(&mut context, key),
-            Change::ChangeVariables(changes) => self.change_variables(&mut context, changes),
+            Change::ChangeVariables { changes, if_version } => {
+                self.change_variables(&mut context, changes, *if_version)
+            }
             Change::Terraform { name, step } => self.change_terraform(&mut context, name, step),
         };
         if !matches!(command.change, Change::Report(_)) {

@@ -121,6 +121,7 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
             request_id: request_id(),
             member: seed.instance.clone(),
             order: Order::Replace.into(),
+            ..Default::default()
         };
         client.call(async |c| c.members().order(request.clone()).await).await?;
         steps.done("the others replace this machine; it is destroyed as soon as they can do without");

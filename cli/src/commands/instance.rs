@@ -211,7 +211,8 @@ pub(super) async fn provision(plugin: &str, file: &str, json: &str, global: &Glo
 async fn order(members: Members, order: Order, what: &str, global: &Global) -> Result<u8, Failure> {
     let client = client(global)?;
     for member in members.members {
-        let request = pb::MemberRequest { request_id: request_id(), member, order: order.into() };
+        let request =
+            pb::MemberRequest { request_id: request_id(), member, order: order.into(), ..Default::default() };
         let it = client.call(async |c| c.members().order(request.clone()).await).await?;
         let place = if it.slot.is_empty() { it.group } else { format!("{}/{}", it.group, it.slot) };
         output::done(global.output, &format!("{place}: {} {what}", it.instance))?;

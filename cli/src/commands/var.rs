@@ -111,7 +111,8 @@ pub(crate) async fn run(verb: VarVerb, global: &Global) -> Result<u8, Failure> {
 }
 
 async fn change(client: &api::Client, change: pb::VariableChange) -> Result<(), Failure> {
-    let request = pb::ChangeVariablesRequest { request_id: request_id(), changes: vec![change] };
+    let request =
+        pb::ChangeVariablesRequest { request_id: request_id(), changes: vec![change], if_version: None };
     client.call(async |c| c.variables().change(request.clone()).await).await?;
     Ok(())
 }

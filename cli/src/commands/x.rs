@@ -81,7 +81,8 @@ async fn describe(client: &Client, name: &str) -> Result<pb::Group, api::Error> 
 
 async fn replace(client: &Client, instance: &str) -> Result<(), api::Error> {
     let (request_id, member) = (request_id(), instance.to_owned());
-    let request = pb::MemberRequest { request_id, member, order: Order::Replace.into() };
+    let request =
+        pb::MemberRequest { request_id, member, order: Order::Replace.into(), ..Default::default() };
     client.call(async |c| c.members().order(request.clone()).await).await.map(|_: pb::Member| ())
 }
 

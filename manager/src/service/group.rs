@@ -1,16 +1,23 @@
 //! The groups of instances.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::proto::groups_server::Groups;
 use api::{Code, Error, proto as pb};
 use futures_util::Stream;
 use model::command::{Settle, Verb};
+use model::observed::{Item, Items};
 use model::plan::{Unasked, operators_word};
+use model::state::{Member, Occupied};
 use model::status::{slots, status};
-use model::{Allocation, Change, GroupId, GroupState, InstanceId, ObjectKey, Revision, Slot, State, tags};
+use model::{
+    Allocation, Change, GroupId, GroupState, InstanceId, InstanceRef, ObjectKey, PluginName, Revision, Slot,
+    State, tags,
+};
 use raft::Role;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -28,12 +35,16 @@ const RETRIES: usize = 5;
 /// The shortest time between two messages of a watched group.
 const WATCH_EVERY: Duration = Duration::from_millis(2);
 
+/// How many bytes of instances one message has.
+const CHUNK: usize = 256 << 10;
+
 /// How long a flavor may take to read the scripts of a group.
 const READ_WITHIN: Duration = Duration::from_secs(15);
 
 #[tonic::async_trait]
 impl Groups for Service {
     type WatchStream = Pin<Box<dyn Stream<Item = Result<pb::Group, Status>> + Send>>;
+    type InstancesStream = Pin<Box<dyn Stream<Item = Result<pb::InstancesChunk, Status>> + Send>>;
 
     async fn commit(&self, request: Request<pb::CommitRequest>) -> Answered<pb::CommitReply> {
         let by = principal(&request);
@@ -156,6 +167,22 @@ impl Groups for Service {
         Ok(Response::new(pb::Group { next_page_token: pages.token(more_after.map(pages::key_of)), ..group }))
     }
 
+    async fn instances(&self, request: Request<pb::GroupRequest>) -> Answered<Self::InstancesStream> {
+        let request = request.into_inner();
+        let state = self.read().await?.state;
+        let group = state.group(&request.group.as_str().into()).ok_or_else(|| no_group(&request.group))?;
+        let (items, converged) = (self.listed(group).await?, self.group(group, None, 0).0.converged);
+        let written = tokio::task::spawn_blocking(move || {
+            let instances = items.iter().map(|it| Arc::new(it.unpack())).collect();
+            spi::Members { instances, converged }.to_json()
+        });
+        let written = written.await.map_err(spi::Error::internal).and_then(|it| it);
+        let json = written.map_err(|error| Status::internal(error.message))?;
+        let chunk = |json: &[u8]| Ok(pb::InstancesChunk { json: json.to_vec() });
+        let chunks: Vec<_> = json.get().as_bytes().chunks(CHUNK).map(chunk).collect();
+        Ok(Response::new(Box::pin(tokio_stream::iter(chunks))))
+    }
+
     async fn inspect(&self, request: Request<pb::GroupRequest>) -> Answered<pb::Spec> {
         let request = request.into_inner();
         let state = self.read().await?.state;
@@ -196,6 +223,29 @@ impl Service {
         let key = ObjectKey::group(&request.group.as_str().into());
         self.propose(id, &by, Change::Object { key, verb }).await?;
         Ok(Response::new(pb::Done {}))
+    }
+
+    /// The members of a group as the latest listings have them. A plugin is asked only if its listing lacks one: that may be newer.
+    async fn listed(&self, group: &GroupState) -> Result<Vec<Arc<Item>>, Error> {
+        let assessment = self.assessments.of(&group.spec.id);
+        let seen = |it: &InstanceRef| Some(assessment.as_ref()?.observed.seen(it)?.description.clone());
+        let mut asked: BTreeMap<&PluginName, Items> = BTreeMap::new();
+        let mut all = Vec::new();
+        for Occupied { instance, .. } in group.roster.values().flat_map(Member::instances) {
+            let (known, plugin) = (seen(instance), &instance.plugin);
+            if known.is_none() && !asked.contains_key(plugin) {
+                let listed = self.world.instances_of(&group.spec.id, plugin).await.map_err(|error| {
+                    Error::new(
+                        Code::PluginUnavailable,
+                        format!("plugin `{plugin}` does not list its instances"),
+                    )
+                    .cause(error.message)
+                })?;
+                asked.insert(plugin, listed);
+            }
+            all.extend(known.or_else(|| asked[plugin].get(&instance.id).cloned()));
+        }
+        Ok(all)
     }
 
     /// The change for the resolution of an in-doubt slot.

@@ -22,7 +22,7 @@ impl Members for Service {
         if is_done(&state, id)? {
             return Ok(Response::new(pb::Member { instance: request.member, ..pb::Member::default() }));
         }
-        let (group, instance) = find(&state, &request.member)?;
+        let (group, instance) = find(&state, &request.group, &request.member)?;
         if order == Order::Restart {
             self.can_restart(&group, &instance)?;
         }
@@ -101,8 +101,9 @@ fn order(asked: Asked) -> Result<Order, Error> {
     })
 }
 
-/// The member that this names: an instance by its id, or whoever holds a slot, written GROUP/SLOT.
-fn find(state: &State, name: &str) -> Result<(GroupId, InstanceRef), Error> {
+/// The member that this names: an instance by its id, or whoever holds a slot, written GROUP/SLOT. `within` is empty, or the
+/// only group that has instances by their ids.
+fn find(state: &State, within: &str, name: &str) -> Result<(GroupId, InstanceRef), Error> {
     let id = name.into();
     let known = |group: &GroupState| -> Vec<InstanceRef> {
         let preserved = group.care.preserved.keys().filter(|it| it.id == id);
@@ -111,9 +112,10 @@ fn find(state: &State, name: &str) -> Result<(GroupId, InstanceRef), Error> {
     let mut found: Vec<(GroupId, InstanceRef)> = state
         .groups
         .iter()
+        .filter(|(group, _)| within.is_empty() || group.as_str() == within)
         .flat_map(|(group, it)| known(it).into_iter().map(|instance| (group.clone(), instance)))
         .collect();
-    if found.is_empty() {
+    if found.is_empty() && within.is_empty() {
         found.extend(holder(state, name));
     }
     let one = found.pop().ok_or_else(|| {

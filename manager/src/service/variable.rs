@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::proto::variables_server::Variables;
 use api::{Code, Error, proto as pb};
-use model::command::VariableChange;
+use model::command::{VariableChange, VariablesVersion};
 use model::state::{Variable, setting_defaults};
 use model::{Change, LogIndex};
 use tonic::{Request, Response};
@@ -63,7 +63,9 @@ impl Variables for Service {
             if_index: it.if_index.map(LogIndex),
         };
         let changes = request.changes.into_iter().map(change).collect();
-        self.propose(id, &by, Change::ChangeVariables(changes)).await?;
+        let if_version =
+            request.if_version.map(|it| VariablesVersion { last: LogIndex(it.last), count: it.count });
+        self.propose(id, &by, Change::ChangeVariables { changes, if_version }).await?;
         Ok(Response::new(pb::Done {}))
     }
 

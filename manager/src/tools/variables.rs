@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::proto as pb;
+use model::LogIndex;
+use model::command::VariablesVersion;
 use serde_json::{Map, Value};
 
 /// How many parts a name has at most here; the last one has the rest. Whoever reads JSON refuses what is much deeper.
@@ -29,12 +31,9 @@ pub(super) fn tree(variables: &[pb::Variable]) -> Value {
     tree
 }
 
-/// Another one after every change of any variable. What is written has a higher index than all before it, and what is
-/// removed leaves fewer.
-pub(super) fn version(variables: &[pb::Variable]) -> String {
-    let set = variables.iter().filter(|it| !it.default);
-    let (count, last) = set.fold((0, 0), |(count, last), it| (count + 1, it.index.max(last)));
-    format!("{last}-{count}")
+/// The version of those that are set.
+pub(super) fn version(variables: &[pb::Variable]) -> VariablesVersion {
+    VariablesVersion::of(variables.iter().filter(|it| !it.default).map(|it| LogIndex(it.index)))
 }
 
 /// What has to change so that these variables are the proposed tree. Each only while it is as it is known here.

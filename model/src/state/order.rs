@@ -10,7 +10,7 @@ use crate::answer::{Answer, Refusal};
 use crate::bounds::Bounds;
 use crate::command::{MemberOrder, Order, Verb};
 use crate::event::{Kind, Sentence};
-use crate::ids::{GroupId, InstanceRef, ObjectKey, Revision, Slot};
+use crate::ids::{GroupId, InstanceRef, LogIndex, ObjectKey, Revision, Slot};
 use crate::intent::Reason;
 use crate::remediation::{Asked, Breaker, Mark};
 use crate::spec::{Allocation, GroupSpec};
@@ -18,7 +18,7 @@ use crate::spec::{Allocation, GroupSpec};
 impl State {
     pub(super) fn order(&mut self, context: &mut Context<'_>, it: &MemberOrder) -> Answer {
         let (id, instance) = (&it.group, &it.instance);
-        let bounds = self.bounds(context.log.index, id);
+        let is_kept = self.keeps(id, instance);
         let Some(group) = self.groups.get_mut(id) else {
             return Answer::Refused(Refusal::NotFound { group: id.clone() });
         };
@@ -59,9 +59,7 @@ impl State {
             return Answer::Refused(Refusal::NotAMember { group: id.clone(), instance: instance.id.clone() });
         };
         let ends = matches!(it.order, Order::Replace | Order::Destroy | Order::Shrink);
-        // The managers of a group that makes them leave the cluster first.
-        let hosts = bounds.hosts.has(instance) && !group.template().template.makes_managers();
-        if ends && (group.care.mark(instance).protected || hosts) {
+        if ends && is_kept {
             return Answer::Refused(Refusal::Stays { group: id.clone(), instance: instance.id.clone() });
         }
         let is_spared = group.care.mark(instance).drained.is_some() || group.can_spare(instance);
@@ -111,6 +109,15 @@ impl State {
             context.emit(Some(id), Kind::MemberOrdered, what);
         }
         Answer::Done
+    }
+
+    /// Whether no order ends this member: it is protected, or a manager runs on it. The managers of a group that makes them
+    /// leave the cluster first.
+    pub fn keeps(&self, id: &GroupId, instance: &InstanceRef) -> bool {
+        let hosts = self.bounds(LogIndex(0), id).hosts.has(instance);
+        self.group(id).is_some_and(|group| {
+            group.care.mark(instance).protected || hosts && !group.template().template.makes_managers()
+        })
     }
 
     /// Says when the probes of one flavor begin to fail in all its groups, and when that is over: once, in the group whose

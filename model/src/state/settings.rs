@@ -9,7 +9,7 @@ use super::groups::Sums;
 use super::records::Variable;
 use crate::answer::{Answer, Refusal};
 use crate::bounds::Bounds;
-use crate::command::VariableChange;
+use crate::command::{VariableChange, VariablesVersion};
 use crate::event::Kind;
 use crate::ids::{GroupId, LogIndex, PluginName};
 use crate::limits::{LEAST_SHARE, MANY, MOST_OPEN_IN_CLUSTER};
@@ -115,7 +115,14 @@ impl State {
         &mut self,
         context: &mut Context<'_>,
         changes: &[VariableChange],
+        if_version: Option<VariablesVersion>,
     ) -> Answer {
+        if let Some(expected) = if_version {
+            let version = VariablesVersion::of(self.variables.values().map(|it| it.index));
+            if version != expected {
+                return Answer::Refused(Refusal::VariableChanged { key: "*".into(), index: version.last });
+            }
+        }
         for VariableChange { key, value, if_index } in changes {
             let index = self.variables.get(key).map_or(LogIndex(0), |it| it.index);
             if if_index.is_some_and(|expected| expected != index) {

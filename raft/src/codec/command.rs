@@ -4,7 +4,7 @@ use model::access::{Secret, TokenId};
 use model::command::Steer;
 use model::command::{
     Declaration, Machine, Manager, MemberRole, Program, Settle, Stray, StrayFate, Strays, VariableChange,
-    Verb,
+    VariablesVersion, Verb,
 };
 use model::ids::ObjectKind;
 use model::secret::SecretName;
@@ -111,13 +111,17 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
         Change::RemoveSecret { name } => Written::RemoveSecret(name.as_str().to_owned()),
         Change::RemoveVariable { key } => Written::RemoveVariable(key.clone()),
         Change::Terraform { name, step } => Written::Terraform(terraform::change(name, step)),
-        Change::ChangeVariables(changes) => {
+        Change::ChangeVariables { changes, if_version } => {
             let written = |it: &VariableChange| pb::change_variables::Change {
                 key: it.key.clone(),
                 value: it.value.clone(),
                 if_index: it.if_index.map(|index| index.0),
             };
-            Written::ChangeVariables(pb::ChangeVariables { changes: changes.iter().map(written).collect() })
+            Written::ChangeVariables(pb::ChangeVariables {
+                changes: changes.iter().map(written).collect(),
+                if_version: if_version
+                    .map(|it| pb::change_variables::Version { last: it.last.0, count: it.count }),
+            })
         }
     }
 }
@@ -227,7 +231,12 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
                 value: it.value,
                 if_index: it.if_index.map(LogIndex),
             };
-            Change::ChangeVariables(it.changes.into_iter().map(change).collect())
+            Change::ChangeVariables {
+                changes: it.changes.into_iter().map(change).collect(),
+                if_version: it
+                    .if_version
+                    .map(|it| VariablesVersion { last: LogIndex(it.last), count: it.count }),
+            }
         }
     })
 }

@@ -9,7 +9,7 @@ use model::{GroupId, Opaque};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::group::{self, ALL, Groups, Members, Shape, meant, names};
+use super::group::{self, ALL, Groups, Members, meant, names};
 use crate::call::Call;
 use crate::client::{Client, Remote};
 use crate::error::{Class, Error};
@@ -90,7 +90,7 @@ impl Served {
         };
         let object = match there {
             Some(there) => there,
-            None => Spec { state: state(&Members::default())?, ..spec },
+            None => Spec { state: Some(Members::default().to_json()?), ..spec },
         };
         rpc::done(&Changed { name, object, plan: Steps { message: pretend.then(|| vec![message]) } })
     }
@@ -98,12 +98,12 @@ impl Served {
     async fn objects(&self, reference: &str, wanted: &[(GroupId, Opaque)]) -> Result<Vec<Spec>, Fault> {
         let mut objects = Vec::new();
         for (id, properties) in wanted {
-            let state = match self.0.describe(id).await {
-                Ok(members) => state(&members)?,
+            let state = match self.0.describe_as_json(id).await {
+                Ok(members) => Some(members),
                 // It went in between.
                 Err(error) if error.class == Class::NotFound => continue,
                 // Whoever repairs a group whose plugin is gone has to get through.
-                Err(_) => state(&Members::default())?,
+                Err(_) => Some(Members::default().to_json()?),
             };
             let lookup = reference.split('/').next().unwrap_or_default();
             objects.push(Spec {
@@ -117,11 +117,6 @@ impl Served {
         }
         Ok(objects)
     }
-}
-
-fn state(members: &Members) -> Result<Any, Fault> {
-    let text = serde_json::value::to_raw_value(&Shape::of(members));
-    text.map(Some).map_err(|error| Fault::new(error.to_string()))
 }
 
 #[async_trait]
@@ -142,8 +137,8 @@ impl Object for Served {
             "Free" => {
                 let it: Asked = request.params()?;
                 let wanted = self.wanted(&it.name, it.metadata.as_ref()).await?;
-                let says_all = it.name.split('/').nth(1) == Some(ALL);
-                if wanted.len() > 1 && !says_all {
+                let names_one = it.metadata.as_ref().is_some_and(|it| !it.name.is_empty());
+                if !names_one && super::metadata::meant(&names(&*self.0), &it.name).is_err() {
                     return Err(Fault::new(format!(
                         "`{}` means all groups; free one, or say group/{ALL}",
                         it.name

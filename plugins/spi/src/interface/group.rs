@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use model::{Description, GroupId, InstanceId, Opaque};
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 use super::instance::{self, Shown};
 use super::metadata;
@@ -47,6 +48,20 @@ pub struct Members {
     pub converged: bool,
 }
 
+impl Members {
+    /// As the protocol has them: `{"Instances": [...], "Converged": true}`.
+    pub fn to_json(&self) -> Result<Box<RawValue>, Error> {
+        let shown: Vec<Shown<'_>> = self.instances.iter().map(|it| Shown::of(it)).collect();
+        let shape = Shape { instances: (!shown.is_empty()).then_some(shown), converged: self.converged };
+        serde_json::value::to_raw_value(&shape).map_err(Error::internal)
+    }
+
+    /// The reverse of [`Members::to_json`].
+    pub fn from_json(json: &RawValue) -> Result<Self, Error> {
+        crate::json::read::<ReadShape>(json.get()).map(Self::from).map_err(Error::internal)
+    }
+}
+
 /// The groups of a cluster. The properties of one are those that InfraKit writes: `Allocation`, `Instance`, `Flavor`,
 /// `Updating`.
 #[async_trait]
@@ -62,6 +77,11 @@ pub trait Groups: Send + Sync + 'static {
 
     /// The members of a group.
     async fn describe(&self, id: &GroupId) -> Result<Members, Error>;
+
+    /// The same as it is sent. Whoever has that at hand spares reading and writing thousands of members again.
+    async fn describe_as_json(&self, id: &GroupId) -> Result<Box<RawValue>, Error> {
+        self.describe(id).await?.to_json()
+    }
 
     /// Destroys all members, and then the group.
     async fn destroy(&self, id: &GroupId) -> Result<(), Error>;
@@ -125,8 +145,7 @@ impl Object for Served {
                 return rpc::done(&Committed { name: asked.name, id: it.spec.id, details });
             }
             "DescribeGroup" => {
-                let found = groups.describe(&id).await?;
-                let description = Shape::of(&found);
+                let description = groups.describe_as_json(&id).await?;
                 return rpc::done(&Described { name: &asked.name, id: &asked.id, description });
             }
             "InspectGroups" => {
@@ -198,9 +217,7 @@ impl Groups for Remote {
             Err(error) if is_older(&error) => self.ask("Group.InspectGroup", &self.about_group(id)).await?,
             reply => reply?,
         };
-        let ReadShape { instances, converged } = reply.description;
-        let instances = instances.into_iter().flatten().map(|it| Arc::new(it.into())).collect();
-        Ok(Members { instances, converged })
+        Ok(reply.description.into())
     }
 
     async fn destroy(&self, id: &GroupId) -> Result<(), Error> {
@@ -303,7 +320,7 @@ struct Described<'a> {
     name: &'a str,
     #[serde(rename = "ID")]
     id: &'a str,
-    description: Shape<'a>,
+    description: Box<RawValue>,
 }
 
 /// A [`Described`] as it is read.
@@ -323,15 +340,14 @@ struct ReadShape {
 /// [`Members`] as they are written.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Shape<'a> {
+struct Shape<'a> {
     instances: Option<Vec<Shown<'a>>>,
     converged: bool,
 }
 
-impl<'a> Shape<'a> {
-    pub(super) fn of(members: &'a Members) -> Self {
-        let shown: Vec<Shown<'a>> = members.instances.iter().map(|it| Shown::of(it)).collect();
-        Self { instances: (!shown.is_empty()).then_some(shown), converged: members.converged }
+impl From<ReadShape> for Members {
+    fn from(ReadShape { instances, converged }: ReadShape) -> Self {
+        Self { instances: instances.into_iter().flatten().map(|it| Arc::new(it.into())).collect(), converged }
     }
 }
 

@@ -197,7 +197,7 @@ pub(super) fn changes_of_level_2() -> Vec<Change> {
         }])),
         order("s1", Order::Shrink),
         commit(GroupSpec { updating: in_windows, ..spec("roll", "v2", Allocation::Size(4)) }, None),
-        Change::Object { key: roll, verb: Verb::Rollout(Steer::Restart) },
+        Change::Object { key: roll.clone(), verb: Verb::Rollout(Steer::Restart) },
         // Of members that get another template while they run, and of one without work.
         commit(park("{}"), None),
         Change::Report(of_park(1).with_claims((0..2).map(|n| Claim::Provision { slot: slot(n) }))),
@@ -229,9 +229,15 @@ pub(super) fn changes_of_level_2() -> Vec<Change> {
         // Nobody asked for it.
         Change::Report(of_park(2).with_facts([Fact::Activated { instance: parked(1) }])),
         // Of variables that are changed together.
-        Change::ChangeVariables(vec![variable("a/b", Some("1"), Some(0)), variable("a/c", Some("x"), None)]),
-        Change::ChangeVariables(vec![variable("a/b", Some("2"), Some(0))]),
-        Change::ChangeVariables(vec![variable("a/c", None, None), variable("a/b", Some("3"), None)]),
+        Change::ChangeVariables {
+            changes: vec![variable("a/b", Some("1"), Some(0)), variable("a/c", Some("x"), None)],
+            if_version: None,
+        },
+        Change::ChangeVariables { changes: vec![variable("a/b", Some("2"), Some(0))], if_version: None },
+        Change::ChangeVariables {
+            changes: vec![variable("a/c", None, None), variable("a/b", Some("3"), None)],
+            if_version: None,
+        },
         Change::Report(of_park(2).with_facts([Fact::OutOfSight])),
         commit(
             GroupSpec {
@@ -254,5 +260,9 @@ pub(super) fn changes_of_level_2() -> Vec<Change> {
         ),
         finding(Finding::OnlyStayingLeft),
         finding(Finding::MoreToReplace),
+        Change::ChangeVariables {
+            changes: vec![variable("z", Some("1"), None)],
+            if_version: Some(model::command::VariablesVersion { last: model::LogIndex(7), count: 2 }),
+        },
     ]
 }
