@@ -105,6 +105,15 @@ async fn a_state_outlives_the_leader_and_one_terraform_changes_it_at_a_time() {
     done(&dir, &["plan"]);
 }
 
+/// Whether a `terraform plan` runs in this directory.
+fn is_planning(dir: &Path) -> bool {
+    std::fs::read_dir("/proc").expect("Linux has it").flatten().any(|it| {
+        let words = std::fs::read(it.path().join("cmdline")).unwrap_or_default();
+        let plans = words.split(|byte| *byte == 0).nth(1) == Some(b"plan");
+        plans && std::fs::read_link(it.path().join("cwd")).is_ok_and(|cwd| cwd == dir)
+    })
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_plugin_makes_machines_whose_state_the_managers_keep() {
     let Some((mut cluster, ports)) = managers().await else { return };
@@ -116,7 +125,7 @@ async fn the_plugin_makes_machines_whose_state_the_managers_keep() {
     let (plugins, log) = (cluster.plugins_dir().display().to_string(), cluster.path().join("terraform.log"));
     let option = format!("dir={}", dir.display());
     let words = ["plugin", "start", "terraform", "--plugins-dir", &plugins, "--set", &option];
-    let _plugin = Process::start(&words, &log);
+    let mut plugin = Process::start(&words, &log);
     until("the plugin serves", async || cluster.plugins_dir().join("terraform").exists().then_some(())).await;
     let group = |size: u32| {
         format!(
@@ -133,6 +142,12 @@ async fn the_plugin_makes_machines_whose_state_the_managers_keep() {
     let kept = listed(&cluster).expect("it is there");
     assert!(kept["versions"].as_array().is_some_and(|it| !it.is_empty()), "{kept}");
     assert!(!dir.join("terraform.tfstate").exists(), "nothing of it is here");
+    // A plugin that dies takes a plan with it, which must leave no lock.
+    cluster.commit(&group(5)).await.expect("it is accepted");
+    until("Terraform plans", async || is_planning(&dir).then_some(())).await;
+    plugin.kill();
+    let _plugin = Process::start(&words, &log);
+    cluster.settles("web", 5).await;
     tokio::time::timeout(Duration::from_secs(60), async {
         cluster.commit(&group(0)).await.expect("it is accepted");
         cluster.settles("web", 0).await;

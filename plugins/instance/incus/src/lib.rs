@@ -153,8 +153,9 @@ impl Containers {
         }
     }
 
-    /// Starts what was created, and never what has stopped since.
+    /// Starts what was created, and never what has stopped since. What cannot be started is deleted: no listing has it.
     async fn begin(&self, instance: &InstanceId, until: Instant) -> Result<InstanceId, Error> {
+        let mut failures = Vec::new();
         loop {
             let found = self.find(instance).await.map_err(Error::unsure)?;
             let Some((found, _)) = found else {
@@ -163,11 +164,35 @@ impl Containers {
             if found.is_running() || found.was_started() {
                 return Ok(instance.clone());
             }
+            // The first may have come too early.
+            if let [_, .., Error { message, .. }] = &failures[..] {
+                self.delete(instance, until).await?;
+                return Err(Error::new(Class::Exhausted, message));
+            }
             match self.order(instance, "start", until).await {
-                // As long as it is being made, it cannot be started.
-                Err(_) if Instant::now() < until => tokio::time::sleep(LOOKS_EVERY).await,
+                Err(error) if Instant::now() < until => {
+                    // As long as it is being made, or started by another call, it cannot be started.
+                    match self.incus.is_busy(instance.as_str()).await.map_err(Error::unsure)? {
+                        true => failures.clear(),
+                        false => failures.push(error),
+                    }
+                    tokio::time::sleep(LOOKS_EVERY).await;
+                }
                 started => return started.map(|()| instance.clone()).map_err(Error::unsure),
             }
+        }
+    }
+
+    /// Deletes one that is stopped.
+    async fn delete(&self, instance: &InstanceId, until: Instant) -> Result<(), Error> {
+        let asked = match self.incus.change(Method::DELETE, &path(instance), None, None).await {
+            Err(error) if error.class == Class::NotFound => return Ok(()),
+            asked => asked.map_err(Error::unsure)?,
+        };
+        match self.incus.done(asked, until).await {
+            None if self.find(instance).await.map_err(Error::unsure)?.is_none() => Ok(()),
+            None => Err(Error::unsure(format!("incus: {instance} is still being deleted"))),
+            Some(ended) => ended.map_err(|why| Error::unsure(format!("incus: {instance}: {why}"))),
         }
     }
 
@@ -290,15 +315,7 @@ impl Instances for Containers {
             // It may stop by itself meanwhile.
             let _ = self.order(instance, "stop", until).await;
         }
-        let asked = match self.incus.change(Method::DELETE, &path(instance), None, None).await {
-            Err(error) if error.class == Class::NotFound => return Ok(()),
-            asked => asked.map_err(Error::unsure)?,
-        };
-        match self.incus.done(asked, until).await {
-            None if self.find(instance).await.map_err(Error::unsure)?.is_none() => Ok(()),
-            None => Err(Error::unsure(format!("incus: {instance} is still being deleted"))),
-            Some(ended) => ended.map_err(|why| Error::unsure(format!("incus: {instance}: {why}"))),
-        }
+        self.delete(instance, until).await
     }
 
     async fn start(&self, instance: &InstanceId) -> Result<(), Error> {

@@ -81,3 +81,29 @@ async fn what_happens_to_an_instance_behind_the_plugin_is_published() {
     }
     assert!(told.iter().any(|it| it == "changed"), "it was started and stopped: {told:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_cannot_be_started_is_refused_and_leaves_nothing() {
+    let Some(containers) = containers() else { return };
+    let properties = json!({
+        "source": {"type": "image", "alias": "busybox"},
+        "devices": {"eth1": {"type": "nic", "nictype": "bridged", "parent": "nosuch"}},
+    });
+    let spec = InstanceSpec {
+        properties: Opaque::from_json(properties.to_string()),
+        tags: Tags::from([(model::tags::INTENT.to_owned(), "never-starts".to_owned())]),
+        init: String::new(),
+        logical_id: None,
+        attachments: vec![],
+    };
+    let call = Call::default();
+    let error = loop {
+        // On a busy machine one call may be too short.
+        match containers.provision(&spec, &call).await.expect_err("its bridge is not there") {
+            error if error.class == Class::Unsure && error.message.contains("yet") => {}
+            error => break error,
+        }
+    };
+    assert_eq!(error.class, Class::Exhausted, "{error}");
+    assert!(containers.find(&spec.name(&call)).await.expect("it answers").is_none());
+}

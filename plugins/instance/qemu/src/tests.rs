@@ -148,3 +148,39 @@ async fn a_guest_that_is_halted_does_not_run_and_one_whose_disk_stays_may_shut_d
     machines.destroy(&id, "terminate", &Call::default()).await.expect("it is destroyed");
     assert!(printed().ends_with(b"RD"));
 }
+
+/// A kernel by the Multiboot specification, with its addresses in its header, that writes a line to the serial port.
+#[cfg(target_arch = "x86_64")]
+fn kernel_that_says(line: &str) -> Vec<u8> {
+    let (magic, flags, at) = (0x1bad_b002_u32, 1 << 16, 1 << 20);
+    let header = [magic, flags, 0u32.wrapping_sub(magic + flags), at, at, 0, 0, at + 32];
+    let mut kernel: Vec<u8> = header.into_iter().flat_map(u32::to_le_bytes).collect();
+    // mov dx, 0x3f8; for each byte: mov al, BYTE; out dx, al; and then hlt for ever.
+    kernel.extend([0x66, 0xba, 0xf8, 0x03]);
+    kernel.extend(line.bytes().flat_map(|byte| [0xb0, byte, 0xee]));
+    kernel.extend([0xf4, 0xeb, 0xfd]);
+    kernel.resize(8192, 0);
+    kernel
+}
+
+#[cfg(target_arch = "x86_64")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kernel_is_booted_directly_on_every_kind_of_machine() {
+    let Some((dir, machines, _)) = bed() else { return };
+    let kernel = dir.path().join("kernel");
+    std::fs::write(&kernel, kernel_that_says("booted\n")).expect("a file");
+    for machine in ["pc", "q35", "microvm"] {
+        let properties = json!({"kernel": kernel, "machine": machine, "memory": 32}).to_string();
+        let id =
+            machines.provision(&spec(&properties, machine, None), &Call::default()).await.expect(machine);
+        let console = machines.home.join(id.as_str()).join("console");
+        let booted = async {
+            while !std::fs::read_to_string(&console).is_ok_and(|it| it.contains("booted")) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let booted = tokio::time::timeout(Duration::from_secs(60), booted).await;
+        machines.destroy(&id, "terminate", &Call::default()).await.expect("it goes");
+        booted.unwrap_or_else(|_| panic!("the kernel says nothing on a {machine}"));
+    }
+}

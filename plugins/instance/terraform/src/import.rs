@@ -12,7 +12,8 @@ use spi::{Call, Class, Error, InstanceSpec};
 
 use crate::compose::compose;
 use crate::configuration::{Configuration, Fragment, Resources, address, addresses};
-use crate::workshop::{LOCK, Workshop};
+use crate::program::LOCK;
+use crate::workshop::Workshop;
 
 /// The file that the option `import` names.
 #[derive(Deserialize)]

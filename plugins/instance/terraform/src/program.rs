@@ -4,7 +4,7 @@
 //! reads what it has told. The file is locked until both have ended, so that one runs at a time.
 
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{Seek, SeekFrom};
+use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -17,6 +17,8 @@ use tokio::time::timeout;
 
 use crate::told::Told;
 
+/// For whatever locks the state: how long Terraform waits for whoever else holds it.
+pub(crate) const LOCK: &str = "-lock-timeout=5s";
 /// How long something may take that changes nothing.
 const LONGEST_QUESTION: Duration = Duration::from_secs(120);
 /// How often somebody looks whether another run has ended.
@@ -166,16 +168,33 @@ impl Terraform {
         self.told(turn)
     }
 
-    /// Runs something that changes nothing, in this directory or a copy of it.
+    /// Runs something that makes and destroys nothing, in this directory or a copy of it. What locks the state is never
+    /// killed, and writes to no pipe that ends with the plugin: it has to unlock it.
     pub(crate) async fn ask(&self, directory: &Path, words: &[&str]) -> Result<Answer, Error> {
+        let failed = |error: std::io::Error| self.failed(&error);
+        let (said, errors) = (tempfile::tempfile().map_err(failed)?, tempfile::tempfile().map_err(failed)?);
         let mut command = self.command(directory, words);
-        let asked = command.kill_on_drop(true).output();
-        let ended = timeout(LONGEST_QUESTION, asked).await.map_err(|_| {
+        let locks = words.contains(&LOCK);
+        match locks {
+            true => command.stdout(said.try_clone().map_err(failed)?),
+            false => command.stdout(Stdio::piped()).kill_on_drop(true),
+        };
+        let child = command.stderr(errors.try_clone().map_err(failed)?).spawn().map_err(failed)?;
+        let pid = child.id().and_then(|it| Pid::from_raw(it.cast_signed()));
+        let ended = timeout(LONGEST_QUESTION, child.wait_with_output()).await.map_err(|_| {
+            if let Some(pid) = pid.filter(|_| locks) {
+                // It may have ended this moment.
+                let _ = kill_process(pid, Signal::INT);
+            }
             let why = format!("terraform: `{}` did not end within {LONGEST_QUESTION:?}", words.join(" "));
             Error::new(Class::Unavailable, why)
         })?;
-        let ended = ended.map_err(|error| self.failed(&error))?;
-        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-        Ok(Answer { is_yes: ended.status.success(), said: text(&ended.stdout), errors: text(&ended.stderr) })
+        let ended = ended.map_err(failed)?;
+        let text = |mut file: File, mut bytes: Vec<u8>| {
+            file.rewind().and_then(|()| file.read_to_end(&mut bytes)).map_err(failed)?;
+            Ok::<_, Error>(String::from_utf8_lossy(&bytes).into_owned())
+        };
+        let (said, errors) = (text(said, ended.stdout)?, text(errors, Vec::new())?);
+        Ok(Answer { is_yes: ended.status.success(), said, errors })
     }
 }

@@ -17,13 +17,11 @@ use crate::configuration::{Configuration, Resources, addresses};
 use crate::directory::{Directory, Entry};
 use crate::lineage;
 use crate::machine::TERRAFORM_DATA;
-use crate::program::{Terraform, Turn};
+use crate::program::{LOCK, Terraform, Turn};
 use crate::state::State;
 use crate::told::{Step, Told};
 
 const PLAN: &str = "infrakit.plan";
-/// How long Terraform waits for whoever else holds its state.
-pub(crate) const LOCK: &str = "-lock-timeout=5s";
 /// How many refusals are remembered.
 const MOST_REFUSED: usize = 1000;
 /// Why a machine leaves whose place another takes: what may be taken over stays. The first is the word of the protocol.
@@ -493,7 +491,8 @@ impl Workshop {
     ) -> Result<Result<(), Unplanned>, Error> {
         let out = format!("-out={PLAN}");
         let targets: Vec<String> = targets.iter().map(|it| format!("-target={it}")).collect();
-        let mut all = vec!["plan", "-json", "-refresh=false", LOCK, &out];
+        // It ends with the plugin, and would leave the state locked. A plan of a state that has changed is not applied.
+        let mut all = vec!["plan", "-json", "-refresh=false", "-lock=false", &out];
         all.extend(words);
         all.extend(targets.iter().map(String::as_str));
         let answer = self.ask(&all).await?;
