@@ -112,6 +112,23 @@ async fn a_manager_tells_how_it_is_and_the_alerts_ask_for_what_it_tells() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn probes_that_fail_in_all_groups_open_the_breaker_of_the_metrics() {
+    let ports = free_ports(2);
+    let manager = vec!["--monitor".to_owned(), format!("127.0.0.1:{}", ports[0])];
+    let cluster = Cluster::with(1, cluster_tests::Options { manager, ..Default::default() }).await;
+    let probed = std::net::TcpListener::bind(("127.0.0.1", ports[1])).expect("it is free");
+    for name in ["a", "b", "c", "d"] {
+        let text = group(name, 1, "v1")
+            .replace("Init: [echo hi]", &format!("Health: {{TCP: '127.0.0.1:{}'}}", ports[1]));
+        cluster.commit(&format!("{text}  Healing: {{CheckEvery: 1s}}\n")).await.expect("it is accepted");
+        cluster.settles(name, 1).await;
+    }
+    drop(probed);
+    let is_open = |text: &String| text.contains("infrakit_breaker_open{group=\"a\"} 1");
+    until("it is told", async || get(ports[0], "/metrics").map(|it| it.1).filter(is_open)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_service_manager_hears_what_a_manager_does_and_a_file_says_what_it_is_to_do() {
     let dir = tempfile::tempdir().expect("a directory");
     let port = free_ports(1)[0];
