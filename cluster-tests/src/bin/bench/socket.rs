@@ -1,13 +1,15 @@
 //! How long a group controller takes to describe a group of 10,000 over its socket.
 //!
-//! `INFRAKIT_BENCH_BESIDE` is the socket of another one, such as that of Docker's InfraKit, which has a group `web` of as many members in
-//! the same simulator: both are asked in turns by one client.
+//! One client asks ours and another one in turns, about the same members of the same simulator. The other one is
+//! `foreign/describer.go`, which does the least that the controller of Docker's InfraKit does; or whatever has a group `web` of as many
+//! members and listens at the socket in `INFRAKIT_BENCH_BESIDE`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use cluster_tests::{Cluster, group};
+use cluster_tests::{Cluster, group, until};
 use spi::{Client, Directory, Groups};
+use tokio::process::{Child, Command};
 
 use crate::table::{Row, median, row};
 use crate::wait::{converged, until_looked_at_rest};
@@ -35,21 +37,31 @@ pub(crate) async fn run() -> Row {
     converged(&cluster, "web", MEMBERS.into()).await;
     until_looked_at_rest(&cluster, "web").await;
     let ours = at(cluster.plugins_dir().join("group"));
-    let beside = std::env::var_os("INFRAKIT_BENCH_BESIDE").map(|socket| at(socket.into()));
+    let given = std::env::var_os("INFRAKIT_BENCH_BESIDE").map(PathBuf::from);
+    let socket = given.clone().unwrap_or_else(|| cluster.path().join("beside"));
+    let _describer = given.is_none().then(|| describer(&cluster, &socket));
+    until("the other one listens", async || socket.exists().then_some(())).await;
+    let beside = at(socket);
     let (mut own, mut other) = (Vec::new(), Vec::new());
     for _ in 0..TIMES {
         own.push(described(&ours).await);
-        if let Some(beside) = &beside {
-            other.push(described(beside).await);
-        }
+        other.push(described(&beside).await);
     }
-    let own = median(&mut own);
-    let measured = match other.is_empty() {
-        true => format!("{own:.3} s; no other is in INFRAKIT_BENCH_BESIDE"),
-        false => {
-            let other = median(&mut other);
-            format!("{own:.3} s; {other:.3} s; {:.1} × as fast", other / own)
-        }
-    };
-    row("10,000 members described over the socket, beside another controller", "≥ 3 × as fast", measured)
+    let (own, other) = (median(&mut own), median(&mut other));
+    let measured = format!("{own:.3} s; {other:.3} s; {:.1} × as fast", other / own);
+    row("10,000 members described over the socket, beside a controller in Go", "≥ 3 × as fast", measured)
+}
+
+fn describer(cluster: &Cluster, socket: &Path) -> Child {
+    let (program, source) =
+        (cluster.path().join("describer"), concat!(env!("CARGO_MANIFEST_DIR"), "/foreign/describer.go"));
+    let built = std::process::Command::new("go").args(["build", "-o"]).arg(&program).arg(source).status();
+    assert!(built.expect("Go is installed").success(), "{source} is not built");
+    let mut command = Command::new(program);
+    command
+        .arg(socket)
+        .arg(cluster.plugins_dir().join("simulator"))
+        .kill_on_drop(true)
+        .spawn()
+        .expect("it starts")
 }
