@@ -71,7 +71,8 @@ impl Work {
         if is_left_out(Protection::RefusedDrain) {
             return false;
         }
-        let may_vote = is_needed || self.known.template.makes_managers();
+        // Whoever skips the drains of updates has said that members may go without.
+        let may_vote = (is_needed || self.known.template.makes_managers()) && !self.spec.updating.skip_drain;
         match self.intent.task {
             Task::Destroy { reason: Reason::RollingUpdate, .. } => true,
             Task::Destroy { slot: Some(_), .. } if may_vote && !self.group_ends => true,

@@ -295,6 +295,7 @@ async fn a_member_that_cannot_be_drained_stays_unless_an_operator_has_waited_for
     let outcome = stage.plugins.perform(&waited_for).await;
     assert!(matches!(outcome, Outcome::Refused { retryable: true, .. }), "{outcome:?}");
     assert!(!Work { group_ends: true, ..waited_for.clone() }.stays_undrained(true));
+    assert!(!Work { refused_for, ..terminated }.stays_undrained(true), "drains are skipped");
     stage.is_needed.store(false, Ordering::SeqCst);
     let mut of_managers = waited_for.clone();
     let init = Opaque::from_json(r#"{"Init":["infrakit://join-token"]}"#);

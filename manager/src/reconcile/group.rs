@@ -246,7 +246,10 @@ impl<W: World> Reconciler<W> {
         self.observed.restarting.take_if(|it| {
             !self.tending.contains(it) && !self.remarks.contains(&Fact::Restarted { instance: it.clone() })
         });
-        self.failed.retain(|it| group.occupied(it).is_some_and(|it| !it.is_ready()));
+        // Until its report is written, the state may call it ready.
+        if self.remarks.is_empty() {
+            self.failed.retain(|it| group.occupied(it).is_some_and(|it| !it.is_ready()));
+        }
         self.observed.held_off.retain(|_, backoff| now < backoff.until + LAST_PAUSE);
         self.strays.retain(|instance, _| self.observed.held_off.contains_key(instance));
         self.refused.retain(|_, refused| now < refused.last + LAST_PAUSE + LAST_PAUSE);

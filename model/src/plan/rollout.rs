@@ -21,6 +21,10 @@ pub(super) struct Standing<'a> {
     pub(super) to: Revision,
     /// The members of other templates, and those that are one too many.
     pub(super) outdated: Vec<RunningMember<'a>>,
+    /// How many of them can get the template in no way: they stay, and their flavor cannot bring it to them.
+    staying: usize,
+    /// Whether one of them is known to be able to get it.
+    any_may_change: bool,
     /// The slots that are awake and whose new member has passed the gate, in their order.
     proven: Vec<&'a Slot>,
     /// How many they are with those that rest.
@@ -46,9 +50,9 @@ impl<'a> Planner<'a> {
         let standing = self.standing(to);
         self.judge(&standing);
         let is_held = self.group.rollout.is_held_by_members();
-        if standing.outdated.iter().all(|it| self.stays(it.instance)) {
+        if standing.staying == standing.outdated.len() {
             self.conclude(&standing);
-        } else if is_held {
+        } else if is_held && standing.any_may_change {
             self.plan.findings.push(Finding::MoreToReplace);
         }
         if is_held {
@@ -181,7 +185,26 @@ impl<'a> Planner<'a> {
             .collect();
         let at_risk = tried + coming.len() + begun + held_back.len();
         let failed = unproven.into_iter().filter(|it| self.has_failed(it)).collect();
-        Standing { to, outdated, proven, passed, failed, at_risk, unavailable, held_back }
+        let (mut staying, mut any_may_change) = (0, false);
+        for old in outdated.iter().filter(|it| it.template != to) {
+            match if self.stays(old.instance) { self.is_updated_in_place(old.template) } else { Some(true) } {
+                Some(true) => any_may_change = true,
+                Some(false) => staying += 1,
+                None => {}
+            }
+        }
+        Standing {
+            to,
+            outdated,
+            staying,
+            any_may_change,
+            proven,
+            passed,
+            failed,
+            at_risk,
+            unavailable,
+            held_back,
+        }
     }
 
     /// Whether it was to take a slot over from one that stays: since a restart was taken back, both have the template. One
@@ -349,7 +372,8 @@ impl<'a> Planner<'a> {
             return usize::MAX;
         }
         let count = canary.count as usize;
-        let are_healthy = standing.passed >= count.min(self.group.desired()) && standing.at_risk == 0;
+        let possible = self.group.desired().saturating_sub(standing.staying);
+        let are_healthy = standing.passed >= count.min(possible) && standing.at_risk == 0;
         if let Phase::Baking { .. } = self.group.phase {
             // One that takes the place of a canary that failed bakes as long.
             let from = self.last_progress().max(rollout.since);

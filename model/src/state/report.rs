@@ -312,6 +312,10 @@ impl GroupState {
             if context.level >= 2 && hosts && healthy.health != Verdict::Booting {
                 self.troubled = Some(context.at);
             }
+            if healthy.health != Verdict::Booting {
+                // It is judged again, if it was away by an operator's word.
+                self.rollout.forgiven.remove(&(slot.clone(), healthy.generation));
+            }
             // Whoever was ready before is no progress.
             let is_new = healthy.health == Verdict::Booting && healthy.template == self.target;
             if context.level >= 2 && is_new {

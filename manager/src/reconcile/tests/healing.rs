@@ -6,7 +6,7 @@ use model::command::{MemberOrder, Order};
 use model::event::Kind;
 use model::plan::Wait;
 use model::rollout::Phase;
-use model::spec::OnFailure;
+use model::spec::{Canary, OnFailure};
 use model::{Answer, Change, GroupSpec, GroupState, Health, InstanceRef, Refusal, Revision};
 
 use super::*;
@@ -39,7 +39,7 @@ fn told(manager: &Alone, kind: Kind) -> usize {
     manager.replica.events().0.iter().filter(|it| it.kind == kind).count()
 }
 
-async fn order(manager: &Alone, instance: &InstanceId, order: Order) -> Answer {
+pub(super) async fn order(manager: &Alone, instance: &InstanceId, order: Order) -> Answer {
     let instance = InstanceRef::new(&"tabletop/compute".into(), instance);
     manager.propose(Change::Member(MemberOrder { group: "web".into(), instance, order })).await
 }
@@ -338,9 +338,18 @@ async fn a_rollout_that_only_protected_members_hold_up_pauses_heals_and_goes_on_
     let mut changed = impatient_spec(4);
     changed.template.instance.properties = model::Opaque::from_json("\"v2\"");
     changed.updating.on_failure = OnFailure::Rollback;
+    // More than may be replaced.
+    changed.updating.canary = Some(Canary { count: 4, bake: Millis::seconds(10), manual: false });
     manager.commit(changed).await;
     manager.until_group("web", "it pauses", |group| group.rollout.is_held_by_members()).await;
     let sick = holder(&manager, 2);
+    // One that gets well while its successor boots leaves one too many, which is no reason to go on.
+    world.boots_in(Duration::from_secs(30));
+    world.is(&sick, Health::Unhealthy);
+    world.until("a successor boots", |table| table.living().count() == 5).await;
+    world.is(&sick, Health::Healthy);
+    pass(100).await;
+    assert_eq!(told(&manager, Kind::RolloutResumed), 0);
     world.is(&sick, Health::Unhealthy);
     pass(3600).await;
     assert!(!living(&world).contains(&sick), "it is healed");

@@ -80,3 +80,17 @@ async fn a_change_that_its_flavor_cannot_bring_to_them_replaces_everybody() {
     let made = [CallKind::Provision, CallKind::Destroy, CallKind::Update].map(|it| calls(&world, it).len());
     assert_eq!(made, [6, 3, 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn members_that_are_protected_get_such_a_change_too() {
+    let (_world, manager) = updatable(3).await;
+    for n in 0..3 {
+        super::healing::order(&manager, &holder(&manager, n), model::command::Order::Protect).await;
+    }
+    manager.commit(probed(3, "9090")).await;
+    pass(60).await;
+    assert_eq!(
+        (manager.group("web").phase, updated(&manager)),
+        (Phase::Succeeded { at: model::Revision(2) }, 3)
+    );
+}

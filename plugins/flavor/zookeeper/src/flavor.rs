@@ -106,7 +106,6 @@ impl Members {
                 )));
             }
         }
-        waiting.remove(&address);
         Ok(())
     }
 
@@ -123,6 +122,8 @@ impl Members {
         if running.is_none() {
             self.may_begin(address, &answers, tags)?;
         }
+        // At its next loss it waits as long again.
+        self.waiting.lock().expect("nobody panics while holding this").remove(&address);
         let is_first = running.is_none();
         let ensemble = running.unwrap_or_else(|| Arc::new(Ensemble { servers: Vec::new(), is_fixed: false }));
         if !is_first && ensemble.at(address).is_none() && (properties.password.is_none() || ensemble.is_fixed)
