@@ -1,5 +1,6 @@
-// The least that a group controller in Go does for Group.DescribeGroup: it asks the instance plugin, decodes the reply into
-// InfraKit's types and encodes them again. The controller of Docker's InfraKit does the same, through a JSON-RPC library.
+// The least that the group controller of Docker's InfraKit does for Group.DescribeGroup: it asks the instance plugin, reads the
+// whole reply, decodes its envelope and then its result, as its JSON-RPC library does, and encodes the members again. What it does
+// besides is left out: handshakes, and copies of both messages for its log.
 //
 //	describer SOCKET SOCKET-OF-THE-SIMULATOR
 package main
@@ -43,11 +44,11 @@ func main() {
 		call := must(json.Marshal(object{"jsonrpc": "2.0", "method": "Instance.DescribeInstances", "params": params, "id": 1}))
 		reply := must(plugin.Post("http://plugin/", "application/json", bytes.NewReader(call)))
 		defer reply.Body.Close()
-		var listed struct {
-			Result struct{ Descriptions []description }
-		}
-		must(0, json.NewDecoder(reply.Body).Decode(&listed))
-		members := object{"Instances": listed.Result.Descriptions, "Converged": true}
+		var envelope struct{ Result json.RawMessage }
+		must(0, json.NewDecoder(reply.Body).Decode(&envelope))
+		var listed struct{ Descriptions []description }
+		must(0, json.Unmarshal(envelope.Result, &listed))
+		members := object{"Instances": listed.Descriptions, "Converged": true}
 		result := object{"Name": asked.Params.Name, "ID": asked.Params.ID, "Description": members}
 		w.Header().Set("Content-Type", "application/json")
 		must(0, json.NewEncoder(w).Encode(object{"jsonrpc": "2.0", "result": result, "id": asked.ID}))

@@ -72,7 +72,7 @@ async fn main() {
         rows.push(steady::run().await);
     }
     if wants("socket") {
-        rows.push(socket::run().await);
+        rows.extend(socket::run().await);
     }
     if wants("machines") {
         rows.extend(machines::run().await);

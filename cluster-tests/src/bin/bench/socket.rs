@@ -8,7 +8,10 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use cluster_tests::{Cluster, group, until};
-use spi::{Client, Directory, Groups};
+use serde_json::{Value, json};
+use spi::{Directory, Groups};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 
 use crate::table::{Row, median, row};
@@ -17,39 +20,62 @@ use crate::wait::{converged, until_looked_at_rest};
 const MEMBERS: u32 = 10_000;
 const TIMES: usize = 11;
 
-/// The plugin at a socket.
-fn at(socket: PathBuf) -> Client {
-    let name = socket.file_name().expect("a socket has a name").to_string_lossy().into_owned();
-    let dir = socket.parent().expect("it is in a directory").to_owned();
-    Directory::new(dir).find(&name.as_str().into()).expect("it is served").client()
+/// Seconds until the whole reply has arrived.
+async fn answered(socket: &Path) -> f64 {
+    let params = json!({"Name": "group/web", "ID": "web"});
+    let call =
+        json!({"jsonrpc": "2.0", "method": "Group.DescribeGroup", "params": params, "id": 1}).to_string();
+    let request = format!(
+        "POST / HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{call}",
+        call.len()
+    );
+    let (began, mut reply) = (Instant::now(), String::new());
+    let mut stream = UnixStream::connect(socket).await.expect("it is served");
+    stream.write_all(request.as_bytes()).await.expect("it is sent");
+    stream.read_to_string(&mut reply).await.expect("it is answered");
+    let took = began.elapsed().as_secs_f64();
+    let reply: Value = serde_json::from_str(reply.split_once("\r\n\r\n").expect("a body").1).expect("JSON");
+    assert_eq!(reply["result"]["Description"]["Instances"].as_array().map(Vec::len), Some(MEMBERS as usize));
+    took
 }
 
-async fn described(client: &Client) -> f64 {
+/// Seconds until our client has decoded it, too.
+async fn decoded(socket: &Path) -> f64 {
+    let name = socket.file_name().expect("a socket has a name").to_string_lossy().into_owned();
+    let directory = Directory::new(socket.parent().expect("it is in a directory"));
+    let client = directory.find(&name.as_str().into()).expect("it is served").client();
     let began = Instant::now();
     let told = client.groups("").describe(&"web".into()).await.expect("the group is described");
     assert_eq!(told.instances.len(), MEMBERS as usize);
     began.elapsed().as_secs_f64()
 }
 
-pub(crate) async fn run() -> Row {
+/// Both medians, and their ratio.
+async fn in_turns(ours: &Path, beside: &Path, ask: impl AsyncFn(&Path) -> f64) -> String {
+    let (mut own, mut other) = (Vec::new(), Vec::new());
+    for _ in 0..TIMES {
+        own.push(ask(ours).await);
+        other.push(ask(beside).await);
+    }
+    let (own, other) = (median(&mut own), median(&mut other));
+    format!("{own:.3} s; {other:.3} s; {:.1} × as fast", other / own)
+}
+
+pub(crate) async fn run() -> Vec<Row> {
     let cluster = Cluster::without_history(1).await;
     cluster.commit(&group("web", MEMBERS, "v1")).await.expect("accepted");
     converged(&cluster, "web", MEMBERS.into()).await;
     until_looked_at_rest(&cluster, "web").await;
-    let ours = at(cluster.plugins_dir().join("group"));
+    let ours = cluster.plugins_dir().join("group");
     let given = std::env::var_os("INFRAKIT_BENCH_BESIDE").map(PathBuf::from);
     let socket = given.clone().unwrap_or_else(|| cluster.path().join("beside"));
     let _describer = given.is_none().then(|| describer(&cluster, &socket));
     until("the other one listens", async || socket.exists().then_some(())).await;
-    let beside = at(socket);
-    let (mut own, mut other) = (Vec::new(), Vec::new());
-    for _ in 0..TIMES {
-        own.push(described(&ours).await);
-        other.push(described(&beside).await);
-    }
-    let (own, other) = (median(&mut own), median(&mut other));
-    let measured = format!("{own:.3} s; {other:.3} s; {:.1} × as fast", other / own);
-    row("10,000 members described over the socket, beside a controller in Go", "≥ 3 × as fast", measured)
+    let what = "10,000 members described over the socket, beside a controller in Go";
+    vec![
+        row(what, "≥ 3 × as fast", in_turns(&ours, &socket, answered).await),
+        row("the same, and decoded by the client", "–", in_turns(&ours, &socket, decoded).await),
+    ]
 }
 
 fn describer(cluster: &Cluster, socket: &Path) -> Child {
