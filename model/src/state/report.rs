@@ -312,8 +312,8 @@ impl GroupState {
             if context.level >= 2 && hosts && healthy.health != Verdict::Booting {
                 self.troubled = Some(context.at);
             }
-            if healthy.health != Verdict::Booting {
-                // It is judged again, if it was away by an operator's word.
+            // It is judged again, if it was away by an operator's word. Not in the middle of an update: another has its place.
+            if healthy.health != Verdict::Booting && !self.care.mark(&healthy.instance).is_updating() {
                 self.rollout.forgiven.remove(&(slot.clone(), healthy.generation));
             }
             // Whoever was ready before is no progress.

@@ -179,3 +179,17 @@ fn each_new_member_is_watched_for_its_own_time() {
         assert_eq!(story.group().phase, expected, "ill after {ill_after} s");
     }
 }
+
+#[test]
+fn a_canary_that_was_restarted_has_not_failed_and_is_watched_again() {
+    let mut story = with_canary(100);
+    let canary = newest(&story);
+    let instance = story.group().roster.with_id(&canary).next().expect("it is a member").clone();
+    let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM);
+    story.apply(Change::Report(report.with_facts([Fact::Restarted { instance }])));
+    story.lasts(5, &[&canary]);
+    story.lasts(5, &[]);
+    assert_eq!(story.group().phase, Phase::Baking { to: Revision(2) });
+    story.lasts(5, &[&canary]);
+    assert_eq!(story.group().rollout.cause, Some(Cause::Failures(1)));
+}
