@@ -34,6 +34,7 @@ pub(crate) fn node(found: models::Node) -> Option<Node> {
     Some(Node {
         id: found.id?,
         version: found.version.and_then(|it| it.index).unwrap_or_default(),
+        joined: found.created_at.and_then(|it| it.parse().ok()),
         hostname: description.hostname.unwrap_or_default(),
         address: status.addr.unwrap_or_default(),
         labels: engine.labels.into_iter().flatten().collect(),

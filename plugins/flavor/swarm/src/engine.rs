@@ -83,7 +83,10 @@ impl Swarm {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Node {
     pub(crate) id: String,
+    /// The entry of the Swarm's log that changed it last.
     pub(crate) version: u64,
+    /// When it joined, by the clock of the Swarm's leader.
+    pub(crate) joined: Option<jiff::Timestamp>,
     pub(crate) hostname: String,
     /// The address that the managers see it at.
     pub(crate) address: String,

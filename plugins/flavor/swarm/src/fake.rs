@@ -71,6 +71,7 @@ pub(crate) fn node(id: &str, link: &str) -> Node {
     Node {
         id: id.to_owned(),
         version: 1,
+        joined: None,
         hostname: "localhost".to_owned(),
         address: id.to_owned(),
         labels: [(link::KEY.to_owned(), link.to_owned())].into(),

@@ -96,6 +96,18 @@ pub(crate) fn judge(role: Role, who: &Who, nodes: &[Node], past: Past) -> Verdic
     }
 }
 
+/// Whether a manager may still lack a part of the Swarm's log. It has a vote and is called reachable from its first moment, and
+/// the API tells nothing of how far it is: if another one left before it had all, the Swarm would stand still until then, and
+/// for good if its engine died meanwhile.
+fn may_be_behind(node: &Node) -> bool {
+    /// For one entry. On two busy cores it took a little more than half of it.
+    const EACH: Duration = Duration::from_millis(10);
+    /// By default a Swarm takes a snapshot every 10,000 entries, and keeps 500 before it.
+    const MOST: u64 = 10_500;
+    let age = node.joined.map(|at| jiff::Timestamp::now().duration_since(at).unsigned_abs());
+    age.is_some_and(|age| age < EACH * node.version.min(MOST) as u32)
+}
+
 fn of_node(role: Role, node: &Node) -> Verdict {
     let verdict = |health, message: String| {
         let message = format!("node {} ({}) {message}", node.id, node.hostname);
@@ -109,6 +121,9 @@ fn of_node(role: Role, node: &Node) -> Verdict {
         (State::Unknown, ..) => verdict(Health::Unknown, "has not reported to the new leader yet".to_owned()),
         (State::Ready, Role::Worker, _) => Verdict::healthy(),
         (State::Ready, Role::Manager, Some(place)) => match place.reachable {
+            Some(true) if may_be_behind(node) => {
+                verdict(Health::Unknown, "has just joined, and gets the log of the Swarm".to_owned())
+            }
             Some(true) => Verdict::healthy(),
             Some(false) => verdict(Health::Unhealthy, "cannot be reached by the other managers".to_owned()),
             None => verdict(Health::Unknown, "is a manager of which the leader does not know yet".to_owned()),
@@ -203,5 +218,20 @@ mod tests {
         assert!(matches!(Who::is(&instance), Who::Address(_)));
         instance.logical_id = None;
         assert_eq!(Who::is(&instance), Who::Nobody);
+    }
+
+    #[test]
+    fn a_new_manager_is_healthy_when_it_has_had_the_time_to_get_the_log() {
+        for (entries, seconds, health) in [
+            (50, 1, Health::Healthy),
+            (2_500, 5, Health::Unknown),
+            (2_500, 30, Health::Healthy),
+            (9_000_000, 60, Health::Unknown),
+            (9_000_000, 110, Health::Healthy),
+        ] {
+            let joined = Some(jiff::Timestamp::now() - Duration::from_secs(seconds));
+            let node = Node { version: entries, joined, ..crate::fake::manager("m", "x", true) };
+            assert_eq!(of_node(Role::Manager, &node).health, health, "{entries} entries, {seconds} s");
+        }
     }
 }
