@@ -99,15 +99,20 @@ async fn two_of_five_machines_that_burn_down_together_are_replaced() {
     .await;
     cluster.set_member_role(&["m1"], pb::MemberRole::Removed, false).await.expect("five are left");
     cluster.kill(0);
-    until_so_many_are_it(5, &machines, &BTreeSet::new()).await;
+    let are_five = async |without: &BTreeSet<InstanceId>| {
+        let client = until_so_many_are_it(5, &machines, without).await;
+        until("the dead are no members any more, and a majority knows that", async || {
+            (client.status().await.ok()?.nodes.len() == 5).then_some(())?;
+            let request = pb::SetVariableRequest { key: "after".into(), ..Default::default() };
+            client.call(async |c| c.variables().set(request.clone()).await).await.ok()
+        })
+        .await;
+    };
+    are_five(&BTreeSet::new()).await;
 
     let lost: BTreeSet<InstanceId> = machines.addresses().into_keys().take(2).collect();
     lost.iter().for_each(|it| machines.lose(it));
-    let client = until_so_many_are_it(5, &machines, &lost).await;
-    until("the dead ones are no members any more", async || {
-        (client.status().await.ok()?.nodes.len() == 5).then_some(())
-    })
-    .await;
+    are_five(&lost).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
