@@ -3,7 +3,7 @@
 use std::fmt;
 
 use model::access::{Role, TokenId};
-use model::{ClusterId, NodeId};
+use model::{ClusterId, LogIndex, NodeId};
 use rcgen::{CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType, KeyPair};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -14,6 +14,8 @@ use x509_parser::x509::X509Name;
 /// The subject attribute with the token that a user logged in with, or the lineage of a manager:
 /// X.520 `serialNumber`.
 const SERIAL: [u64; 4] = [2, 5, 4, 5];
+/// X.520's `generationQualifier`.
+const GENERATION: [u64; 4] = [2, 5, 4, 44];
 
 /// The subject of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,6 +39,9 @@ pub enum Subject {
         role: Role,
         /// The token of the login.
         token: TokenId,
+        /// The lineage and the log index at the login: a manager that is not that far may not know the token yet. Zeros in
+        /// the certificates of releases before 0.3.
+        since: (u32, LogIndex),
     },
 }
 
@@ -88,10 +93,11 @@ impl Subject {
                 name.push(DnType::CommonName, node.to_string());
                 name.push(DnType::CustomDnType(SERIAL.to_vec()), lineage.to_string());
             }
-            Subject::Person { cluster, name: own, token, .. } => {
+            Subject::Person { cluster, name: own, token, since: (lineage, index), .. } => {
                 name.push(DnType::OrganizationName, cluster.as_str());
                 name.push(DnType::CommonName, own.as_str());
                 name.push(DnType::CustomDnType(SERIAL.to_vec()), token.as_str());
+                name.push(DnType::CustomDnType(GENERATION.to_vec()), format!("{lineage}.{}", index.0));
             }
         }
         name
@@ -110,13 +116,17 @@ impl Subject {
         match role.parse::<Role>().map_err(|why| bad(&why))? {
             Role::Manager => {
                 let node = common.parse().map_err(|_| bad("its common name is not a manager id"))?;
-                let lineage = serial(name).and_then(|text| text.parse().ok());
+                let lineage = attribute(name, SERIAL).and_then(|text| text.parse().ok());
                 let lineage = lineage.ok_or_else(|| bad("it has no lineage"))?;
                 Ok(Subject::Manager { cluster, lineage, node: NodeId(node) })
             }
             role => {
-                let token = TokenId::new(one(serial(name), "it has no token id")?);
-                Ok(Subject::Person { cluster, name: common, role, token })
+                let token = TokenId::new(one(attribute(name, SERIAL), "it has no token id")?);
+                let since = attribute(name, GENERATION).and_then(|text| {
+                    let (lineage, index) = text.split_once('.')?;
+                    Some((lineage.parse().ok()?, LogIndex(index.parse().ok()?)))
+                });
+                Ok(Subject::Person { cluster, name: common, role, token, since: since.unwrap_or_default() })
             }
         }
     }
@@ -128,8 +138,8 @@ fn first<'a>(
     found.next()?.as_str().ok()
 }
 
-fn serial<'a>(name: &'a X509Name<'a>) -> Option<&'a str> {
-    first(name.iter_attributes().filter(|it| it.attr_type().iter().is_some_and(|oid| oid.eq(SERIAL))))
+fn attribute<'a>(name: &'a X509Name<'a>, kind: [u64; 4]) -> Option<&'a str> {
+    first(name.iter_attributes().filter(|it| it.attr_type().iter().is_some_and(|oid| oid.eq(kind))))
 }
 
 impl CertificateRequest {
@@ -261,6 +271,7 @@ mod tests {
             name: "ann".into(),
             role: Role::Operator,
             token: TokenId::new("abc"),
+            since: (2, LogIndex(17)),
         };
         for subject in [Subject::Manager { cluster, lineage: 3, node: NodeId(7) }, person] {
             let key = KeyPair::generate().expect("a key");

@@ -92,7 +92,10 @@ async fn every_mux_leads_to_the_leader_and_a_remote_one_takes_admins_only() {
         (of(Role::Operator, "ada").await, 403, "requires the role admin"),
         (of(Role::Admin, "bob").await, 200, "Instance/0.6.1"),
     ] {
-        let (found, body) = ask_as(&caller, ports[2], "POST", "/simulator/").await.expect("an answer");
+        let (found, body) = until("the manager has heard of the login", async || {
+            ask_as(&caller, ports[2], "POST", "/simulator/").await.filter(|(status, _)| *status != 503)
+        })
+        .await;
         assert!(found == status && body.contains(text), "{found} {body}");
     }
 

@@ -136,6 +136,7 @@ mod tests {
             name: "ann".into(),
             role: Role::Viewer,
             token: model::access::TokenId::new("t"),
+            since: Default::default(),
         };
         if let Ok(request) = greedy.serialize_request(&key) {
             let signed = sign(&authority, request.der(), &person, lasts).expect("it signs");
@@ -144,8 +145,10 @@ mod tests {
             assert!(!is_authority(&signed));
         }
         assert!(is_authority(&CertificateDer::from(&authority.certificate[..])));
-        let Subject::Person { cluster, name, token, .. } = person.clone() else { unreachable!("it is one") };
-        let impostor = Subject::Person { cluster, name, role: Role::Manager, token };
+        let Subject::Person { cluster, name, token, since, .. } = person.clone() else {
+            unreachable!("it is one")
+        };
+        let impostor = Subject::Person { cluster, name, role: Role::Manager, token, since };
         let request = api::CertificateRequest::new().expect("a key");
         assert!(
             sign(&authority, request.der(), &impostor, lasts).is_err(),

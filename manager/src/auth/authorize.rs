@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::{Code, Error, Subject, proto as pb};
 use model::secret::SCHEME;
-use model::{Role, State};
+use model::{LogIndex, Role, State};
 use raft::PeerIdentity;
 use tonic::codegen::http;
 
@@ -121,6 +121,22 @@ pub(super) fn admit(
             .remedy("log in with a token of that role; nothing was changed"));
     }
     Ok(Admitted::Principal(principal))
+}
+
+/// Whether this manager can judge the caller: one that lags behind a login would take its token for a revoked one.
+pub(super) fn can_judge(state: &State, applied: LogIndex, caller: &Caller) -> Result<(), Error> {
+    match caller {
+        Caller::Certified(PeerCertificate {
+            subject: Subject::Person { cluster, token, since, .. }, ..
+        }) if state.cluster.as_ref() == Some(cluster)
+            && (state.lineages.now, applied) < *since
+            && !state.tokens.contains_key(token) =>
+        {
+            Err(Error::new(Code::Unavailable, "this manager has not heard of the login yet")
+                .remedy("try again, or ask another manager; nothing was changed"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Whether the certificate of a connection is still valid: it was checked only when the connection was made.
@@ -255,7 +271,7 @@ mod tests {
 
     fn person(cluster: &str, role: Role, token: &str) -> Caller {
         let (cluster, name, token) = (cluster.into(), "ann".into(), TokenId::new(token));
-        shown(Subject::Person { cluster, name, role, token })
+        shown(Subject::Person { cluster, name, role, token, since: (2, LogIndex(10)) })
     }
 
     fn shown(subject: Subject) -> Caller {
@@ -295,6 +311,19 @@ mod tests {
         for odd in ["", "/", "//", "/x", "/infrakit.v1.Groups/NoSuch", "/grpc.reflection/List"] {
             assert!(admit(&state, &[CA.to_vec()], &Caller::Unknown, odd, not_forwarded()).is_err(), "{odd}");
         }
+    }
+
+    #[test]
+    fn a_manager_that_lags_behind_a_login_does_not_call_it_revoked() {
+        let judged = |lineage: u32, applied, token| {
+            let state = State { lineages: lineage.into(), ..state() };
+            can_judge(&state, LogIndex(applied), &person("ours", Role::Operator, token)).map_err(|it| it.code)
+        };
+        assert_eq!(judged(2, 9, "new"), Err(Code::Unavailable));
+        assert_eq!(judged(1, 99, "new"), Err(Code::Unavailable));
+        assert_eq!(judged(2, 9, "t"), Ok(()), "the token is older than the login");
+        assert_eq!(judged(2, 10, "revoked"), Ok(()));
+        assert_eq!(judged(3, 1, "lost"), Ok(()), "a restored cluster will never hear of it");
     }
 
     #[test]

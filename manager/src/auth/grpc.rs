@@ -19,7 +19,7 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 
 use super::authenticate::{Caller, PeerCertificate};
-use super::authorize::{Admitted, ForwardedIdentity, admit, is_known};
+use super::authorize::{Admitted, ForwardedIdentity, admit, can_judge, is_known};
 
 /// The largest request of an unauthenticated caller.
 const UNAUTHENTICATED_BODY: usize = 64 << 10;
@@ -99,10 +99,11 @@ where
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or(Caller::Unknown);
-        let state = self.auth.states.borrow().state.clone();
+        let Published { state, index } = self.auth.states.borrow().clone();
         let forwarded = ForwardedIdentity::by(request.headers());
         let trusted = self.auth.trusted(&state);
-        let admitted = admit(&state, &trusted, &caller, request.uri().path(), forwarded);
+        let admitted = can_judge(&state, index, &caller)
+            .and_then(|()| admit(&state, &trusted, &caller, request.uri().path(), forwarded));
         if caller == Caller::Unknown {
             request = request.map(|body| Body::new(Limited::new(body, UNAUTHENTICATED_BODY)));
         }

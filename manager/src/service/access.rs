@@ -111,12 +111,12 @@ impl Service {
         // request.
         let id = RequestId(raft::unique());
         self.propose(id, &by, Change::Login { token: token.clone(), name: name.clone(), key }).await?;
-        let state = self.read().await?.state;
+        let raft::Published { state, index } = self.read().await?;
         let known = state.authorities.as_ref().ok_or_else(not_bootstrapped)?;
         let gone = || Error::new(Code::Forbidden, "the token was just revoked");
         let role = state.tokens.get(&token).ok_or_else(gone)?.role;
         let cluster = self.replica.identity().cluster.clone();
-        let subject = Subject::Person { cluster, name, role, token };
+        let subject = Subject::Person { cluster, name, role, token, since: (state.lineages.now, index) };
         let lasts = Duration::from_millis(LONGEST_LOGIN.0);
         let certificate = ca::sign(&known.signing, &request.csr, &subject, lasts).map_err(unreadable)?;
         let trusted = known.trusted().map(|it| it.to_vec()).collect();
