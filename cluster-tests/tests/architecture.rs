@@ -10,6 +10,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("infrakit-template", &[]),
     ("infrakit-playbook", &["infrakit-template"]),
     ("infrakit-raft", &["infrakit-model"]),
+    ("base2histogram", &[]),
     ("infrakit-spi", &["infrakit-model", "infrakit-template"]),
     (PLUGIN, &["infrakit-model", "infrakit-template", "infrakit-spi"]),
     ("infrakit-builtin", &["infrakit-spi", PLUGIN]),
