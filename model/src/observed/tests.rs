@@ -43,6 +43,27 @@ fn a_listing_tells_how_many_are_fewer_than_shortly_before_and_since_when_no_look
 }
 
 #[test]
+fn the_tags_of_a_hundred_thousand_other_groups_are_not_seen_and_go_with_their_instances() {
+    let of = |group: String| {
+        let tags = Tags::from([(tags::GROUP.to_owned(), group.clone())]);
+        Arc::new(Description {
+            id: InstanceId::new(group),
+            logical_id: None,
+            tags,
+            properties: None,
+            state: None,
+        })
+    };
+    let mut history = ListingHistory::default();
+    for others in [100_000, 0] {
+        let items = Description::listed((0..others).map(|n| format!("g{n}")).chain(["web".into()]).map(of));
+        let listing = history.showed(items, Guarantees::default(), Timestamp(1), LogIndex(0));
+        assert_eq!(listing.by_group.len(), others + 1);
+        assert_eq!(view_of_web(&listing, &ClusterId::new("ours"), &Lineages::from(1)).seen.len(), 1);
+    }
+}
+
+#[test]
 fn a_missing_or_different_group_tag_is_no_match() {
     let cluster = ClusterId::new("0123456789abcdef0123456789abcdef");
     let item = |id: &str, tags: &[(&str, &str)]| {

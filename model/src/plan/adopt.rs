@@ -96,9 +96,7 @@ impl<'a> Planner<'a> {
 
     /// Whether this plan adopts it already, as another plugin lists it.
     fn is_adopted_elsewhere(&self, instance: &InstanceRef) -> bool {
-        let other =
-            |it: &Adoption| it.instance == instance.id && *self.plugin_of(it.template) != instance.plugin;
-        self.plan.adopt.iter().any(other)
+        self.adopted.get(&instance.id).is_some_and(|plugin| **plugin != instance.plugin)
     }
 
     /// Reserves a slot for an instance that may belong to it until a newer listing decides; nothing is created
@@ -169,9 +167,10 @@ impl<'a> Planner<'a> {
                 self.taken.insert(slot.clone());
                 self.present += 1;
                 self.ceiling = self.ceiling.saturating_sub(1);
+                self.adopted.insert(instance.id.clone(), self.plugin_of(template));
                 self.plan.adopt.push(Adoption { slot, instance: instance.id.clone(), template });
             }
-            None if self.is_doubtful(&instance.id) => self.plan.strays.push(instance.clone()),
+            None if self.doubtful.contains(&instance.id) => self.plan.strays.push(instance.clone()),
             None if self.is_surplus(instance, seen) => self.destroy_stray(instance, template),
             None if self.takes_its_slot_again(instance, seen) => {}
             None if self.is_second_of_a_pet(seen) => {
@@ -328,12 +327,14 @@ impl<'a> Planner<'a> {
                 // An operator may have made it a member.
                 .filter(|(instance, _)| !self.group.has(plugin, instance));
             for (instance, token) in unknown_tokens {
+                self.doubtful.insert(instance);
                 self.plan.anomalies.push(Anomaly::UnknownIntent { instance: instance.clone(), token });
             }
             for (intent, duplicate) in &view.duplicates {
                 let repeated = self.group.repeated.contains_key(intent)
                     || self.group.intents.get(intent).is_some_and(|open| open.attempt > 1);
                 if let Some(other) = view.by_intent.get(intent).filter(|_| !repeated) {
+                    self.doubtful.extend([duplicate, other]);
                     let instances = [duplicate.clone(), other.clone()];
                     self.plan.anomalies.push(Anomaly::SharedToken { intent: *intent, instances });
                 }
@@ -341,16 +342,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Whether this cluster cannot have created it, although it carries the cluster's id.
-    fn is_doubtful(&self, instance: &InstanceId) -> bool {
-        self.plan.anomalies.iter().any(|condition| match condition {
-            Anomaly::UnknownIntent { instance: it, .. } => it == instance,
-            Anomaly::SharedToken { instances, .. } => instances.contains(instance),
-            Anomaly::SecondOfName { .. } | Anomaly::TagsLost { .. } | Anomaly::OtherName { .. } => false,
-        })
-    }
-
-    fn place_for(&self, seen: &Seen) -> Option<Slot> {
+    fn place_for(&mut self, seen: &Seen) -> Option<Slot> {
         match &self.group.spec.allocation {
             Allocation::LogicalIds(_) => {
                 let slot = Slot::Logical(seen.logical_id()?);
@@ -361,7 +353,7 @@ impl<'a> Planner<'a> {
                     return None;
                 }
                 let own = seen.tag(tags::SLOT).and_then(|slot| slot.parse().ok()).map(Slot::Ordinal);
-                own.filter(|slot| !self.taken.contains(slot)).or_else(|| self.taken.free().next())
+                own.filter(|slot| !self.taken.contains(slot)).or_else(|| self.taken.lowest_free())
             }
         }
     }

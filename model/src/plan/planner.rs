@@ -1,13 +1,13 @@
 //! The working state of one call of `plan`, and the rules that all its parts share.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::evidence;
 use super::steps::{Action, Plan};
 use super::taken::Taken;
 use super::waiting::Wait;
-use crate::ids::{Generation, InstanceRef, PluginName, Revision, Slot};
+use crate::ids::{Generation, InstanceId, InstanceRef, PluginName, Revision, Slot};
 use crate::intent::Reason;
 use crate::limits::{HEALTH_EVERY, LARGEST_BATCH, MANY_GONE, MOST_OPEN};
 use crate::observed::{Backoff, FirstLook, Health, HealthSample, InstanceState, Observed, View};
@@ -84,6 +84,10 @@ pub(super) struct Planner<'a> {
     pub(super) unplaced: bool,
     /// Newcomers that are there, and recorded only later: they are judged, or labelled, first.
     pub(super) unrecorded: usize,
+    /// Those that this plan adopts, with their plugins.
+    pub(super) adopted: BTreeMap<InstanceId, &'a PluginName>,
+    /// Those that this cluster cannot have created, although they carry its id.
+    pub(super) doubtful: BTreeSet<&'a InstanceId>,
     /// Plugins whose latest listing lacks more members than can have gone at once.
     pub(super) suspicious: BTreeSet<&'a PluginName>,
     /// How many intents are still open after this plan's outcomes.
@@ -113,6 +117,8 @@ impl<'a> Planner<'a> {
             kept: 0,
             unplaced: false,
             unrecorded: 0,
+            adopted: BTreeMap::new(),
+            doubtful: BTreeSet::new(),
             suspicious: evidence::suspicious(group, observed),
             open: group.intents.len(),
             room: MOST_OPEN

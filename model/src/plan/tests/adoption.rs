@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::command::{StrayFate, Strays};
+use crate::limits::LARGEST_BATCH;
 use crate::observed::Backoff;
 use crate::report::{Fact, Report};
 use crate::state::Member;
@@ -295,4 +296,17 @@ fn an_operator_adopts_while_a_group_is_paused() {
     story.apply(Change::Object { key, verb: Verb::Resume });
     let story = story.settles();
     assert_eq!((story.provider.len(), story.made), (3, 2));
+}
+
+/// Nothing is timed: with a search through all the others for each, this takes many minutes.
+#[test]
+fn a_hundred_thousand_that_are_there_already_get_the_lowest_slots() {
+    let mut story = Story::of(99_000);
+    let tags = tags_of(&story.group().template().hash, None, None);
+    let there = (0..100_000).map(|n| (format!("i-{n:06}").as_str().into(), tags.clone(), Health::Healthy));
+    story.provider.extend(there);
+    story.look();
+    let plan = story.plan();
+    assert!(plan.adopt.iter().map(|it| it.slot.clone()).eq((0..LARGEST_BATCH as u32).map(Slot::Ordinal)));
+    assert_eq!((plan.strays.len(), plan.actions.len()), (1000, 0));
 }
