@@ -39,7 +39,7 @@ impl Plugins {
         let held: Vec<_> = secrets.iter().map(|(name, it)| (name.clone(), it.value.clone())).collect();
         let mut clean = items.clone();
         for (id, item) in &items {
-            let Some(said) = &item.state else { continue };
+            let Some(said) = item.state.as_ref().filter(|it| !it.message.is_empty()) else { continue };
             let message = redacted(&said.message, &held);
             if message != said.message {
                 let state = Some(InstanceState { message, ..said.clone() });

@@ -180,8 +180,14 @@ impl<W: World> Reconciler<W> {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         }
-        for plugin in self.listings.keys() {
-            self.shared.observers.moving(plugin, &self.id, false);
+        self.keep_listings(&BTreeSet::new());
+    }
+
+    /// Leaves all plugins but these.
+    fn keep_listings(&mut self, needed: &BTreeSet<PluginName>) {
+        let left: Vec<_> = self.listings.keys().filter(|it| !needed.contains(*it)).cloned().collect();
+        for (plugin, listings) in left.iter().filter_map(|it| self.listings.remove_entry(it)) {
+            self.shared.observers.leave(&plugin, &self.id, listings);
         }
     }
 
@@ -218,7 +224,7 @@ impl<W: World> Reconciler<W> {
         let mut needed: BTreeSet<PluginName> =
             group.templates.values().map(|known| known.template.instance.plugin.clone()).collect();
         needed.extend(group.terminating_strays.iter().map(|it| it.plugin.clone()));
-        self.listings.retain(|plugin, _| needed.contains(plugin));
+        self.keep_listings(&needed);
         self.observed.views.retain(|plugin, _| needed.contains(plugin));
         self.observed.troubles.retain(|plugin, _| needed.contains(plugin));
         self.observed.bounds = published.state.bounds(published.index, &self.id);

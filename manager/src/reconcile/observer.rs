@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use model::observed::{ListingHistory, Trouble};
@@ -38,7 +38,7 @@ pub(super) struct Latest {
     pub(super) trouble: Option<Trouble>,
 }
 
-/// One observer for each plugin, created when a group first needs it.
+/// One observer for each plugin, for as long as a group needs it.
 pub(super) struct Observers<W> {
     deps: Arc<ObserverDeps<W>>,
     all: Mutex<BTreeMap<PluginName, Observer>>,
@@ -53,7 +53,7 @@ struct ObserverDeps<W> {
 }
 
 struct Observer {
-    latest: watch::Receiver<Latest>,
+    latest: watch::Sender<Latest>,
     demand: Arc<Demand>,
     task: JoinHandle<()>,
 }
@@ -108,30 +108,41 @@ impl<W: World> Observers<W> {
         Self { deps: Arc::new(ObserverDeps { replica, world, clock, lease }), all: Mutex::default() }
     }
 
-    fn with<T>(&self, plugin: &PluginName, use_it: impl FnOnce(&Observer) -> T) -> T {
-        let mut all = self.all.lock().expect("nobody panics while holding the observers");
-        let observer = all.entry(plugin.clone()).or_insert_with(|| {
-            let (sender, latest) = watch::channel(Latest::default());
-            let demand = Arc::new(Demand::default());
-            let work = observe(plugin.clone(), self.deps.clone(), sender, demand.clone());
-            Observer { latest, demand, task: tokio::spawn(work) }
-        });
-        use_it(observer)
+    fn all(&self) -> MutexGuard<'_, BTreeMap<PluginName, Observer>> {
+        self.all.lock().expect("nobody panics while holding the observers")
     }
 
-    /// Every listing of the plugin.
+    /// Every listing of the plugin. To be given back by [`Observers::leave`].
     pub(super) fn watch(&self, plugin: &PluginName) -> watch::Receiver<Latest> {
-        self.with(plugin, |observer| observer.latest.clone())
+        let mut all = self.all();
+        let observer = all.entry(plugin.clone()).or_insert_with(|| {
+            let (latest, demand) = (watch::Sender::default(), Arc::new(Demand::default()));
+            let work = observe(plugin.clone(), self.deps.clone(), latest.clone(), demand.clone());
+            Observer { latest, demand, task: tokio::spawn(work) }
+        });
+        observer.latest.subscribe()
+    }
+
+    /// A group needs the plugin no more. After the last one, it is not listed any more.
+    pub(super) fn leave(&self, plugin: &PluginName, group: &GroupId, listings: watch::Receiver<Latest>) {
+        drop(listings);
+        self.moving(plugin, group, false);
+        let mut all = self.all();
+        if all.get(plugin).is_some_and(|it| it.latest.is_closed()) {
+            all.remove(plugin);
+        }
     }
 
     /// Requests a listing as soon as the pace allows.
     pub(super) fn poke(&self, plugin: &PluginName) {
-        self.with(plugin, |observer| observer.demand.poke.notify_one());
+        if let Some(observer) = self.all().get(plugin) {
+            observer.demand.poke.notify_one();
+        }
     }
 
     /// Says whether a group is in motion on this plugin.
     pub(super) fn moving(&self, plugin: &PluginName, group: &GroupId, moves: bool) {
-        let began = self.with(plugin, |observer| {
+        let began = self.all().get(plugin).is_some_and(|observer| {
             let mut moving = observer.demand.moving.lock().expect("nobody panics while holding this");
             let began = moves && moving.is_empty();
             if moves {

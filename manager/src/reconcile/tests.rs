@@ -8,8 +8,9 @@ mod rollout;
 
 use std::time::Duration;
 
+use model::command::{Change, Verb};
 use model::plugin::{Guarantees, PluginClass};
-use model::{InstanceId, Millis};
+use model::{InstanceId, Millis, ObjectKey};
 
 use crate::alone::{Alone, group, slot};
 use crate::world::tabletop::{Call, CallKind, Fate, Tabletop};
@@ -62,6 +63,25 @@ async fn a_declared_group_is_made_once_and_then_left_alone() {
     let tokens: std::collections::BTreeSet<String> =
         calls(&world, CallKind::Provision).into_iter().map(|call| call.token).collect();
     assert_eq!(tokens.len(), 3, "each under a name of its own");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plugin_that_no_group_uses_any_more_is_not_listed() {
+    let (world, manager) = at_rest(2).await;
+    let listed_in_a_minute = async || {
+        pass(60).await;
+        let before = calls(&world, CallKind::List).len();
+        pass(60).await;
+        calls(&world, CallKind::List).len() - before
+    };
+    let mut moved = group("web", 2, "v1");
+    moved.template.instance.plugin = "tabletop/other".into();
+    manager.commit(moved).await;
+    manager.until_ready("web").await;
+    assert!((5..=7).contains(&listed_in_a_minute().await), "one plugin, at rest");
+    manager.propose(Change::Object { key: ObjectKey::group(&"web".into()), verb: Verb::Destroy }).await;
+    manager.until("it is gone", |state| state.groups.is_empty()).await;
+    assert_eq!(listed_in_a_minute().await, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -20,8 +20,8 @@ const BUSY: usize = 256;
 /// How long outcomes wait for others meanwhile.
 const GATHERED_FOR: Duration = Duration::from_millis(200);
 /// For how long a group at rest passes over listings that say nothing new of it: while another group moves, they come many
-/// times a second.
-const CONFIRMED_FOR: Millis = Millis::seconds(5);
+/// times a second. Of those at rest it reads every second one, so that its view is never as old as the 30 s that are shown as old.
+const CONFIRMED_FOR: Millis = Millis::seconds(15);
 /// Many groups at rest wake at multiples of this.
 const TICK: Millis = Millis::seconds(1);
 

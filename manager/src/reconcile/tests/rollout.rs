@@ -2,9 +2,6 @@
 
 use std::time::Duration;
 
-use model::command::Verb;
-use model::{Change, ObjectKey};
-
 use super::*;
 
 /// Longer than any test.
