@@ -13,6 +13,9 @@ use model::{
 use crate::error::{Code, Error};
 use crate::proto as pb;
 
+/// How many strays of a group are named: a plugin may list more than a message can carry.
+const MOST_STRAYS: usize = 1000;
+
 /// The bytes of a request id.
 pub fn request_id_bytes(id: RequestId) -> Vec<u8> {
     id.0.to_be_bytes().to_vec()
@@ -205,9 +208,10 @@ pub fn group(status: &GroupStatus, template: &Template, slots: &[SlotStatus]) ->
         waits: status.waits.iter().map(|it| wait(it, next)).collect(),
         more_waits: status.more_waits as u64,
         state: status.state.as_str().to_owned(),
-        strays: status.strays.iter().map(|id| id.to_string()).collect(),
+        strays: status.strays.iter().take(MOST_STRAYS).map(|id| id.to_string()).collect(),
+        more_strays: status.strays.len().saturating_sub(MOST_STRAYS) as u64,
         preserved: status.preserved.iter().map(|id| id.to_string()).collect(),
-        own_strays: status.own_strays.iter().map(|id| id.to_string()).collect(),
+        own_strays: status.own_strays.iter().take(MOST_STRAYS).map(|id| id.to_string()).collect(),
         observed_at_ms: status.observed_at.map(|at| at.0),
         instance_plugin: template.instance.plugin.to_string(),
         flavor_plugin: template.flavor.plugin.to_string(),

@@ -191,8 +191,7 @@ impl<'de> Deserializer<'de> for Json<'de> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let items: Vec<&RawValue> =
-            if self.is_null() { Vec::new() } else { Deserialize::deserialize(&mut self.strict())? };
+        let items = if self.is_null() { Vec::new() } else { self.strict().deserialize_seq(ItemsVisitor)? };
         let items =
             items.into_iter().map(|item| Json { text: item.get(), in_map: false, is_strict: self.is_strict });
         visitor.visit_seq(SeqDeserializer::new(items))
@@ -249,6 +248,31 @@ impl<'de> IntoDeserializer<'de, Error> for Json<'de> {
 
     fn into_deserializer(self) -> Self {
         self
+    }
+}
+
+/// The longest list: an item of two bytes takes forty when it is read.
+const MOST_ITEMS: usize = 1 << 20;
+
+/// Reads the items of a list as they are written.
+struct ItemsVisitor;
+
+impl<'de> Visitor<'de> for ItemsVisitor {
+    type Value = Vec<&'de RawValue>;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("a sequence")
+    }
+
+    fn visit_seq<A: serde::de::SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
+        let mut items = Vec::new();
+        while let Some(item) = list.next_element()? {
+            if items.len() == MOST_ITEMS {
+                return Err(serde::de::Error::custom(format!("a list has more than {MOST_ITEMS} items")));
+            }
+            items.push(item);
+        }
+        Ok(items)
     }
 }
 

@@ -335,10 +335,21 @@ async fn who_is_listed_in_the_same_words_is_not_read_again_and_who_changes_is() 
 #[tokio::test]
 async fn a_million_instances_are_refused_with_what_to_do() {
     let items: Vec<_> = (0..1_000_000).map(|n| format!(r#"{{"ID":"{n}"}}"#)).collect();
-    let body = format!(r#"{{"result":{{"Descriptions":[{}]}}}}"#, items.join(","));
-    let listed = with(body, async |client| Follower::default().list(&client, "").await).await;
-    let error = listed.map(|it| it.len()).expect_err("too many");
-    assert!(error.message.contains("more than 300000 instances"), "{error}");
+    let items = items.join(",");
+    let refused = async |result: String, by_changes: bool, why: &str| {
+        let listed = with(format!(r#"{{"result":{{{result}}}}}"#), async |client| match by_changes {
+            true => Follower::default().catch_up(&client, "").await,
+            false => Follower::default().list(&client, "").await,
+        });
+        let error = listed.await.map(|it| it.len()).expect_err("too many");
+        assert!(error.message.contains(why), "{error}");
+    };
+    refused(format!(r#""Descriptions":[{items}]"#), false, "more than 300000 instances").await;
+    // Before any is read: the first would be refused for another reason.
+    refused(format!(r#""Total":1,"Descriptions":[7,{items}]"#), true, "more than 300000 instances").await;
+    // Under this spelling it is not read while it arrives.
+    refused(format!(r#""descriptions":[{}1]"#, "1,".repeat(2_000_000)), false, "more than 1048576 items")
+        .await;
 }
 
 #[tokio::test]

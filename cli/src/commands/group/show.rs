@@ -32,6 +32,7 @@ fn group_json(group: &pb::Group, slots: bool) -> Value {
         "waits": group.waits.iter().map(wait_json).collect::<Vec<_>>(),
         "moreWaits": group.more_waits,
         "strays": group.strays,
+        "moreStrays": group.more_strays,
         "ownStrays": group.own_strays,
         "preserved": group.preserved,
         "conditions": group.conditions.iter().map(output::condition_json).collect::<Vec<_>>(),
@@ -258,8 +259,10 @@ fn text(group: &pb::Group, format: Format) -> String {
                 if own { it.clone() } else { format!("{it} (not made by this cluster)") }
             })
             .collect();
+        let more =
+            if group.more_strays > 0 { format!(", and {} more", group.more_strays) } else { String::new() };
         lines.push(format!(
-            "strays (they carry the group's tag, hold no slot and are not managed): {}",
+            "strays (they carry the group's tag, hold no slot and are not managed): {}{more}",
             strays.join(", ")
         ));
     }

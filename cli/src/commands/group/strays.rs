@@ -52,6 +52,9 @@ async fn own_strays(name: &str, global: &Global) -> Result<Vec<String>, Failure>
             .remedy("try again in a moment; nothing was changed")
             .exit(report::CONFLICT));
     }
+    if group.more_strays > 0 && !group.own_strays.is_empty() {
+        report::warn("only the first strays are named; run this again when they are gone");
+    }
     Ok(group.own_strays)
 }
 

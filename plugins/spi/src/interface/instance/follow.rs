@@ -95,6 +95,9 @@ impl Follower {
 
     fn apply(&mut self, reply: Changed<Box<RawValue>>) -> Result<(), String> {
         let total = reply.total.ok_or("the reply has no Total, so it is not a listing")?;
+        if total.max(reply.descriptions.len()) > MOST_LISTED {
+            return Err(too_many());
+        }
         if reply.reset || self.cursor.is_empty() {
             *self = Self { earlier: self.items.clone(), ..Self::default() };
         }
@@ -110,7 +113,10 @@ impl Follower {
         }
         self.cursor = reply.cursor;
         match self.items.len() {
-            known if known.max(total) > MOST_LISTED || self.bytes > LARGEST_ANSWER => Err(too_many()),
+            known if known > MOST_LISTED || self.bytes > LARGEST_ANSWER => {
+                *self = Self::default();
+                Err(too_many())
+            }
             known if known != total && !reply.more => {
                 Err(format!("its changes come to {known} instances, but it has {total}"))
             }
