@@ -45,6 +45,9 @@ advertise: m1.example:7701
 # Directory of the plugin sockets, and timeout of a plugin call.
 plugins-dir: /run/infrakit/plugins
 # plugin-timeout: 15s
+# Built-in plugins to serve in the process of the manager, and their options: KEY=VALUE for all that take it, or NAME.KEY=VALUE.
+# plugin: [docker, swarm, vanilla, combo]
+# set: [docker.host=unix:///var/run/docker.sock]
 # Do not serve the socket `group` there, by which the tools of Docker's InfraKit find a manager.
 # no-tools-socket: true
 

@@ -23,6 +23,7 @@ pub(crate) mod restore;
 pub(crate) mod rollout;
 pub(crate) mod schema;
 pub(crate) mod secret;
+mod served;
 pub(crate) mod status;
 pub(crate) mod template;
 pub(crate) mod tfstate;

@@ -22,6 +22,12 @@ pub(crate) fn block(text: &str) -> Result<(), Failure> {
     raw(format!("{}\n", escape::lines(text)).as_bytes())
 }
 
+/// Writes a line of work that has to go on, whether or not anybody still reads.
+#[allow(clippy::disallowed_methods)]
+pub(crate) fn line_of_work(text: &str) {
+    let _ = writeln!(std::io::stdout(), "{}", escape::line(text));
+}
+
 /// Writes text of this program, as it is.
 #[allow(clippy::disallowed_methods)]
 pub(crate) fn raw(text: &[u8]) -> Result<(), Failure> {

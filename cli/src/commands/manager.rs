@@ -12,8 +12,9 @@ use model::command::Machine;
 use model::{InstanceId, PluginName};
 use sd_notify::NotifyState;
 
+use super::served::{self, Served};
 use super::token::TokenArg;
-use super::{duration, matched, plugins_dir, start_logging, unlock_key, use_small_pages, wrong};
+use super::{duration, matched, plugins_dir, start_logging, unlock_key, wrong};
 use crate::global::Global;
 use crate::output;
 use crate::report::Failure;
@@ -138,6 +139,14 @@ pub(crate) struct ManagerStart {
     #[arg(long, value_name = "N", default_value_t = 24, requires = "backup_dir",
         value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) backup_keep: u32,
+    /// Built-in plugins to serve in this process, which saves the memory of another: KIND[:NAME][,KIND[:NAME]...]
+    ///
+    /// They start before the manager and stop after it. `infrakit plugin start --help` lists the kinds and their options.
+    #[arg(long, value_name = "KIND[:NAME]", value_delimiter = ',')]
+    pub(crate) plugin: Vec<String>,
+    /// An option for every --plugin that supports it, as KEY=VALUE, or for one of them, as NAME.KEY=VALUE
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub(crate) set: Vec<String>,
     /// Timeout of a plugin call, such as 15s
     #[arg(long, env = "INFRAKIT_CLIENT_TIMEOUT", hide_env_values = true, default_value = "15s")]
     pub(crate) plugin_timeout: String,
@@ -176,16 +185,28 @@ pub(crate) async fn run(verb: ManagerVerb, global: &Global) -> Result<u8, Failur
         }
     };
     start_logging(global)?;
-    use_small_pages();
+    let (plugins, options) = (start.plugin.clone(), start.set.clone());
+    served::only_built_in(&plugins)?;
+    served::choose_pages(&plugins);
     let config = configure(*start, global)?;
+    let mut stopped = std::pin::pin!(spi::stop_signal());
+    let served = tokio::select! {
+        served = Served::start(&plugins, &options, &config.plugins_dir) => served?,
+        () = &mut stopped => return Ok(0),
+    };
+    let ended = manage(config, stopped).await;
+    served.stop().await;
+    ended.map(|()| 0)
+}
+
+/// Runs a manager until it is told to stop. One that joins may wait for a minute: `before` ends that.
+async fn manage(config: Config, before: impl Future<Output = ()>) -> Result<(), Failure> {
     let telemetry = Telemetry::start();
-    // One that joins may wait for a minute.
-    let before = spi::stop_signal();
     let running = tokio::select! {
         running = manager::start(config, stop()) => running.map_err(Failure::from)?,
         () = before => {
             tracing::info!("stopped before it was a member");
-            return Ok(0);
+            return Ok(());
         }
     };
     tracing::info!("{}", running.describe());
@@ -198,7 +219,7 @@ pub(crate) async fn run(verb: ManagerVerb, global: &Global) -> Result<u8, Failur
     }
     finished?;
     tracing::info!("stopped");
-    Ok(0)
+    Ok(())
 }
 
 fn cannot_lock(error: &std::io::Error) -> Failure {

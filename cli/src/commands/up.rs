@@ -24,7 +24,7 @@ pub(crate) struct UpArgs {
     named: Named,
     #[command(flatten)]
     reading: Reading,
-    /// An option for every plugin started here that supports it, as KEY=VALUE
+    /// An option for every plugin started here that supports it, as KEY=VALUE, or for one of them, as NAME.KEY=VALUE
     #[arg(long = "set", value_name = "KEY=VALUE")]
     options: Vec<String>,
 }

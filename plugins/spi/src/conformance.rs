@@ -41,13 +41,32 @@ pub enum Outcome {
     Skipped(String),
 }
 
+impl Outcome {
+    /// The line of a report that says this of a check.
+    pub fn line(&self, check: &str) -> String {
+        match self {
+            Outcome::Passed => format!("ok    {check}"),
+            Outcome::Failed(why) => format!("FAIL  {check}: {why}"),
+            Outcome::Skipped(why) => format!("skip  {check}: {why}"),
+        }
+    }
+}
+
 impl Report {
     /// Whether there were checks and none failed.
     pub fn passed(&self) -> bool {
         !self.checks.is_empty()
             && !self.checks.iter().any(|(_, outcome)| matches!(outcome, Outcome::Failed(_)))
     }
+}
 
+/// A run that goes on, and who is told of each check when it is over.
+struct Run<'a> {
+    report: Report,
+    tell: &'a (dyn Fn(&str, &Outcome) + Sync),
+}
+
+impl Run<'_> {
     /// The first check: the handshake, and whether the plugin serves the interface.
     async fn open(
         &mut self,
@@ -73,18 +92,19 @@ impl Report {
     }
 
     fn note(&mut self, check: &'static str, result: Result<(), String>) {
-        self.checks.push((check, result.map_or_else(Outcome::Failed, |()| Outcome::Passed)));
+        self.push(check, result.map_or_else(Outcome::Failed, |()| Outcome::Passed));
+    }
+
+    fn push(&mut self, check: &'static str, outcome: Outcome) {
+        (self.tell)(check, &outcome);
+        self.report.checks.push((check, outcome));
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (check, outcome) in &self.checks {
-            match outcome {
-                Outcome::Passed => writeln!(f, "ok    {check}")?,
-                Outcome::Failed(why) => writeln!(f, "FAIL  {check}: {why}")?,
-                Outcome::Skipped(why) => writeln!(f, "skip  {check}: {why}")?,
-            }
+            writeln!(f, "{}", outcome.line(check))?;
         }
         match self.class {
             Some(class) => writeln!(f, "class {class}"),
@@ -107,10 +127,19 @@ fn awkward_init() -> String {
 
 /// Tests the instance plugin at `subtype`, with instances of `properties`.
 pub async fn instances(client: &Client, subtype: &str, properties: &Opaque) -> Report {
-    let mut report = Report::default();
-    let Some(hello) = report.open(client, "it serves Instance/0.6.1", interface::INSTANCE, subtype).await
-    else {
-        return report;
+    instances_telling(client, subtype, properties, &|_, _| ()).await
+}
+
+/// The same, and tells of each check when it is over: it makes about thirty instances, and real machines take minutes.
+pub async fn instances_telling(
+    client: &Client,
+    subtype: &str,
+    properties: &Opaque,
+    tell: &(dyn Fn(&str, &Outcome) + Sync),
+) -> Report {
+    let mut run = Run { report: Report::default(), tell };
+    let Some(hello) = run.open(client, "it serves Instance/0.6.1", interface::INSTANCE, subtype).await else {
+        return run.report;
     };
     let mark = format!("{:016x}", rand::random::<u64>());
     let bench = Bench {
@@ -120,20 +149,20 @@ pub async fn instances(client: &Client, subtype: &str, properties: &Opaque) -> R
         repeats: hello.class().dedupes(),
     };
     let mut follower = hello.serves(interface::CHANGES, subtype).then(Follower::default);
-    let mut follow = async |report: &mut Report, check| {
+    let mut follow = async |run: &mut Run<'_>, check| {
         if let Some(follower) = &mut follower {
-            report.note(check, bench.follows(follower, client, subtype).await);
+            run.note(check, bench.follows(follower, client, subtype).await);
         }
     };
-    follow(&mut report, "DescribeChanges begins without a cursor").await;
-    bench.run(&hello, &mut report).await;
-    follow(&mut report, "DescribeChanges tells what was created and labelled").await;
+    follow(&mut run, "DescribeChanges begins without a cursor").await;
+    bench.run(&hello, &mut run).await;
+    follow(&mut run, "DescribeChanges tells what was created and labelled").await;
     let states = bench.states(client, subtype).await.unwrap_or_else(Outcome::Failed);
-    report.checks.push(("State has the form of the contract", states));
+    run.push("State has the form of the contract", states);
     let cleared = bench.clear().await;
-    report.note("destroying everything leaves nothing", cleared);
-    follow(&mut report, "DescribeChanges tells what was destroyed").await;
-    report
+    run.note("destroying everything leaves nothing", cleared);
+    follow(&mut run, "DescribeChanges tells what was destroyed").await;
+    run.report
 }
 
 struct Bench<P> {
@@ -230,21 +259,21 @@ impl<P: Instances> Bench<P> {
         }
     }
 
-    async fn run(&self, hello: &Hello, report: &mut Report) {
+    async fn run(&self, hello: &Hello, run: &mut Run<'_>) {
         let valid = self.plugin.validate(&self.properties).await.map_err(|error| error.message);
-        report.note("Validate accepts the properties", valid);
-        report.note("created instances are listed with their tags unchanged", self.tags_come_back().await);
-        report.note("listings match tags exactly", self.tags_match_exactly().await);
-        report.note("listings are complete", self.lists_are_whole().await);
-        report.note("listings include the logical id", self.logical_id_comes_back().await);
-        report.note("a boot script of 16 KiB is accepted", self.init_is_accepted().await);
-        report.note("Label adds tags and keeps the others", self.labels_merge().await);
-        report.note("Label of an unknown instance is an error", self.unknown_label_is_refused().await);
-        report.note("Destroy twice succeeds", self.destroying_twice_is_fine().await);
-        report.note("concurrent calls do not interfere", self.concurrency_is_safe().await);
+        run.note("Validate accepts the properties", valid);
+        run.note("created instances are listed with their tags unchanged", self.tags_come_back().await);
+        run.note("listings match tags exactly", self.tags_match_exactly().await);
+        run.note("listings are complete", self.lists_are_whole().await);
+        run.note("listings include the logical id", self.logical_id_comes_back().await);
+        run.note("a boot script of 16 KiB is accepted", self.init_is_accepted().await);
+        run.note("Label adds tags and keeps the others", self.labels_merge().await);
+        run.note("Label of an unknown instance is an error", self.unknown_label_is_refused().await);
+        run.note("Destroy twice succeeds", self.destroying_twice_is_fine().await);
+        run.note("concurrent calls do not interfere", self.concurrency_is_safe().await);
         // Measured, regardless of what the plugin reports.
         let knows_tokens = self.tokens_are_known().await;
-        report.class = match (&knows_tokens, self.is_listed_at_once().await) {
+        run.report.class = match (&knows_tokens, self.is_listed_at_once().await) {
             (Ok(()), _) => Some(PluginClass::A),
             (Err(_), Ok(true)) => Some(PluginClass::C),
             (Err(_), Ok(false)) => Some(PluginClass::D),
@@ -260,10 +289,10 @@ impl<P: Instances> Bench<P> {
             ("a call after its deadline is rejected and creates nothing", self.the_late_are_refused().await),
         ] {
             if declared {
-                report.note(check, result);
+                run.note(check, result);
             } else {
                 let why = "the plugin does not list Fence/0.1.0".to_owned();
-                report.checks.push((check, Outcome::Skipped(why)));
+                run.push(check, Outcome::Skipped(why));
             }
         }
     }

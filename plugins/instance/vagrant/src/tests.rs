@@ -1,4 +1,4 @@
-//! With a stand-in for Vagrant, which needs ten seconds for each machine; `killed_plugins` of the cluster tests has the real one.
+//! Nearly all with a stand-in for Vagrant, which needs ten seconds for each machine; `killed_plugins` of the cluster tests has the real one.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -49,16 +49,36 @@ fn spec(token: &str, init: &str) -> InstanceSpec {
     }
 }
 
+async fn keeps_the_contract(machines: Machines, r#box: &str) {
+    let plugin = Plugin::default().with_instances("", Arc::new(machines)).knowing_tokens();
+    let plugins = TempDir::new().expect("a directory");
+    let _running = spi::serve(plugins.path(), "vagrant", plugin).expect("it is served");
+    let client = spi::Directory::new(plugins.path()).find(&"vagrant".into()).expect("found").client();
+    let properties = Opaque::from_json(serde_json::json!({ "Box": r#box }).to_string());
+    let report = conformance::instances(&client, "", &properties).await;
+    assert!(report.passed() && report.class == Some(PluginClass::A), "{report}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn it_keeps_the_contract_and_leaves_nothing() {
     let bed = Bed::new();
-    let plugin = Plugin::default().with_instances("", Arc::new(bed.start())).knowing_tokens();
-    let plugins = bed.0.path().join("plugins");
-    let _running = spi::serve(&plugins, "vagrant", plugin).expect("it is served");
-    let client = spi::Directory::new(&plugins).find(&"vagrant".into()).expect("found").client();
-    let report = conformance::instances(&client, "", &Opaque::from_json(r#"{"Box": "x"}"#)).await;
-    assert!(report.passed(), "{report}");
-    assert_eq!((report.class, bed.world()), (Some(PluginClass::A), 0), "{report}");
+    keeps_the_contract(bed.start(), "x").await;
+    assert_eq!(bed.world(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "minutes of the real Vagrant, with an image of deploy/vagrant-image in INFRAKIT_TEST_VAGRANT"]
+async fn it_keeps_the_contract_with_the_real_vagrant() {
+    let image = std::env::var("INFRAKIT_TEST_VAGRANT").expect("INFRAKIT_TEST_VAGRANT names an image");
+    let containers = || {
+        let words = ["ps", "--all", "--quiet", "--filter", &format!("ancestor={image}")];
+        std::process::Command::new("docker").args(words).output().expect("docker is there").stdout
+    };
+    let (home, before) = (TempDir::new().expect("a directory"), containers());
+    let machines =
+        Machines::open(home.path().into(), "vagrant".into(), Some("docker".into()), VAGRANTFILE.into());
+    keeps_the_contract(machines.expect("a directory"), &image).await;
+    assert_eq!(containers(), before);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 use model::tags::{self, Tags};
 use model::{Allocation, Description, LogicalId, Opaque};
 
-use super::Report;
+use super::{Report, Run};
 use crate::client::Client;
 use crate::interface;
 use crate::interface::flavor::{Flavors, Index};
@@ -11,9 +11,9 @@ use crate::interface::instance::{Attachment, InstanceSpec, instance_spec_to_json
 
 /// Tests the flavor plugin at `subtype`, with these properties.
 pub async fn flavors(client: &Client, subtype: &str, properties: &Opaque) -> Report {
-    let mut report = Report::default();
-    if report.open(client, "it serves Flavor/0.1.1", interface::FLAVOR, subtype).await.is_none() {
-        return report;
+    let mut run = Run { report: Report::default(), tell: &|_, _| () };
+    if run.open(client, "it serves Flavor/0.1.1", interface::FLAVOR, subtype).await.is_none() {
+        return run.report;
     }
     let flavor = client.flavors(subtype);
     // Some flavors take members with addresses only. This one is nobody's (RFC 5737).
@@ -25,9 +25,8 @@ pub async fn flavors(client: &Client, subtype: &str, properties: &Opaque) -> Rep
     if named {
         valid = Ok(());
     }
-    report.note("Validate accepts the properties", valid.map_err(|error| error.message));
-    report
-        .note("Prepare keeps what it does not change", prepare_keeps(&flavor, properties, &allocation).await);
+    run.note("Validate accepts the properties", valid.map_err(|error| error.message));
+    run.note("Prepare keeps what it does not change", prepare_keeps(&flavor, properties, &allocation).await);
     let instance = Description {
         id: "no-such-instance".into(),
         logical_id: None,
@@ -37,10 +36,10 @@ pub async fn flavors(client: &Client, subtype: &str, properties: &Opaque) -> Rep
     };
     let verdict = flavor.healthy(properties, &instance).await;
     let answered = verdict.map(|_| ()).map_err(|error| error.message);
-    report.note("Healthy answers for any instance", answered);
+    run.note("Healthy answers for any instance", answered);
     let drained = flavor.drain(properties, &instance).await.map_err(|error| error.message);
-    report.note("Drain of an unknown instance succeeds", drained);
-    report
+    run.note("Drain of an unknown instance succeeds", drained);
+    run.report
 }
 
 async fn prepare_keeps<F: Flavors>(
