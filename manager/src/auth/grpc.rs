@@ -27,6 +27,9 @@ const UNAUTHENTICATED_BODY: usize = 64 << 10;
 /// How often the credentials of the caller of a stream are checked again.
 const LOOKED_AGAIN: Duration = Duration::from_secs(10);
 
+/// How long the call of somebody who has just logged in at the leader waits for this manager to hear of that.
+const LOGIN_ARRIVES_IN: Duration = Duration::from_secs(2);
+
 /// The layer that authenticates and authorizes calls.
 #[derive(Clone)]
 pub(crate) struct AuthLayer {
@@ -84,21 +87,47 @@ pub(crate) struct AuthService<S> {
     auth: AuthLayer,
 }
 
+type Answering = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+
 impl<S> Service<http::Request<Body>> for AuthService<S>
 where
-    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
+    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>
+        + Clone
+        + Send
+        + 'static,
     S::Future: Send + 'static,
 {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+    type Future = Answering;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.service.poll_ready(cx)
     }
 
-    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+    fn call(&mut self, request: http::Request<Body>) -> Answering {
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or(Caller::Unknown);
+        let knows_enough = |it: &Published, caller: &Caller| can_judge(&it.state, it.index, caller).is_ok();
+        if knows_enough(&self.auth.states.borrow(), &caller) {
+            return self.judge(caller, request);
+        }
+        // This one is ready, and its clone may not be.
+        let mut ready = std::mem::replace(self, self.clone());
+        Box::pin(async move {
+            let heard = ready.auth.states.wait_for(|it| knows_enough(it, &caller));
+            drop(tokio::time::timeout(LOGIN_ARRIVES_IN, heard).await);
+            ready.judge(caller, request).await
+        })
+    }
+}
+
+impl<S> AuthService<S>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
+    S::Future: Send + 'static,
+{
+    /// Passes a request on, or refuses it.
+    fn judge(&mut self, caller: Caller, mut request: http::Request<Body>) -> Answering {
         let Published { state, index } = self.auth.states.borrow().clone();
         let forwarded = ForwardedIdentity::by(request.headers());
         let trusted = self.auth.trusted(&state);
