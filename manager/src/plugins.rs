@@ -214,6 +214,11 @@ impl World for Plugins {
         listed
     }
 
+    fn forget(&self, plugin: &PluginName) {
+        self.followers().remove(plugin);
+        self.streams.lock().expect("nobody panics while holding the streams").remove(plugin);
+    }
+
     async fn next_event(&self, plugin: &PluginName) -> Result<Told, String> {
         let events = {
             let mut streams = self.streams.lock().expect("nobody panics while holding the streams");

@@ -136,6 +136,9 @@ pub trait World: Send + Sync + 'static {
     /// no stream of events.
     fn next_event(&self, plugin: &PluginName) -> impl Future<Output = Result<Told, String>> + Send;
 
+    /// No group uses the plugin any more: what is kept of its listings and events may go.
+    fn forget(&self, _plugin: &PluginName) {}
+
     /// Carries out an intent under its token.
     fn perform(&self, work: &Work) -> impl Future<Output = Outcome> + Send;
 

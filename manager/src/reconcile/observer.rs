@@ -130,6 +130,7 @@ impl<W: World> Observers<W> {
         let mut all = self.all();
         if all.get(plugin).is_some_and(|it| it.latest.is_closed()) {
             all.remove(plugin);
+            self.deps.world.forget(plugin);
         }
     }
 

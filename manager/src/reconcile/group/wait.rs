@@ -20,8 +20,10 @@ const BUSY: usize = 256;
 /// How long outcomes wait for others meanwhile.
 const GATHERED_FOR: Duration = Duration::from_millis(200);
 /// For how long a group at rest passes over listings that say nothing new of it: while another group moves, they come many
-/// times a second. Of those at rest it reads every second one, so that its view is never as old as the 30 s that are shown as old.
-const CONFIRMED_FOR: Millis = Millis::seconds(15);
+/// times a second.
+const CONFIRMED_FOR: Millis = Millis::seconds(5);
+/// The same for one of many: it reads every second listing at rest, so its view never has the 30 s that are shown as old.
+const CONFIRMED_FOR_MANY: Millis = Millis::seconds(15);
 /// Many groups at rest wake at multiples of this.
 const TICK: Millis = Millis::seconds(1);
 
@@ -68,11 +70,12 @@ impl<W: World> Reconciler<W> {
                 notify.notified().await;
             }
         };
+        let confirmed_for = if is_one_of_many { CONFIRMED_FOR_MANY } else { CONFIRMED_FOR };
         let at_rest = |plugin| self.observed.views.get(plugin).filter(|_| rests).cloned();
         let listings_seen: Vec<_> = self
             .listings
             .iter()
-            .map(|(plugin, it)| Box::pin(next(it.clone(), group, at_rest(plugin))))
+            .map(|(plugin, it)| Box::pin(next(it.clone(), group, at_rest(plugin), confirmed_for)))
             .collect();
         let looked = async {
             if listings_seen.is_empty() {
@@ -128,13 +131,18 @@ impl<W: World> Reconciler<W> {
 }
 
 /// Waits for the next listing, but for those that confirm the view of a group at rest; for ever when there will be none.
-async fn next(mut listing: watch::Receiver<Latest>, group: &GroupState, at_rest: Option<Arc<View>>) {
+async fn next(
+    mut listing: watch::Receiver<Latest>,
+    group: &GroupState,
+    at_rest: Option<Arc<View>>,
+    confirmed_for: Millis,
+) {
     while listing.changed().await.is_ok() {
         let latest = listing.borrow_and_update();
         let (Some(view), Latest { listing: Some(listing), trouble: None }) = (&at_rest, &*latest) else {
             return;
         };
-        if listing.taken_at.since(view.taken_at) >= CONFIRMED_FOR || !view.is_confirmed_by(listing, group) {
+        if listing.taken_at.since(view.taken_at) >= confirmed_for || !view.is_confirmed_by(listing, group) {
             return;
         }
     }
