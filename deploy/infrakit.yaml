@@ -46,6 +46,7 @@ advertise: m1.example:7701
 plugins-dir: /run/infrakit/plugins
 # plugin-timeout: 15s
 # Built-in plugins to serve in the process of the manager, and their options: KEY=VALUE for all that take it, or NAME.KEY=VALUE.
+# With systemd, mask infrakit-plugins.service then, or let it serve others.
 # plugin: [docker, swarm, vanilla, combo]
 # set: [docker.host=unix:///var/run/docker.sock]
 # Do not serve the socket `group` there, by which the tools of Docker's InfraKit find a manager.

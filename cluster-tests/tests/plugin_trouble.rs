@@ -10,6 +10,29 @@ fn impatient() -> Options {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn plugins_in_the_process_of_a_manager_die_and_come_back_with_it() {
+    let mut cluster = Cluster::of(1).await;
+    cluster.kill_plugins();
+    let lab = format!("simulator.lab={}", cluster.path().join("lab").display());
+    cluster.set_manager_arguments(&["--plugin", "simulator,vanilla", "--set", &lab]);
+    for size in [2, 4] {
+        cluster.kill(0);
+        cluster.start(0);
+        until("it is accepted", async || cluster.commit(&group("web", size, "v1")).await.ok()).await;
+        cluster.settles("web", size.into()).await;
+    }
+    assert_eq!(cluster.history().made("web"), 4);
+    let plugins = cluster.plugins_dir().display().to_string();
+    let stopped = cluster.run(&["-H", "local", "plugin", "stop", "vanilla", "--plugins-dir", &plugins], b"");
+    assert!(String::from_utf8_lossy(&stopped.stderr).contains("by the process of a manager"), "{stopped:?}");
+    let data = cluster.path().join("other").display().to_string();
+    let refused =
+        cluster.run(&["manager", "start", "--name", "m", "--data-dir", &data, "--plugin", "aws"], b"");
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(refused.status.code() == Some(64) && said.contains("`aws` is not built in"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lost_answer_is_settled_by_its_token_and_makes_nothing_twice() {
     let cluster = Cluster::with(1, impatient()).await;
     cluster.fault("provision", "lose x 3");

@@ -186,7 +186,7 @@ pub(crate) async fn run(verb: ManagerVerb, global: &Global) -> Result<u8, Failur
     };
     start_logging(global)?;
     let (plugins, options) = (start.plugin.clone(), start.set.clone());
-    served::only_built_in(&plugins)?;
+    served::fit_a_manager(&plugins)?;
     served::choose_pages(&plugins);
     let config = configure(*start, global)?;
     let mut stopped = std::pin::pin!(spi::stop_signal());

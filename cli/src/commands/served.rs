@@ -87,8 +87,20 @@ fn read(entry: &str) -> Result<(&str, &str), Failure> {
     Ok((kind, name))
 }
 
-/// Refuses kinds that are not built in: the end of such a program would be that of the manager.
-pub(super) fn only_built_in(desired: &[String]) -> Result<(), Failure> {
+/// Whether a manager may serve these. The end of a program of others would be that of the manager, and what plugins run inherits
+/// its environment.
+pub(super) fn fit_a_manager(desired: &[String]) -> Result<(), Failure> {
+    let is_set =
+        |variable: &str| !desired.is_empty() && std::env::var_os(variable).is_some_and(|it| !it.is_empty());
+    for (variable, option) in
+        [("INFRAKIT_UNLOCK_KEY", "--unlock-key-file"), ("INFRAKIT_TOKEN", "--token-file")]
+    {
+        if is_set(variable) {
+            return Err(Failure::usage(format!("--plugin does not go with {variable}"))
+                .cause("every program that a plugin runs would get it")
+                .remedy(format!("give {option} instead")));
+        }
+    }
     for entry in desired {
         let (kind, _) = read(entry)?;
         if builtin::kind(kind).is_none() {
@@ -113,9 +125,7 @@ pub(super) fn become_external(entry: &str, options: &[String], directory: &Path)
     if builtin::kind(kind).is_some() {
         return Ok(());
     }
-    let all = plugin_options(options)?;
-    let (own, _) = share(&all, &[entry.to_owned()])?;
-    let mut command = external(kind, name, &own[0], directory);
+    let mut command = external(kind, name, &options_of(entry, &plugin_options(options)?)?, directory);
     Err(unknown(kind, &command.exec(), &command))
 }
 
@@ -155,6 +165,11 @@ fn share<'a>(all: &'a Options, desired: &[String]) -> Result<(Vec<Options>, Vec<
         }
     }
     Ok((own, unused))
+}
+
+/// The options of one `KIND[:NAME]`; the others are for other plugins.
+pub(super) fn options_of(entry: &str, all: &Options) -> Result<Options, Failure> {
+    Ok(share(all, &[entry.to_owned()])?.0.remove(0))
 }
 
 fn names() -> String {

@@ -8,7 +8,7 @@ use model::ids::LogicalId;
 use spi::Directory;
 use tempfile::TempDir;
 
-use crate::commands::{plugin_options, plugins_dir, serve_built_in};
+use crate::commands::{plugin_options, plugins_dir, serve_built_in, served};
 use crate::global::Global;
 use crate::report::Failure;
 
@@ -78,8 +78,7 @@ impl Plugins {
         options: &BTreeMap<String, String>,
     ) -> Result<(), Failure> {
         for kind in kinds {
-            let own = options.iter().filter(|(key, _)| kind.takes(key));
-            let own = own.map(|(key, value)| (key.clone(), value.clone())).collect();
+            let own = served::options_of(kind.name, options)?;
             self.serving.push(serve_built_in(kind.name, self.directory.path(), own).await?);
         }
         Ok(())

@@ -39,6 +39,15 @@ pub(super) async fn run(names: &[String], global: &Global) -> Result<u8, Failure
             .remedy("`infrakit plugin ls` lists the plugins; nothing was stopped")
             .exit(report::NOT_FOUND));
     }
+    let manager = UnixStream::connect(directory.path().join("group")).await.ok();
+    let manager = manager.and_then(|it| process(&it, &directory.path().join("group.pid")));
+    if let Some((plugin, _)) = running.iter().find(|(_, pid)| Some(*pid) == manager)
+        && running.iter().all(|(it, _)| it.name != "group")
+    {
+        return Err(Failure::new(format!("plugin `{}` is served by the process of a manager", plugin.name))
+            .remedy("name `group`, too, to stop that manager; nothing was stopped")
+            .exit(report::CONFLICT));
+    }
     for (n, (plugin, pid)) in running.iter().enumerate() {
         // A process that is told twice does not wait for its calls.
         if running[..n].iter().all(|(_, other)| other != pid) && runs(*pid) {

@@ -28,7 +28,7 @@ pub(super) fn find<'a>(id: &str, groups: &'a [pb::Group], events: &'a [pb::Event
     for group in groups {
         let holds = group.slots.iter().filter(|it| it.instance == id);
         found.extend(holds.map(|it| Found::Member { group, slot: &it.slot }));
-        if group.strays.iter().any(|it| it == id) {
+        if group.strays.iter().chain(&group.own_strays).any(|it| it == id) {
             found.push(Found::Stray { group, own: group.own_strays.iter().any(|it| it == id) });
         }
     }
