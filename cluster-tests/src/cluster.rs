@@ -148,6 +148,13 @@ impl Cluster {
             cluster.start(i);
         }
         cluster.until_voters(n).await;
+        // The last one is shown as a voter before a majority of the earlier ones is no longer needed.
+        let is_over = async || {
+            cluster.set_member_role(&["m1"], pb::MemberRole::Voter, false).await.ok().filter(|it| *it)
+        };
+        if n > 1 {
+            until("the change of voters is over", is_over).await;
+        }
         cluster
     }
 

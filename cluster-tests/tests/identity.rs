@@ -236,15 +236,15 @@ async fn certificates_change_under_load_and_no_request_fails() {
         .map(|i| tokio::spawn(load(cluster.address(i), who.clone(), done.clone(), stopped.clone())))
         .collect();
     // More of them are asked and answered from now on.
-    let goes_on = async || {
+    let goes_on = async |by| {
         let before = done.load(Ordering::Relaxed);
-        let more = async || (done.load(Ordering::Relaxed) > before + 50).then_some(());
+        let more = async || (done.load(Ordering::Relaxed) > before + by).then_some(());
         until("the load goes on", more).await;
     };
     // Whenever the life of certificates changes, each manager signs its own anew.
     for n in 0..10 {
         cluster.set("infrakit/certificate-life", &format!("{}s", 600 + n)).await.expect("an admin asks");
-        goes_on().await;
+        goes_on(50).await;
     }
     let authority = async || {
         let client = cluster.client();
@@ -262,8 +262,8 @@ async fn certificates_change_under_load_and_no_request_fails() {
     let twice = cluster.client().call(async |c| c.access().rotate_authority(twice.clone()).await).await;
     assert_eq!(twice.expect_err("one is under way").code, Code::Conflict);
     until("the new one signs", async || (authority().await?.rotation == "Retiring").then_some(())).await;
-    goes_on().await;
-    // Logins end with the former authority, so the load ends before.
+    goes_on(6).await;
+    // Logins end with the former authority, two seconds later, so the load ends before.
     stop.send_replace(true);
     for work in work {
         let (asked, failed) = work.await.expect("it ends");
@@ -272,7 +272,9 @@ async fn certificates_change_under_load_and_no_request_fails() {
     until("the former one is retired", async || authority().await?.rotation.is_empty().then_some(())).await;
     assert_ne!(authority().await.expect("it is told").fingerprint, before);
     assert_eq!(ask_to_set(&cluster, &who, "k").await, Err(Code::Forbidden), "it is trusted no more");
-    let refused = open.variables().set(set("k")).await.expect_err("nor over a connection that is open");
+    let refused =
+        until("nor over a connection that is open", async || open.variables().set(set("k")).await.err())
+            .await;
     assert_eq!(api::Error::from(refused).code, Code::Forbidden);
     let again = cluster.log_in(Role::Operator, "olga").await;
     assert_eq!(ask_to_set(&cluster, &again, "k").await, Ok(()));

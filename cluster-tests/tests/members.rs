@@ -21,6 +21,8 @@ async fn the_lead_is_given_to_whom_one_names_and_by_a_leader_that_stops() {
     cluster.commit(&group("web", 5, "v1")).await.expect("it is accepted");
     cluster.settles("web", 5).await;
     for turn in 0..6 {
+        // A new leader gives the lead only to who has answered it.
+        cluster.until_voters(3).await;
         let to = (cluster.leader().await + 1) % 3;
         let name = format!("m{}", to + 1);
         assert_eq!(transfer(&cluster, &name).await.expect("it is given away"), name, "turn {turn}");

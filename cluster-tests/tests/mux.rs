@@ -70,7 +70,8 @@ async fn every_mux_leads_to_the_leader_and_a_remote_one_takes_admins_only() {
         assert!(known["Plugins"].as_array().expect("a list").contains(&"simulator".into()), "{known}");
         said(*port, "POST", "/simulator/", "Instance/0.6.1").await;
         said(*port, "POST", "/group/", "Stack/0.1.1").await;
-        assert_eq!(ask(*port, "POST", "/nosuch/").await, Some((502, String::new())));
+        let answered = async || ask(*port, "POST", "/nosuch/").await.filter(|(status, _)| *status != 503);
+        assert_eq!(until("somebody leads", answered).await, (502, String::new()));
     }
     let hosts = cluster.path().join("hosts");
     std::fs::write(&hosts, format!("prod: {{Endpoints: '127.0.0.1:{}'}}\n", ports[0])).expect("a file");

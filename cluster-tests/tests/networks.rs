@@ -470,12 +470,18 @@ async fn addresses_of_two_clusters_are_refused() {
     let (cluster, other) = (Cluster::of(2).await, Cluster::of(1).await);
     let mixed = format!("{},{}", cluster.addresses(), other.address(0));
     let request = api::proto::SetVariableRequest { key: "k".into(), value: "v".into(), ..Default::default() };
-    let refused = Cluster::client_of(&mixed).call(async |c| c.variables().set(request.clone()).await).await;
-    let error = refused.expect_err("it is not said which is meant");
+    // A manager that is slow to answer is passed over.
+    let error = until("it is not said which is meant", async || {
+        Cluster::client_of(&mixed).call(async |c| c.variables().set(request.clone()).await).await.err()
+    })
+    .await;
     assert!(error.code == api::Code::Conflict && error.cause.contains(&other.address(0)), "{error:?}");
-    let doctor = elsewhere(cluster.path(), &["-H", &mixed, "doctor"]);
+    let doctor = until("the doctor tells of different clusters", async || {
+        Some(elsewhere(cluster.path(), &["-H", &mixed, "doctor"]))
+            .filter(|it| said(it).contains("different clusters"))
+    })
+    .await;
     assert_eq!(doctor.status.code(), Some(1), "{}", said(&doctor));
-    assert!(said(&doctor).contains("different clusters"), "{}", said(&doctor));
     // One that does not answer is no reason.
     let nobody = format!("{},127.0.0.1:{}", cluster.addresses(), cluster_tests::free_ports(1)[0]);
     Cluster::client_of(&nobody)

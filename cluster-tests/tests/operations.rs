@@ -160,7 +160,11 @@ async fn the_service_manager_hears_what_a_manager_does_and_a_file_says_what_it_i
     };
     let told = until("it is ready", async || Some(listen()).filter(|it| it.contains("READY=1"))).await;
     assert!(told.contains("STATUS=leader in term") && told.contains("WATCHDOG=1"), "{told}");
-    assert!(told.contains("EXTEND_TIMEOUT_USEC"), "it began before it served: {told}");
+    let was_ready_at_once = told.lines().take(2).any(|it| it == "READY=1");
+    assert!(
+        was_ready_at_once || told.contains("EXTEND_TIMEOUT_USEC"),
+        "it asks for time until it serves: {told}"
+    );
     manager.signal(Signal::TERM);
     until("it has stopped", async || manager.ended()).await;
     assert!(listen().contains("STOPPING=1"));

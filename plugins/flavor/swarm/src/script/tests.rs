@@ -103,6 +103,19 @@ fn the_script_begins_with_its_interpreter_and_every_shell_reads_it() {
 }
 
 #[test]
+fn an_engine_from_before_swarm_is_refused_before_anything_is_changed() {
+    let machine =
+        Machine { address: None, labels: &[], link: "l", entry: Entry::First { others: Vec::new() } };
+    for (version, is_refused) in [("1.9.1", true), ("1.11.2", true), ("1.12.0", false), ("20.10.24", false)] {
+        let stand_ins = format!(
+            "id() {{ echo 0; }}; docker() {{ echo 'Docker version {version}, build x'; }}; mkdir() {{ echo changes; exit 1; }}"
+        );
+        let (_, said) = run(&["sh"], &format!("{stand_ins}\n{}", built_in(&machine)));
+        assert_eq!((said.contains("too old"), said.contains("changes")), (is_refused, !is_refused), "{said}");
+    }
+}
+
+#[test]
 fn a_script_of_the_author_runs_afterwards_with_its_own_interpreter() {
     let ours = "#!/bin/sh\necho ours\n";
     for (own, said) in [
