@@ -13,15 +13,18 @@ fn impatient() -> Options {
 async fn plugins_in_the_process_of_a_manager_die_and_come_back_with_it() {
     let mut cluster = Cluster::of(1).await;
     cluster.kill_plugins();
-    let lab = format!("simulator.lab={}", cluster.path().join("lab").display());
-    cluster.set_manager_arguments(&["--plugin", "simulator,vanilla", "--set", &lab]);
+    let dir = format!("file.dir={}", cluster.path().join("files").display());
+    cluster.set_manager_arguments(&["--plugin", "file,vanilla", "--set", &dir]);
+    let mut members = Vec::new();
     for size in [2, 4] {
         cluster.kill(0);
         cluster.start(0);
-        until("it is accepted", async || cluster.commit(&group("web", size, "v1")).await.ok()).await;
-        cluster.settles("web", size.into()).await;
+        let text = group("web", size, "v1").replace("simulator/compute", "file");
+        until("it is accepted", async || cluster.commit(&text).await.ok()).await;
+        let slots = cluster.settles("web", size.into()).await.slots;
+        members.push(slots.into_iter().map(|it| it.instance).collect::<Vec<_>>());
     }
-    assert_eq!(cluster.history().made("web"), 4);
+    assert_eq!(members[0], members[1][..2], "the first two have stayed");
     let plugins = cluster.plugins_dir().display().to_string();
     let stopped = cluster.run(&["-H", "local", "plugin", "stop", "vanilla", "--plugins-dir", &plugins], b"");
     assert!(String::from_utf8_lossy(&stopped.stderr).contains("by the process of a manager"), "{stopped:?}");
