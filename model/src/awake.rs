@@ -1,9 +1,10 @@
 //! Which slots of a group have to be looked at, so that a plan and a status cost what is going on, and not what is there.
 //!
-//! A slot *rests* when one ready instance of the target's template holds it, and nothing else is known of either. All that
-//! rest are alike, so they are counted. Every other slot that is taken is *awake*.
+//! A slot *rests* when one ready instance holds it, nothing else is known of either, and it is not next in line to be replaced.
+//! All of one template that rest are alike, so they are counted. Every other slot that is taken is *awake*.
 
 use crate::ids::Slot;
+use crate::limits::LARGEST_BATCH;
 use crate::observed::Observed;
 use crate::rollout::Phase;
 use crate::spec::HealthGate;
@@ -15,6 +16,8 @@ pub(crate) struct Awake<'a> {
     pub(crate) slots: Vec<AwakeSlot<'a>>,
     /// How many rest.
     pub(crate) resting: usize,
+    /// How many of those have an older template than the target's.
+    pub(crate) outdated: usize,
 }
 
 pub(crate) struct AwakeSlot<'a> {
@@ -30,22 +33,33 @@ impl<'a> Awake<'a> {
         let noted = sorted(noted(group, observed));
         let awake = |(slot, member)| AwakeSlot { slot, member, noted: noted.binary_search(&slot).is_ok() };
         if !may_rest(group) {
-            return Self { slots: roster.taken(None).map(awake).collect(), resting: 0 };
+            return Self { slots: roster.taken(None).map(awake).collect(), resting: 0, outdated: 0 };
         }
-        let slots = sorted(roster.unsettled().chain(noted.iter().copied()).collect());
+        let mut slots = sorted(roster.unsettled().chain(noted.iter().copied()).collect());
+        for template in roster.templates().filter(|it| *it != group.target) {
+            let plain = roster.with_template(template).filter(|(it, _)| slots.binary_search(it).is_err());
+            let next: Vec<&Slot> = plain.take(in_line(group)).map(|(slot, _)| slot).collect();
+            slots = sorted([slots, next].concat());
+        }
         let taken = |slot| Some((slot, roster.get(slot).filter(|it| !it.is_free())?));
         let slots: Vec<_> = slots.into_iter().filter_map(taken).map(awake).collect();
         let resting = roster.ready() - slots.iter().filter(|it| it.member.is_ready()).count();
-        Self { slots, resting }
+        let old = slots.iter().flat_map(|it| it.member.instances()).filter(|it| it.template != group.target);
+        let outdated = roster.other_than(group.target) - old.count();
+        Self { slots, resting, outdated }
     }
 }
 
-/// Named members are not alike. A rollout asks every old member how it is, and every new one that has a gate to pass.
+/// How many replacements one plan may begin. So many of each older template are awake beside those that are anyway.
+pub(crate) fn in_line(group: &GroupState) -> usize {
+    // A cluster that is full lets one more be away: see `GroupState::disruption`.
+    (group.updated_at_once() + 1).min(LARGEST_BATCH)
+}
+
+/// Named members are not alike. A rollout with a gate keeps the answers of every member.
 fn may_rest(group: &GroupState) -> bool {
     let is_over = matches!(group.phase, Phase::Succeeded { .. } | Phase::RolledBack { .. });
-    group.spec.allocation.logical_ids().is_none()
-        && group.roster.templates().all(|it| it == group.target)
-        && (is_over || group.spec.updating.gate == HealthGate::Once)
+    group.spec.allocation.logical_ids().is_none() && (is_over || group.spec.updating.gate == HealthGate::Once)
 }
 
 fn noted<'a>(group: &'a GroupState, observed: Option<&'a Observed>) -> Vec<&'a Slot> {
@@ -55,10 +69,13 @@ fn noted<'a>(group: &'a GroupState, observed: Option<&'a Observed>) -> Vec<&'a S
         return roster.iter().map(|(slot, _)| slot).collect();
     }
     let mut noted: Vec<&Slot> = group.care.marks.keys().filter_map(|it| roster.slot_of(it)).collect();
+    noted.extend(group.rollout.failed.iter().map(|(slot, _)| slot));
     if let Some(observed) = observed {
         let stopped = observed.views.values().flat_map(|view| &view.not_running);
         let by_id = stopped.chain(observed.bounds.hosts.ids()).flat_map(|id| roster.with_id(id));
-        let members = observed.health.keys().chain(observed.missing.keys()).chain(&observed.leader_on);
+        let single = [&observed.leader_on, &observed.leading_member, &observed.restarting];
+        let members =
+            observed.health.keys().chain(observed.missing.keys()).chain(single.into_iter().flatten());
         noted.extend(members.chain(by_id).filter_map(|it| roster.slot_of(it)));
         noted.extend(observed.backoff.keys());
     }

@@ -137,7 +137,7 @@ pub const ASKED_AT_REST: usize = 20;
 /// How many groups at rest are asked in a second, unless they say how often: thousands are gone through in turn, too.
 pub const GROUPS_ASKED_AT_REST: u64 = 100;
 
-/// How many members are asked in a second as long as somebody is ill: whether others are, too, is to be known before anything is done.
+/// How many members are asked in a second as long as somebody is ill, or of an older template: who is ill decides what is done.
 pub const ASKED_WHEN_ILL: usize = 100;
 /// How many of them are asked at once.
 pub const LARGEST_ROUND: usize = 64;

@@ -72,7 +72,7 @@ pub fn plan(group: &GroupState, observed: &Observed, now: Timestamp) -> Plan {
         }
     }
     planner.patrol();
-    let is_complete = || planner.present == group.desired() && group.outdated().next().is_none();
+    let is_complete = || planner.present == group.desired() && !group.has_outdated();
     if observed.bounds.open == 0 && !is_complete() {
         // Whoever makes room does not say so here.
         planner.wake(now + HEALTH_EVERY);

@@ -220,7 +220,7 @@ pub fn status(
     seen: Option<(&Observed, &Plan)>,
     now: Timestamp,
 ) -> GroupStatus {
-    let Awake { slots, resting } = Awake::of(group, seen.map(|(observed, _)| observed));
+    let Awake { slots, resting, outdated } = Awake::of(group, seen.map(|(observed, _)| observed));
     let slots: Vec<SlotStatus> =
         slots.iter().flat_map(|it| of_member(it.slot, it.member, group, seen)).collect();
     let mut by_state = BTreeMap::from([(SlotState::Ready, resting), (SlotState::Pending, unfilled(group).1)]);
@@ -228,7 +228,7 @@ pub fn status(
     by_state.retain(|_, slots| *slots > 0);
     // A slot counts by all that is there in it: while the old one goes, the new one serves already. It is updated when
     // nobody else stays.
-    let (mut running, mut ready, mut drained, mut updated) = (resting, resting, 0, resting);
+    let (mut running, mut ready, mut drained, mut updated) = (resting, resting, 0, resting - outdated);
     for both in slots.chunk_by(|one, other| one.slot == other.slot) {
         let is_there = |slot: &&SlotStatus| {
             use SlotState::{Booting, Drained, Ready, Unhealthy};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use model::answer::Admission;
 use model::failpoints::{Protection, is_left_out};
 use model::intent::Task;
-use model::limits::LARGEST_BATCH;
+use model::limits::{HEALTH_EVERY, LARGEST_BATCH};
 use model::observed::{HealthSample, Observed, Scope, View};
 use model::plan::Wait;
 use model::report::{Fact, Report};
@@ -295,7 +295,14 @@ impl<W: World> Reconciler<W> {
         let worth_keeping = |id: &InstanceRef, sample: &HealthSample| {
             group.occupied(id).map_or_else(
                 || made.contains(&id.id),
-                |it| !it.is_ready() || sample.health == Health::Unhealthy || is_watched(group, it),
+                |it| {
+                    // An old member's is kept until it may be asked again.
+                    let is_recent = || self.asked_at.get(id).is_some_and(|at| now.since(*at) < HEALTH_EVERY);
+                    !it.is_ready()
+                        || sample.health == Health::Unhealthy
+                        || is_watched(group, it)
+                        || it.template != group.target && is_recent()
+                },
             )
         };
         self.observed.health.retain(|id, sample| worth_keeping(id, sample));
@@ -499,9 +506,8 @@ fn last_patrol(state: &State, id: &GroupId, now: Timestamp) -> Timestamp {
 fn is_watched(group: &GroupState, member: &Occupied) -> bool {
     let rolls = !matches!(group.phase, Phase::Succeeded { .. } | Phase::RolledBack { .. })
         && group.lifecycle == Lifecycle::Managed;
-    // Whoever is ready at the target's template has passed the usual gate, unless that is still brought to it.
-    let has_passed = member.template == group.target
-        && group.spec.updating.gate == HealthGate::Once
-        && !group.care.mark(&member.instance).is_updating();
+    // Whoever is ready has passed the usual gate, unless another template is still brought to it.
+    let has_passed =
+        group.spec.updating.gate == HealthGate::Once && !group.care.mark(&member.instance).is_updating();
     rolls && !has_passed || group.template_of(member.template).template.makes_managers()
 }

@@ -181,6 +181,8 @@ impl Planner<'_> {
         let (period, cheap) = match self.group.spec.healing.asked_every(self.observed.bounds.groups) {
             // Whether others are ill, too, decides what is done.
             period if is_ill => (period.min(HEALTH_AT_REST), ASKED_WHEN_ILL),
+            // The sick among the old go first, and count as away.
+            period if self.group.roster.other_than(self.group.target) > 0 => (period, ASKED_WHEN_ILL),
             period => (period, ASKED_AT_REST),
         };
         let share = period.0 * batch as u64 / ready as u64;

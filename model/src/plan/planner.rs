@@ -67,6 +67,8 @@ pub(super) struct Planner<'a> {
     /// The slots that are looked at, in their order, and how many others have a member at rest: see [`crate::awake`].
     pub(super) awake: Vec<&'a Slot>,
     pub(super) resting: usize,
+    /// How many of those have an older template.
+    pub(super) resting_outdated: usize,
     /// Members in slots that are awake, which exist, and are neither terminating nor found gone.
     pub(super) running: Vec<RunningMember<'a>>,
     /// Those that are called ready by this plan, and not in the state yet.
@@ -108,6 +110,7 @@ impl<'a> Planner<'a> {
             plan: Plan::default(),
             awake: Vec::new(),
             resting: 0,
+            resting_outdated: 0,
             running: Vec::new(),
             becomes_ready: BTreeSet::new(),
             recovers: false,
@@ -141,6 +144,7 @@ impl<'a> Planner<'a> {
         let roused: Vec<_> =
             slots.filter_map(|it| self.resting_in(it)).take(many.min(self.resting)).collect();
         self.resting -= roused.len();
+        self.resting_outdated -= roused.iter().filter(|it| it.template != self.group.target).count();
         self.awake.extend(roused.iter().map(|it| it.slot));
         self.awake.sort();
         self.running.extend(roused);
@@ -376,7 +380,9 @@ impl<'a> Planner<'a> {
     /// that stay last, the unhealthy first, because they cost no availability, then those that are not ready, then older
     /// templates, then the highest slots. Only one of each slot is among them.
     pub(super) fn least_worth(&mut self, many: usize) -> Vec<RunningMember<'a>> {
-        self.rouse(self.group.roster.taken(None).rev(), many);
+        for template in self.group.roster.templates() {
+            self.rouse(self.group.roster.with_template(template).rev(), many);
+        }
         let worth = |running: &RunningMember<'a>| {
             (
                 self.stays(running.instance),

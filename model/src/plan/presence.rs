@@ -27,8 +27,8 @@ impl<'a> Planner<'a> {
     pub(super) fn check_members(&mut self) {
         let mut doubtful: BTreeMap<&PluginName, usize> = BTreeMap::new();
         let settled: BTreeSet<IntentId> = self.plan.outcomes.iter().map(|(id, _)| *id).collect();
-        let Awake { slots, resting } = Awake::of(self.group, Some(self.observed));
-        (self.present, self.resting) = (resting, resting);
+        let Awake { slots, resting, outdated } = Awake::of(self.group, Some(self.observed));
+        (self.present, self.resting, self.resting_outdated) = (resting, resting, outdated);
         self.awake = slots.iter().map(|it| it.slot).collect();
         for AwakeSlot { slot, member, noted } in slots {
             let (mut taken, mut counts, mut replaced) = (false, false, false);

@@ -6,9 +6,10 @@ use super::evidence;
 use super::planner::{Planner, RunningMember};
 use super::steps::Action;
 use super::waiting::Wait;
+use crate::awake::in_line;
 use crate::ids::{InstanceRef, Revision, Slot};
 use crate::intent::{Reason, Task};
-use crate::limits::{HEALTH_EVERY, MANAGERS_REST, MOST_TRIES};
+use crate::limits::{HEALTH_EVERY, LARGEST_ROUND, MANAGERS_REST, MOST_TRIES};
 use crate::observed::Health;
 use crate::remediation::Asked;
 use crate::report::Finding;
@@ -19,7 +20,7 @@ use crate::state::{Member, Occupied, Verdict};
 /// Where a rollout stands, as the members show it.
 pub(super) struct Standing<'a> {
     pub(super) to: Revision,
-    /// The members of other templates, and those that are one too many.
+    /// The members of other templates that are awake, and those that are one too many.
     pub(super) outdated: Vec<RunningMember<'a>>,
     /// How many of them can get the template in no way: they stay, and their flavor cannot bring it to them.
     staying: usize,
@@ -72,8 +73,7 @@ impl<'a> Planner<'a> {
             // asks; the planner only says what it wants to know. At the beginning it is known from when they were at rest.
             self.wake(self.now + HEALTH_EVERY);
             if self.now >= self.group.rollout.since + HEALTH_EVERY {
-                let old = standing.outdated.iter().map(|old| (old.slot.clone(), old.instance.clone()));
-                self.plan.ask.extend(old);
+                self.ask_the_next(&standing);
             }
         }
         // Whoever may be gone, or is about to be taken in, is known first.
@@ -89,6 +89,19 @@ impl<'a> Planner<'a> {
                 self.begin_replacements(standing, most);
             }
         }
+    }
+
+    /// Asks the old members that go next. The others of a large group are asked in turn.
+    fn ask_the_next(&mut self, standing: &Standing<'a>) {
+        let (roster, most) = (&self.group.roster, in_line(self.group).max(LARGEST_ROUND));
+        let mut next = standing.outdated.clone();
+        for template in roster.templates().filter(|it| *it != standing.to) {
+            next.extend(roster.with_template(template).filter_map(|it| self.resting_in(it)).take(most));
+        }
+        next.sort_by_cached_key(|it| {
+            (self.stays(it.instance), self.group.rollout.failures_of(it.slot), it.slot)
+        });
+        self.plan.ask.extend(next.iter().take(most).map(|it| (it.slot.clone(), it.instance.clone())));
     }
 
     /// Whether no member is replaced now, because of the windows of the group; if so, the plan says until when. What is
@@ -154,8 +167,8 @@ impl<'a> Planner<'a> {
         let leaving = leaving.chain(&self.observed.restarting);
         let leaving: BTreeSet<&Slot> = leaving.filter_map(|it| self.group.roster.slot_of(it)).collect();
         let leaving = leaving.iter().filter(|it| proven.binary_search(it).or(old.binary_search(it)).is_ok());
-        let passed = proven.len() + self.resting;
-        let serving = passed + old.len() - leaving.count();
+        let passed = proven.len() + self.resting - self.resting_outdated;
+        let serving = passed + old.len() + self.resting_outdated - leaving.count();
         let unavailable = self.group.desired().saturating_sub(serving);
         // Whoever was there before proves nothing about it, and neither does who has failed already.
         let tried = unproven.iter().filter(|it| self.is_tried(it)).count();
@@ -296,7 +309,7 @@ impl<'a> Planner<'a> {
             (true, _) | (_, false) => surge + unavailable,
             (false, true) => at_risk.min(failures.saturating_sub(failed)),
         };
-        let mut room = most.saturating_sub(standing.at_risk).min(most_now);
+        let mut room = most.saturating_sub(standing.at_risk).min(most_now).min(in_line(self.group));
         let mut candidates = standing.outdated;
         room = self.begin_updates(&mut candidates, room);
         let mut surge_left = surge.saturating_sub(self.above());

@@ -347,6 +347,13 @@ impl GroupState {
         })
     }
 
+    /// Whether there is one of [`GroupState::outdated`], without a look at the others.
+    pub(crate) fn has_outdated(&self) -> bool {
+        let old = self.roster.templates().filter(|it| *it != self.target);
+        let mut members = old.flat_map(|it| self.roster.with_template(it)).flat_map(|(_, it)| it.instances());
+        members.any(|it| it.terminating.is_none() && it.template != self.target)
+    }
+
     /// How many slots have an instance that is not terminating.
     pub fn running(&self) -> usize {
         let stays = |member: &&Member| member.instances().any(|it| it.terminating.is_none());

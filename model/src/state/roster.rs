@@ -25,8 +25,8 @@ pub struct Roster {
     taken: Runs,
     /// The slots that are neither free nor held by one ready instance.
     unsettled: OrdSet<Slot>,
-    /// How many instances there are of each template.
-    templates: BTreeMap<Revision, usize>,
+    /// The instances of each template.
+    templates: BTreeMap<Revision, OfTemplate>,
     /// How many slots count toward the wanted number.
     present: usize,
     /// How many incarnations are there or coming, and not going.
@@ -39,6 +39,13 @@ pub struct Roster {
     ready: usize,
     /// How many slots have nobody but who is not well any more.
     unhealthy: usize,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+struct OfTemplate {
+    instances: usize,
+    /// The numbered slots in which they are.
+    slots: Runs,
 }
 
 impl Roster {
@@ -66,12 +73,30 @@ impl Roster {
     /// The slots that are not free, in their order; all, or those behind one. The free numbers of a group that was large cost
     /// nothing.
     pub fn taken(&self, after: Option<&Slot>) -> impl DoubleEndedIterator<Item = (&Slot, &Member)> + use<'_> {
+        self.among(&self.taken, after)
+    }
+
+    /// The slots with an instance of this template, in their order.
+    pub(crate) fn with_template(
+        &self,
+        template: Revision,
+    ) -> impl DoubleEndedIterator<Item = (&Slot, &Member)> {
+        let slots = self.templates.get(&template).into_iter().flat_map(|it| self.among(&it.slots, None));
+        slots.filter(move |(_, member)| member.instances().any(|it| it.template == template))
+    }
+
+    /// The slots of these numbers, and the named ones that are not free.
+    fn among<'a>(
+        &'a self,
+        numbers: &'a Runs,
+        after: Option<&Slot>,
+    ) -> impl DoubleEndedIterator<Item = (&'a Slot, &'a Member)> + use<'a> {
         let (least, last) = match after {
             None => (Some(0), LAST_NUMBER),
             Some(Slot::Ordinal(number)) => (number.checked_add(1), LAST_NUMBER),
             Some(named @ Slot::Logical(_)) => (None, named.clone()),
         };
-        let runs = least.into_iter().flat_map(|least| self.taken.from(least));
+        let runs = least.into_iter().flat_map(|least| numbers.from(least));
         let numbered =
             runs.flat_map(|run| self.slots.range(Slot::Ordinal(*run.start())..=Slot::Ordinal(*run.end())));
         let named = self.slots.range((Bound::Excluded(last), Bound::Unbounded));
@@ -96,6 +121,11 @@ impl Roster {
     /// The templates of its instances.
     pub fn templates(&self) -> impl Iterator<Item = Revision> {
         self.templates.keys().copied()
+    }
+
+    /// How many instances it has of other templates than this one.
+    pub(crate) fn other_than(&self, template: Revision) -> usize {
+        self.templates.iter().filter(|(it, _)| **it != template).map(|(_, it)| it.instances).sum()
     }
 
     /// The slot of each instance. Versions share what they have in common, so that their difference is cheap.
@@ -192,9 +222,19 @@ impl Roster {
             (false, true) => drop(self.unsettled.remove(slot)),
             _ => {}
         }
-        now.instances().for_each(|it| *self.templates.entry(it.template).or_default() += 1);
-        before.instances().for_each(|it| *self.templates.entry(it.template).or_default() -= 1);
-        self.templates.retain(|_, instances| *instances > 0);
+        let of = |member: &Member, template| member.instances().filter(|it| it.template == template).count();
+        for Occupied { template, .. } in before.instances().chain(now.instances()) {
+            let known = self.templates.entry(*template).or_default();
+            match (slot, of(now, *template)) {
+                (Slot::Ordinal(number), 0) => known.slots.remove(*number),
+                (Slot::Ordinal(number), _) => known.slots.insert(*number),
+                (Slot::Logical(_), _) => {}
+            }
+        }
+        for (template, known) in &mut self.templates {
+            known.instances = known.instances + of(now, *template) - of(before, *template);
+        }
+        self.templates.retain(|_, known| known.instances > 0);
     }
 
     /// The next generation of a slot.

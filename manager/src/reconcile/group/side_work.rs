@@ -33,7 +33,10 @@ impl<W: World> Reconciler<W> {
             plan.update.iter().cloned().partition(|it| self.is_brought(it, group));
         let slot_of = |it: InstanceRef| Some((group.roster.slot_of(&it)?.clone(), it));
         let updated: Vec<(Slot, InstanceRef)> = brought.into_iter().filter_map(slot_of).collect();
-        for (slot, instance) in plan.ask.iter().chain(&updated).chain(&plan.patrol) {
+        // A patrol is not repeated, so it has room beside those that the next plan asks for again.
+        let again = plan.ask.iter().chain(&updated).map(|it| (it, ASKED_AT_ONCE));
+        let once = plan.patrol.iter().map(|it| (it, ASKED_AT_ONCE + LARGEST_ROUND));
+        for ((slot, instance), at_once) in again.chain(once) {
             // Of a large group that grows, thousands wait for their turn.
             if self.asking.len() >= LARGEST_BATCH {
                 break;
@@ -45,7 +48,7 @@ impl<W: World> Reconciler<W> {
             // A growing group waits for hundreds of new members; who else is asked is not to wait behind them for long.
             let occupied = group.occupied(instance);
             let is_new = occupied.is_none_or(|it| !it.health.is_settled());
-            if self.asking.len() >= if is_new { LARGEST_BATCH } else { ASKED_AT_ONCE } {
+            if self.asking.len() >= if is_new { LARGEST_BATCH } else { at_once } {
                 continue;
             }
             self.asked_at.insert(instance.clone(), now);

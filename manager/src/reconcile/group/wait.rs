@@ -126,7 +126,9 @@ impl<W: World> Reconciler<W> {
         verdict.health == Health::Healthy
             && verdict.leads == (self.observed.leading_member.as_ref() == Some(instance))
             && !self.observed.health.contains_key(instance)
-            && group.occupied(instance).is_some_and(|it| it.is_ready() && !is_watched(group, it))
+            && group
+                .occupied(instance)
+                .is_some_and(|it| it.is_ready() && it.template == group.target && !is_watched(group, it))
     }
 }
 

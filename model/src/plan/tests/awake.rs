@@ -21,9 +21,11 @@ fn operate(story: &mut Story, chance: Chance<'_>) {
         let verb = one_of(&[Verb::Pause, Verb::Resume, Verb::Resume, Verb::Destroy, steer], chance);
         Change::Object { key: ObjectKey::group(&web()), verb }
     } else {
-        let mut spec = spec(one_of(&["v1", "v1", "v2"], chance), Allocation::Size(1 + chance(12) as u32));
+        let mut spec =
+            spec(one_of(&["v1", "v1", "v2", "v3"], chance), Allocation::Size(1 + chance(12) as u32));
         spec.updating.gate = one_of(&[HealthGate::Once, HealthGate::Once, HealthGate::Count(1)], chance);
-        spec.updating.max_surge = Some(Amount::Members(1 + chance(9) as u32));
+        spec.updating.max_surge = Some(Amount::Members(one_of(&[1, 1, 2, 3, 9], chance)));
+        spec.updating.max_unavailable = one_of(&[None, None, Some(1), Some(2)], chance).map(Amount::Members);
         spec.updating.canary =
             (chance(4) == 0).then_some(Canary { count: 1, bake: Millis(1000), manual: false });
         Change::Declare {
@@ -49,7 +51,10 @@ fn befall(story: &mut Story, chance: Chance<'_>) {
                 InstanceState { status, ended: false, exit_code: None, since: None, message },
             );
         }
-        4 => story.observed.leader_on = Some(instance),
+        4 => {
+            let Observed { leader_on, leading_member, restarting, .. } = &mut story.observed;
+            *[leader_on, leading_member, restarting][chance(3) as usize] = Some(instance);
+        }
         5 => {
             let (since, until, template) = (story.now, story.now + Millis(5000), story.group().target);
             let backoff = Backoff { since, failures: 2, template, until, message: String::new() };
@@ -65,8 +70,8 @@ fn befall(story: &mut Story, chance: Chance<'_>) {
     }
 }
 
-/// One turn of a leader; whether anybody rested in it.
-fn turn(story: &mut Story, chance: Chance<'_>) -> bool {
+/// One turn of a leader; whether anybody rested in it, and anybody of an older template.
+fn turn(story: &mut Story, chance: Chance<'_>) -> [bool; 2] {
     story.now = story.now + Millis(one_of(&[10, 1000, 1000, 6000, 400_000], chance));
     if chance(4) > 0 {
         story.look();
@@ -95,11 +100,11 @@ fn turn(story: &mut Story, chance: Chance<'_>) -> bool {
     by_state.retain(|state, many| all.iter().filter(|it| it.state == *state).count() != *many);
     assert!(by_state.is_empty(), "what is counted is what is shown: {by_state:?}");
 
-    let rests = Awake::of(&group, Some(&story.observed)).resting > 0;
+    let Awake { resting, outdated, .. } = Awake::of(&group, Some(&story.observed));
     story.apply(Change::Report(plan.report(&web(), (group.revision, group.target), TERM, [])));
     let open = story.state.group(&web()).map(|it| it.intents.clone()).unwrap_or_default();
     open.keys().filter(|_| chance(4) > 0).for_each(|it| story.perform(*it));
-    rests
+    [resting > 0, outdated > 0]
 }
 
 /// `INFRAKIT_TEST_HISTORIES=100000` tries as many.
@@ -107,7 +112,7 @@ fn turn(story: &mut Story, chance: Chance<'_>) -> bool {
 fn whoever_looks_at_every_slot_plans_and_says_the_same() {
     let histories = std::env::var("INFRAKIT_TEST_HISTORIES").map_or(3000, |it| it.parse().expect("a number"));
     let begun: Vec<Story> = (0..10).map(|size| Story::of(size).settles()).collect();
-    let mut rested = 0;
+    let (mut rested, mut outdated) = (0, 0);
     for seed in 0..histories {
         let chance = &mut seeded(seed);
         let mut story = one_of(&begun, chance);
@@ -116,11 +121,15 @@ fn whoever_looks_at_every_slot_plans_and_says_the_same() {
                 _ if story.state.groups.is_empty() => break,
                 0 => operate(&mut story, chance),
                 1 if !story.provider.is_empty() => befall(&mut story, chance),
-                _ => rested += u64::from(turn(&mut story, chance)),
+                _ => {
+                    let [any, old] = turn(&mut story, chance).map(u64::from);
+                    (rested, outdated) = (rested + any, outdated + old);
+                }
             }
         }
     }
     assert!(rested > 4 * histories, "in most turns there are slots that nobody looks at: {rested}");
+    assert!(outdated > histories / 2, "and in many during a rollout: {outdated}");
 }
 
 #[test]
@@ -130,4 +139,15 @@ fn of_a_large_group_only_what_changes_is_looked_at() {
     story.observed.health.clear();
     let awake = Awake::of(story.group(), Some(&story.observed));
     assert_eq!((awake.slots.len(), awake.resting), (2, 300));
+}
+
+#[test]
+fn of_a_large_rollout_only_those_are_looked_at_that_go_next() {
+    let mut story = Story::of(300).settles().wants("v2", Allocation::Size(300));
+    story.now = story.now + Millis(2000);
+    story.look();
+    story.observed.health.clear();
+    let awake = Awake::of(story.group(), Some(&story.observed));
+    assert_eq!((awake.slots.len(), awake.resting, awake.outdated), (2, 298, 298));
+    assert_eq!(story.plan().ask.len(), crate::limits::LARGEST_ROUND);
 }
