@@ -119,27 +119,47 @@ pub fn redacted(text: &str, held: &[(SecretName, Secret)]) -> String {
     if text.is_empty() || held.is_empty() {
         return text.to_owned();
     }
-    let mut forms: Vec<(String, &SecretName)> = Vec::new();
-    for (name, secret) in held {
-        let value = String::from_utf8_lossy(secret.expose()).into_owned();
-        let lines: Vec<String> =
-            value.lines().map(str::trim).filter(|line| line.len() >= TELLING).map(str::to_owned).collect();
-        for plain in std::iter::once(value).chain(lines) {
-            let json = serde_json::to_string(&plain).unwrap_or_default();
-            let debug = format!("{plain:?}");
-            let within = |quoted: &str| quoted.trim_matches('"').to_owned();
-            forms.extend([escaped(&plain), within(&json), within(&debug), plain].map(|form| (form, name)));
+    Redactor::of(held.iter().map(|(name, secret)| (name, secret))).redacted(text)
+}
+
+/// Does what [`redacted`] does to many texts, and works out the notations of the secrets once.
+pub struct Redactor<'a> {
+    forms: Vec<(String, &'a SecretName)>,
+}
+
+impl<'a> Redactor<'a> {
+    pub fn of(held: impl Iterator<Item = (&'a SecretName, &'a Secret)>) -> Self {
+        let mut forms: Vec<(String, &SecretName)> = Vec::new();
+        for (name, secret) in held {
+            let value = String::from_utf8_lossy(secret.expose()).into_owned();
+            let lines: Vec<String> = value
+                .lines()
+                .map(str::trim)
+                .filter(|line| line.len() >= TELLING)
+                .map(str::to_owned)
+                .collect();
+            for plain in std::iter::once(value).chain(lines) {
+                let json = serde_json::to_string(&plain).unwrap_or_default();
+                let debug = format!("{plain:?}");
+                let within = |quoted: &str| quoted.trim_matches('"').to_owned();
+                forms
+                    .extend([escaped(&plain), within(&json), within(&debug), plain].map(|form| (form, name)));
+            }
         }
+        // A part of one must not take what the whole would be known by.
+        forms.sort_by_key(|(form, _)| std::cmp::Reverse(form.len()));
+        Self { forms }
     }
-    // A part of one must not take what the whole would be known by.
-    forms.sort_by_key(|(form, _)| std::cmp::Reverse(form.len()));
-    let mut text = text.to_owned();
-    for (form, name) in forms.iter().filter(|(form, _)| !form.is_empty()) {
-        if text.contains(form.as_str()) {
-            text = text.replace(form.as_str(), &format!("[secret {name}]"));
+
+    pub fn redacted(&self, text: &str) -> String {
+        let mut text = text.to_owned();
+        for (form, name) in self.forms.iter().filter(|(form, _)| !form.is_empty()) {
+            if text.contains(form.as_str()) {
+                text = text.replace(form.as_str(), &format!("[secret {name}]"));
+            }
         }
+        without_cut_secret(text, &self.forms)
     }
-    without_cut_secret(text, &forms)
 }
 
 /// A long message is cut where it arrives (decision 48), perhaps within a secret.

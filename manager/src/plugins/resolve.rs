@@ -1,10 +1,11 @@
 //! What stands for something else in the parts of a spec: the secrets that it references.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 use model::access::Secret;
 use model::observed::{InstanceState, Item, Items};
-use model::secret::{self, Missing, SecretName, redacted};
+use model::secret::{self, Missing, Redactor, SecretName, redacted};
 use model::{Part, Problem};
 use spi::Class;
 
@@ -36,11 +37,11 @@ impl Plugins {
         if secrets.is_empty() {
             return items;
         }
-        let held: Vec<_> = secrets.iter().map(|(name, it)| (name.clone(), it.value.clone())).collect();
+        let redactor = LazyCell::new(|| Redactor::of(secrets.iter().map(|(name, it)| (name, &it.value))));
         let mut clean = items.clone();
         for (id, item) in &items {
             let Some(said) = item.state.as_ref().filter(|it| !it.message.is_empty()) else { continue };
-            let message = redacted(&said.message, &held);
+            let message = redactor.redacted(&said.message);
             if message != said.message {
                 let state = Some(InstanceState { message, ..said.clone() });
                 clean.insert(id.clone(), Arc::new(Item { state, ..(**item).clone() }));
