@@ -14,7 +14,7 @@ use crate::error::{Code, Error};
 use crate::proto as pb;
 
 /// How many strays of a group are named: a plugin may list more than a message can carry.
-const MOST_STRAYS: usize = 1000;
+pub const MOST_STRAYS: usize = 1000;
 
 /// The bytes of a request id.
 pub fn request_id_bytes(id: RequestId) -> Vec<u8> {

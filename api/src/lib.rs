@@ -56,7 +56,7 @@ pub fn is_answered_anywhere(path: &str) -> bool {
 }
 
 pub use client::{Addresses, Client, Stream, reach};
-pub use convert::{event, group, refused_spec, request_id, request_id_bytes, spec, spec_from};
+pub use convert::{MOST_STRAYS, event, group, refused_spec, request_id, request_id_bytes, spec, spec_from};
 pub use credentials::{
     BadCertificate, CertificateRequest, Credentials, Subject, issued, key_digest, named, read_request,
 };

@@ -156,3 +156,22 @@ async fn what_a_smaller_group_has_no_slot_for_is_planned_to_stay_until_an_operat
     assert!(web.slots.iter().any(|slot| slot.instance == strays[1]), "it is adopted before another is made");
     assert_eq!(cluster.history().made("web"), 5);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_thousand_strays_are_named_and_the_others_are_counted() {
+    let cluster = Cluster::without_history(1).await;
+    cluster.commit(&group("web", 1005, "v1")).await.expect("it is accepted");
+    cluster.settles("web", 1005).await;
+    let freed = cluster.run(&["group", "free", "web", "--yes"], b"");
+    assert!(freed.status.success(), "{freed:?}");
+    let smaller = group("web", 3, "v1");
+    let planned = cluster.run(&["group", "plan", "-", "-o", "json"], smaller.as_bytes());
+    let planned = String::from_utf8(planned.stdout).expect("UTF-8");
+    assert!(planned.contains(r#""moreStrays": 2"#), "{planned}");
+    cluster.commit(&smaller).await.expect("it is accepted");
+    until("two are not named", async || {
+        let group = cluster.describe("web").await?;
+        ((group.ready, group.strays.len(), group.more_strays) == (3, 1000, 2)).then_some(())
+    })
+    .await;
+}

@@ -219,7 +219,16 @@ async fn pages_have_everything_once_and_their_tokens_are_for_one_call_and_one_le
     assert_eq!([first.slots, last.slots].concat(), whole.slots);
     assert_eq!(page("g001", token).await, Err(api::Code::Invalid));
     assert_eq!(page("g000", "?").await, Err(api::Code::Invalid));
+    let list = async |token: &str| {
+        let request = pb::ListRequest { page_size: 4, page_token: token.to_owned() };
+        let page = client.call(async |c| c.groups().list(request.clone()).await).await;
+        page.map(|it| it.next_page_token).map_err(|error| error.code)
+    };
+    let of_list = list("").await.expect("the first page");
+    assert_eq!(list(token).await, Err(api::Code::Invalid));
+    assert_eq!(page("g000", &of_list).await, Err(api::Code::Invalid));
     cluster.kill(cluster.leader().await);
     cluster.leader().await;
     assert_eq!(page("g000", token).await, Err(api::Code::Conflict));
+    assert_eq!(list(&of_list).await, Err(api::Code::Conflict));
 }

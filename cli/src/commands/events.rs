@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 use tokio_stream::StreamExt;
 
-use super::group::about;
+use super::group::briefly;
 use super::{client, duration};
 use crate::global::{Format, Global};
 use crate::output::{self, rfc3339};
@@ -54,7 +54,7 @@ pub(crate) async fn run(args: EventsArgs, global: &Global) -> Result<u8, Failure
     follow(&client, &group, args.follow, &mut shown, async |event| print_event(&event, global)).await?;
     if shown.entry == 0 && !group.is_empty() {
         // One that is gone has events still: perhaps the name is wrong.
-        client.call(async |c| c.groups().describe(about(&group)).await).await?;
+        client.call(async |c| c.groups().describe(briefly(&group)).await).await?;
     }
     Ok(0)
 }

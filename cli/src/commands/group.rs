@@ -19,7 +19,7 @@ use show::{inspect, list};
 
 pub(super) use declare::{Declared, Named, commit_text};
 pub(super) use request::Wait;
-pub(crate) use request::about;
+pub(crate) use request::{about, briefly};
 #[cfg(feature = "screen")]
 pub(crate) use show::in_order;
 pub(crate) use show::waits_in_order;
@@ -251,7 +251,7 @@ const RELEASED_WITHIN: Duration = Duration::from_secs(90);
 
 async fn free(name: &str, yes: bool, global: &Global) -> Result<u8, Failure> {
     let client = client(global)?;
-    let group = client.call(async |c| c.groups().describe(about(name)).await).await?;
+    let group = client.call(async |c| c.groups().describe(briefly(name)).await).await?;
     confirm(yes, &format!("This stops managing `{name}`; its {} instances remain", group.running), name)
         .await?;
     let request = about(name);
@@ -261,7 +261,7 @@ async fn free(name: &str, yes: bool, global: &Global) -> Result<u8, Failure> {
     let until = Instant::now() + RELEASED_WITHIN;
     let freed = async {
         loop {
-            match client.call(async |c| c.groups().describe(about(name)).await).await {
+            match client.call(async |c| c.groups().describe(briefly(name)).await).await {
                 Err(error) if error.code == Code::NotFound => return Ok(group.running),
                 Err(error) => return Err(error.into()),
                 Ok(group) if group.lifecycle != "Releasing" => {
@@ -307,7 +307,7 @@ async fn destroy(name: &str, yes: bool, wait: &Wait, global: &Global) -> Result<
     let until = Instant::now() + deadline;
     let destroyed = async {
         loop {
-            match client.call(async |c| c.groups().describe(about(name)).await).await {
+            match client.call(async |c| c.groups().describe(briefly(name)).await).await {
                 Err(error) if error.code == Code::NotFound => {
                     output::done(global.output, &format!("{name}: destroyed"))?;
                     return Ok(0);

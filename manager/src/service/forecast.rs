@@ -72,6 +72,7 @@ impl Service {
             stored_revision: state.group(id).map_or(0, |group| group.revision.0),
             refused: false,
             strays: Vec::new(),
+            more_strays: 0,
             truncated: false,
             promoted_after: 0,
             takes_ms: None,
@@ -93,7 +94,8 @@ impl Service {
         planned.truncated = foretold.truncated;
         planned.promoted_after = foretold.promoted_after.unwrap_or_default();
         planned.takes_ms = foretold.takes.map(|it| it.0);
-        planned.strays = foretold.strays.iter().map(ToString::to_string).collect();
+        planned.strays = foretold.strays.iter().take(api::MOST_STRAYS).map(ToString::to_string).collect();
+        planned.more_strays = (foretold.strays.len() - planned.strays.len()) as u64;
         if state.group(id).is_none() && planned.actions.is_empty() {
             planned.actions = creations(&spec.allocation);
         }

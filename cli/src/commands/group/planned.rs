@@ -50,7 +50,7 @@ fn text(planned: &pb::Planned, format: Format) -> String {
     }
     if !planned.strays.is_empty() {
         let some: Vec<&str> = planned.strays.iter().take(MOST_LINES).map(String::as_str).collect();
-        let more = planned.strays.len() - some.len();
+        let more = (planned.strays.len() - some.len()) as u64 + planned.more_strays;
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         lines.push(escape::line(&format!("  strays that stay as they are: {}{more}", some.join(", "))));
     }
@@ -196,6 +196,7 @@ fn as_json(planned: &pb::Planned) -> Value {
         "promotedAfterStep": (planned.promoted_after > 0).then_some(planned.promoted_after),
         "takesMs": planned.takes_ms,
         "strays": planned.strays,
+        "moreStrays": planned.more_strays,
         "truncated": planned.truncated,
     })
 }

@@ -18,3 +18,8 @@ pub(crate) struct Wait {
 pub(crate) fn about(name: &str) -> pb::GroupRequest {
     pb::GroupRequest { request_id: request_id(), group: name.to_owned(), ..Default::default() }
 }
+
+/// Asks for a group without its slots, which may be a hundred thousand.
+pub(crate) fn briefly(name: &str) -> pb::GroupRequest {
+    pb::GroupRequest { brief: true, ..about(name) }
+}

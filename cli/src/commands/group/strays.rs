@@ -4,7 +4,7 @@ use api::proto as pb;
 use model::limits::LARGEST_BATCH;
 use serde_json::json;
 
-use super::request::about;
+use super::request::briefly;
 use crate::commands::request_id;
 use crate::commands::{client, confirm};
 use crate::global::Global;
@@ -45,7 +45,7 @@ pub(super) async fn destroy(name: &str, ids: Vec<String>, yes: bool, global: &Gl
 
 /// The strays that this cluster made, as far as they are known.
 async fn own_strays(name: &str, global: &Global) -> Result<Vec<String>, Failure> {
-    let group = client(global)?.call(async |c| c.groups().describe(about(name)).await).await?;
+    let group = client(global)?.call(async |c| c.groups().describe(briefly(name)).await).await?;
     if group.own_strays.is_empty() && (group.lifecycle != "Managed" || group.observed_at_ms.is_none()) {
         return Err(Failure::new(format!("which strays `{name}` has is not known at the moment"))
             .cause(group.summary)
