@@ -4,16 +4,14 @@ use std::fmt::Write;
 use std::time::{Duration, Instant};
 
 use api::proto as pb;
-use cluster_tests::{Cluster, group, until};
+use cluster_tests::{Cluster, group, until, within};
 
 use crate::load::{cpu_seconds, peak_mib, resident_mib};
 use crate::table::{Row, row};
-use crate::wait::{converged, scale_to, until_looked_at_rest};
+use crate::wait::{LONGEST, converged, scale_to, until_looked_at_rest};
 
 /// How long the leader's use of the processor is measured at rest: two rounds of listings and health checks.
 const WINDOW: Duration = Duration::from_secs(20);
-/// Many times what it takes.
-const LONGEST: Duration = Duration::from_secs(600);
 
 /// The sizes of the two groups that are compared.
 const SIZES: [u32; 2] = [10_000, 99_990];
@@ -87,7 +85,7 @@ async fn one_group(size: u32) -> Large {
     let began = Instant::now();
     cluster.start(first);
     let request = pb::InspectNodeRequest { manager: format!("m{}", first + 1) };
-    until("the old leader has applied what it missed", async || {
+    within(LONGEST, "the old leader has applied what it missed", async || {
         let itself = Cluster::client_of(&cluster.address(first));
         let asked = itself.call(async |c| c.nodes().inspect(request.clone()).await);
         // A client pauses longer and longer between its attempts.
@@ -144,6 +142,7 @@ pub(crate) async fn groups() -> Vec<Row> {
 
 async fn of_one(groups: usize) -> Measured {
     let mut cluster = Cluster::without_history(3).await;
+    let client = cluster.client().with_deadline(LONGEST);
     let began = Instant::now();
     // A file may have only so many.
     for names in (0..groups).collect::<Vec<_>>().chunks(250) {
@@ -152,9 +151,8 @@ async fn of_one(groups: usize) -> Measured {
             let name = if *n == 0 { "web".to_owned() } else { format!("g{n}") };
             write!(text, "---\n{}", group(&name, 1, "v1")).expect("memory");
         }
-        cluster.commit(&text).await.expect("accepted");
+        Cluster::commit_by(&client, &text, false).await.expect("accepted");
     }
-    let client = cluster.client();
     loop {
         let listed = client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await;
         let is_ready = |it: &&pb::Group| it.converged && it.ready == 1;

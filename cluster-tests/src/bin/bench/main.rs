@@ -68,6 +68,9 @@ async fn main() {
     if wants("growth") || wants("groups") {
         rows.extend(growth::groups().await);
     }
+    if wants("growth") || wants("replacing") {
+        rows.push(rollout::large().await);
+    }
     if wants("steady") {
         rows.push(steady::run().await);
     }

@@ -80,6 +80,20 @@ async fn thousand() -> Row {
     row("rolling update of 1,000 members, surge 50", "≤ 15 s", format!("{:.2} s", median(&mut times)))
 }
 
+/// What ten times as many members cost.
+pub(crate) async fn large() -> Row {
+    let mut times = [0.0; 2];
+    for (size, time) in [3_000, 30_000].into_iter().zip(&mut times) {
+        let cluster = Cluster::without_history(3).await;
+        cluster.commit(&updated(size, "v0", 50)).await.expect("it is accepted");
+        converged(&cluster, "web", size.into()).await;
+        *time = rolled(&cluster, &updated(size, "v1", 50), size.into()).await.as_secs_f64();
+    }
+    let [small, large] = times;
+    let measured = format!("{large:.1} s; {small:.2} s; {:.1} ×", large / small);
+    row("rolling update with surge 50: 30,000 members; 3,000", "≤ 14 ×", measured)
+}
+
 /// What a commit of another template would do, to its end.
 async fn plan(size: u32, bar: &'static str) -> Row {
     let cluster = with_delay(None, None).await;
