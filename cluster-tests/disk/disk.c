@@ -1,7 +1,9 @@
 /* A disk that misbehaves on request, put between a program and the C library with LD_PRELOAD.
  *
  * DISK_RECORD names a file: after every sync that succeeded, it gets a line "INODE SIZE", what of that
- * file has surely reached the disk. DISK_CONTROL names a file that is read at every call:
+ * file has surely reached the disk. What was written over since is in the file of that name with ".INODE":
+ * position, length (eight bytes each), and the bytes of before.
+ * DISK_CONTROL names a file that is read at every call:
  *   lie    syncs succeed and do nothing
  *   eio    syncs fail with EIO
  *   full   writes to regular files fail with ENOSPC
@@ -11,6 +13,8 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -35,6 +39,11 @@ static ssize_t plain_write(int fd, const void *bytes, size_t size) {
     return real_write(fd, bytes, size);
 }
 
+static int name_undo(char name[PATH_MAX], const struct stat *of) {
+    const char *record = getenv("DISK_RECORD");
+    return record && snprintf(name, PATH_MAX, "%s.%llu", record, (unsigned long long)of->st_ino) > 0;
+}
+
 static int synced(int fd, const char *name) {
     int (*real)(int) = dlsym(RTLD_NEXT, name);
     char mode[32];
@@ -50,6 +59,8 @@ static int synced(int fd, const char *name) {
     int result = real(fd);
     const char *path = getenv("DISK_RECORD");
     if (result == 0 && known == 0 && path) {
+        char undo[PATH_MAX];
+        if (name_undo(undo, &before)) unlink(undo);
         int record = open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
         if (record >= 0) {
             char line[64];
@@ -84,14 +95,28 @@ ssize_t write(int fd, const void *bytes, size_t size) {
     return plain_write(fd, bytes, size);
 }
 
-ssize_t pwrite(int fd, const void *bytes, size_t size, off_t at) {
+static void keep_undo(int fd, size_t size, off_t at) {
+    struct stat it;
+    char name[PATH_MAX];
+    if (fstat(fd, &it) != 0 || !name_undo(name, &it)) return;
+    uint64_t *entry = malloc(16 + size);
+    ssize_t n = pread(fd, entry + 2, size, at);
+    int undo = n > 0 ? open(name, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600) : -1;
+    if (undo >= 0) {
+        entry[0] = at;
+        entry[1] = n;
+        plain_write(undo, entry, 16 + n);
+        close(undo);
+    }
+    free(entry);
+}
+
+static ssize_t write_at(const char *name, int fd, const void *bytes, size_t size, off_t at) {
     REFUSE_WHEN_FULL(fd)
-    ssize_t (*real)(int, const void *, size_t, off_t) = dlsym(RTLD_NEXT, "pwrite");
+    keep_undo(fd, size, at);
+    ssize_t (*real)(int, const void *, size_t, off_t) = dlsym(RTLD_NEXT, name);
     return real(fd, bytes, size, at);
 }
 
-ssize_t pwrite64(int fd, const void *bytes, size_t size, off_t at) {
-    REFUSE_WHEN_FULL(fd)
-    ssize_t (*real)(int, const void *, size_t, off_t) = dlsym(RTLD_NEXT, "pwrite64");
-    return real(fd, bytes, size, at);
-}
+ssize_t pwrite(int fd, const void *bytes, size_t size, off_t at) { return write_at("pwrite", fd, bytes, size, at); }
+ssize_t pwrite64(int fd, const void *bytes, size_t size, off_t at) { return write_at("pwrite64", fd, bytes, size, at); }

@@ -1,7 +1,7 @@
 //! Disks that misbehave on request: a small library between a manager and the C library.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -68,7 +68,8 @@ impl Disk {
     }
 
     /// What a power cut would have left in `dir`: of each file what was synced, and of the rest of it
-    /// the first `keep(n)` of `n` bytes. Whoever used it is dead. Gives how many bytes were lost.
+    /// the first `keep(n)` of `n` bytes. The same holds for each place that was written over, whose rest is as before.
+    /// Whoever used it is dead. Gives how many bytes were lost.
     pub fn cut_power(&self, dir: &Path, mut keep: impl FnMut(u64) -> u64) -> u64 {
         let record = std::fs::read_to_string(&self.record).unwrap_or_default();
         let mut synced: BTreeMap<u64, u64> = BTreeMap::new();
@@ -93,7 +94,28 @@ impl Disk {
             lost += is.len() - left;
             let file = std::fs::File::options().write(true).open(&path).expect("a file");
             file.set_len(left).expect("it is cut");
+            for (at, before) in self.take_undo(is.ino()).iter().rev().filter(|(at, _)| *at < safe) {
+                let kept = keep(before.len() as u64).min(before.len() as u64);
+                file.write_all_at(&before[kept as usize..], at + kept).expect("it is written");
+                lost += before.len() as u64 - kept;
+            }
         }
         lost
+    }
+
+    /// The places of a file that were written over since its last sync, in that order, with their bytes of before.
+    fn take_undo(&self, inode: u64) -> Vec<(u64, Vec<u8>)> {
+        let path = format!("{}.{inode}", self.record.display());
+        let Ok(bytes) = std::fs::read(&path) else { return Vec::new() };
+        std::fs::remove_file(path).expect("it is there");
+        let mut rest = &bytes[..];
+        let next = || {
+            let (at, more) = rest.split_first_chunk()?;
+            let (length, more) = more.split_first_chunk()?;
+            let before;
+            (before, rest) = more.split_at_checked(u64::from_ne_bytes(*length) as usize)?;
+            Some((u64::from_ne_bytes(*at), before.to_vec()))
+        };
+        std::iter::from_fn(next).collect()
     }
 }
