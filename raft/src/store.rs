@@ -1,5 +1,7 @@
 //! The storage of a replica: columns of sorted keys, written in batches, made durable by a sync.
 
+mod journal;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
@@ -11,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use rocksdb::{ColumnFamilyDescriptor, DB, DBRecoveryMode, Direction, IteratorMode, Options, WriteBatch};
 
 use crate::rng;
+use journal::{Journal, Unsynced};
 
 /// Every column there is.
 pub(crate) const LOG: &str = "log";
@@ -119,6 +122,10 @@ impl Batch {
 /// RocksDB in a directory.
 pub(crate) struct Rocks {
     db: DB,
+    /// Locked during a write, so that it has them in the order of their sequence numbers.
+    unsynced: Mutex<Unsynced>,
+    /// Locked during a sync.
+    journal: Mutex<Journal>,
     watermark: Watermark,
     /// Dropped after the database, which closes meanwhile.
     open: Arc<()>,
@@ -154,9 +161,7 @@ impl Watermark {
             [number, check].map(|it| u64::from_le_bytes(it.try_into().expect("eight bytes")));
         let number = if read == bytes.len() && check == !number { number } else { 0 };
         if number > last {
-            let why =
-                format!("write {number} was made durable, and the log on the disk ends with write {last}");
-            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+            return Err(lost(number, last));
         }
         Ok(Self { file, synced: AtomicU64::new(number) })
     }
@@ -168,6 +173,27 @@ impl Watermark {
         bytes[8..].copy_from_slice(&(!number).to_le_bytes());
         self.file.write_all_at(&bytes, 0)
     }
+}
+
+fn lost(durable: u64, last: u64) -> io::Error {
+    let why = format!("write {durable} was made durable, and the log on the disk ends with write {last}");
+    io::Error::new(io::ErrorKind::InvalidData, why)
+}
+
+/// Writes what the database lacks of its journal, and makes all that it has durable.
+fn replay(db: &DB, path: &Path) -> io::Result<Journal> {
+    let (mut journal, batches) = Journal::open(path)?;
+    for (first, batch) in batches {
+        let last = db.latest_sequence_number();
+        match first.cmp(&(last + 1)) {
+            std::cmp::Ordering::Less => {}
+            std::cmp::Ordering::Equal => db.write(batch).map_err(failed)?,
+            std::cmp::Ordering::Greater => return Err(lost(first, last)),
+        }
+    }
+    db.flush_wal(true).map_err(failed)?;
+    journal.begin_again();
+    Ok(journal)
 }
 
 /// Whether another database has the lock: RocksDB says so in words only.
@@ -185,31 +211,63 @@ impl Rocks {
         // What a crash left half written is dropped, and everything behind it; see `Watermark`.
         options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
         options.set_atomic_flush(true);
+        // The thread that syncs writes the log, while the leader sends to its followers.
+        options.set_manual_wal_flush(true);
         options.set_recycle_log_file_num(0);
         options.set_keep_log_file_num(2);
         options.set_max_open_files(256);
         // The log is small and short-lived; memory is worth more elsewhere.
         options.set_db_write_buffer_size(8 << 20);
         options.set_max_total_wal_size(64 << 20);
-        let columns = COLUMNS.map(|name| {
-            let mut options = Options::default();
-            options.set_write_buffer_size(4 << 20);
-            ColumnFamilyDescriptor::new(name, options)
-        });
-        let db = DB::open_cf_descriptors(&options, path, columns).map_err(|error| match failed(error) {
-            error if is_locked(&error) => io::Error::new(io::ErrorKind::WouldBlock, error),
-            error => error,
-        })?;
+        let open = |options: &Options| {
+            let columns = COLUMNS.map(|name| {
+                let mut options = Options::default();
+                options.set_write_buffer_size(4 << 20);
+                ColumnFamilyDescriptor::new(name, options)
+            });
+            DB::open_cf_descriptors(options, path, columns).map_err(|error| match failed(error) {
+                error if is_locked(&error) => io::Error::new(io::ErrorKind::WouldBlock, error),
+                error => error,
+            })
+        };
+        // Otherwise it goes on with the next file of the log behind one whose end is lost, and the journal fills no hole.
+        let without_holes = options.get_options_from_string("track_and_verify_wals=true").map_err(failed)?;
+        let db = match open(&without_holes) {
+            // A first start that was killed early leaves none.
+            Err(error) if error.to_string().contains("no WAL files") => {
+                drop(open(&options)?);
+                open(&without_holes)?
+            }
+            opened => opened?,
+        };
+        let journal = Mutex::new(replay(&db, path)?);
         let watermark = Watermark::open(path, db.latest_sequence_number())?;
         // The directory entry itself must survive a power loss.
         if let Some(parent) = path.parent() {
             std::fs::File::open(parent)?.sync_all()?;
         }
-        Ok(Self { db, watermark, open: Arc::default() })
+        Ok(Self { db, unsynced: Mutex::default(), journal, watermark, open: Arc::default() })
+    }
+
+    fn unsynced(&self) -> MutexGuard<'_, Unsynced> {
+        self.unsynced.lock().expect("nobody panics during a write")
+    }
+
+    fn journal(&self) -> MutexGuard<'_, Journal> {
+        self.journal.lock().expect("nobody panics during a sync")
     }
 
     fn column(&self, name: &str) -> &rocksdb::ColumnFamily {
         self.db.cf_handle(name).expect("`open` creates every column")
+    }
+}
+
+impl Drop for Rocks {
+    /// After a stop the journal is not needed, so an older program may follow.
+    fn drop(&mut self) {
+        if let Err(error) = self.db.flush_wal(true) {
+            tracing::warn!(%error, "the write-ahead log could not be synced at the end");
+        }
     }
 }
 
@@ -227,17 +285,29 @@ impl Store for Rocks {
                 Op::DeleteRange(column, from, to) => writes.delete_range_cf(self.column(column), from, to),
             }
         }
-        self.db.write(writes).map_err(failed)
+        let mut unsynced = self.unsynced();
+        unsynced.push(self.db.latest_sequence_number() + 1, writes.data());
+        self.db.write(writes).map_err(failed).inspect_err(|_| *unsynced = Unsynced::TooMuch)
     }
 
     fn sync(&self) -> io::Result<()> {
-        let last = self.db.latest_sequence_number();
-        self.db.flush_wal(true).map_err(failed)?;
+        let mut journal = self.journal();
+        let (unsynced, last) = {
+            let mut unsynced = self.unsynced();
+            (std::mem::take(&mut *unsynced), self.db.latest_sequence_number())
+        };
+        let is_durable = journal.sync(unsynced)?;
+        // Written in any case: after a kill, a program that knows no journal finds all in the log.
+        self.db.flush_wal(!is_durable).map_err(failed)?;
+        if !is_durable {
+            journal.begin_again();
+        }
         self.watermark.synced.fetch_max(last, Ordering::Release);
         Ok(())
     }
 
     fn note(&self) -> io::Result<()> {
+        self.db.flush_wal(false).map_err(failed)?;
         self.watermark.write()
     }
 
