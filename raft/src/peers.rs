@@ -35,6 +35,7 @@ use crate::detector::Detector;
 use crate::divergence::Digest;
 use crate::identity::Identity;
 use crate::joining::{Application, Joined};
+use crate::machine::Readers;
 use crate::processes::Processes;
 use crate::profile::Profile;
 use crate::proto::peers_client::PeersClient;
@@ -62,6 +63,7 @@ pub(crate) struct Peers {
     known: watch::Receiver<Published>,
     heard: Heard,
     progress: Progress,
+    applied: watch::Receiver<Published>,
     blocking: Blocking,
 }
 
@@ -93,15 +95,16 @@ impl Heard {
 }
 
 impl Peers {
-    /// `known` has the current addresses of peers, which may have changed since they became members.
+    /// `readers` have the current addresses of peers, which may have changed since they became members.
     pub(crate) fn new(
         identity: Identity,
         dial: Arc<dyn Dial>,
-        known: watch::Receiver<Published>,
+        readers: &Readers,
         heard: Heard,
         blocking: Blocking,
     ) -> Self {
-        Self { identity, dial, known, heard, progress: Progress::default(), blocking }
+        let (known, applied) = (readers.declared.clone(), readers.published.clone());
+        Self { identity, dial, known, heard, progress: Progress::default(), applied, blocking }
     }
 
     fn peer(&self, target: u64, node: &BasicNode) -> Peer {
@@ -119,6 +122,7 @@ impl Peers {
             line,
             heard: self.heard.clone(),
             progress: self.progress.clone(),
+            applied: self.applied.clone(),
             blocking: self.blocking,
         }
     }
@@ -161,6 +165,7 @@ pub(crate) struct Peer {
     line: PeerLine,
     heard: Heard,
     progress: Progress,
+    applied: watch::Receiver<Published>,
     blocking: Blocking,
 }
 
@@ -302,10 +307,10 @@ impl Peer {
         let (clocks, processes) = (self.heard.clocks.clone(), self.heard.processes.clone());
         let (speaks, detector) = (processes.clone(), self.heard.detector.clone());
         let (progress, declared) = (self.progress.clone(), self.line.known.clone());
-        let (spare, is_spare) = watch::channel(false);
+        let ((spare, is_spare), applied) = (watch::channel(false), self.applied.clone());
         async move {
             // It is asked again after its end, when it has not even a first request.
-            let mut input = Box::pin(spaced(input, is_spare).fuse());
+            let mut input = Box::pin(spaced(input, is_spare, move || applied.borrow().index.0).fuse());
             // openraft's pause after a failure is in here: a line that cannot even be made would never come to
             // ask for a request, and would be made again at once, and again.
             let first = input.next().await;

@@ -103,9 +103,8 @@ impl Replica {
         let log = LogStore::open(disk.db, sync).map_err(|error| stopped(&error))?;
         let sync_seconds = log.sync_seconds();
         let agreed = Agreed::of_this(identity.node, log.last_index(), log.synced_index());
-        let known = readers.declared.clone();
         let heard = Heard::nothing(agreed, profile);
-        let network = Peers::new(identity.clone(), dial.clone(), known, heard.clone(), blocking);
+        let network = Peers::new(identity.clone(), dial.clone(), &readers, heard.clone(), blocking);
         let raft = Raft::new(identity.node.0, Arc::new(config), network, log, machine)
             .await
             .map_err(|error| stopped(&error))?;

@@ -18,9 +18,12 @@ use crate::wire::ENTRIES_AT_ONCE;
 /// How long a leader may delay the commit index; further entries carry it along.
 const HELD: Duration = Duration::from_millis(2);
 
-/// The time between two requests to a spare follower. A write waits this long at most when that is needed after all: once
-/// when a faster follower fails, and for as long as the disk of the leader is slower still.
+/// The least time between two requests to a spare follower. A write waits about twice as long when that is needed after all:
+/// once when a faster follower fails, and for as long as the disk of the leader is slower still.
 const PAUSE: Duration = Duration::from_millis(5);
+
+/// How many pauses follow each other as long as entries are committed in each.
+const MOST_PAUSES: u32 = 5;
 
 type Request = AppendEntriesRequest<Types>;
 
@@ -41,19 +44,27 @@ impl Progress {
 
 /// Pauses after each request with entries while the follower is `spare`: openraft puts all that is written meanwhile into
 /// the next one, which costs one message and one sync. Writes that are further apart go to all followers at once.
+///
+/// `committed` says how far the others have got without it.
 pub(super) fn spaced(
     requests: impl Stream<Item = Request>,
     spare: watch::Receiver<bool>,
+    committed: impl Fn() -> u64,
 ) -> impl Stream<Item = Request> {
-    stream::unfold((Box::pin(requests), spare, false), |(mut requests, mut spare, may_pause)| async move {
-        if may_pause && *spare.borrow() {
-            // Either ends the pause.
-            let _ = tokio::time::timeout(PAUSE, spare.wait_for(|spare| !spare)).await;
+    let begin = (Box::pin(requests), spare, committed, false);
+    stream::unfold(begin, |(mut requests, mut spare, committed, may_pause)| async move {
+        let pauses = if may_pause && *spare.borrow() { MOST_PAUSES } else { 0 };
+        for _ in 0..pauses {
+            let before = committed();
+            let is_needed = tokio::time::timeout(PAUSE, spare.wait_for(|spare| !spare)).await.is_ok();
+            if is_needed || committed() == before {
+                break;
+            }
         }
         let request = requests.next().await?;
         // After a full one, more is waiting.
         let may_pause = (1..ENTRIES_AT_ONCE).contains(&request.entries.len());
-        Some((request, (requests, spare, may_pause)))
+        Some((request, (requests, spare, committed, may_pause)))
     })
 }
 
@@ -106,6 +117,26 @@ mod tests {
         LogId { index, ..codec::from_log_id(pb::LogId::default()) }
     }
 
+    fn request(entries: usize) -> Request {
+        Request {
+            vote: Vote::new(1, 1),
+            prev_log_id: None,
+            entries: vec![Entry { log_id: id(1), payload: EntryPayload::Blank }; entries],
+            leader_commit: None,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_spare_follower_waits_longer_only_while_the_others_commit() {
+        let (_spare, is_spare) = watch::channel(true);
+        let began = Instant::now();
+        let stalls_at = PAUSE * (MOST_PAUSES + 1);
+        let committed = || began.elapsed().min(stalls_at).as_millis() as u64;
+        let times =
+            spaced(stream::iter([1, 1, 1].map(request)), is_spare, committed).map(|_| began.elapsed());
+        assert_eq!(times.collect::<Vec<_>>().await, [Duration::ZERO, PAUSE * MOST_PAUSES, stalls_at + PAUSE]);
+    }
+
     #[test]
     fn just_those_are_spare_that_answer_after_a_majority() {
         for size in 2..=7 {
@@ -123,16 +154,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_spare_follower_that_has_caught_up_waits() {
-        let request = |entries| Request {
-            vote: Vote::new(1, 1),
-            prev_log_id: None,
-            entries: vec![Entry { log_id: id(1), payload: EntryPayload::Blank }; entries],
-            leader_commit: None,
-        };
         let (spare, is_spare) = watch::channel(true);
         let requests = stream::iter([ENTRIES_AT_ONCE, 1, 1, 1, 1].map(request));
         let began = Instant::now();
-        let mut times = pin!(spaced(requests, is_spare).map(|_| began.elapsed()));
+        let mut times = pin!(spaced(requests, is_spare, || 0).map(|_| began.elapsed()));
         for expected in [Duration::ZERO, Duration::ZERO, PAUSE] {
             assert_eq!(times.next().await, Some(expected));
         }
