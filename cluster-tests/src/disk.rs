@@ -67,6 +67,12 @@ impl Disk {
         std::fs::write(&self.control, text).expect("a file");
     }
 
+    /// Whether a file was synced when it was as long as this.
+    pub fn has_synced(&self, file: &std::fs::Metadata) -> bool {
+        let line = format!("{} {}", file.ino(), file.len());
+        std::fs::read_to_string(&self.record).unwrap_or_default().lines().any(|it| it == line)
+    }
+
     /// What a power cut would have left in `dir`: of each file what was synced, and of the rest of it
     /// the first `keep(n)` of `n` bytes. The same holds for each place that was written over, whose rest is as before.
     /// Whoever used it is dead. Gives how many bytes were lost.

@@ -121,3 +121,20 @@ async fn a_manager_whose_disk_fails_stops_and_says_so_and_the_others_go_on() {
     assert_eq!(cluster.history().made("web"), 3);
     cluster.history().shows_nothing_twice();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_builds_on_no_log_that_a_power_cut_could_still_shorten() {
+    let mut cluster = Cluster::with(1, Options { disks: true, ..Options::default() }).await;
+    set(&cluster.client(), "k", 7).await.expect("it is written");
+    cluster.kill(0);
+    let files =
+        std::fs::read_dir(cluster.database(0)).expect("a directory").map(|it| it.expect("an entry").path());
+    let log =
+        files.filter(|it| it.extension().is_some_and(|it| it == "log")).max().expect("a write-ahead log");
+    let log = std::fs::metadata(log).expect("a file");
+    assert!(!cluster.disk(0).has_synced(&log), "only the journal was");
+    cluster.start(0);
+    cluster.until_voters(1).await;
+    assert!(cluster.disk(0).has_synced(&log));
+    assert_eq!(get(&cluster.client(), "k").await, 7);
+}

@@ -180,6 +180,25 @@ fn lost(durable: u64, last: u64) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
+/// Makes the files of the write-ahead log durable as a killed process has left them. RocksDB reads them, and at once notes in a new
+/// one how far they went: if their end were lost with the power after that, nothing would show it.
+fn sync_log_files(path: &Path) -> io::Result<()> {
+    let sync = || {
+        for entry in std::fs::read_dir(path)? {
+            let file = entry?.path();
+            if file.extension().is_some_and(|it| it == "log") {
+                std::fs::File::open(file)?.sync_all()?;
+            }
+        }
+        io::Result::Ok(())
+    };
+    match sync() {
+        // It is new; or another process has it and removes files, which opening it will say.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        synced => synced,
+    }
+}
+
 /// Writes what the database lacks of its journal, and makes all that it has durable.
 fn replay(db: &DB, path: &Path) -> io::Result<Journal> {
     let (mut journal, batches) = Journal::open(path)?;
@@ -205,6 +224,7 @@ fn is_locked(error: &io::Error) -> bool {
 impl Rocks {
     /// Opens the database, creating it when the directory is new.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        sync_log_files(path)?;
         let mut options = Options::default();
         options.create_if_missing(true);
         options.create_missing_column_families(true);
