@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api::proto as pb;
+use api::{Code, Error, proto as pb};
 use model::command::Declaration;
 use model::forecast::{Step, Verb, Why, forecast};
 use model::observed::{ListingHistory, Scope, View};
@@ -20,16 +20,18 @@ use crate::world::World;
 impl Service {
     /// The instances of a group at its provider: as they were last observed, or by a new listing when there is no
     /// reconciler for the group yet. So instances of an earlier cluster are shown before anything is done with them.
-    pub(super) async fn seen(&self, published: &Published, item: &Declaration) -> Observed {
+    ///
+    /// `Unavailable` in the first moment of a cluster or of a leader: a plan would make anew what is there.
+    pub(super) async fn seen(&self, published: &Published, item: &Declaration) -> Result<Observed, Error> {
         let Spec::Group(spec) = &item.spec;
         let id = &spec.id;
         let state = &published.state;
         if let Some(assessment) = self.assessments.of(id) {
-            return assessment.observed.clone();
+            return Ok(assessment.observed.clone());
         }
         let mut observed = Observed { bounds: state.bounds(published.index, id), ..Observed::default() };
         let (Role::Leader { term }, Some(cluster)) = (*self.role.borrow(), &state.cluster) else {
-            return observed;
+            return Err(Error::new(Code::Unavailable, "this manager cannot list instances yet"));
         };
         let lease = Lease::new(self.replica.clone(), term);
         let plugin = &spec.template.instance.plugin;
@@ -47,7 +49,7 @@ impl Service {
             observed.appeared.extend(view.seen.keys().map(|it| (InstanceRef::new(plugin, it), Timestamp(0))));
             observed.views.insert(plugin.clone(), Arc::new(view));
         }
-        observed
+        Ok(observed)
     }
 
     /// What a commit would do, in InfraKit's words, when nothing is known of the instances.

@@ -59,7 +59,7 @@ impl Groups for Service {
         let (items, _) = self.commits(request.items, request.allow_missing_plugins).await?;
         let mut planned = Vec::new();
         for item in &items {
-            let observed = self.seen(&published, item).await;
+            let observed = self.seen(&published, item).await?;
             planned.push(self.forecast(&published, item, observed).await);
         }
         let of = self.replica.identity();

@@ -70,7 +70,7 @@ impl Service {
                 None => format!("it was made at revision {planned}, and the group is not declared any more"),
             }));
         }
-        let observed = self.seen(published, item).await;
+        let observed = self.seen(published, item).await?;
         let now = self.forecast(published, item, observed).await;
         if now.refused {
             return Err(changed(now.summary));
