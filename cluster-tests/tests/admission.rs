@@ -166,8 +166,12 @@ async fn a_thousand_strays_are_named_and_the_others_are_counted() {
     assert!(freed.status.success(), "{freed:?}");
     let smaller = group("web", 3, "v1");
     let planned = cluster.run(&["group", "plan", "-", "-o", "json"], smaller.as_bytes());
-    let planned = String::from_utf8(planned.stdout).expect("UTF-8");
-    assert!(planned.contains(r#""moreStrays": 2"#), "{planned}");
+    let planned: serde_json::Value = serde_json::from_slice(&planned.stdout).expect("JSON");
+    let planned = &planned["items"][0];
+    assert_eq!(
+        (planned["strays"].as_array().map(Vec::len), planned["moreStrays"].as_u64()),
+        (Some(1000), Some(2))
+    );
     cluster.commit(&smaller).await.expect("it is accepted");
     until("two are not named", async || {
         let group = cluster.describe("web").await?;

@@ -347,7 +347,7 @@ impl GroupState {
         })
     }
 
-    /// Whether there is one of [`GroupState::outdated`], without a look at the others.
+    /// Whether there is one of [`GroupState::outdated`], at no cost for the others.
     pub(crate) fn has_outdated(&self) -> bool {
         let old = self.roster.templates().filter(|it| *it != self.target);
         let mut members = old.flat_map(|it| self.roster.with_template(it)).flat_map(|(_, it)| it.instances());

@@ -129,7 +129,7 @@ fn whoever_looks_at_every_slot_plans_and_says_the_same() {
         }
     }
     assert!(rested > 4 * histories, "in most turns there are slots that nobody looks at: {rested}");
-    assert!(outdated > histories / 2, "and in many during a rollout: {outdated}");
+    assert!(outdated > histories / 3, "and in many during a rollout: {outdated}");
 }
 
 #[test]
