@@ -21,7 +21,7 @@ impl Service {
     /// The instances of a group at its provider: as they were last observed, or by a new listing when there is no
     /// reconciler for the group yet. So instances of an earlier cluster are shown before anything is done with them.
     ///
-    /// `Unavailable` in the first moment of a cluster or of a leader: a plan would make anew what is there.
+    /// `Unavailable` in the first moment of a cluster or of a leader: a plan would make again what is there.
     pub(super) async fn seen(&self, published: &Published, item: &Declaration) -> Result<Observed, Error> {
         let Spec::Group(spec) = &item.spec;
         let id = &spec.id;
