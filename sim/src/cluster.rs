@@ -111,25 +111,36 @@ impl Cluster {
         if self.runs(node) || self.nodes[node].is_out {
             return;
         }
-        let members: Vec<(NodeId, String)> =
-            (0..self.nodes.len()).map(|it| (NodeId(it as u64 + 1), address(it))).collect();
-        let lifecycle = self.nodes[node].lifecycle;
         let replica = loop {
-            match self.replica_on(node, lifecycle).await {
+            match self.serving_replica(node).await {
                 Ok(replica) => break replica,
                 // The power went as it started: it starts once more.
                 Err(_) if self.nodes[node].disk.has_failed() => {}
                 Err(error) => panic!("what is on the disk can be read: {error}"),
             }
         };
-        let server = replica.peer_server(Arc::new(NobodyJoins));
-        self.net.serve(&address(node), node, lifecycle, answer(server));
-        replica.initialize_with(&members).await.expect("it is new, or has a log");
         let sight = Sight::new(self.cloud.clone(), node);
         let work =
             tokio::spawn(reconcile_while_leading(replica.clone(), Arc::new(sight), self.wrong_clock()));
         let role = replica.watch_role();
         self.nodes[node].running = Some(Running { replica, role, work });
+    }
+
+    /// A replica that its peers reach, and that has a log.
+    async fn serving_replica(&mut self, node: usize) -> Result<Replica, String> {
+        let members: Vec<(NodeId, String)> =
+            (0..self.nodes.len()).map(|it| (NodeId(it as u64 + 1), address(it))).collect();
+        let lifecycle = self.nodes[node].lifecycle;
+        let replica = self.replica_on(node, lifecycle).await?;
+        let server = replica.peer_server(Arc::new(NobodyJoins));
+        self.net.serve(&address(node), node, lifecycle, answer(server));
+        if let Err(error) = replica.initialize_with(&members).await {
+            self.nodes[node].lifecycle += 1;
+            self.net.kill(&address(node));
+            replica.shutdown().await;
+            return Err(error.to_string());
+        }
+        Ok(replica)
     }
 
     async fn replica_on(&self, node: usize, lifecycle: u64) -> Result<Replica, String> {

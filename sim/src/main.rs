@@ -118,11 +118,7 @@ fn run_all(
                         return;
                     }
                     let (seed, plan) = what(at);
-                    let run = std::panic::catch_unwind(|| run(seed, &plan)).unwrap_or_else(|_| Run {
-                        seed,
-                        violations: vec!["the run ended in a panic".into()],
-                        ..Run::default()
-                    });
+                    let run = run(seed, &plan);
                     let moment = plan.dies_at.map(|it| format!(" --at {it}")).unwrap_or_default();
                     let faults = if plan.faults == Plan::default().faults {
                         String::new()
@@ -181,10 +177,8 @@ fn attack_the_harness(name: &str, plan: &Plan, first: u64, args: &Args) -> ExitC
 }
 
 fn is_noticed(name: &str, plan: &Plan, first: u64, runs: u64) -> bool {
-    let caught = (first..first + runs).find_map(|seed| match std::panic::catch_unwind(|| run(seed, plan)) {
-        Ok(run) => run.violations.first().map(|violation| (seed, violation.clone())),
-        Err(_) => Some((seed, "a panic".to_owned())),
-    });
+    let caught =
+        (first..first + runs).find_map(|seed| Some((seed, run(seed, plan).violations.first()?.clone())));
     match &caught {
         Some((seed, violation)) => {
             let short: String = violation.chars().take(110).collect();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -98,7 +99,7 @@ const ONE_MEMBER: Duration = Duration::from_secs(10);
 /// How long instances take to be healthy in a run, in milliseconds: at once, soon, or late.
 const BOOTS: [(u64, u64); 3] = [(0, 0), (200, 4000), (1000, 12_000)];
 
-/// Runs one seed, on this thread.
+/// Runs one seed, on this thread. A panic is among the violations, with its place and message.
 pub fn run(seed: u64, plan: &Plan) -> Run {
     raft::seed(seed);
     #[cfg(feature = "failpoints")]
@@ -110,11 +111,12 @@ pub fn run(seed: u64, plan: &Plan) -> Run {
     let runtime = runtime.enable_time().start_paused(true).build().expect("a runtime");
     panics::watch();
     let story = Story::new(seed, *plan);
-    let mut run = match plan.story {
+    let ended = catch_unwind(AssertUnwindSafe(|| match plan.story {
         Kind::Everything => runtime.block_on(story.run()),
         Kind::Rollouts => runtime.block_on(story.roll()),
         Kind::Healing => runtime.block_on(story.heal()),
-    };
+    }));
+    let mut run = ended.unwrap_or_else(|_| Run { seed, ..Run::default() });
     runtime.shutdown_background();
     run.violations.extend(panics::seen());
     run

@@ -1,6 +1,8 @@
 //! Single seeds: that one repeats its run, and those that once found a defect.
 
-use sim::{Plan, run};
+use std::time::Duration;
+
+use sim::{Moment, Plan, run};
 
 #[test]
 fn a_seed_repeats_its_run_call_by_call() {
@@ -18,5 +20,16 @@ fn seeds_that_were_red_stay_green() {
         (931, "the same, and the slot was filled beside it"),
     ] {
         assert_eq!(run(seed, &Plan::default()).violations, Vec::<String>::new(), "seed {seed}: {what}");
+    }
+}
+
+/// A sweep tries one moment in many, and so these only now and then.
+#[test]
+fn the_power_may_go_at_every_moment_of_a_first_start() {
+    let short = Plan { size: 1, faults: 0, lasts: Duration::from_secs(1), ..Plan::default() };
+    for (node, operation) in (0..short.managers).flat_map(|node| (0..12).map(move |it| (node, it))) {
+        let moment = Moment::Disk { node, operation };
+        let violations = run(19_283, &Plan { dies_at: Some(moment), ..short }).violations;
+        assert_eq!(violations, Vec::<String>::new(), "at {moment}");
     }
 }
