@@ -99,7 +99,8 @@ impl<'a> Planner<'a> {
             next.extend(roster.with_template(template).filter_map(|it| self.resting_in(it)).take(most));
         }
         next.sort_by_cached_key(|it| {
-            (self.stays(it.instance), self.group.rollout.failures_of(it.slot), it.slot)
+            let is_passed = self.is_being_replaced(it.slot) || self.stays(it.instance);
+            (is_passed, self.group.rollout.failures_of(it.slot), it.slot)
         });
         self.plan.ask.extend(next.iter().take(most).map(|it| (it.slot.clone(), it.instance.clone())));
     }

@@ -151,3 +151,19 @@ fn of_a_large_rollout_only_those_are_looked_at_that_go_next() {
     assert_eq!((awake.slots.len(), awake.resting, awake.outdated), (2, 298, 298));
     assert_eq!(story.plan().ask.len(), crate::limits::LARGEST_ROUND);
 }
+
+#[test]
+fn those_that_go_next_are_asked_before_those_that_have_a_successor() {
+    let mut story = Story::of(300).settles();
+    let mut spec = spec("v2", Allocation::Size(300));
+    spec.updating.max_surge = Some(Amount::Members(100));
+    story.commit(spec);
+    while story.group().roster.pairs() < crate::limits::LARGEST_ROUND {
+        assert!(story.step(), "the rollout begins");
+    }
+    story.now = story.now + Millis(2000);
+    story.look();
+    let has_successor = |slot| story.group().roster.get(slot).is_some_and(|it| it.incoming.is_some());
+    let plan = story.plan();
+    assert!(plan.ask.iter().filter(|(slot, _)| !has_successor(slot)).count() >= crate::limits::LARGEST_ROUND);
+}
