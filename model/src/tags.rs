@@ -1,6 +1,7 @@
 //! The tags of instances: those of Docker's InfraKit, for existing fleets, and additional ones.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::ids::{ClusterId, Generation, IntentId, Slot};
 use crate::lineage::Lineages;
@@ -27,11 +28,19 @@ pub const GENERATION: &str = "infrakit.generation";
 /// The value of [`CONFIG_HASH`] on a manually created machine that is to be adopted (semantics §2.8).
 pub const BOOTSTRAP: &str = "bootstrap";
 
-/// Tags in one piece of memory, a seventh of what [`Tags`] take: a leader keeps those of every instance.
+/// Tags in little memory: a leader keeps those of every instance.
 ///
 /// Keys and values follow each other, each with [`END`] behind it. A key of [`COMMON`] is one byte.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct Packed(Box<[u8]>);
+pub struct Packed {
+    /// Those of [`OWN`].
+    own: Box<[u8]>,
+    /// The others, which the members of one template usually have in common.
+    shared: Arc<[u8]>,
+}
+
+/// The tags that tell the members of a group apart.
+const OWN: [&str; 4] = [INTENT, SLOT, GENERATION, LOGICAL_ID];
 
 /// No text in UTF-8 has this byte.
 const END: u8 = 0xff;
@@ -51,18 +60,30 @@ fn packed_key(key: &str) -> &[u8] {
 }
 
 impl Packed {
+    /// These tags, sharing memory with `like` if that differs only by what tells members apart.
+    pub fn of(tags: &Tags, like: Option<&Self>) -> Self {
+        let (mut own, mut shared) = (Vec::new(), Vec::new());
+        for (key, value) in tags {
+            let part = if OWN.contains(&key.as_str()) { &mut own } else { &mut shared };
+            part.extend([packed_key(key), &[END], value.as_bytes(), &[END]]);
+        }
+        let shared = shared.concat();
+        let same = like.map(|it| &it.shared).filter(|it| ***it == *shared);
+        Self { own: own.concat().into(), shared: same.cloned().unwrap_or_else(|| shared.into()) }
+    }
+
     pub fn get(&self, key: &str) -> Option<&str> {
         let key = packed_key(key);
         str::from_utf8(self.pairs().find(|(it, _)| *it == key)?.1).ok()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.own.is_empty() && self.shared.is_empty()
     }
 
     /// In bytes.
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.own.len() + self.shared.len()
     }
 
     pub fn unpack(&self) -> Tags {
@@ -74,15 +95,16 @@ impl Packed {
     }
 
     fn pairs(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        let mut parts = self.0.split(|it| *it == END);
-        std::iter::from_fn(move || parts.next().zip(parts.next()))
+        [&*self.own, &*self.shared].into_iter().flat_map(|bytes| {
+            let mut parts = bytes.split(|it| *it == END);
+            std::iter::from_fn(move || parts.next().zip(parts.next()))
+        })
     }
 }
 
 impl From<&Tags> for Packed {
     fn from(tags: &Tags) -> Self {
-        let parts = tags.iter().flat_map(|(key, value)| [packed_key(key), &[END], value.as_bytes(), &[END]]);
-        Self(parts.collect::<Vec<_>>().concat().into())
+        Self::of(tags, None)
     }
 }
 
@@ -127,6 +149,20 @@ mod tests {
             assert_eq!(packed.unpack(), tags);
             assert_eq!(texts.map(|it| packed.get(it)), texts.map(|it| tags.get(it).map(String::as_str)));
         }
+    }
+
+    #[test]
+    fn members_of_one_template_share_the_tags_that_they_have_in_common() {
+        let member = |slot, hash: &str, like: Option<&Packed>| {
+            let mut tags = of_slot(&Slot::Ordinal(slot), Generation(1));
+            tags.insert(CONFIG_HASH.to_owned(), hash.to_owned());
+            let packed = Packed::of(&tags, like);
+            assert_eq!(packed.unpack(), tags);
+            packed
+        };
+        let first = member(0, "a", None);
+        assert!(Arc::ptr_eq(&member(1, "a", Some(&first)).shared, &first.shared));
+        assert!(!Arc::ptr_eq(&member(1, "b", Some(&first)).shared, &first.shared));
     }
 
     #[test]

@@ -47,10 +47,10 @@ impl Description {
         self.pack_like(None)
     }
 
-    /// The same in less memory, if `other` has similar properties.
+    /// The same in less memory, if `other` has similar tags or properties.
     pub fn pack_like(&self, other: Option<&Item>) -> Arc<Item> {
         let like = other.and_then(|it| it.properties.as_ref());
-        Arc::new(self.with(Packed::from(&self.tags), |it| Compressed::of(it, like)))
+        Arc::new(self.with(Packed::of(&self.tags, other.map(|it| &it.tags)), |it| Compressed::of(it, like)))
     }
 
     /// These as a listing has them. Of several with one id, the last holds.
