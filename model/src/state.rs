@@ -5,6 +5,7 @@
 
 mod access;
 mod admission;
+mod answers;
 mod context;
 mod destroyed;
 mod group;
@@ -30,20 +31,20 @@ mod terraform;
 use std::sync::Arc;
 
 use context::Context;
-use imbl::{OrdMap, OrdSet, Vector};
+use imbl::{OrdMap, OrdSet};
 
 use crate::ObjectKey;
 use crate::access::{Authorities, Token, TokenId};
 use crate::answer::Answer;
 use crate::command::{Change, Command, Manager};
 use crate::event::Event;
-use crate::ids::{ClusterId, GroupId, LogId, NodeId, RequestId, Revision};
-use crate::limits::ANSWERS_KEPT;
+use crate::ids::{ClusterId, GroupId, LogId, NodeId, Revision};
 use crate::lineage::Lineages;
 use crate::secret::SecretName;
 use crate::terraform::{Kept, StateName};
 use crate::time::Timestamp;
 
+pub use answers::Answers;
 pub use destroyed::Destroyed;
 pub use group::{Accepted, GroupState, Lifecycle, Paused, Recorded, TemplateRecord};
 pub use groups::Groups;
@@ -79,12 +80,7 @@ pub struct State {
     /// The feature level that all managers have reached; never lowered. Changes of a higher level are not
     /// proposed.
     pub level: u32,
-    /// The first answers to requests, oldest first.
-    pub answers: Vector<(RequestId, Answer)>,
-    /// The place of the first answer to a request: its index in `answers`, plus the number of dropped answers.
-    pub answered: OrdMap<RequestId, u64>,
-    /// How many answers were dropped from the front.
-    pub answers_dropped: u64,
+    pub answers: Answers,
 }
 
 /// The result of applying one command.
@@ -103,7 +99,7 @@ impl State {
     /// that every replica stays in step.
     pub fn apply(&mut self, log: LogId, command: &Command) -> Applied {
         self.time = self.time.max(command.at);
-        if let Some(answer) = self.first_answer(command.id) {
+        if let Some(answer) = self.answers.get(command.id) {
             return Applied { answer: answer.clone(), events: Vec::new() };
         }
         let mut context = Context {
@@ -143,26 +139,9 @@ impl State {
             Change::Terraform { name, step } => self.change_terraform(&mut context, name, step),
         };
         if !matches!(command.change, Change::Report(_)) {
-            self.keep_answer(command.id, &answer);
+            self.answers.keep(command.id, answer.clone());
         }
         Applied { answer, events: context.events }
-    }
-
-    /// What was answered to a request before, as long as it is kept.
-    pub fn first_answer(&self, id: RequestId) -> Option<&Answer> {
-        let place = usize::try_from(self.answered.get(&id)? - self.answers_dropped).ok()?;
-        self.answers.get(place).map(|(_, answer)| answer)
-    }
-
-    fn keep_answer(&mut self, id: RequestId, answer: &Answer) {
-        self.answered.insert(id, self.answers_dropped + self.answers.len() as u64);
-        self.answers.push_back((id, answer.clone()));
-        while self.answers.len() > ANSWERS_KEPT {
-            if let Some((old, _)) = self.answers.pop_front() {
-                self.answered.remove(&old);
-                self.answers_dropped += 1;
-            }
-        }
     }
 }
 

@@ -86,7 +86,7 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
 
 /// Whether a request was accepted before; a repeated request that was refused is refused again.
 pub(super) fn is_done(state: &State, id: RequestId) -> Result<bool, Error> {
-    match state.first_answer(id) {
+    match state.answers.get(id) {
         Some(Answer::Refused(refusal)) => Err(refused(refusal)),
         first => Ok(first.is_some()),
     }

@@ -7,6 +7,7 @@ use api::{Code, Error, proto as pb};
 use model::command::Declaration;
 use model::forecast::{Step, Verb, Why, forecast};
 use model::observed::{ListingHistory, Scope, View};
+use model::state::Answers;
 use model::{
     Actor, Allocation, Answer, Change, Command, GroupId, GroupSpec, InstanceRef, LogId, LogIndex, Observed,
     RequestId, Revision, Slot, Spec, State, Timestamp,
@@ -128,8 +129,7 @@ impl Service {
     fn committed(&self, published: &Published, item: &Declaration) -> Result<State, String> {
         let mut copy = (*published.state).clone();
         // Nobody repeats a request to it, and one more answer would copy the latest.
-        copy.answers.clear();
-        copy.answered.clear();
+        copy.answers = Answers::default();
         let log = LogId { index: next(published), ..LogId::default() };
         let command = Command {
             id: RequestId(raft::unique()),

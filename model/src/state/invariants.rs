@@ -36,12 +36,8 @@ impl State {
         if self.groups.sums() != self.groups.counted() {
             return Err(Broken("what is summed over the groups is not what they hold".to_owned()));
         }
-        if self.answers.len() != self.answered.len() {
-            return Err(Broken(format!(
-                "{} first answers, {} known",
-                self.answers.len(),
-                self.answered.len()
-            )));
+        if !self.answers.is_consistent() {
+            return Err(Broken("the first answers are not those of their index".to_owned()));
         }
         if let Some(id) = self.managers.keys().find(|id| self.removed.contains_key(*id)) {
             return Err(Broken(format!("manager {id} is a member and was removed")));

@@ -5,9 +5,9 @@ use super::*;
 use crate::access::{Authority, BadToken, Role, Rotation, Secret, TokenId};
 use crate::answer::{Admission, Denial};
 use crate::command::{Declaration, MemberRole, NewToken, Program, Verb};
-use crate::ids::{IntentId, LogIndex, Slot, Term};
+use crate::ids::{IntentId, LogIndex, RequestId, Slot, Term};
 use crate::intent::{Outcome, Reason};
-use crate::limits::MOST_OPEN;
+use crate::limits::{ANSWERS_KEPT, MOST_OPEN};
 use crate::part::{Opaque, Part};
 use crate::report::{Adoption, Claim, Fact, Report};
 use crate::spec::{GroupSpec, Template, Updating};
@@ -237,7 +237,7 @@ fn a_repeated_request_gets_the_first_answer() {
     for n in 0..ANSWERS_KEPT as u128 + 10 {
         machine.repeat(RequestId(1000 + n), Change::SetVariable { key: "k".into(), value: "v".into() });
     }
-    assert_eq!((machine.state.answers.len(), machine.state.answered.len()), (ANSWERS_KEPT, ANSWERS_KEPT));
+    assert_eq!(machine.state.answers.count(), ANSWERS_KEPT);
 }
 
 #[test]

@@ -11,8 +11,8 @@ use model::remediation::Care;
 use model::rollout::{Cause, Rollout};
 use model::secret::SecretName;
 use model::state::{
-    Accepted, Incarnation, Lifecycle, Member, Occupied, Paused, Roster, StoredSecret, TemplateRecord,
-    Variable, Verdict,
+    Accepted, Answers, Incarnation, Lifecycle, Member, Occupied, Paused, Roster, StoredSecret,
+    TemplateRecord, Variable, Verdict,
 };
 use model::took::Took;
 use model::{
@@ -97,7 +97,7 @@ pub(crate) fn decode_events(bytes: &[u8]) -> Result<Vec<Event>, Corrupt> {
 
 /// About how long a state is when it is written: with room for it, nothing is copied while it grows.
 pub(crate) fn guess_of_state(state: &State) -> usize {
-    4096 + 64 * state.answers.len() + state.groups.values().map(|it| guess_of_group(it)).sum::<usize>()
+    4096 + 64 * state.answers.count() + state.groups.values().map(|it| guess_of_group(it)).sum::<usize>()
 }
 
 fn guess_of_group(group: &GroupState) -> usize {
@@ -155,7 +155,7 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
             .iter()
             .map(|(id, it)| pb::Kept { id: id.0.to_be_bytes().to_vec().into(), answer: answer(it) })
             .collect(),
-        answers_dropped: state.answers_dropped,
+        answers_dropped: state.answers.dropped(),
         learners: state.learners.iter().map(|id| id.0).collect(),
         removed: state
             .removed
@@ -202,7 +202,7 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
         },
         level: read.level,
         time: Timestamp(read.time),
-        answers_dropped: read.answers_dropped,
+        answers: Answers::after(read.answers_dropped),
         ..State::default()
     };
     for it in read.groups {
@@ -231,8 +231,7 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
     for kept in read.answers {
         let id = request_id(&kept.id)?;
         let answer = from_answer(kept.answer.ok_or_else(|| Corrupt::missing("answer"))?)?;
-        state.answered.insert(id, state.answers_dropped + state.answers.len() as u64);
-        state.answers.push_back((id, answer));
+        state.answers.keep(id, answer);
     }
     Ok(state)
 }
