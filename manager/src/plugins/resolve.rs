@@ -40,10 +40,10 @@ impl Plugins {
         let redactor = LazyCell::new(|| Redactor::of(secrets.iter().map(|(name, it)| (name, &it.value))));
         let mut clean = items.clone();
         for (id, item) in &items {
-            let Some(said) = item.state.as_ref().filter(|it| !it.message.is_empty()) else { continue };
+            let Some(said) = item.state.as_deref().filter(|it| !it.message.is_empty()) else { continue };
             let message = redactor.redacted(&said.message);
             if message != said.message {
-                let state = Some(InstanceState { message, ..said.clone() });
+                let state = Some(Arc::new(InstanceState { message, ..said.clone() }));
                 clean.insert(id.clone(), Arc::new(Item { state, ..(**item).clone() }));
             }
         }

@@ -111,7 +111,8 @@ impl Provider {
     fn shows(&mut self, instance: &InstanceRef, intent: Option<IntentId>, slot: &Slot, tags: Tags) {
         let (id, logical_id) = (instance.id.clone(), slot.logical_id().cloned());
         let description = Description { id, logical_id, tags, properties: None, state: None }.pack();
-        let seen = Seen { description, ours: true, intent, bootstrap: false, lost: false };
+        let seen =
+            Seen { description, ours: true, intent: intent.map(Into::into), bootstrap: false, lost: false };
         self.change(instance, |view, id| {
             view.seen.insert(id.clone(), seen);
             view.by_intent.extend(intent.map(|intent| (intent, id.clone())));

@@ -17,29 +17,21 @@ use crate::time::Timestamp;
 
 /// One instance as its plugin describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Description<T = Tags, P = Opaque> {
+pub struct Description<T = Tags, P = Opaque, S = InstanceState> {
     pub id: InstanceId,
     pub logical_id: Option<LogicalId>,
     pub tags: T,
     pub properties: Option<P>,
     /// Whether it runs, when its plugin says so.
-    pub state: Option<InstanceState>,
+    pub state: Option<S>,
 }
 
 /// A description as a listing keeps it.
-pub type Item = Description<Packed, Compressed>;
+pub type Item = Description<Packed, Compressed, Arc<InstanceState>>;
 
 /// The instances of a listing. One that is made by changing the one before shares the rest with it, and all work on it goes
 /// with the size of the change.
 pub type Items = OrdMap<InstanceId, Arc<Item>>;
-
-impl<T, P> Description<T, P> {
-    fn with<U, Q>(&self, tags: U, properties: impl Fn(&P) -> Q) -> Description<U, Q> {
-        let (id, logical_id) = (self.id.clone(), self.logical_id.clone());
-        let properties = self.properties.as_ref().map(properties);
-        Description { id, logical_id, tags, properties, state: self.state.clone() }
-    }
-}
 
 impl Description {
     /// As a listing keeps it.
@@ -47,10 +39,20 @@ impl Description {
         self.pack_like(None)
     }
 
-    /// The same in less memory, if `other` has similar tags or properties.
+    /// The same in less memory, if `other` is much like it.
     pub fn pack_like(&self, other: Option<&Item>) -> Arc<Item> {
-        let like = other.and_then(|it| it.properties.as_ref());
-        Arc::new(self.with(Packed::of(&self.tags, other.map(|it| &it.tags)), |it| Compressed::of(it, like)))
+        let properties = |it| Compressed::of(it, other.and_then(|it| it.properties.as_ref()));
+        let state = |state: &InstanceState| {
+            let same = other.and_then(|it| it.state.as_ref()).filter(|it| ***it == *state);
+            same.cloned().unwrap_or_else(|| Arc::new(state.clone()))
+        };
+        Arc::new(Item {
+            id: self.id.clone(),
+            logical_id: self.logical_id.clone(),
+            tags: Packed::of(&self.tags, other.map(|it| &it.tags)),
+            properties: self.properties.as_ref().map(properties),
+            state: self.state.as_ref().map(state),
+        })
     }
 
     /// These as a listing has them. Of several with one id, the last holds.
@@ -61,7 +63,13 @@ impl Description {
 
 impl Item {
     pub fn unpack(&self) -> Description {
-        self.with(self.tags.unpack(), Compressed::text)
+        Description {
+            id: self.id.clone(),
+            logical_id: self.logical_id.clone(),
+            tags: self.tags.unpack(),
+            properties: self.properties.as_ref().map(Compressed::text),
+            state: self.state.as_deref().cloned(),
+        }
     }
 
     /// The group that it is tagged with.

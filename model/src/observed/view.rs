@@ -64,13 +64,22 @@ pub struct Seen {
     pub description: Arc<Item>,
     /// It carries this cluster's owner tag.
     pub ours: bool,
-    /// The intent that created it, when its token is from this cluster.
-    pub intent: Option<IntentId>,
+    pub(crate) intent: Option<PackedIntent>,
     /// It was created by hand to be adopted (semantics §2.8).
     pub bootstrap: bool,
     /// This cluster created it in an earlier lineage, by a log entry that was lost in the recovery: it may be the
     /// instance in use for its slot, whatever is recorded.
     pub lost: bool,
+}
+
+/// An [`IntentId`] without padding: there is one for each listed instance, in a map whose nodes are half empty.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct PackedIntent([u8; 8], [u8; 4]);
+
+impl From<IntentId> for PackedIntent {
+    fn from(id: IntentId) -> Self {
+        Self(id.index.0.to_le_bytes(), id.offset.to_le_bytes())
+    }
 }
 
 impl View {
@@ -163,7 +172,7 @@ impl View {
         let seen = Seen {
             description: item.clone(),
             ours,
-            intent,
+            intent: intent.map(Into::into),
             bootstrap: item.tags.get(tags::CONFIG_HASH) == Some(tags::BOOTSTRAP),
             lost: ours && intent.is_none() && earlier,
         };
@@ -183,7 +192,7 @@ impl View {
         self.not_running.remove(id);
         self.misnamed.remove(id);
         self.unknown_tokens.remove(id);
-        let Some(intent) = seen.intent else { return };
+        let Some(intent) = seen.intent() else { return };
         let own = (intent, id.clone());
         if self.duplicates.remove(&own) {
             return;
@@ -197,13 +206,19 @@ impl View {
 }
 
 impl Seen {
+    /// The intent that created it, when its token is from this cluster.
+    pub fn intent(&self) -> Option<IntentId> {
+        let PackedIntent(index, offset) = self.intent?;
+        Some(IntentId { index: LogIndex(u64::from_le_bytes(index)), offset: u32::from_le_bytes(offset) })
+    }
+
     pub fn tag(&self, name: &str) -> Option<&str> {
         self.description.tags.get(name)
     }
 
     /// Its state, when it says that it cannot be of use: stopped, paused, failed, or still starting.
     pub fn not_running(&self) -> Option<&InstanceState> {
-        let state = self.description.state.as_ref()?;
+        let state = self.description.state.as_deref()?;
         (!matches!(state.status, RunStatus::Running | RunStatus::Unknown)).then_some(state)
     }
 

@@ -205,7 +205,7 @@ impl<'a> Planner<'a> {
     /// without it: an attempt that was refused may have made it for a moment. Or it lacks some of our tags: they may
     /// come later than it.
     fn is_too_new(&mut self, instance: &InstanceRef, seen: &Seen) -> bool {
-        let settled = seen.intent.is_none() || is_left_out(Protection::LateEvidence);
+        let settled = seen.intent().is_none() || is_left_out(Protection::LateEvidence);
         let tagged = seen.has_all_tags(&self.group.spec.allocation) || is_left_out(Protection::LateTags);
         if settled && tagged {
             return false;
@@ -233,7 +233,7 @@ impl<'a> Planner<'a> {
             Allocation::LogicalIds(_) => seen.logical_id().map(Slot::Logical),
             Allocation::Size(_) => seen.tag(tags::SLOT).and_then(|slot| slot.parse().ok()).map(Slot::Ordinal),
         };
-        let Some(slot) = slot.filter(|slot| seen.intent.is_some() && self.group.wants(slot)) else {
+        let Some(slot) = slot.filter(|slot| seen.intent().is_some() && self.group.wants(slot)) else {
             return false;
         };
         let Some(holder) = self.group.roster.get(&slot).and_then(Member::occupied) else { return false };
@@ -300,7 +300,7 @@ impl<'a> Planner<'a> {
 
     /// Whether it is a duplicate, created by a second attempt or by a late first one.
     fn is_surplus(&self, instance: &InstanceRef, seen: &Seen) -> bool {
-        let kept = seen.intent.and_then(|intent| self.group.repeated.get(&intent));
+        let kept = seen.intent().and_then(|intent| self.group.repeated.get(&intent));
         kept.is_some_and(|kept| kept.as_ref() != Some(&instance.id))
     }
 
@@ -393,7 +393,7 @@ pub(super) fn template_of(group: &GroupState, plugin: &PluginName, seen: &Seen) 
     let hash = seen.tag(tags::CONFIG_HASH);
     let of_plugin = || group.templates.iter().filter(|(_, known)| known.template.instance.plugin == *plugin);
     let mut alike = of_plugin().filter(|(_, known)| hash == Some(known.hash.as_str()));
-    let is_new = seen.intent.is_some_and(|intent| intent.index >= group.list_from);
+    let is_new = seen.intent().is_some_and(|intent| intent.index >= group.list_from);
     let made_from = if is_new { alike.next_back() } else { alike.next() };
     let is_other = plugin != group.plugin_of(group.target);
     let made_by = || of_plugin().map(|(at, _)| *at).find(|_| is_other);

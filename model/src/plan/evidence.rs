@@ -112,7 +112,7 @@ fn see_newcomers(
     let newcomer = |instance: &InstanceId, seen: &Seen| {
         let lacks_tags = || !seen.has_all_tags(&group.spec.allocation);
         // What is being made is awaited by its intent, and judged from its end on.
-        let new = seen.intent.map_or_else(lacks_tags, |intent| !group.intents.contains_key(&intent));
+        let new = seen.intent().map_or_else(lacks_tags, |intent| !group.intents.contains_key(&intent));
         new && !group.has(plugin, instance)
     };
     let before = observed.views.get(plugin);

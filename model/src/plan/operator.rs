@@ -42,7 +42,7 @@ pub fn operators_word(
         let plugin = group.plugin_of(intent.task.template());
         let seen = observed.views.get(plugin).and_then(|view| view.seen.get(made));
         let others = seen.is_some_and(|seen| {
-            seen.is_another_clusters() || seen.intent.is_some_and(|other| other != intent.id)
+            seen.is_another_clusters() || seen.intent().is_some_and(|other| other != intent.id)
         });
         if others || group.recorded().any(|known| *known.instance == InstanceRef::new(plugin, made)) {
             return Err(Unasked::BelongsElsewhere);

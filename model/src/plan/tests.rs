@@ -153,7 +153,7 @@ impl Story {
     /// A fresh look at the provider.
     fn look(&mut self) {
         let seen = self.provider.iter().map(|(id, tags, _)| {
-            let state = self.states.get(id).cloned();
+            let state = self.states.get(id).cloned().map(Arc::new);
             let description = Arc::new(Description {
                 id: id.clone(),
                 logical_id: self.listed_as.clone(),
@@ -164,7 +164,7 @@ impl Story {
             let ours = tags.get(tags::OWNER).is_some_and(|owner| owner == CLUSTER);
             let bootstrap = tags.get(tags::CONFIG_HASH).is_some_and(|hash| hash == tags::BOOTSTRAP);
             let lost = tags.get(tags::INTENT).is_some_and(|token| token == LOST);
-            (id.clone(), Seen { description, ours, intent: intent_of(tags), bootstrap, lost })
+            (id.clone(), Seen { description, ours, intent: intent_of(tags).map(Into::into), bootstrap, lost })
         });
         let by_intent = self.provider.iter().filter_map(|(id, tags, _)| Some((intent_of(tags)?, id.clone())));
         let view = View {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
+use triomphe::Arc;
 
 use super::runs::Runs;
 use super::slot::{Incarnation, Member, Occupied};
@@ -17,7 +17,8 @@ const LAST_NUMBER: Slot = Slot::Ordinal(u32::MAX);
 /// thousand of them to admit one.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Roster {
-    /// Behind pointers: the nodes of the map are half empty, and are copied when they change.
+    /// Behind pointers: the nodes of the map are half empty, and are copied when they change. Without a count of weak
+    /// references, a member fits into 128 bytes; the next size that is allocated is 160.
     slots: OrdMap<Slot, Arc<Member>>,
     /// Which slot each instance holds, or is to hold.
     holders: OrdMap<InstanceRef, Slot>,
