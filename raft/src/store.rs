@@ -382,6 +382,8 @@ struct Contents {
     opened: bool,
     /// After so many more writes and syncs the power goes by itself.
     fails_after: Option<u64>,
+    /// The same by the count of `operations`, which goes on through other power cuts.
+    fails_at: Option<u64>,
     failed: bool,
     /// How many writes and syncs there were.
     operations: u64,
@@ -427,14 +429,20 @@ impl MemoryDisk {
         self.contents().fails_after = Some(operations);
     }
 
+    /// Lets the power go by itself, once, when there have been so many [`MemoryDisk::operations`], whatever happens until then.
+    pub fn fail_at(&self, operations: u64) {
+        self.contents().fails_at = Some(operations);
+    }
+
     /// How many writes and syncs there were so far.
     pub fn operations(&self) -> u64 {
         self.contents().operations
     }
 
-    /// Takes back what [`MemoryDisk::fail_after`] asked.
+    /// Takes back what [`MemoryDisk::fail_after`] and [`MemoryDisk::fail_at`] asked.
     pub fn hold(&self) {
-        self.contents().fails_after = None;
+        let mut contents = self.contents();
+        (contents.fails_after, contents.fails_at) = (None, None);
     }
 
     /// Whether the power went by itself since this was last asked.
@@ -488,15 +496,13 @@ impl Opened {
     /// The contents for a write or a sync, unless it is the one before which the power goes.
     fn contents_to_change(&self) -> io::Result<MutexGuard<'_, Contents>> {
         let mut contents = self.contents()?;
-        match contents.fails_after {
-            Some(0) => {
-                contents.cut_power(|pending| rng::between(0, pending as u64) as usize);
-                contents.failed = true;
-                return Err(io::Error::other("the power went"));
-            }
-            Some(left) => contents.fails_after = Some(left - 1),
-            None => {}
+        let now = contents.operations;
+        if contents.fails_at.take_if(|at| *at == now).is_some() || contents.fails_after == Some(0) {
+            contents.cut_power(|pending| rng::between(0, pending as u64) as usize);
+            contents.failed = true;
+            return Err(io::Error::other("the power went"));
         }
+        contents.fails_after = contents.fails_after.map(|left| left - 1);
         contents.operations += 1;
         Ok(contents)
     }
@@ -595,5 +601,12 @@ mod tests {
         let store = disk.open().expect("it is free again");
         let last = store.last(LOG).expect("it is read").expect("there are keys").0[0];
         assert!([6, 7].contains(&last), "{last}");
+        // At a moment that comes after another power cut.
+        disk.fail_at(disk.operations() + 1);
+        disk.cut_power(|_| 0);
+        let store = disk.open().expect("it is free again");
+        put(&store, 8);
+        assert!(store.sync().is_err() && disk.has_failed());
+        disk.open().expect("it is free again").sync().expect("it goes only once");
     }
 }

@@ -66,7 +66,7 @@ impl Cluster {
             if let Some(Moment::Disk { node, operation }) = dies_at
                 && node == at
             {
-                disk.fail_after(operation);
+                disk.fail_at(operation);
             }
             Node { disk, lifecycle: 0, running: None, copy: None, is_out: false }
         };

@@ -86,7 +86,11 @@ fn main() -> ExitCode {
     let runs = match args.sweep {
         None => run_all(args.runs, args.jobs, until, |at| (first + at, plan)),
         Some(seed) => {
-            let moments = run(seed, &plan).moments;
+            let Run { moments, violations, .. } = run(seed, &plan);
+            if !violations.is_empty() {
+                tell_violations(seed, &plan, &violations);
+                return ExitCode::FAILURE;
+            }
             // Anywhere within the first stretch, so that many sweeps together see them all.
             let from = rand::random_range(0..args.every);
             let chosen: Vec<Moment> =
@@ -119,22 +123,7 @@ fn run_all(
                     }
                     let (seed, plan) = what(at);
                     let run = run(seed, &plan);
-                    let moment = plan.dies_at.map(|it| format!(" --at {it}")).unwrap_or_default();
-                    let faults = if plan.faults == Plan::default().faults {
-                        String::new()
-                    } else {
-                        format!(" --faults {}", plan.faults)
-                    };
-                    let story = match plan.story {
-                        Kind::Everything => "",
-                        Kind::Rollouts => " --rollouts",
-                        Kind::Healing => " --healing",
-                    };
-                    for violation in &run.violations {
-                        println!(
-                            "seed {seed}{moment}: {violation}\n   repeat it with: sim --seed {seed}{moment}{faults}{story}"
-                        );
-                    }
+                    tell_violations(seed, &plan, &run.violations);
                     // Only what the report needs: there may be thousands.
                     let run = Run { moments: Vec::new(), ..run };
                     done.lock().expect("no worker panics while holding the runs").push(run);
@@ -143,6 +132,26 @@ fn run_all(
         }
     });
     done.into_inner().expect("no worker panics while holding the runs")
+}
+
+/// Prints each, with the command that repeats its run.
+fn tell_violations(seed: u64, plan: &Plan, violations: &[String]) {
+    let moment = plan.dies_at.map(|it| format!(" --at {it}")).unwrap_or_default();
+    let faults = if plan.faults == Plan::default().faults {
+        String::new()
+    } else {
+        format!(" --faults {}", plan.faults)
+    };
+    let story = match plan.story {
+        Kind::Everything => "",
+        Kind::Rollouts => " --rollouts",
+        Kind::Healing => " --healing",
+    };
+    for violation in violations {
+        println!(
+            "seed {seed}{moment}: {violation}\n   repeat it with: sim --seed {seed}{moment}{faults}{story}"
+        );
+    }
 }
 
 /// Leaves out each protection of that name and says which seed notices first.
@@ -204,7 +213,9 @@ fn report(runs: &[Run], took: Duration) -> ExitCode {
     let red = runs.iter().filter(|run| !run.violations.is_empty()).count();
     let mut settled: Vec<Duration> = runs.iter().map(|run| run.settled_in).collect();
     settled.sort();
-    let at = |share: f64| settled.get(((settled.len() as f64 * share) as usize).min(settled.len() - 1));
+    let at = |share: f64| {
+        settled.get(((settled.len() as f64 * share) as usize).min(settled.len().saturating_sub(1)))
+    };
     println!("\n| what was checked | |\n|---|---|");
     println!("| runs, and how many broke a promise | {}, {red} |", runs.len());
     println!("| instances made and destroyed | {}, {} |", total(|run| run.made), total(|run| run.destroyed));

@@ -384,7 +384,10 @@ impl Story {
         let named = Duration::from_millis(NAMED_GONE.0);
         let boots = Duration::from_millis(cluster.cloud.lock().expect("the cloud").boots.1);
         let each = ONE_MEMBER + boots;
-        let limit = named + SETTLES_IN + each * judge::outdated(cluster) + judge::slow_to_show(cluster);
+        let allowed = |cluster: &Cluster| {
+            named + SETTLES_IN + each * judge::outdated(cluster) + judge::slow_to_show(cluster)
+        };
+        let mut limit = allowed(cluster);
         let mut operator = Operator::default();
         cluster.mend().await;
         {
@@ -414,6 +417,8 @@ impl Story {
                 self.tell("everything is as declared");
                 return began.elapsed();
             }
+            // Perhaps no manager ran who could say how many are to be replaced.
+            limit = limit.max(allowed(cluster));
             if began.elapsed() > limit {
                 self.violations.push(format!("after {limit:?}: {}", missing.join("; ")));
                 return began.elapsed();
