@@ -151,7 +151,11 @@ async fn of_one(groups: usize) -> Measured {
             let name = if *n == 0 { "web".to_owned() } else { format!("g{n}") };
             write!(text, "---\n{}", group(&name, 1, "v1")).expect("memory");
         }
-        Cluster::commit_by(&client, &text, false).await.expect("accepted");
+        // An older program may be too busy to ask its plugins in time.
+        while let Err(error) = Cluster::commit_by(&client, &text, false).await {
+            assert!(began.elapsed() < LONGEST, "after {LONGEST:?}, groups are still refused: {error}");
+            eprintln!("committed again after: {error}");
+        }
     }
     loop {
         let listed = client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await;
