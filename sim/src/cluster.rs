@@ -243,6 +243,11 @@ impl Cluster {
         self.nodes[node].running.as_ref().map(|running| &running.replica)
     }
 
+    /// The metrics of one that runs, and whose disk has not failed.
+    pub(crate) fn working(&self, node: usize) -> Option<raft::ReplicaMetrics> {
+        self.replica(node).filter(|it| it.failed().now_or_never().is_none()).map(Replica::metrics)
+    }
+
     /// Whoever believes to lead, in the highest term.
     pub(crate) fn leader(&self) -> Option<usize> {
         let leads = |node: &usize| match *self.nodes[*node].running.as_ref()?.role.borrow() {

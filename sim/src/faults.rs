@@ -96,6 +96,8 @@ impl Fault<'_> {
     /// and take no part.
     async fn set_a_disk_back(&mut self, leader: usize, follower: usize) {
         let calm = self.damage.is_over() && self.cluster.is_whole() && self.cloud().terminating.is_none();
+        let applied = self.cluster.replica(follower).map_or(0, |it| it.published().index.0);
+        let role = self.cluster.working(leader).map(|it| it.role);
         if !calm || self.cluster.leader() != Some(leader) || !self.cluster.set_back(follower).await {
             return;
         }
@@ -105,6 +107,15 @@ impl Fault<'_> {
         while !self.cluster.is_out(follower) && Instant::now() < until {
             tokio::time::sleep(Duration::from_millis(50)).await;
             self.cluster.stop_who_went_back().iter().for_each(|it| self.story.tell(it));
+        }
+        // Of its last few entries the leader may not have heard, and another leader of none.
+        if let (Some(own), Some(leads)) = (self.cluster.working(follower), self.cluster.working(leader))
+            && own.last + 20 < applied
+            && Some(leads.role) == role
+            && self.cluster.leader() == Some(leader)
+        {
+            let what = format!("m{follower} takes part with {} entries, and had applied {applied}", own.last);
+            self.story.break_promise(what);
         }
     }
 
