@@ -90,6 +90,11 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        // A program that counts what it runs writes the counts as it ends.
+        if std::env::var_os("INFRAKIT_TEST_END_GENTLY").is_some() && self.ended().is_none() {
+            self.signal(rustix::process::Signal::TERM);
+            let _ = self.child.wait();
+        }
         self.kill();
     }
 }

@@ -58,6 +58,12 @@ pub(crate) async fn members() -> Vec<Row> {
     ]
 }
 
+/// The same work, in a minute or two.
+pub(crate) async fn train() {
+    one_group(SIZES[0]).await;
+    of_one(500).await;
+}
+
 async fn one_group(size: u32) -> Large {
     let mut cluster = Cluster::without_history(3).await;
     let since = |began: Instant, what: &str| {

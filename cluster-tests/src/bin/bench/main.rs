@@ -30,6 +30,11 @@ use wait::{converged, scale_to, until_looked_at_rest};
 #[tokio::main]
 async fn main() {
     let desired: Vec<String> = std::env::args().skip(1).collect();
+    // No measurement: the work from which `deploy/pgo` learns what runs often.
+    if desired == ["training"] {
+        writes::train().await;
+        return growth::train().await;
+    }
     let all = desired.is_empty();
     let wants = |name: &str| all || desired.iter().any(|it| it == name);
     let mut rows = Vec::new();

@@ -28,9 +28,7 @@ pub(crate) async fn run() -> Vec<Row> {
     }
     let cluster = Cluster::of(3).await;
     let etcd = Etcd::start().await;
-    let address = cluster.address(cluster.leader().await);
-    let tls = api::tls::client(&cluster.log_in(Role::Operator, "bench").await).expect("credentials");
-    let ours = Peer::Ours(Door { address, tls });
+    let ours = Peer::leader_of(&cluster).await;
     let theirs = Peer::Etcd(Door { address: etcd.leader.clone(), tls: etcd.tls.clone() });
     let (mut alone, mut crowd) = (Vec::new(), Vec::new());
     let mut sums = [[0.0; 4]; 7];
@@ -60,6 +58,15 @@ pub(crate) async fn run() -> Vec<Row> {
     ]
 }
 
+/// The same writes without etcd; mostly of one client, who makes few in a second.
+pub(crate) async fn train() {
+    let cluster = Cluster::of(3).await;
+    let ours = Peer::leader_of(&cluster).await;
+    for clients in [1, 1, 1, 64].repeat(4) {
+        load(ours.clone(), clients).await;
+    }
+}
+
 struct Measured {
     p50: f64,
     per_second: f64,
@@ -69,6 +76,14 @@ struct Measured {
 enum Peer {
     Ours(Door),
     Etcd(Door),
+}
+
+impl Peer {
+    async fn leader_of(cluster: &Cluster) -> Self {
+        let address = cluster.address(cluster.leader().await);
+        let tls = api::tls::client(&cluster.log_in(Role::Operator, "bench").await).expect("credentials");
+        Self::Ours(Door { address, tls })
+    }
 }
 
 /// Where one of both is asked, and how: both over the network, with TLS and certificates on either side.
