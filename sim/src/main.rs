@@ -38,7 +38,7 @@ struct Args {
     /// How many seeds to run
     #[arg(long, default_value_t = 100)]
     runs: u64,
-    /// Begin no further one after so many seconds
+    /// Begin no further one after so many seconds, once a quarter of them are begun
     #[arg(long, value_name = "SECONDS", conflicts_with = "without")]
     within: Option<u64>,
     /// The first of them; without it, one that nobody has run before
@@ -131,7 +131,7 @@ fn run_all(
             scope.spawn(|| {
                 loop {
                     let at = next.fetch_add(1, Ordering::Relaxed);
-                    if at >= runs || at > 0 && until.is_some_and(|until| Instant::now() >= until) {
+                    if at >= runs || at > runs / 4 && until.is_some_and(|until| Instant::now() >= until) {
                         return;
                     }
                     let (seed, plan) = what(at);
