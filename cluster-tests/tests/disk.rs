@@ -125,14 +125,17 @@ async fn a_manager_whose_disk_fails_stops_and_says_so_and_the_others_go_on() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_builds_on_no_log_that_a_power_cut_could_still_shorten() {
     let mut cluster = Cluster::with(1, Options { disks: true, ..Options::default() }).await;
+    // Leaves a log that is written and not synced, as a kill between the two does.
+    cluster.disk(0).be(Mood::Lies);
     set(&cluster.client(), "k", 7).await.expect("it is written");
     cluster.kill(0);
+    cluster.disk(0).be(Mood::Well);
     let files =
         std::fs::read_dir(cluster.database(0)).expect("a directory").map(|it| it.expect("an entry").path());
     let log =
         files.filter(|it| it.extension().is_some_and(|it| it == "log")).max().expect("a write-ahead log");
     let log = std::fs::metadata(log).expect("a file");
-    assert!(!cluster.disk(0).has_synced(&log), "only the journal was");
+    assert!(!cluster.disk(0).has_synced(&log), "the end of the log is not synced");
     cluster.start(0);
     cluster.until_voters(1).await;
     assert!(cluster.disk(0).has_synced(&log));

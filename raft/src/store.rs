@@ -8,11 +8,10 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
 use rocksdb::{ColumnFamilyDescriptor, DB, DBRecoveryMode, Direction, IteratorMode, Options, WriteBatch};
 
-use journal::{Journal, Unsynced};
 pub use memory::MemoryDisk;
 
 /// Every column there is.
@@ -122,10 +121,6 @@ impl Batch {
 /// RocksDB in a directory.
 pub(crate) struct Rocks {
     db: DB,
-    /// Locked during a write, so that it has them in the order of their sequence numbers.
-    unsynced: Mutex<Unsynced>,
-    /// Locked during a sync.
-    journal: Mutex<Journal>,
     watermark: Watermark,
     /// Dropped after the database, which closes meanwhile.
     open: Arc<()>,
@@ -199,10 +194,9 @@ fn sync_log_files(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Writes what the database lacks of its journal, and makes all that it has durable.
-fn replay(db: &DB, path: &Path) -> io::Result<Journal> {
-    let (mut journal, batches) = Journal::open(path)?;
-    for (first, batch) in batches {
+/// Applies the writes that only the journal of release 0.3.0 has. Safe to repeat: a write that the database has is skipped.
+fn replay_journal(db: &DB, path: &Path) -> io::Result<()> {
+    for (first, batch) in journal::read(path)? {
         let last = db.latest_sequence_number();
         match first.cmp(&(last + 1)) {
             std::cmp::Ordering::Less => {}
@@ -210,9 +204,7 @@ fn replay(db: &DB, path: &Path) -> io::Result<Journal> {
             std::cmp::Ordering::Greater => return Err(lost(first, last)),
         }
     }
-    db.flush_wal(true).map_err(failed)?;
-    journal.begin_again();
-    Ok(journal)
+    db.flush_wal(true).map_err(failed)
 }
 
 /// Whether another database has the lock: RocksDB says so in words only.
@@ -250,7 +242,8 @@ impl Rocks {
                 error => error,
             })
         };
-        // Otherwise it goes on with the next file of the log behind one whose end is lost, and the journal fills no hole.
+        // A power failure can cut one file of the write-ahead log between two records and leave the next file. By default,
+        // point-in-time recovery does not notice the missing sequence numbers: of the writes a, b and c it recovers a and c.
         let without_holes = options.get_options_from_string("track_and_verify_wals=true").map_err(failed)?;
         let db = match open(&without_holes) {
             // A first start that was killed early leaves none.
@@ -260,34 +253,19 @@ impl Rocks {
             }
             opened => opened?,
         };
-        let journal = Mutex::new(replay(&db, path)?);
+        replay_journal(&db, path)?;
         let watermark = Watermark::open(path, db.latest_sequence_number())?;
+        // Last, so that a directory that is refused as damaged keeps its journal.
+        journal::remove(path)?;
         // The directory entry itself must survive a power loss.
         if let Some(parent) = path.parent() {
             std::fs::File::open(parent)?.sync_all()?;
         }
-        Ok(Self { db, unsynced: Mutex::default(), journal, watermark, open: Arc::default() })
-    }
-
-    fn unsynced(&self) -> MutexGuard<'_, Unsynced> {
-        self.unsynced.lock().expect("nobody panics during a write")
-    }
-
-    fn journal(&self) -> MutexGuard<'_, Journal> {
-        self.journal.lock().expect("nobody panics during a sync")
+        Ok(Self { db, watermark, open: Arc::default() })
     }
 
     fn column(&self, name: &str) -> &rocksdb::ColumnFamily {
         self.db.cf_handle(name).expect("`open` creates every column")
-    }
-}
-
-impl Drop for Rocks {
-    /// After a stop the journal is not needed, so an older program may follow.
-    fn drop(&mut self) {
-        if let Err(error) = self.db.flush_wal(true) {
-            tracing::warn!(%error, "the write-ahead log could not be synced at the end");
-        }
     }
 }
 
@@ -305,23 +283,12 @@ impl Store for Rocks {
                 Op::DeleteRange(column, from, to) => writes.delete_range_cf(self.column(column), from, to),
             }
         }
-        let mut unsynced = self.unsynced();
-        unsynced.push(self.db.latest_sequence_number() + 1, writes.data());
-        self.db.write(writes).map_err(failed).inspect_err(|_| *unsynced = Unsynced::TooMuch)
+        self.db.write(writes).map_err(failed)
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut journal = self.journal();
-        let (unsynced, last) = {
-            let mut unsynced = self.unsynced();
-            (std::mem::take(&mut *unsynced), self.db.latest_sequence_number())
-        };
-        let is_durable = journal.sync(unsynced)?;
-        // Written in any case: after a kill, a program that knows no journal finds all in the log.
-        self.db.flush_wal(!is_durable).map_err(failed)?;
-        if !is_durable {
-            journal.begin_again();
-        }
+        let last = self.db.latest_sequence_number();
+        self.db.flush_wal(true).map_err(failed)?;
         self.watermark.synced.fetch_max(last, Ordering::Release);
         Ok(())
     }
@@ -364,3 +331,6 @@ fn failed(error: rocksdb::Error) -> io::Error {
     };
     io::Error::new(kind, error)
 }
+
+#[cfg(test)]
+mod tests;

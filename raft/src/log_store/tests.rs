@@ -138,14 +138,7 @@ impl Damage {
         let copy = tempfile::tempdir().expect("a temporary directory");
         for file in std::fs::read_dir(&self.path).expect("a directory") {
             let file = file.expect("an entry");
-            let to = copy.path().join(file.file_name());
-            if file.file_name() == "JOURNAL" {
-                // As when it has begun again since: it has none of these.
-                let size = file.metadata().expect("a file").len();
-                std::fs::File::create(to).and_then(|it| it.set_len(size)).expect("an empty one");
-            } else {
-                std::fs::copy(file.path(), to).expect("a copy");
-            }
+            std::fs::copy(file.path(), copy.path().join(file.file_name())).expect("a copy");
         }
         if !watermark {
             std::fs::remove_file(copy.path().join("SYNCED")).expect("it was there");
