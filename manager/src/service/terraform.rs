@@ -115,7 +115,10 @@ pub(super) fn said(status: StatusCode, text: impl Into<Bytes>) -> http::Response
     answer
 }
 
-/// What Terraform shows when it gets no lock: it reads the id and nothing else.
+/// Refuses a lock, with the reason as the lock's id.
+///
+/// Of a 423 response, Terraform 1.11 prints only the id. The `Lock Info` that it prints below is its own request, not the
+/// holder's lock, and the id in that block unlocks nothing.
 pub(super) fn not_locked(why: &str) -> http::Response<Body> {
     said(StatusCode::LOCKED, serde_json::json!({"ID": why, "Info": why}).to_string())
 }

@@ -40,6 +40,8 @@ pub(super) fn parse(text: &str, yaml: Yaml) -> Result<(Vec<Tree>, bool), Problem
             Event::StreamStart | Event::Nothing => {}
             Event::DocumentEnd => end = span.start.line(),
             Event::DocumentStart(_) => {
+                // YAML 1.2.2 (3.2.2.2) ends an anchor with its document. saphyr-parser 0.3.3 enforces that in `Parser::load`,
+                // but `next_event` resolves an alias to the anchor of an earlier document, so those ids are dropped here.
                 let last = reader.anchors.iter().map(|anchor| anchor.id).max();
                 reader.earlier = last.unwrap_or(reader.earlier);
                 reader.anchors.clear();

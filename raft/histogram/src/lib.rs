@@ -1,9 +1,10 @@
 //! The histograms that openraft keeps of its own batches, with one bucket for each power of two.
 //!
-//! openraft makes them in every node, although only its feature `runtime-stats` can read them. The published crate of this
-//! name then computes 26 MB of tables, which was three quarters of the memory of an idle manager
-//! (`findings/base2histogram-tables-of-every-width.sh`). This is the part of its interface that openraft uses without that
-//! feature. Remove it, and its `[patch]`, when that finding is out of date.
+//! openraft 0.10.0-alpha.37 creates histograms in every node, although only its feature `runtime-stats` can read them. For the
+//! first histogram, the published `base2histogram` (0.2.3 and 0.2.4) computes and keeps the bucket bounds of all sixteen widths:
+//! 26 MB, or three quarters of the memory of an idle manager. This crate replaces the part of its interface that openraft uses.
+//!
+//! openraft 0.10.2 creates no histograms without that feature. Remove this crate and its `[patch]` with that upgrade.
 
 use std::fmt;
 use std::marker::PhantomData;

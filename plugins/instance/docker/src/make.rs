@@ -152,6 +152,8 @@ async fn finish(
     until: Instant,
 ) -> Result<(), Error> {
     let address = address_of(spec);
+    // Skip the network that the container was created in. Before the first start, Docker Engine 20.10 accepts a second
+    // connect to that network without an error and drops the fixed address, so the container starts with a dynamic one.
     let others = networks.iter().enumerate().filter(|(_, network)| made_in != Some(network.name.as_str()));
     for (n, network) in others {
         network::connect(docker, id, &network.name, address.filter(|_| n == 0)).await?;

@@ -200,7 +200,8 @@ impl Machine {
         let mut add = |name: &str, value: String| words.extend([name.to_owned(), value]);
         add("-name", self.id.to_string());
         add("-pidfile", self.dir.join("pid").display().to_string());
-        // Read by cloud-init, and by whoever knows its label. QEMU opens the files late, from another directory.
+        // cloud-init finds the seed disk by its label. The path must be absolute: QEMU 7.2 opens the files of a vvfat disk on
+        // first read, after `-daemonize` has changed to `/`. With a relative path the guest sees empty files and no error.
         let seed = quoted(&self.dir.join("seed"));
         let driver = format!("file.driver=vvfat,file.dir={seed},file.label=cidata");
         add("-drive", format!("if=none,id=seed,format=raw,read-only=on,{driver}"));

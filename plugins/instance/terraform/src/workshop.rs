@@ -189,7 +189,8 @@ impl Workshop {
         if !answer.is_yes {
             return Err(failed(answer.errors.trim()));
         }
-        // Terraform empties the file before it writes it, and takes an empty one for a beginning.
+        // Terraform 1.11 rewrites a local state in place, so a full disk or a power failure can leave the file empty. `show`
+        // and `plan` accept an empty state with exit code 0 and would create everything again.
         let file = self.directory.path().join("terraform.tfstate");
         if std::fs::metadata(&file).is_ok_and(|it| it.len() == 0) && !self.directory.known()?.is_empty() {
             let why = format!("{} is empty; put terraform.tfstate.backup in its place", file.display());
