@@ -9,7 +9,7 @@ use spi::{Directory, Event, Events, Plugin, interface};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
 
-use crate::lab::{Lab, Place, Shelf, mux, request};
+use super::lab::{Lab, Place, Shelf, mux, request};
 
 const HELLO: &str = r#"{"jsonrpc":"2.0","method":"Handshake.Hello","params":{},"id":7}"#;
 

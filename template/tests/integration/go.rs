@@ -63,7 +63,7 @@ fn rendered(line: &Json) -> Result<String, String> {
 fn every_template_renders_as_in_go() {
     let mut wrong = Vec::new();
     let mut met = BTreeSet::new();
-    for line in include_str!("go-1.19.jsonl").lines() {
+    for line in include_str!("../go-1.19.jsonl").lines() {
         let line: Json = serde_json::from_str(line).unwrap();
         let text = line["template"].as_str().unwrap();
         let found = rendered(&line);

@@ -13,7 +13,7 @@ use spi::{
     descriptions_from_json, instance_spec_from_json, instance_spec_to_json,
 };
 
-use crate::transcript::Exchange;
+use super::transcript::Exchange;
 
 pub(crate) struct Recorded {
     exchange: Exchange,

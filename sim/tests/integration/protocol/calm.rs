@@ -6,7 +6,7 @@ use model::intent::Reason;
 use model::report::{Claim, Fact};
 use model::{Change, InstanceId, NodeId, Outcome, Slot};
 
-use crate::world::{Call, World};
+use super::world::{Call, World};
 
 impl World {
     /// Ends a replacement: the one that takes over is ready, and the other goes.

@@ -3,7 +3,7 @@
 use model::state::Member;
 use model::{InstanceRef, IntentId, NodeId};
 
-use crate::world::{Call, World};
+use super::world::{Call, World};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Act {

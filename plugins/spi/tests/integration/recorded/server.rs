@@ -10,9 +10,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use crate::plugin::plugin;
-use crate::transcript::Which::{All, Lines, Methods, Plugins};
-use crate::transcript::{Exception, Exchange, exchanges, has, same, tested};
+use super::plugin::plugin;
+use super::transcript::Which::{All, Lines, Methods, Plugins};
+use super::transcript::{Exception, Exchange, exchanges, has, same, tested};
 
 pub(crate) const FILES: &[&str] = &[
     "controller",

@@ -7,8 +7,8 @@ use model::{GroupId, Opaque};
 use serde_json::{Value, json};
 use spi::{Class, Client, Directory, Error, Groups, Instances, description_to_json, interface};
 
-use crate::transcript::{Exchange, FILES, exchanges, has};
-use crate::{client, generations, plugin, server};
+use super::transcript::{Exchange, FILES, exchanges, has};
+use super::{client, generations, plugin, server};
 
 fn is_tested_elsewhere(exchange: &Exchange) -> bool {
     let modules = [

@@ -56,7 +56,7 @@ fn rendered(line: &Json) -> Result<String, String> {
 
 #[test]
 fn every_template_renders_as_in_infrakit() {
-    for line in include_str!("infrakit.jsonl").lines() {
+    for line in include_str!("../infrakit.jsonl").lines() {
         let line: Json = serde_json::from_str(line).unwrap();
         let found = rendered(&line);
         match line["stdout"].as_str() {

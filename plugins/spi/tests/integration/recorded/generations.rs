@@ -11,11 +11,11 @@ use spi::{Class, Client, Directory, Generation, Instances, interface};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 
-use crate::client::{answering, call, read_request};
-use crate::plugin::plugin;
-use crate::server::Served;
-use crate::transcript::Which::{All, Lines, Methods};
-use crate::transcript::{Exception, Exchange, exchanges, has, same, tested};
+use super::client::{answering, call, read_request};
+use super::plugin::plugin;
+use super::server::Served;
+use super::transcript::Which::{All, Lines, Methods};
+use super::transcript::{Exception, Exchange, exchanges, has, same, tested};
 
 pub(crate) const FILES: &[&str] = &[
     "legacy-c-sdk",

@@ -8,7 +8,7 @@ macro_rules! files {
     ($($name:literal),* $(,)?) => {
         /// All files of recorded exchanges, by name.
         pub(crate) const FILES: &[(&str, &str)] =
-            &[$(($name, include_str!(concat!("../transcripts/", $name, ".jsonl")))),*];
+            &[$(($name, include_str!(concat!("../../transcripts/", $name, ".jsonl")))),*];
     };
 }
 

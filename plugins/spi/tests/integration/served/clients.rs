@@ -5,7 +5,7 @@ use model::{GroupId, Opaque};
 use serde_json::{Value, json};
 use spi::{Class, Event, Events, Groups, interface};
 
-use crate::lab::Lab;
+use super::lab::Lab;
 
 struct Served {
     client: spi::Client,

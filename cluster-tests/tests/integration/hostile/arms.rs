@@ -11,7 +11,7 @@ use rand::rngs::SmallRng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::transport::Channel;
 
-use crate::wire::{self, unary};
+use super::wire::{self, unary};
 
 /// How many kinds of attempts there are.
 pub(crate) const KINDS: u64 = 11;

@@ -10,7 +10,7 @@ use spi::{Event, Events, Groups, Plugin};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use crate::lab::{Lab, Place, Shelf, Stream, answer, mux, request};
+use super::lab::{Lab, Place, Shelf, Stream, answer, mux, request};
 
 /// How long a valid request may take after any other.
 const SERVED_WITHIN: Duration = Duration::from_secs(1);

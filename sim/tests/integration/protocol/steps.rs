@@ -10,8 +10,8 @@ use model::{
     Timestamp,
 };
 
-use crate::acts::{Act, Wish};
-use crate::world::{Agreed, Call, World, manager, spec};
+use super::acts::{Act, Wish};
+use super::world::{Agreed, Call, World, manager, spec};
 
 impl World {
     pub(crate) fn step(&mut self, act: Act) -> Option<()> {

@@ -13,8 +13,8 @@ use spi::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 
-use crate::transcript::Which::{Lines, Methods};
-use crate::transcript::{Exception, exchanges, has, same, tested};
+use super::transcript::Which::{Lines, Methods};
+use super::transcript::{Exception, exchanges, has, same, tested};
 
 pub(crate) const FILES: &[&str] =
     &["client-tolerance", "event-sse", "flavor", "handshake", "instance", "l4", "resource"];

@@ -1,0 +1,3 @@
+//! What earlier releases stored and offered keeps working.
+
+mod old_data;

@@ -1,0 +1,4 @@
+//! Managers with real providers.
+
+mod killed_plugins;
+mod terraform_state;

@@ -1,0 +1,5 @@
+//! Rules for the source tree.
+
+mod architecture;
+mod circles;
+mod words;

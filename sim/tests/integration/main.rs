@@ -1,0 +1,4 @@
+//! The model checks and the seeded runs, in one binary so that it is linked once.
+
+mod protocol;
+mod seeds;

@@ -1,0 +1,5 @@
+//! The integration tests of templates, in one binary so that it is linked once.
+
+mod go;
+mod infrakit;
+mod stories;
