@@ -66,10 +66,8 @@ async fn whoever_is_killed(
 
 /// A machine is a directory, which the provisioners of `terraform_data` make and remove.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn terraform_makes_no_machine_twice_and_forgets_none() {
-    if std::env::var_os("INFRAKIT_TEST_WITHOUT_TERRAFORM").is_some() {
-        return;
-    }
     let cluster = Cluster::of(1).await;
     let world = cluster.path().join("world");
     std::fs::create_dir(&world).expect("a directory");
@@ -98,10 +96,8 @@ fn processes(dir: &Path) -> usize {
 
 /// Machines with an empty disk, which run all the same.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs QEMU: ./deploy/test qemu"]
 async fn qemu_makes_no_machine_twice_and_forgets_none() {
-    if std::env::var_os("INFRAKIT_TEST_WITHOUT_QEMU").is_some() {
-        return;
-    }
     let cluster = Cluster::of(1).await;
     let (image, dir) = (cluster.path().join("empty.img"), cluster.path().join("machines"));
     std::fs::File::create(&image).and_then(|it| it.set_len(1 << 20)).expect("an image");
@@ -122,10 +118,8 @@ impl Drop for Session {
 
 /// As `qemu`, with a libvirt of its own.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libvirt and QEMU: ./deploy/test libvirt"]
 async fn libvirt_makes_no_machine_twice_and_forgets_none() {
-    if std::env::var_os("INFRAKIT_TEST_WITHOUT_LIBVIRT").is_some() {
-        return;
-    }
     let cluster = Cluster::of(1).await;
     let dir = cluster.path().join("libvirt");
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/libvirt-session");
@@ -144,10 +138,11 @@ async fn libvirt_makes_no_machine_twice_and_forgets_none() {
     whoever_is_killed(cluster, "libvirt", &options, properties, || processes(&dir)).await;
 }
 
-/// With the provider `docker`, and only if an image of `deploy/vagrant-image` is named in `INFRAKIT_TEST_VAGRANT`.
+/// With the provider `docker`, and an image of `deploy/vagrant-image`.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Vagrant and a Docker engine: ./deploy/test vagrant"]
 async fn vagrant_makes_no_machine_twice_and_forgets_none() {
-    let Ok(image) = std::env::var("INFRAKIT_TEST_VAGRANT") else { return };
+    let image = std::env::var("INFRAKIT_TEST_VAGRANT").expect("INFRAKIT_TEST_VAGRANT names an image");
     let cluster = Cluster::of(1).await;
     let options =
         [format!("dir={}", cluster.path().join("machines").display()), "provider=docker".to_owned()];
@@ -162,10 +157,11 @@ async fn vagrant_makes_no_machine_twice_and_forgets_none() {
         .await;
 }
 
-/// With the Incus of `deploy/incus-lab`, and only if its socket is in `INFRAKIT_TEST_INCUS`.
+/// With the Incus of `deploy/incus-lab`.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Incus: ./deploy/test incus"]
 async fn incus_makes_no_machine_twice_and_forgets_none() {
-    let Ok(socket) = std::env::var("INFRAKIT_TEST_INCUS") else { return };
+    let socket = std::env::var("INFRAKIT_TEST_INCUS").expect("INFRAKIT_TEST_INCUS names the socket");
     let cluster = Cluster::of(1).await;
     let properties = |version| {
         format!("{{source: {{type: image, alias: busybox}}, config: {{user.version: \"{version}\"}}}}")

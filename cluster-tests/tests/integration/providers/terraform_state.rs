@@ -7,11 +7,8 @@ use std::time::Duration;
 use cluster_tests::{Cluster, Process, free_ports, until};
 use serde_json::{Value, json};
 
-/// Three managers, each with a mux at one of these ports; none without Terraform.
-async fn managers() -> Option<(Cluster, Vec<u16>)> {
-    if std::env::var_os("INFRAKIT_TEST_WITHOUT_TERRAFORM").is_some() {
-        return None;
-    }
+/// Three managers, each with a mux at one of these ports.
+async fn managers() -> (Cluster, Vec<u16>) {
     let mut cluster = Cluster::of(3).await;
     let ports = free_ports(3);
     for (i, port) in ports.iter().enumerate() {
@@ -20,7 +17,7 @@ async fn managers() -> Option<(Cluster, Vec<u16>)> {
         cluster.start(i);
         cluster.until_back(i).await;
     }
-    Some((cluster, ports))
+    (cluster, ports)
 }
 
 /// What has Terraform keep its state there.
@@ -57,8 +54,9 @@ fn listed(cluster: &Cluster) -> Option<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn a_state_outlives_the_leader_and_one_terraform_changes_it_at_a_time() {
-    let Some((mut cluster, ports)) = managers().await else { return };
+    let (mut cluster, ports) = managers().await;
     let dir = cluster.path().join("terraform");
     std::fs::create_dir(&dir).expect("a directory");
     let leader = cluster.leader().await;
@@ -115,8 +113,9 @@ fn is_planning(dir: &Path) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn the_plugin_makes_machines_whose_state_the_managers_keep() {
-    let Some((mut cluster, ports)) = managers().await else { return };
+    let (mut cluster, ports) = managers().await;
     let dir = cluster.path().join("terraform");
     std::fs::create_dir(&dir).expect("a directory");
     let leader = cluster.leader().await;

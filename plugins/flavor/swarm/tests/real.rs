@@ -1,6 +1,6 @@
 //! The plugin, over its socket, with real engines that its own scripts start and join.
 //!
-//! It needs root, a Docker engine, and a minute or two: `deploy/test` sets `INFRAKIT_TEST_MACHINES` where it can run.
+//! It needs root, a Docker engine, and a minute or two.
 #![allow(clippy::print_stderr, reason = "the times are for whoever runs this by hand")]
 
 mod machines;
@@ -103,10 +103,8 @@ fn said(what: &str, took: Duration) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and a Docker engine: ./deploy/test swarm"]
 async fn machines_join_are_checked_and_are_drained() {
-    if std::env::var_os("INFRAKIT_TEST_MACHINES").is_none() {
-        return;
-    }
     let options = BTreeMap::from([("rotate".to_owned(), "true".to_owned())]);
     let plugin = swarm::plugin(swarm::configure(&options).expect("they are right"));
     let place = tempfile::tempdir().expect("a directory");

@@ -1,6 +1,6 @@
 //! The plugin, over its socket, with real servers that its own scripts configure and start.
 //!
-//! It needs root, a Docker engine, and a minute or two: `deploy/test` sets `INFRAKIT_TEST_MACHINES` where it can run.
+//! It needs root, a Docker engine, and a minute or two.
 #![allow(clippy::print_stderr, reason = "the times are for whoever runs this by hand")]
 
 use std::collections::BTreeSet;
@@ -199,10 +199,8 @@ fn said(what: &str, since: Instant) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and a Docker engine: ./deploy/test zookeeper"]
 async fn an_ensemble_loses_machines_grows_and_shrinks_and_no_write() {
-    if std::env::var_os("INFRAKIT_TEST_MACHINES").is_none() {
-        return;
-    }
     let make = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../deploy/machine-image");
     run(make, &[IMAGE, "zookeeperd"], "").expect("the image is made");
     let place = tempfile::tempdir().expect("a directory");

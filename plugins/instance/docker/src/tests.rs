@@ -10,17 +10,14 @@ use super::*;
 
 const IMAGE: &str = "infrakit-test:busybox";
 
-/// The engine and the image; none when the caller says that there is no engine here.
-async fn containers(namespace: &str) -> Option<Bench> {
-    if std::env::var_os("INFRAKIT_TEST_WITHOUT_DOCKER").is_some() {
-        return None;
-    }
+/// Connects to the engine, and checks that the image exists.
+async fn containers(namespace: &str) -> Bench {
     let docker = Docker::connect_with_defaults().expect("a Docker engine; see deploy/test");
     let docker = docker.negotiate_version().await.expect("the engine answers");
     docker.inspect_image(IMAGE).await.expect("the test image; deploy/test makes it");
     let namespace = Tags::from([("infrakit.test".to_owned(), format!("{namespace}-{}", std::process::id()))]);
     let config = Config { namespace, ..Config::default() };
-    Some(Bench { docker, containers: Containers::new(&config), config })
+    Bench { docker, containers: Containers::new(&config), config }
 }
 
 /// A plugin, and the engine to look behind it.
@@ -128,8 +125,9 @@ impl Bench {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn it_keeps_the_contract() {
-    let Some(bench) = containers("contract").await else { return };
+    let bench = containers("contract").await;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let plugin = Plugin::default()
         .with_instances("", Arc::new(bench.containers))
@@ -144,8 +142,9 @@ async fn it_keeps_the_contract() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn a_slot_has_a_name_of_its_own_and_a_pet_its_address_and_its_volume() {
-    let Some(bench) = containers("name").await else { return };
+    let bench = containers("name").await;
     let network = format!("infrakit-test-{}", std::process::id());
     let third = 16 + std::process::id() % 200;
     let address = format!("10.213.{third}.7");
@@ -185,8 +184,9 @@ async fn a_slot_has_a_name_of_its_own_and_a_pet_its_address_and_its_volume() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn an_unlabelled_container_is_nobodys() {
-    let Some(bench) = containers("stranger").await else { return };
+    let bench = containers("stranger").await;
     let stranger = bench.made_by_hand(&spec(""), &[]).await;
     bench.destroy(&listing::short(&stranger)).await;
     bench.docker.inspect_container(&stranger, None).await.expect("a stranger is never removed");
@@ -194,8 +194,9 @@ async fn an_unlabelled_container_is_nobodys() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn what_an_attempt_left_half_made_is_made_again_under_the_same_token() {
-    let Some(bench) = containers("half").await else { return };
+    let bench = containers("half").await;
     let whole = with_token(InstanceSpec { init: "echo ran > /ran".into(), ..spec("") }, "half");
     // A plugin that died between create and start, or between start and Init, leaves this.
     for is_started in [false, true] {
@@ -217,8 +218,9 @@ async fn what_an_attempt_left_half_made_is_made_again_under_the_same_token() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn calls_with_one_token_make_one_container_even_at_once() {
-    let Some(bench) = containers("token").await else { return };
+    let bench = containers("token").await;
     let spec = with_token(spec(""), "token");
     let all = futures_util::future::join_all((0..5).map(|_| bench.provision(&spec))).await;
     let ids: std::collections::BTreeSet<InstanceId> =
@@ -234,8 +236,9 @@ async fn calls_with_one_token_make_one_container_even_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn events_tell_of_containers_that_come_and_go_and_of_a_new_look() {
-    let Some(bench) = containers("events").await else { return };
+    let bench = containers("events").await;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let made = plugin(&bench.config).await.expect("a plugin");
     let _running = spi::serve(dir.path(), "docker", made).expect("served");
@@ -266,6 +269,7 @@ async fn events_tell_of_containers_that_come_and_go_and_of_a_new_look() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn an_engine_that_is_not_there_is_waited_for() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let socket = dir.path().join("docker.sock");
@@ -283,17 +287,13 @@ async fn an_engine_that_is_not_there_is_waited_for() {
     let error = instances.provision(&spec(""), &Call::default()).await.expect_err("no engine");
     assert_eq!(error.class, Class::Unavailable);
     instances.validate(&spec("").properties).await.expect("nothing is wrong with the properties");
-    if containers("waits").await.is_some() {
-        std::os::unix::fs::symlink("/var/run/docker.sock", &socket).expect("a link");
-        instances.describe(&Tags::new(), true).await.expect("the engine is there now");
-    }
+    std::os::unix::fs::symlink("/var/run/docker.sock", &socket).expect("a link");
+    instances.describe(&Tags::new(), true).await.expect("the engine is there now");
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn an_engine_is_reached_over_tcp() {
-    if containers("tcp").await.is_none() {
-        return;
-    }
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let options = std::collections::BTreeMap::from([(
         "host".to_owned(),
@@ -313,8 +313,9 @@ async fn an_engine_is_reached_over_tcp() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn an_image_that_cannot_be_had_is_a_refusal_and_leaves_nothing() {
-    let Some(bench) = containers("image").await else { return };
+    let bench = containers("image").await;
     // Nothing listens there, so that no registry is asked.
     let net = format!("infrakit-test-image-{}", std::process::id());
     let absent = format!(

@@ -1,4 +1,4 @@
-//! With a real Incus, whose socket `deploy/incus-lab` prints. Without it in `INFRAKIT_TEST_INCUS`, these tests do nothing.
+//! With a real Incus, whose socket `deploy/incus-lab` prints. `INFRAKIT_TEST_INCUS` names that socket.
 
 use futures_util::StreamExt;
 use model::plugin::PluginClass;
@@ -6,9 +6,9 @@ use spi::conformance;
 
 use super::*;
 
-fn containers() -> Option<Containers> {
-    let socket = std::env::var_os("INFRAKIT_TEST_INCUS")?;
-    Some(Containers { incus: Arc::new(Incus { socket: socket.into(), project: "default".to_owned() }) })
+fn containers() -> Containers {
+    let socket = std::env::var_os("INFRAKIT_TEST_INCUS").expect("INFRAKIT_TEST_INCUS names the socket");
+    Containers { incus: Arc::new(Incus { socket: socket.into(), project: "default".to_owned() }) }
 }
 
 fn properties() -> Opaque {
@@ -16,8 +16,9 @@ fn properties() -> Opaque {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Incus: ./deploy/test incus"]
 async fn it_keeps_the_contract_and_leaves_nothing() {
-    let Some(containers) = containers() else { return };
+    let containers = containers();
     let dir = tempfile::tempdir().expect("a directory");
     let plugin = Plugin::default().with_instances("", Arc::new(containers)).knowing_tokens();
     let _running = spi::serve(dir.path(), "incus", plugin).expect("it is served");
@@ -28,8 +29,9 @@ async fn it_keeps_the_contract_and_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Incus: ./deploy/test incus"]
 async fn an_instance_has_its_address_and_script_and_can_be_stopped_and_started() {
-    let Some(containers) = containers() else { return };
+    let containers = containers();
     let spec = InstanceSpec {
         properties: properties(),
         tags: Tags::from([("empty".to_owned(), String::new())]),
@@ -55,16 +57,18 @@ async fn an_instance_has_its_address_and_script_and_can_be_stopped_and_started()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Incus: ./deploy/test incus"]
 async fn an_image_that_is_not_there_is_said_at_the_door() {
-    let Some(containers) = containers() else { return };
+    let containers = containers();
     let odd = Opaque::from_json(r#"{"source": {"type": "image", "alias": "nosuch"}}"#);
     let error = containers.validate(&odd).await.expect_err("there is none");
     assert!(error.class == Class::InvalidSpec && error.message.contains("no image `nosuch`"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Incus: ./deploy/test incus"]
 async fn what_happens_to_an_instance_behind_the_plugin_is_published() {
-    let Some(behind) = containers() else { return };
+    let behind = containers();
     let dir = tempfile::tempdir().expect("a directory");
     let _running = spi::serve(dir.path(), "incus", plugin(behind.incus.clone())).expect("it is served");
     let client = spi::Directory::new(dir.path()).find(&"incus".into()).expect("found").client();
@@ -83,8 +87,9 @@ async fn what_happens_to_an_instance_behind_the_plugin_is_published() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Incus: ./deploy/test incus"]
 async fn what_cannot_be_started_is_refused_and_leaves_nothing() {
-    let Some(containers) = containers() else { return };
+    let containers = containers();
     let properties = json!({
         "source": {"type": "image", "alias": "busybox"},
         "devices": {"eth1": {"type": "nic", "nictype": "bridged", "parent": "nosuch"}},

@@ -27,11 +27,7 @@ impl Drop for Lab {
 }
 
 impl Lab {
-    /// None when the caller says that there is no libvirt here.
-    fn start() -> Option<Self> {
-        if std::env::var_os("INFRAKIT_TEST_WITHOUT_LIBVIRT").is_some() {
-            return None;
-        }
+    fn start() -> Self {
         let dir = TempDir::new().expect("a directory");
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../deploy/libvirt-session");
         let mut command = Command::new(script);
@@ -43,10 +39,7 @@ impl Lab {
             match Connect::open(Some(&lab.uri())) {
                 Ok(host) => break host,
                 Err(error) => {
-                    assert!(
-                        began.elapsed() < Duration::from_secs(30),
-                        "libvirtd does not answer; set INFRAKIT_TEST_WITHOUT_LIBVIRT if it is not installed: {error}"
-                    )
+                    assert!(began.elapsed() < Duration::from_secs(30), "libvirtd does not answer: {error}")
                 }
             }
             std::thread::sleep(Duration::from_millis(20));
@@ -57,7 +50,7 @@ impl Lab {
             pool.display()
         );
         StoragePool::create_xml(&host, &xml, 0).expect("a pool");
-        Some(lab)
+        lab
     }
 
     fn uri(&self) -> String {
@@ -97,8 +90,9 @@ async fn status(machines: &Machines) -> Vec<RunStatus> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libvirt and QEMU: ./deploy/test libvirt"]
 async fn it_keeps_the_contract_and_leaves_nothing() {
-    let Some(lab) = Lab::start() else { return };
+    let lab = Lab::start();
     let plugin = Plugin::default().with_instances("", Arc::new(machines(&lab.uri()))).knowing_tokens();
     let plugins = lab.dir.path().join("plugins");
     let _running = spi::serve(&plugins, "libvirt", plugin).expect("it is served");
@@ -111,8 +105,9 @@ async fn it_keeps_the_contract_and_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libvirt and QEMU: ./deploy/test libvirt"]
 async fn a_machine_outlives_its_end_and_keeps_its_labels() {
-    let Some(lab) = Lab::start() else { return };
+    let lab = Lab::start();
     let machines = machines(&lab.uri());
     let id = machines
         .provision(&spec(&properties(), "t-1", Some("db")), &Call::default())
@@ -158,8 +153,9 @@ async fn a_machine_outlives_its_end_and_keeps_its_labels() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libvirt and QEMU: ./deploy/test libvirt"]
 async fn what_libvirt_refuses_leaves_nothing() {
-    let Some(lab) = Lab::start() else { return };
+    let lab = Lab::start();
     let machines = machines(&lab.uri());
     let refused = async |properties: serde_json::Value| {
         let properties = Opaque::from_json(properties.to_string());
@@ -304,8 +300,9 @@ async fn a_host_that_does_not_answer_delays_no_other() {
 
 /// The first call goes on when its caller has left.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libvirt and QEMU: ./deploy/test libvirt"]
 async fn a_call_that_is_repeated_too_early_spoils_nothing() {
-    let Some(lab) = Lab::start() else { return };
+    let lab = Lab::start();
     let machines = machines(&lab.uri());
     let (spec, call) = (spec(&properties(), "t-1", None), Call::default());
     let both = tokio::join!(machines.provision(&spec, &call), machines.provision(&spec, &call));

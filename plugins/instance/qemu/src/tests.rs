@@ -8,18 +8,14 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// None when the caller says that there is no QEMU here.
-fn bed() -> Option<(TempDir, Machines, String)> {
-    if std::env::var_os("INFRAKIT_TEST_WITHOUT_QEMU").is_some() {
-        return None;
-    }
+fn bed() -> (TempDir, Machines, String) {
     let dir = TempDir::new().expect("a directory");
     let image = dir.path().join("empty, and odd.img");
     std::fs::File::create(&image).and_then(|it| it.set_len(1 << 20)).expect("an image");
     let program = format!("qemu-system-{}", std::env::consts::ARCH).into();
     let machines = Machines::open(dir.path().join("machines"), Qemu { program, accel: "tcg".into() });
     let properties = json!({"image": image, "iso": image, "memory": 16, "ports": [22]}).to_string();
-    Some((dir, machines.expect("a directory"), properties))
+    (dir, machines.expect("a directory"), properties)
 }
 
 fn spec(properties: &str, token: &str, logical_id: Option<&str>) -> InstanceSpec {
@@ -38,8 +34,9 @@ async fn status(machines: &Machines) -> Vec<RunStatus> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs QEMU: ./deploy/test qemu"]
 async fn it_keeps_the_contract_and_leaves_nothing() {
-    let Some((dir, machines, properties)) = bed() else { return };
+    let (dir, machines, properties) = bed();
     let home = machines.home.clone();
     let plugin = Plugin::default().with_instances("", Arc::new(machines)).knowing_tokens();
     let plugins = dir.path().join("plugins");
@@ -54,8 +51,9 @@ async fn it_keeps_the_contract_and_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs QEMU: ./deploy/test qemu"]
 async fn a_machine_runs_without_its_plugin_and_is_started_again() {
-    let Some((_dir, machines, properties)) = bed() else { return };
+    let (_dir, machines, properties) = bed();
     let spec = spec(&properties, "t-1", Some("10.0.0.9"));
     let id = machines.provision(&spec, &Call::default()).await.expect("it is made");
     let process = || machines.find(&id).expect("it can be read").expect("it is there").process();
@@ -86,8 +84,9 @@ async fn a_machine_runs_without_its_plugin_and_is_started_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs QEMU: ./deploy/test qemu"]
 async fn what_cannot_be_started_leaves_nothing() {
-    let Some((dir, machines, properties)) = bed() else { return };
+    let (dir, machines, properties) = bed();
     let odd = properties.replace("\"ports\":[22]", "\"bridge\":\"nosuch\"");
     assert_ne!(odd, properties);
     let error = machines.provision(&spec(&odd, "t-1", None), &Call::default()).await.expect_err("no bridge");
@@ -126,8 +125,9 @@ const GUEST: [&[u8]; 5] = [
 
 #[cfg(target_arch = "x86_64")]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs QEMU: ./deploy/test qemu"]
 async fn a_guest_that_is_halted_does_not_run_and_one_whose_disk_stays_may_shut_down() {
-    let Some((dir, machines, _)) = bed() else { return };
+    let (dir, machines, _) = bed();
     let (image, mut disk) = (dir.path().join("guest.img"), GUEST.concat());
     disk.resize(1 << 20, 0);
     disk[510..512].copy_from_slice(b"\x55\xaa");
@@ -165,8 +165,9 @@ fn kernel_that_says(line: &str) -> Vec<u8> {
 
 #[cfg(target_arch = "x86_64")]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs QEMU: ./deploy/test qemu"]
 async fn a_kernel_is_booted_directly_on_every_kind_of_machine() {
-    let Some((dir, machines, _)) = bed() else { return };
+    let (dir, machines, _) = bed();
     let kernel = dir.path().join("kernel");
     std::fs::write(&kernel, kernel_that_says("booted\n")).expect("a file");
     for machine in ["pc", "q35", "microvm"] {

@@ -14,14 +14,10 @@ struct Bed {
 }
 
 impl Bed {
-    /// None when the caller says that there is no Terraform here.
-    fn new() -> Option<Self> {
-        if std::env::var_os("INFRAKIT_TEST_WITHOUT_TERRAFORM").is_some() {
-            return None;
-        }
+    fn new() -> Self {
         let dir = TempDir::new().expect("a directory");
         std::fs::create_dir(dir.path().join("world")).expect("a world");
-        Some(Self { dir })
+        Self { dir }
     }
 
     fn terraform(&self) -> std::path::PathBuf {
@@ -100,8 +96,9 @@ fn value(described: &Description, key: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn it_keeps_the_contract_and_leaves_nothing() {
-    let Some(bed) = Bed::new() else { return };
+    let bed = Bed::new();
     let plugin = Plugin::default().with_instances("", Arc::new(bed.start())).knowing_tokens();
     let plugins = bed.dir.path().join("plugins");
     let _running = spi::serve(&plugins, "terraform", plugin).expect("it is served");
@@ -114,8 +111,9 @@ async fn it_keeps_the_contract_and_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn what_cannot_be_made_is_told_and_goes_while_others_are_made() {
-    let Some(bed) = Bed::new() else { return };
+    let bed = Bed::new();
     let machines = bed.start();
     let (good, bad) = (bed.properties("true"), bed.properties("echo no room >&2; exit 3"));
     let (made_one, refused, other) = tokio::join!(
@@ -137,8 +135,9 @@ async fn what_cannot_be_made_is_told_and_goes_while_others_are_made() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn what_is_wrong_with_properties_is_said_at_the_door() {
-    let Some(bed) = Bed::new() else { return };
+    let bed = Bed::new();
     let machines = bed.start();
     for (machine, said) in [
         (json!({"inptu": 1}), "resource.terraform_data.web: Extraneous JSON object property"),
@@ -161,8 +160,9 @@ async fn what_is_wrong_with_properties_is_said_at_the_door() {
 }
 
 #[test]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 fn a_plugin_that_is_killed_finds_what_it_has_begun() {
-    let Some(bed) = Bed::new() else { return };
+    let bed = Bed::new();
     let slow = bed.properties("sleep 1");
     for (token, life) in [("t-1", 50), ("t-2", 300), ("t-3", 700), ("t-4", 1200)] {
         let runtime = Runtime::new().expect("a runtime");
@@ -191,8 +191,9 @@ fn a_plugin_that_is_killed_finds_what_it_has_begun() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn if_terraform_is_killed_nothing_is_made_a_second_time() {
-    let Some(bed) = Bed::new() else { return };
+    let bed = Bed::new();
     let machines = bed.start();
     // The shell of a provisioner is a child of Terraform.
     let fatal = bed.properties("kill -9 $PPID; sleep 1");
@@ -220,8 +221,9 @@ async fn if_terraform_is_killed_nothing_is_made_a_second_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn nothing_is_done_to_a_machine_that_nobody_has_asked_for() {
-    let Some(bed) = Bed::new() else { return };
+    let bed = Bed::new();
     let machines = bed.start();
     let version = |it: u8| {
         std::fs::write(bed.terraform().join("main.tf.json"), json!({"locals": {"version": it}}).to_string())
@@ -249,8 +251,9 @@ async fn nothing_is_done_to_a_machine_that_nobody_has_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn a_machine_that_somebody_else_removed_is_not_listed_any_more() {
-    let Some(bed) = Bed::new() else { return };
+    let bed = Bed::new();
     let machines = bed.start();
     let id = made(&machines, "t-1", &bed.properties("true")).await.expect("it is made");
     let listed = all(&machines).await.remove(0);
@@ -263,8 +266,9 @@ async fn a_machine_that_somebody_else_removed_is_not_listed_any_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn a_state_that_is_lost_is_no_loss_of_machines() {
-    let Some(bed) = Bed::new() else { return };
+    let bed = Bed::new();
     let machines = bed.start();
     let properties = bed.properties("true");
     let tokens = ["t-1", "t-2", "t-3"].map(|token| made(&machines, token, &properties));
@@ -283,8 +287,9 @@ async fn a_state_that_is_lost_is_no_loss_of_machines() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn a_disk_stays_for_the_successor_and_goes_with_the_last() {
-    let Some(bed) = Bed::new() else { return };
+    let bed = Bed::new();
     let machines = bed.start();
     let mut properties = bed.properties("true");
     let resources = &mut properties["resource"]["terraform_data"];
@@ -308,8 +313,9 @@ async fn a_disk_stays_for_the_successor_and_goes_with_the_last() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn machines_of_somebody_else_are_taken_over_whole_or_not_at_all() {
-    let Some(bed) = Bed::new() else { return };
+    let bed = Bed::new();
     let machines = bed.start();
     let write = |name: &str, text: &str| {
         std::fs::write(bed.dir.path().join(name), text).expect("a file");
@@ -354,8 +360,9 @@ async fn machines_of_somebody_else_are_taken_over_whole_or_not_at_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn an_older_state_or_another_one_is_not_believed() {
-    let Some(bed) = Bed::new() else { return };
+    let bed = Bed::new();
     let (machines, properties) = (bed.start(), bed.properties("true"));
     let path = bed.terraform().join("terraform.tfstate");
     let read = || serde_json::from_slice::<Value>(&std::fs::read(&path).expect("a state")).expect("JSON");
@@ -376,8 +383,9 @@ async fn an_older_state_or_another_one_is_not_believed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn a_run_that_takes_too_long_is_interrupted_and_what_it_began_is_removed() {
-    let Some(bed) = Bed::new() else { return };
+    let bed = Bed::new();
     let machines = bed.start_with("terraform".into(), Some(Duration::from_secs(8)));
     made(&machines, "t-1", &bed.properties("exec sleep 300")).await.expect_err("it is not made");
     assert!(machines.workshop.done(Instant::now() + Duration::from_secs(50)).await, "it still runs");
@@ -385,8 +393,9 @@ async fn a_run_that_takes_too_long_is_interrupted_and_what_it_began_is_removed()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Terraform: ./deploy/test terraform"]
 async fn a_program_that_prints_something_else_makes_nothing_and_that_is_said() {
-    let Some(bed) = Bed::new() else { return };
+    let bed = Bed::new();
     let machines = bed.start_with("echo".into(), None);
     let error = made(&machines, "t-1", &bed.properties("true")).await.expect_err("it is not Terraform");
     assert!(error.class == Class::Unavailable && error.message.contains("not valid JSON"), "{error}");

@@ -67,7 +67,7 @@ async fn it_keeps_the_contract_and_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "minutes of the real Vagrant, with an image of deploy/vagrant-image in INFRAKIT_TEST_VAGRANT"]
+#[ignore = "needs Vagrant and a Docker engine: ./deploy/test vagrant"]
 async fn it_keeps_the_contract_with_the_real_vagrant() {
     let image = std::env::var("INFRAKIT_TEST_VAGRANT").expect("INFRAKIT_TEST_VAGRANT names an image");
     let containers = || {

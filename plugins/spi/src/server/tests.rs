@@ -1,4 +1,4 @@
-//! A plugin and its client: lost replies, events, and claims that do not hold. `tests/recorded` has the recorded exchanges.
+//! A plugin and its client: lost replies, events, and claims that do not hold. `tests/integration/recorded` has the recorded exchanges.
 
 use std::sync::Mutex;
 use std::time::Duration;

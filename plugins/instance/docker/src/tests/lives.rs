@@ -6,8 +6,9 @@ use super::*;
 use crate::fake::{Fake, Reply};
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn init_arrives_byte_for_byte_and_runs_inside() {
-    let Some(bench) = containers("init").await else { return };
+    let bench = containers("init").await;
     let init = "#!/bin/sh\n# ü \"quoted\"; `x` $HOME \\\necho ran > /ran; exit 0\n".to_owned();
     let id = bench.provision(&InstanceSpec { init: init.clone(), ..spec("") }).await.expect("a container");
     assert_eq!(bench.output(&id, &["cat", "/ran"]).await, "ran\n");
@@ -28,8 +29,9 @@ async fn init_arrives_byte_for_byte_and_runs_inside() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn init_runs_as_whoever_the_container_runs_as() {
-    let Some(bench) = containers("user").await else { return };
+    let bench = containers("user").await;
     let other =
         spec_of(&format!(r#"{{"Config":{{"Image":"{IMAGE}","User":"1000","StopSignal":"SIGKILL"}}}}"#));
     let init = InstanceSpec { init: "echo out; exit 0".into(), ..other.clone() };
@@ -42,8 +44,9 @@ async fn init_runs_as_whoever_the_container_runs_as() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn init_outlives_the_call_and_the_plugin() {
-    let Some(bench) = containers("slow").await else { return };
+    let bench = containers("slow").await;
     let soon = within(REST + Duration::from_secs(1));
     let slow = |end: &str, name: &str| {
         with_token(InstanceSpec { init: format!("sleep 5; echo late; {end}"), ..spec("") }, name)
@@ -77,8 +80,9 @@ async fn init_outlives_the_call_and_the_plugin() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn a_caller_who_hangs_up_leaves_nothing_half_made() {
-    let Some(bench) = containers("hangup").await else { return };
+    let bench = containers("hangup").await;
     let failing = InstanceSpec { init: "sleep 1; exit 3".into(), ..spec("") };
     let call = bench.provision(&failing);
     tokio::time::timeout(Duration::from_millis(700), call).await.expect_err("it takes longer");
@@ -91,8 +95,9 @@ async fn a_caller_who_hangs_up_leaves_nothing_half_made() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn a_listing_tells_the_state_of_every_container() {
-    let Some(bench) = containers("states").await else { return };
+    let bench = containers("states").await;
     let stopped = bench.provision(&running("exit 0", "")).await.expect("a container");
     let failed = bench.provision(&running("exit 3", "")).await.expect("a container");
     let loops = running("exit 9", r#","HostConfig":{"RestartPolicy":{"Name":"always"}}"#);
@@ -128,8 +133,9 @@ async fn a_listing_tells_the_state_of_every_container() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn a_stopped_container_is_started_again_and_no_other_is_made() {
-    let Some(bench) = containers("start").await else { return };
+    let bench = containers("start").await;
     let id = bench.provision(&spec("")).await.expect("a container");
     bench.docker.kill_container(id.as_str(), None).await.expect("it stops");
     bench.until(&id, Failed).await;
@@ -159,8 +165,9 @@ fn careful(volume: &str, signal: &str, needs: u32, time: u32) -> InstanceSpec {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn a_container_is_asked_to_stop_before_it_is_removed() {
-    let Some(bench) = containers("stop").await else { return };
+    let bench = containers("stop").await;
     let volume = |name: &str| format!("infrakit-test-stop-{name}-{}", std::process::id());
     // Its own signal is heard; what needs longer than it may is killed; what is paused is not woken up.
     for (name, signal, needs, time, is_paused, is_flushed) in [
@@ -190,8 +197,9 @@ async fn a_container_is_asked_to_stop_before_it_is_removed() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn a_stop_that_outlives_the_call_goes_on_and_is_found() {
-    let Some(bench) = containers("longstop").await else { return };
+    let bench = containers("longstop").await;
     let volume = format!("infrakit-test-longstop-{}", std::process::id());
     let id = bench.provision(&careful(&volume, "TERM", 4, 20)).await.expect("a container");
     tokio::time::sleep(Duration::from_millis(300)).await;

@@ -24,8 +24,9 @@ impl Bench {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn an_address_needs_a_network_that_has_it() {
-    let Some(bench) = containers("address").await else { return };
+    let bench = containers("address").await;
     let net = format!("infrakit-test-address-{}", std::process::id());
     let three = subnet(0);
     let seven = format!("{three}.7");
@@ -60,8 +61,9 @@ async fn an_address_needs_a_network_that_has_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn the_address_of_a_stopped_member_stays_its_own() {
-    let Some(bench) = containers("stay").await else { return };
+    let bench = containers("stay").await;
     let net = format!("infrakit-test-stay-{}", std::process::id());
     let three = subnet(1);
     let cidr = format!("{three}.0/24");
@@ -92,8 +94,9 @@ async fn the_address_of_a_stopped_member_stays_its_own() {
 }
 
 #[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
 async fn a_logical_id_may_be_an_address_of_ip_version_6() {
-    let Some(bench) = containers("six").await else { return };
+    let bench = containers("six").await;
     let net = format!("infrakit-test-six-{}", std::process::id());
     let prefix = format!("fd77:{:x}", std::process::id() % 0xffff);
     let spec = pet(&format!("{prefix}::7"), &net, Some(&format!("{prefix}::/64")));
