@@ -7,15 +7,17 @@ mod history;
 mod linear;
 mod machines;
 mod network;
+mod ports;
 mod process;
 mod relay;
 mod remote;
 
-pub use cluster::{Cluster, Options, free_ports, group};
+pub use cluster::{Cluster, Options, group};
 pub use disk::{Disk, Mood};
 pub use history::{Call, History};
 pub use linear::{Kind, Operation, is_linearizable, unexplained};
 pub use machines::Machines;
 pub use network::Network;
+pub use ports::free_ports;
 pub use process::{Process, Surroundings, program, until, within};
 pub use remote::over_the_network;
