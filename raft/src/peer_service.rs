@@ -331,8 +331,8 @@ impl Peers for PeerService {
         let data: Bytes = data.freeze();
         snapshot::check(&head, &data)?;
         let snapshot = Snapshot { meta: snapshot::meta(head)?, snapshot: data };
-        let reply = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
-        Ok(Response::new(pb::SnapshotReply { vote: Some(codec::vote(&reply.vote)) }))
+        let own = self.replica.install_snapshot(vote, snapshot).await.map_err(stopped)?;
+        Ok(Response::new(pb::SnapshotReply { vote: Some(codec::vote(&own)) }))
     }
 
     async fn digests(

@@ -1,6 +1,7 @@
 //! A replica of the state of the cluster: propose, read, watch.
 
 mod elections;
+mod snapshots;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,7 +28,7 @@ use crate::line::Dial;
 use crate::log_store::{LogStore, Sync};
 use crate::machine::{History, Machine, Raft, Readers};
 use crate::peers::{self, Heard, Peers};
-use crate::store::Blocking;
+use crate::store::{Blocking, Store};
 use crate::types::Types;
 use crate::wire::LARGEST_ENTRY;
 use crate::{Identity, Profile, Published, codec};
@@ -78,6 +79,8 @@ pub struct Replica {
     digests: Digests,
     dial: Arc<dyn Dial>,
     open: Weak<()>,
+    /// Weak, so that the disk is closed when openraft stops.
+    store: Weak<dyn Store>,
     pub(crate) blocking: Blocking,
     sync_seconds: Histogram,
     pub(crate) peers: Heard,
@@ -98,6 +101,7 @@ impl Replica {
         let config = profile.config(&identity).validate().map_err(|error| stopped(&error))?;
         let digests = Digests::default();
         let (open, blocking) = (disk.db.is_open(), Blocking::beside(&disk.db));
+        let store = Arc::downgrade(&disk.db);
         let (machine, readers) =
             Machine::open(disk.db.clone(), digests.clone()).map_err(|error| stopped(&error))?;
         let log = LogStore::open(disk.db, sync).map_err(|error| stopped(&error))?;
@@ -127,6 +131,7 @@ impl Replica {
             digests,
             dial,
             open,
+            store,
             blocking,
             sync_seconds,
             peers: heard,
