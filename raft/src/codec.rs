@@ -29,11 +29,11 @@ pub(crate) use state::{
 };
 
 /// The newest version of the written forms that this program reads.
-pub(crate) const FORMAT: u32 = 2;
+pub(crate) const FORMAT: u32 = 3;
 
 /// The version that is written at a feature level: programs that do not know it refuse it by its number.
 pub(crate) fn format_at(level: u32) -> u32 {
-    if level >= 2 { 2 } else { 1 }
+    level.clamp(1, FORMAT)
 }
 
 /// Bytes that are not what they should be: a corrupt disk, or a newer program's form.

@@ -322,8 +322,8 @@ impl Fault<'_> {
         self.story.count("a new template");
         // What nobody may look at is not rolled: every member would wait for it to be listed.
         let at = any_group(self.story.groups.len() - 1);
-        // Programs of the level before compare ids without their plugins.
-        let may_move = !self.story.begins_old();
+        // At feature level 1, instance ids are compared without their plugins.
+        let may_move = self.story.first_level() >= 2;
         let group = &mut self.story.groups[at];
         group.changes(may_move);
         // Every member is replaced once, also those that are made of the old one meanwhile, and the one that is

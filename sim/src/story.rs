@@ -207,16 +207,20 @@ impl Story {
         let found = Change::Bootstrap {
             cluster: ClusterId::new(CLUSTER),
             lineage: 1,
-            manager: founder(if self.begins_old() { LEVEL - 1 } else { LEVEL }),
+            manager: founder(self.first_level()),
             authority: None,
         };
         self.propose(&mut cluster, found).await;
         cluster
     }
 
-    /// Some clusters begin with managers of an older program, and are upgraded on the way.
-    pub(crate) fn begins_old(&self) -> bool {
-        self.seed.is_multiple_of(4) && self.plan.story == Kind::Everything
+    /// The feature level at which the cluster starts. Some start at the level of a release and are upgraded during the run.
+    pub(crate) fn first_level(&self) -> u32 {
+        match (self.plan.story, self.seed % 8) {
+            (Kind::Everything, 0 | 4) => 1,
+            (Kind::Everything, 2) => 2,
+            _ => LEVEL,
+        }
     }
 
     pub(crate) fn break_promise(&mut self, what: String) {
@@ -233,7 +237,7 @@ impl Story {
         let pause = self.plan.lasts / (self.plan.faults + 1);
         let mut damage = Damage::none();
         for fault in 0..self.plan.faults {
-            if self.begins_old() && fault == self.plan.faults / 2 {
+            if self.first_level() < LEVEL && fault == self.plan.faults / 2 {
                 self.tell("every manager runs the newer program");
                 self.propose(&mut cluster, Change::Join { manager: founder(LEVEL), token: None }).await;
             }

@@ -19,6 +19,7 @@ use super::*;
 use crate::wire::LARGEST_ENTRY;
 
 mod level_2;
+mod level_3;
 mod old_state;
 
 fn spec(id: &str, image: &str, allocation: Allocation) -> GroupSpec {
@@ -223,6 +224,10 @@ fn log_of_level_2() -> Vec<(model::LogId, Command)> {
     entries(level_2::changes_of_level_2())
 }
 
+fn log_of_level_3() -> Vec<(model::LogId, Command)> {
+    entries(level_3::changes_of_level_3())
+}
+
 fn log() -> Vec<(model::LogId, Command)> {
     entries(changes())
 }
@@ -252,12 +257,14 @@ fn replay(mut state: State, log: &[(model::LogId, Command)]) -> State {
 #[test]
 fn every_command_comes_back_as_it_was_written() {
     for (_, command) in log() {
-        for level in [1, 2] {
+        for level in 1..=model::command::LEVEL {
             assert_eq!(decode_command(&encode_command(&command, level)).as_ref(), Ok(&command), "{level}");
         }
     }
     for (_, command) in log_of_level_2() {
-        assert_eq!(decode_command(&encode_command(&command, 2)), Ok(command));
+        for level in 2..=model::command::LEVEL {
+            assert_eq!(decode_command(&encode_command(&command, level)).as_ref(), Ok(&command), "{level}");
+        }
     }
 }
 
@@ -330,7 +337,11 @@ fn entries_votes_and_memberships_come_back_as_they_were_written() {
 /// The frozen forms: what was written by any earlier program must be read for ever. Lines are added, never edited.
 #[test]
 fn golden_commands_are_still_read_and_written_alike() {
-    let forms = [(include_str!("golden.txt"), log(), 1), (include_str!("golden_2.txt"), log_of_level_2(), 2)];
+    let forms = [
+        (include_str!("golden.txt"), log(), 1),
+        (include_str!("golden_2.txt"), log_of_level_2(), 2),
+        (include_str!("golden_3.txt"), log_of_level_3(), 3),
+    ];
     for (golden, log, level) in forms {
         let lines: Vec<&str> = golden.lines().collect();
         let written: Vec<String> =
