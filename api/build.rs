@@ -33,7 +33,14 @@ fn main() -> Result<(), Failed> {
             .message_attribute(&path, "#[serde(rename_all = \"camelCase\", default, deny_unknown_fields)]");
     }
     build.compile_fds(compiler.file_descriptor_set())?;
-    Ok(())
+    compile_legacy(&directory.join("legacy"))
+}
+
+/// The API of 0.2.0 has the same package name, so its code goes into a directory of its own.
+fn compile_legacy(directory: &std::path::Path) -> Result<(), Failed> {
+    std::fs::create_dir_all(directory)?;
+    let files = protox::compile(["legacy/manager.proto"], ["proto"])?;
+    Ok(tonic_prost_build::configure().out_dir(directory).compile_fds(files)?)
 }
 
 /// What plan files have.

@@ -30,29 +30,26 @@ mod convert;
 mod credentials;
 mod error;
 mod join_token;
+pub mod legacy;
 pub mod local;
 mod plan_file;
+pub mod proto;
 mod services;
 pub mod tls;
 mod written;
 
-/// The generated messages, client and server of `infrakit.v1`.
-#[allow(clippy::all, unreachable_pub, missing_docs)]
-pub mod proto {
-    tonic::include_proto!("infrakit.v1");
-}
-
 /// The role that a call requires, by its path `/PACKAGE.SERVICE/METHOD`; none for a public call. It is the option
-/// `requires` of the call in the proto. A path that is not there requires admin.
+/// `requires` of the call in the proto. A route of 0.2.0 requires the role of its successor, and an unknown path requires admin.
 pub fn required_role(path: &str) -> Option<model::Role> {
     use model::Role;
+    let path = legacy::successor(path).unwrap_or(path);
     include!(concat!(env!("OUT_DIR"), "/requires.rs"))
 }
 
 /// Whether any manager answers this call itself. It is the option `anywhere` of the call in the proto; every other call is
 /// forwarded to the leader.
 pub fn is_answered_anywhere(path: &str) -> bool {
-    include!(concat!(env!("OUT_DIR"), "/anywhere.rs"))
+    path == legacy::EVENTS || include!(concat!(env!("OUT_DIR"), "/anywhere.rs"))
 }
 
 pub use client::{Addresses, Client, Stream, reach};

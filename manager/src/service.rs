@@ -8,6 +8,7 @@ mod forecast;
 mod forward;
 mod group;
 mod kept;
+mod legacy;
 mod member;
 mod mux;
 mod node;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use answers::{refused, unavailable};
+use api::legacy::proto::manager_server::ManagerServer;
 use api::proto::access_server::AccessServer;
 use api::proto::cluster_server::ClusterServer;
 use api::proto::groups_server::GroupsServer;
@@ -103,8 +105,8 @@ impl Service {
         }
     }
 
-    /// The services of the public API, one for each noun. What only the leader can answer is answered by it; all but the
-    /// smallest calls run on the current runtime.
+    /// The services of the public API: one for each noun, and the deprecated service of 0.2.0. Calls that need the leader are
+    /// forwarded to it. All but the smallest calls run on the current runtime.
     pub(crate) fn routes(&self) -> Routes {
         macro_rules! served {
             ($server:ident) => {
@@ -126,6 +128,7 @@ impl Service {
             .add_service(served!(RolloutsServer))
             .add_service(served!(VariablesServer))
             .add_service(served!(TerraformStatesServer))
+            .add_service(served!(ManagerServer))
     }
 
     async fn propose(&self, id: RequestId, by: &Actor, change: Change) -> Result<Answer, Error> {
