@@ -175,7 +175,8 @@ async fn list(global: &Global) -> Result<u8, Failure> {
                     status,
                     plugin.address.clone(),
                 ]);
-                items.push(json!({"name": plugin.name, "interface": null, "version": null, "protocol": null, "status": "Dead", "message": error.message, "address": plugin.address}));
+                let item = json!({"name": plugin.name, "interface": null, "version": null, "protocol": null, "status": "Dead", "address": plugin.address});
+                items.push(output::with_message(item, &error.message));
             }
         }
     }
@@ -230,10 +231,10 @@ async fn test(name: &str, properties: &str, global: &Global) -> Result<u8, Failu
             .map(|(check, outcome)| match outcome {
                 spi::conformance::Outcome::Passed => json!({"check": check, "outcome": "Passed"}),
                 spi::conformance::Outcome::Failed(why) => {
-                    json!({"check": check, "outcome": "Failed", "message": why})
+                    output::with_message(json!({"check": check, "outcome": "Failed"}), why)
                 }
                 spi::conformance::Outcome::Skipped(why) => {
-                    json!({"check": check, "outcome": "Skipped", "message": why})
+                    output::with_message(json!({"check": check, "outcome": "Skipped"}), why)
                 }
             })
             .collect();

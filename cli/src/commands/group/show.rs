@@ -37,21 +37,26 @@ fn group_json(group: &pb::Group, slots: bool) -> Value {
         "preserved": group.preserved,
         "conditions": group.conditions.iter().map(output::condition_json).collect::<Vec<_>>(),
         "observedAt": group.observed_at_ms.map(rfc3339),
+        // The keys of 0.2.0.
+        "life": group.lifecycle,
+        "wanted": group.desired,
+        "living": group.running,
+        "waiting": api::legacy::waiting(group),
     });
     if slots {
         let slots: Vec<Value> = in_order(&group.slots)
             .into_iter()
             .map(|slot| {
-                json!({
+                let value = json!({
                     "slot": slot.slot,
                     "generation": slot.generation,
                     "instance": if slot.instance.is_empty() { Value::Null } else { json!(slot.instance) },
                     "state": slot.state,
                     "templateRevision": slot.template_revision,
                     "since": slot.since_ms.map(rfc3339),
-                    "message": slot.message,
                     "incoming": slot.incoming,
-                })
+                });
+                output::with_message(value, &slot.message)
             })
             .collect();
         value["slots"] = json!(slots);
