@@ -9,13 +9,14 @@ use api::proto as pb;
 use cluster_tests::{Cluster, History, Options, group, program, until};
 use futures_util::{FutureExt, StreamExt};
 use model::tags::{self, Tags};
+use serde_json::Value;
 use tempfile::TempDir;
 
 /// How many clusters are taken up at a time: their managers wait for looks most of the time.
 const AT_A_TIME: usize = 6;
 
-fn fixtures() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/0.2.0")
+fn fixtures(release: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(release)
 }
 
 /// What `make` beside the fixtures says is to become of one: a kind, and what is said of it.
@@ -73,9 +74,9 @@ fn tag<'a>(tags: &'a Tags, name: &str) -> &'a str {
 }
 
 /// Unpacks what is in a fixture. What is private there is private here.
-fn unpack(fixture: &str) -> TempDir {
+fn unpack(release: &str, fixture: &str) -> TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let archive = fixtures().join(format!("{fixture}.tar.gz"));
+    let archive = fixtures(release).join(format!("{fixture}.tar.gz"));
     let mut tar = Command::new("tar");
     let done = tar.arg("-xzf").arg(&archive).arg("-C").arg(dir.path()).status().expect("tar is installed");
     assert!(done.success(), "{} is unpacked", archive.display());
@@ -102,6 +103,17 @@ impl Left {
         let store = format!("dir={}", dir.path().join("instances").display());
         let options = Options { simulator: vec!["--set".into(), store], ..Options::default() };
         Self { cluster: Cluster::on(dir, options).await, expected, before, calls }
+    }
+
+    /// Checks that each canary still waits for an operator, and promotes it.
+    async fn promotes_canaries(&self) {
+        for name in self.expected.all("canary") {
+            let waits = |it: &pb::Group| it.waits.iter().any(|wait| wait.next.contains("rollout promote"));
+            let group =
+                until("the canary waits", async || self.cluster.describe(name).await.filter(waits)).await;
+            assert_eq!(group.updated, 1, "{group:?}");
+            self.said(&["rollout", "promote", name]);
+        }
     }
 
     /// Waits until every group is as it was declared, and gives those that are kept real.
@@ -188,6 +200,34 @@ impl Left {
         }
     }
 
+    /// Terraform's states and locks, the revision history, and the values of secrets are still there.
+    fn keeps_what_level_2_added(&self) {
+        for (name, content) in self.expected.named("terraform") {
+            assert_eq!(self.said(&["tfstate", "get", name]), content);
+        }
+        for (name, id) in self.expected.named("lock") {
+            let states: Value =
+                serde_json::from_str(&self.said(&["-o", "json", "tfstate", "ls"])).expect("JSON");
+            let state = states["items"].as_array().and_then(|all| all.iter().find(|it| it["name"] == name));
+            assert_eq!(state.expect("it is listed")["lock"]["id"], id);
+        }
+        for (name, image) in self.expected.named("first-image") {
+            let spec = self.said(&["rollout", "history", name, "--revision", "1"]);
+            assert!(spec.contains(image), "{spec}");
+        }
+        // A secret cannot be read back, but the plugin receives it for each member that this program creates.
+        for (name, value) in self.expected.named("resolved") {
+            let created = instances(self.cluster.path()).into_iter();
+            let created =
+                created.filter(|(id, tags)| tag(tags, tags::GROUP) == name && !self.before.contains_key(id));
+            let file =
+                |id: String| self.cluster.path().join(format!("instances/simulator/compute/{id}.json"));
+            let specs: Vec<String> =
+                created.map(|(id, _)| std::fs::read_to_string(file(id)).expect("a spec")).collect();
+            assert!(!specs.is_empty() && specs.iter().all(|it| it.contains(value)), "{specs:?}");
+        }
+    }
+
     /// What this program writes behind what the earlier one wrote is read as well.
     async fn goes_on(&mut self) {
         self.cluster.commit(&group("later", 1, "v1")).await.expect("it is accepted");
@@ -206,21 +246,44 @@ impl Left {
 
 async fn is_brought_to_its_end(dir: TempDir) {
     let mut left = Left::taken_up(dir).await;
+    left.promotes_canaries().await;
     let groups = left.rests().await;
     left.has_done_what_was_asked(&groups);
     left.knows_what_it_knew(&groups).await;
+    left.keeps_what_level_2_added();
+    assert!(!left.cluster.database(0).join("JOURNAL").exists(), "the journal of 0.3.0 is removed");
     left.goes_on().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_0_2_0_left_open_is_brought_to_its_end_and_nothing_is_made_or_destroyed_beyond_it() {
-    let files =
-        std::fs::read_dir(fixtures()).expect("the fixtures").map(|it| it.expect("an entry").file_name());
+    data_directories_are_taken_up("0.2.0", 21).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_0_3_0_left_open_is_brought_to_its_end_and_nothing_is_made_or_destroyed_beyond_it() {
+    data_directories_are_taken_up("0.3.0", 5).await;
+}
+
+/// The other half of the test above: without it, a fixture whose writes are all in RocksDB's log would pass too.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_power_failure_of_0_3_0_left_acknowledged_writes_only_in_the_journal() {
+    let dir = unpack("0.3.0", "power-failure");
+    std::fs::remove_file(dir.path().join("m1/db/JOURNAL")).expect("0.3.0 has a journal");
+    let left = Left::taken_up(dir).await;
+    let (last, _) = left.expected.named("variable").last().expect("variables were written");
+    assert_eq!(left.cluster.run(&["var", "get", last], b"").status.code(), Some(4), "{last} is not found");
+}
+
+async fn data_directories_are_taken_up(release: &str, at_least: usize) {
+    let files = std::fs::read_dir(fixtures(release))
+        .expect("the fixtures")
+        .map(|it| it.expect("an entry").file_name());
     let names = files.filter_map(|it| Some(it.to_str()?.strip_suffix(".tar.gz")?.to_owned()));
     let names: BTreeSet<String> = names.filter(|it| it != "backup").collect();
-    assert!(names.len() > 20, "{names:?}");
+    assert!(names.len() >= at_least, "{names:?}");
     let told = futures_util::stream::iter(names).map(async |name| {
-        let dir = unpack(&name);
+        let dir = unpack(release, &name);
         // One that fails stops none of the others.
         let why = AssertUnwindSafe(is_brought_to_its_end(dir)).catch_unwind().await.err()?;
         let why = why.downcast::<String>().map_or_else(|_| "it panicked".to_owned(), |it| *it);
@@ -239,15 +302,25 @@ fn said(args: &[&str]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_of_0_2_0_is_read_and_a_cluster_goes_on_from_it() {
-    let dir = unpack("backup");
+    backup_is_restored("0.2.0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_0_3_0_is_read_and_a_cluster_goes_on_from_it() {
+    backup_is_restored("0.3.0").await;
+}
+
+async fn backup_is_restored(release: &str) {
+    let dir = unpack(release, "backup");
     let file = |name: &str| dir.path().join(name).display().to_string();
     for name in ["backup.sealed", "backup.key"] {
-        std::fs::copy(fixtures().join(name), file(name)).expect("a copy");
+        std::fs::copy(fixtures(release).join(name), file(name)).expect("a copy");
         // A working copy does not remember who may read it.
         let private = std::os::unix::fs::PermissionsExt::from_mode(0o600);
         std::fs::set_permissions(file(name), private).expect("it is ours");
     }
-    let checked = std::fs::read_to_string(fixtures().join("backup.check")).expect("what 0.2.0 said");
+    let checked =
+        std::fs::read_to_string(fixtures(release).join("backup.check")).expect("what the release printed");
     assert_eq!(said(&["backup", "--check", &file("backup.sealed")]), checked);
     let (sealed, data) = (file("backup.sealed"), file("m1"));
     said(&[
