@@ -18,16 +18,25 @@ impl Drop for Running {
 }
 
 /// Cargo builds examples beside the tests.
-fn example() -> PathBuf {
+fn example(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("this test");
-    test.ancestors().nth(2).expect("the directory of the profile").join("examples/minimal")
+    test.ancestors().nth(2).expect("the directory of the profile").join("examples").join(name)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_plugin_in_one_file_keeps_the_contract() {
+    keeps_the_contract("minimal").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_example_of_0_3_0_keeps_the_contract_unchanged() {
+    keeps_the_contract("minimal-0-3-0").await;
+}
+
+async fn keeps_the_contract(program: &str) {
     let dir = tempfile::TempDir::new().expect("a directory");
     let start = |arguments: &[&str]| {
-        let mut command = Command::new(example());
+        let mut command = Command::new(example(program));
         command.args(arguments).env("INFRAKIT_PLUGINS_DIR", dir.path());
         command
     };
