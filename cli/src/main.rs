@@ -1,6 +1,8 @@
 //! `infrakit`: the manager, the plugins and the client commands, in one binary.
 
 mod commands;
+#[cfg(all(test, feature = "default"))]
+mod compatibility;
 mod complete;
 mod contexts;
 mod escape;

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod disk;
+mod golden;
 mod history;
 mod linear;
 mod machines;
@@ -14,6 +15,7 @@ mod remote;
 
 pub use cluster::{Cluster, Options, group};
 pub use disk::{Disk, Mood};
+pub use golden::check_golden;
 pub use history::{Call, History};
 pub use linear::{Kind, Operation, is_linearizable, unexplained};
 pub use machines::Machines;

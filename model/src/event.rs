@@ -132,11 +132,15 @@ kinds! {
 }
 
 impl Kind {
+    /// One kind for each name.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let verbs = [Verb::Accept(Revision(0)), Verb::Release, Verb::Destroy, Verb::Pause, Verb::Resume];
+        KINDS.iter().copied().chain(verbs.map(Kind::Object))
+    }
+
     /// The kind with this name; none if only a newer program knows it.
     pub fn named(name: &str) -> Option<Self> {
-        let verbs = [Verb::Accept(Revision(0)), Verb::Release, Verb::Destroy, Verb::Pause, Verb::Resume];
-        let mut all = KINDS.iter().copied().chain(verbs.map(Kind::Object));
-        all.find(|kind| kind.as_str() == name)
+        Self::all().find(|kind| kind.as_str() == name)
     }
 }
 

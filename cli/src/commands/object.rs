@@ -144,6 +144,15 @@ fn command(name: &PluginName, offered: &[Offered]) -> Command {
     })
 }
 
+/// Every verb of every interface as a command, named `INTERFACE VERB`.
+#[cfg(all(test, feature = "default"))]
+pub(crate) fn verbs() -> impl Iterator<Item = (String, Command)> {
+    INTERFACES.iter().flat_map(|(interface, verbs)| {
+        let interface = interface.split('/').next().unwrap_or_default();
+        verbs.iter().map(move |it| (format!("{interface} {}", it.name), (it.args)(Command::new(it.name))))
+    })
+}
+
 /// The interfaces that an object answers to: the base object is a dot, or nothing.
 fn interfaces<'a>(hello: &'a Hello, subtype: &'a str) -> impl Iterator<Item = &'a str> {
     let is_it = move |object: &String| object == subtype || subtype.is_empty() && object == ".";

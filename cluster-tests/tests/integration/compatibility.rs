@@ -1,3 +1,8 @@
 //! What earlier releases stored and offered keeps working.
 
+mod deployment;
+mod json_keys;
+mod legacy_api;
+mod names;
 mod old_data;
+mod upgrade;
