@@ -3,6 +3,7 @@
 #![allow(clippy::print_stdout)]
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -70,6 +71,9 @@ struct Args {
     /// Of these moments, take one in so many
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     every: u64,
+    /// Of these moments, take so many, evenly spaced
+    #[arg(long, value_name = "N", requires = "sweep", conflicts_with = "every")]
+    moments: Option<NonZeroU64>,
 }
 
 fn main() -> ExitCode {
@@ -104,10 +108,11 @@ fn main() -> ExitCode {
                 tell_violations(seed, &plan, &violations);
                 return ExitCode::FAILURE;
             }
-            // Anywhere within the first stretch, so that many sweeps together see them all.
-            let from = rand::random_range(0..args.every);
-            let chosen: Vec<Moment> =
-                moments.iter().skip(from as usize).step_by(args.every as usize).copied().collect();
+            let every = args.moments.map_or(args.every, |wanted| (moments.len() as u64 / wanted).max(1));
+            let most = args.moments.map_or(usize::MAX, |wanted| wanted.get() as usize);
+            // The seed chooses the offset, so that sweeps of many seeds together cover all moments.
+            let chosen = moments.iter().skip((seed % every) as usize).step_by(every as usize);
+            let chosen: Vec<Moment> = chosen.take(most).copied().collect();
             println!("seed {seed}: a death at {} of {} moments", chosen.len(), moments.len());
             run_all(chosen.len() as u64, args.jobs, until, |at| {
                 (seed, Plan { dies_at: Some(chosen[at as usize]), ..plan })

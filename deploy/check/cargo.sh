@@ -1,0 +1,49 @@
+# shellcheck shell=bash
+# Builds and runs the Rust tests. Sourced by deploy/test, after lib.sh.
+
+# Every command selects the same packages and features, or cargo would compile the libraries again. A failpoint does nothing
+# until a test names it.
+WORKSPACE=(--locked --workspace --features infrakit-sim/failpoints)
+
+PATH=$PATH:${cache:?}/bin
+
+# Installs a cargo subcommand into the cache unless it is on the PATH. conda-forge's build saves minutes where micromamba exists.
+need_cargo_tool() { # name, version on conda-forge, version to compile (which the oldest supported Rust must build)
+    if command -v "$1" >/dev/null; then return 0; fi
+    say "installing $1 into $cache/bin"
+    mkdir -p "$cache/bin"
+    if command -v micromamba >/dev/null \
+        && micromamba create --quiet --yes --prefix "$cache/conda-$1" --channel conda-forge "$1=$2" >/dev/null; then
+        ln -sf "$cache/conda-$1/bin/$1" "$cache/bin/$1"
+    else
+        cargo install --locked --quiet --debug --root "$cache" --target-dir "$cache/tools" "$1@$3"
+        rm -rf "$cache/tools"
+    fi
+}
+
+# Builds the tests and the programs that they start.
+build_tests() {
+    need_cargo_tool cargo-nextest 0.9.132 0.9.128
+    cargo build "${WORKSPACE[@]}" --bins --tests --examples
+    export INFRAKIT_BIN=$CARGO_TARGET_DIR/debug/infrakit
+}
+
+# The nextest filter for the `#[ignore]`d tests of a suite: those in its crate, and the cluster tests with its name in theirs.
+ignored_tests_of() {
+    local filter="package(infrakit-cluster-tests) & test(/::$1[_:]/)"
+    # nextest refuses a filter that matches no package.
+    if compgen -G "plugins/*/$1" >/dev/null; then filter="($filter) | package(/-$1\$/)"; fi
+    echo "$filter"
+}
+
+run_ignored_tests() { # suite
+    cargo nextest run "${WORKSPACE[@]}" --run-ignored only --filterset "$(ignored_tests_of "$1")"
+}
+
+# Fails if an ignored test belongs to none of these suites, and would therefore never run.
+check_ignored_tests_belong_to() { # suites
+    local filter='all()' suite orphans
+    for suite in "$@"; do filter+=" - ($(ignored_tests_of "$suite"))"; done
+    orphans=$(cargo nextest list "${WORKSPACE[@]}" --cargo-quiet --run-ignored only --filterset "$filter")
+    [ -z "$orphans" ] || fail "no suite runs these ignored tests: $orphans" "add a suite to deploy/check/providers.sh"
+}

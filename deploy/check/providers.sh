@@ -1,0 +1,94 @@
+# shellcheck shell=bash
+# The suites that need a real provider. Sourced by deploy/test.
+#
+# To add one: list it in PROVIDERS, write suite_NAME, and mark its tests `#[ignore]`. See ignored_tests_of in cargo.sh.
+
+# shellcheck disable=SC2034 # deploy/test reads it.
+PROVIDERS=(docker terraform qemu libvirt swarm zookeeper incus vagrant)
+
+need_docker() {
+    if [ ! -S /var/run/docker.sock ] || ! docker version >/dev/null 2>&1; then skip "no Docker engine answers"; fi
+}
+
+# Containers that act as machines are built with debootstrap.
+need_machine_images() {
+    need_docker
+    if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then skip "building machine images needs root and apt"; fi
+    install_packages debootstrap
+}
+
+need_qemu() { # further programs
+    local programs=("qemu-system-$(uname -m)" qemu-img "$@") system=qemu-system-x86 release=
+    if ! type "${programs[@]}" >/dev/null 2>&1 && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
+        say "installing QEMU and libvirt"
+        [ "$(uname -m)" = x86_64 ] || system=qemu-system-arm
+        # qemu-img must match the emulator. On a disposable CI machine, a newer one is downgraded.
+        [ -z "${CI:-}" ] || release=/$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
+        apt-get update -qq
+        DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends ${CI:+--allow-downgrades} \
+            "$system" "qemu-utils$release" libvirt-daemon libvirt-daemon-driver-qemu >/dev/null
+    fi
+    type "${programs[@]}" >/dev/null 2>&1 || skip "needs ${programs[*]}"
+}
+
+suite_docker() {
+    need_docker
+    install_packages busybox-static
+    local root tool
+    root=$(mktemp -d)
+    mkdir -p "$root/bin" "$root/tmp" "$root/var/lib"
+    cp "$(command -v busybox)" "$root/bin/busybox"
+    for tool in sh sleep cat echo mkdir touch httpd wc; do ln -s busybox "$root/bin/$tool"; done
+    tar -C "$root" -c . \
+        | docker import --change 'CMD ["/bin/sh","-c","trap exit TERM; sleep 86400 & wait"]' - infrakit-test:busybox >/dev/null
+    rm -rf "$root"
+    run_ignored_tests docker
+}
+
+suite_terraform() {
+    command -v terraform >/dev/null || skip "terraform is not installed"
+    run_ignored_tests terraform
+}
+
+suite_qemu() {
+    need_qemu
+    run_ignored_tests qemu
+}
+
+suite_libvirt() {
+    need_qemu libvirtd
+    run_ignored_tests libvirt
+}
+
+suite_swarm() {
+    need_machine_images
+    deploy/machine-image infrakit-test:node iptables busybox-static docker.io
+    run_ignored_tests swarm
+}
+
+suite_zookeeper() {
+    need_machine_images
+    deploy/machine-image infrakit-test:zookeeper zookeeperd
+    run_ignored_tests zookeeper
+    trap 'deploy/zookeeper-demo --stop' EXIT
+    deploy/zookeeper-demo >/dev/null
+}
+
+suite_incus() {
+    need_machine_images
+    trap 'deploy/incus-lab --stop' EXIT
+    local code=0
+    INFRAKIT_TEST_INCUS=$(deploy/incus-lab) || code=$?
+    [ $code != 69 ] || skip "Incus does not run in a container on this machine"
+    [ $code = 0 ] || return $code
+    export INFRAKIT_TEST_INCUS
+    run_ignored_tests incus
+}
+
+suite_vagrant() {
+    need_machine_images
+    install_packages vagrant openssh-client
+    export INFRAKIT_TEST_VAGRANT=infrakit-test:vagrant
+    deploy/vagrant-image "$INFRAKIT_TEST_VAGRANT"
+    run_ignored_tests vagrant
+}
