@@ -112,7 +112,7 @@ impl Backup {
 
     pub fn decode(bytes: Bytes) -> Result<Self, BadBackup> {
         let read = pb::Backup::decode(bytes).map_err(|error| BadBackup::Corrupt(error.to_string()))?;
-        let head = from_head(&read.head.unwrap_or_default())?;
+        let head = readable(from_head(&read.head.unwrap_or_default())?)?;
         Self::read(head, &read.state)
     }
 
@@ -124,18 +124,19 @@ impl Backup {
 
     /// The encrypted form, for a file.
     pub fn seal(&self, key: &Key) -> Vec<u8> {
-        let head = head(&self.head).encode_to_vec();
-        let mut whole = BytesMut::from(MAGIC);
-        whole.extend_from_slice(&(head.len() as u32).to_le_bytes());
-        whole.extend_from_slice(&head);
-        let nonce: [u8; NONCE] = rand::random();
-        let state = codec::encode_snapshot(&self.state, &self.events);
-        let sealed = XChaCha20Poly1305::new(key.expose().into())
-            .encrypt(&XNonce::from(nonce), Payload { msg: &state, aad: &whole })
-            .expect("a state is shorter than 256 GiB");
-        whole.extend_from_slice(&nonce);
-        whole.extend_from_slice(&sealed);
-        whole.to_vec()
+        seal(&self.head, &codec::encode_snapshot(&self.state, &self.events), key)
+    }
+
+    /// Turns the plain form that a manager sent into the encrypted form. The state is checked if this program can read its
+    /// level, and is otherwise stored as it is: a scheduled backup must keep working when the managers are upgraded first.
+    pub fn seal_encoded(bytes: Bytes, key: &Key) -> Result<(Head, Vec<u8>), BadBackup> {
+        let read = pb::Backup::decode(bytes).map_err(|error| BadBackup::Corrupt(error.to_string()))?;
+        let head = from_head(&read.head.unwrap_or_default())?;
+        if let Ok(head) = readable(head.clone()) {
+            Self::read(head, &read.state)?;
+        }
+        let file = seal(&head, &read.state, key);
+        Ok((head, file))
     }
 
     /// Decrypts what [`Backup::seal`] has written; any change is detected.
@@ -157,6 +158,29 @@ impl Head {
     }
 }
 
+fn seal(about: &Head, state: &[u8], key: &Key) -> Vec<u8> {
+    let head = head(about).encode_to_vec();
+    let mut whole = BytesMut::from(MAGIC);
+    whole.extend_from_slice(&(head.len() as u32).to_le_bytes());
+    whole.extend_from_slice(&head);
+    let nonce: [u8; NONCE] = rand::random();
+    let sealed = XChaCha20Poly1305::new(key.expose().into())
+        .encrypt(&XNonce::from(nonce), Payload { msg: state, aad: &whole })
+        .expect("a state is shorter than 256 GiB");
+    whole.extend_from_slice(&nonce);
+    whole.extend_from_slice(&sealed);
+    whole.to_vec()
+}
+
+/// Fails if the state that follows this head has a feature level that this program does not know.
+fn readable(head: Head) -> Result<Head, BadBackup> {
+    if head.level > model::command::LEVEL {
+        Err(BadBackup::Newer { program: head.program })
+    } else {
+        Ok(head)
+    }
+}
+
 /// The head of a file, and where it ends.
 fn split(file: &[u8]) -> Result<(Head, usize), BadBackup> {
     let rest = file.strip_prefix(MAGIC).ok_or(BadBackup::Foreign)?;
@@ -164,7 +188,7 @@ fn split(file: &[u8]) -> Result<(Head, usize), BadBackup> {
     let length = u32::from_le_bytes(*length) as usize;
     let head = rest.get(..length).ok_or(BadBackup::Short)?;
     let head = pb::BackupHead::decode(head).map_err(|error| BadBackup::Corrupt(error.to_string()))?;
-    Ok((from_head(&head)?, MAGIC.len() + 4 + length))
+    Ok((readable(from_head(&head)?)?, MAGIC.len() + 4 + length))
 }
 
 fn head(it: &Head) -> pb::BackupHead {
@@ -182,7 +206,7 @@ fn head(it: &Head) -> pb::BackupHead {
 }
 
 fn from_head(it: &pb::BackupHead) -> Result<Head, BadBackup> {
-    if it.version != VERSION || it.level > model::command::LEVEL {
+    if it.version != VERSION {
         return Err(BadBackup::Newer { program: it.program.clone() });
     }
     let last = it.last.unwrap_or_default();
@@ -244,6 +268,24 @@ mod tests {
             assert!(Backup::open(&changed, &key).is_err(), "byte {at}");
             assert!(Backup::open(&file[..at], &key).is_err(), "cut at {at}");
         }
+    }
+
+    #[test]
+    fn a_received_backup_is_stored_whole_even_if_its_level_is_newer() {
+        let (mut whole, key) = (backup(), Key::draw());
+        let (head, file) = Backup::seal_encoded(whole.encode(), &key).expect("it is valid");
+        assert_eq!((&head, Backup::open(&file, &key).as_ref()), (&whole.head, Ok(&whole)));
+
+        let unreadable = |about: &Head| {
+            Bytes::from(
+                pb::Backup { head: Some(super::head(about)), state: vec![0xff; 9].into() }.encode_to_vec(),
+            )
+        };
+        assert!(matches!(Backup::seal_encoded(unreadable(&whole.head), &key), Err(BadBackup::Corrupt(_))));
+        whole.head.level += 1;
+        let (_, file) = Backup::seal_encoded(unreadable(&whole.head), &key).expect("it is not decoded");
+        assert_eq!(file.len(), seal(&whole.head, &[0xff; 9], &key).len());
+        assert!(matches!(Backup::open(&file, &key), Err(BadBackup::Newer { .. })));
     }
 
     #[test]

@@ -62,12 +62,12 @@ pub(crate) async fn run(args: BackupArgs, global: &Global) -> Result<u8, Failure
     while let Some(chunk) = chunks.next().await {
         bytes.extend(chunk.map_err(api::Error::from)?.data);
     }
-    let backup = Backup::decode(bytes.into())
+    let (head, sealed) = Backup::seal_encoded(bytes.into(), &key)
         .map_err(|error| Failure::new("the managers sent an invalid backup").cause(error.to_string()))?;
-    save(&file, &backup.seal(&key)).map_err(|error| {
+    save(&file, &sealed).map_err(|error| {
         Failure::new(format!("{} cannot be written", file.display())).cause(error.to_string())
     })?;
-    show(&backup.head, global)
+    show(&head, global)
 }
 
 pub(super) fn read(file: &Path, key_file: Option<PathBuf>) -> Result<Backup, Failure> {
