@@ -4,6 +4,7 @@
 //! the waits and conditions of a group and the name of one event.
 
 use prost::Message;
+use tonic::Status;
 
 use crate::error::{Code, Error};
 use crate::proto as pb;
@@ -92,6 +93,18 @@ pub fn event(mut event: pb::Event) -> Result<proto::Event, Error> {
         event.kind = "ClusterFounded".into();
     }
     transcode(event)
+}
+
+/// A failure as 0.2.0 reported it, with the path of a rejected property in the cause of each objection.
+pub fn failure(status: Status) -> Status {
+    let mut error = Error::from(status.clone());
+    if error.objections.is_empty() {
+        return status;
+    }
+    for objection in error.objections.iter_mut().filter(|it| !it.path.is_empty()) {
+        objection.cause = format!("{}: {}", std::mem::take(&mut objection.path), objection.cause);
+    }
+    error.into()
 }
 
 #[cfg(test)]

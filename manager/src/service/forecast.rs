@@ -156,8 +156,16 @@ fn summary_of(before: &State, after: &State, item: &Declaration) -> String {
 }
 
 const NOOP: &str = "Noop";
+/// How the summary starts if the spec is unchanged and the group still has work to do.
+const RESUMING: &str = "Resuming open calls";
+const HEALING: &str = "No change of the spec";
 
-/// InfraKit's words for what a commit does (plugin-protocol §9.3).
+/// The summary as 0.2.0 wrote it: `Noop` whenever the spec is unchanged. Its clients compare with that word.
+pub(super) fn legacy_summary(summary: &str) -> &str {
+    if summary.starts_with(RESUMING) || summary.starts_with(HEALING) { NOOP } else { summary }
+}
+
+/// InfraKit's words for what a commit does.
 fn summary(before: Option<&GroupSpec>, after: &GroupSpec, outdated: usize) -> String {
     let Some(before) = before else { return format!("Managing {} instances", after.allocation.count()) };
     if before == after {
@@ -217,11 +225,7 @@ fn healing(actions: &[pb::PlannedAction]) -> String {
         .filter(|(count, _)| *count > 0)
         .map(|(count, word)| format!("{word} {count}"))
         .collect();
-    if parts.is_empty() {
-        "Resuming open calls".into()
-    } else {
-        format!("No change of the spec; {}", parts.join(", "))
-    }
+    if parts.is_empty() { RESUMING.into() } else { format!("{HEALING}; {}", parts.join(", ")) }
 }
 
 fn planned_action(step: &Step) -> pb::PlannedAction {

@@ -2,7 +2,6 @@
 
 use std::pin::Pin;
 
-use api::Error;
 use api::legacy::proto::manager_server::Manager;
 use api::legacy::{self, proto as old, transcode};
 use api::proto::access_server::Access;
@@ -11,10 +10,15 @@ use api::proto::groups_server::Groups;
 use api::proto::nodes_server::Nodes;
 use api::proto::secrets_server::Secrets;
 use api::proto::variables_server::Variables;
+use api::{Error, proto as pb};
 use futures_util::{Stream, StreamExt};
+use model::GroupId;
+use model::state::Lifecycle;
+use raft::Published;
 use tonic::{Request, Response, Status};
 
-use super::{Answered, Service};
+use super::forecast::legacy_summary;
+use super::{Answered, PATIENCE, Service};
 
 type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -26,12 +30,30 @@ fn each<New: 'static, Old: 'static>(
 }
 
 /// `Groups::describe`, always with the slots: in 0.2.0, only a watch honoured `brief`.
-async fn describe(
-    service: &Service,
-    mut request: Request<api::proto::GroupRequest>,
-) -> Answered<api::proto::Group> {
+async fn describe(service: &Service, mut request: Request<pb::GroupRequest>) -> Answered<pb::Group> {
     request.get_mut().brief = false;
     Groups::describe(service, request).await
+}
+
+/// `Groups::free`, and a wait until the group is gone, as it was on return in 0.2.0. Today its open calls are settled first.
+async fn free(service: &Service, request: Request<pb::GroupRequest>) -> Answered<pb::Done> {
+    let id = GroupId::new(&request.get_ref().group);
+    let done = Groups::free(service, request).await?;
+    let is_gone =
+        |it: &Published| it.state.group(&id).is_none_or(|group| group.lifecycle != Lifecycle::Releasing);
+    // The release is committed, so the call has succeeded even if a plugin takes longer.
+    let _ = tokio::time::timeout(PATIENCE, service.replica.watch_declared().wait_for(is_gone)).await;
+    Ok(done)
+}
+
+/// `Cluster::status` without its own forwarding, which uses a route that a leader on 0.2.0 lacks.
+async fn status(service: &Service, _: Request<pb::StatusRequest>) -> Answered<pb::ClusterStatus> {
+    Ok(Response::new(service.cluster_status().await?))
+}
+
+fn plan_reply(mut reply: pb::PlanReply) -> Result<old::PlanReply, Error> {
+    reply.planned.iter_mut().for_each(|it| it.summary = legacy_summary(&it.summary).to_owned());
+    transcode(reply)
 }
 
 /// Implements each method by its successor, and a conversion of the successor's reply. The request keeps its metadata and
@@ -47,7 +69,7 @@ macro_rules! adapt {
             $(async fn $method(&self, request: Request<$request>) -> Answered<$reply> {
                 let (metadata, extensions, message) = request.into_parts();
                 let request = Request::from_parts(metadata, extensions, transcode(message)?);
-                let reply = $successor(self, request).await?.into_inner();
+                let reply = $successor(self, request).await.map_err(legacy::failure)?.into_inner();
                 Ok(Response::new($convert(reply)?))
             })*
         }
@@ -56,16 +78,16 @@ macro_rules! adapt {
 
 adapt! {
     commit(old::CommitRequest) -> old::CommitReply = Groups::commit, transcode;
-    plan(old::CommitRequest) -> old::PlanReply = Groups::plan, transcode;
+    plan(old::CommitRequest) -> old::PlanReply = Groups::plan, plan_reply;
     scale(old::ScaleRequest) -> old::CommitReply = Groups::scale, transcode;
-    free(old::GroupRequest) -> old::Done = Groups::free, transcode;
+    free(old::GroupRequest) -> old::Done = free, transcode;
     destroy(old::GroupRequest) -> old::Done = Groups::destroy, transcode;
     settle(old::SettleRequest) -> old::Done = Groups::resolve, transcode;
     list_groups(old::ListRequest) -> old::GroupList = Groups::list, legacy::group_list;
     describe_group(old::GroupRequest) -> old::Group = describe, legacy::group;
     inspect_group(old::GroupRequest) -> old::Spec = Groups::inspect, transcode;
     watch_group(old::GroupRequest) -> Replies<old::Group> = Groups::watch, each(legacy::group);
-    status(old::StatusRequest) -> old::ClusterStatus = Cluster::status, legacy::status;
+    status(old::StatusRequest) -> old::ClusterStatus = status, legacy::status;
     events(old::EventsRequest) -> Replies<old::Event> = Cluster::events, each(legacy::event);
     backup(old::BackupRequest) -> Replies<old::BackupChunk> = Cluster::backup, each(transcode);
     stand(old::StandRequest) -> old::StandReply = Nodes::set_role, transcode;

@@ -41,10 +41,10 @@ fn named(group: &str) -> old::GroupRequest {
     old::GroupRequest { group: group.into(), ..Default::default() }
 }
 
-async fn until_gone(manager: &mut Manager) {
-    let is_gone =
-        async || reply(manager.list_groups(old::ListRequest {}).await).groups.is_empty().then_some(());
-    until("the group is gone", is_gone).await;
+fn with_flavor(mut request: old::CommitRequest, plugin: &str, properties: &str) -> old::CommitRequest {
+    let flavor = old::Part { plugin: plugin.into(), properties: properties.into() };
+    request.items[0].spec.as_mut().expect("a spec").flavor = Some(flavor);
+    request
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,10 +69,10 @@ async fn a_client_of_0_2_0_manages_groups() {
     assert_eq!(error_code(manager.settle(settle).await), Code::Conflict, "the slot is not in doubt");
 
     reply(manager.destroy(named("web")).await);
-    until_gone(&mut manager).await;
-    let mut stuck = old::CommitRequest { allow_missing_plugins: true, ..web(1) };
-    stuck.items[0].spec.as_mut().and_then(|it| it.flavor.as_mut()).expect("a flavor").plugin =
-        "absent".into();
+    let is_gone =
+        async || reply(manager.list_groups(old::ListRequest {}).await).groups.is_empty().then_some(());
+    until("the group is gone", is_gone).await;
+    let stuck = old::CommitRequest { allow_missing_plugins: true, ..with_flavor(web(1), "absent", "{}") };
     reply(manager.commit(stuck).await);
     until("the list and the status show what it waits for", async || {
         let listed = reply(manager.list_groups(old::ListRequest {}).await).groups;
@@ -80,8 +80,26 @@ async fn a_client_of_0_2_0_manages_groups() {
         (!listed[0].waiting.is_empty() && !in_status[0].waiting.is_empty()).then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn plans_objections_and_free_mean_what_they_meant_in_0_2_0() {
+    let cluster = Cluster::of(3).await;
+    let mut manager = connect(&cluster, &cluster.log_in(Role::Operator, "ann").await).await;
+    let rejected = with_flavor(web(1), "vanilla", r#"{"Init": 7}"#);
+    let error = api::Error::from(manager.commit(rejected).await.expect_err("Init is a list"));
+    assert!(error.objections[0].cause.starts_with("Init: "), "{error:?}");
+
+    cluster.fault("provision", "refuse");
+    reply(manager.commit(web(1)).await);
+    let heals = async || reply(manager.plan(web(1)).await).planned.pop().filter(|it| !it.actions.is_empty());
+    assert_eq!(until("the plan has the missing member", heals).await.summary, "Noop");
+
+    cluster.fault("provision", "slow 2s");
+    let is_creating = |it: &api::proto::Group| it.slots.iter().any(|slot| slot.state == "Creating");
+    until("a call is open", async || cluster.describe("web").await.filter(is_creating)).await;
     reply(manager.free(named("web")).await);
-    until_gone(&mut manager).await;
+    assert_eq!(reply(manager.list_groups(old::ListRequest {}).await).groups, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,7 +137,7 @@ async fn a_client_of_0_2_0_logs_in_and_has_the_rights_of_its_role() {
     let token = JoinToken::draw(Fingerprint::of(&Vec::new().into()));
     let id = token.id().as_str().to_owned();
     let create = old::CreateTokenRequest { id: id.clone(), role: "viewer".into(), ..Default::default() };
-    reply(admin.create_token(create).await);
+    let authority = Fingerprint::of(&reply(admin.create_token(create).await).authority.into());
     assert!(
         reply(admin.list_tokens(old::ListTokensRequest {}).await)
             .tokens
@@ -133,7 +151,11 @@ async fn a_client_of_0_2_0_logs_in_and_has_the_rights_of_its_role() {
         name: "bob".into(),
         csr: key.der().to_vec(),
     };
-    let granted = reply(admin.login(login).await);
+    let no_certificate = tls::newcomer(authority).expect("a fingerprint");
+    let channel = over_the_network(&cluster.address(1), no_certificate).await.expect("a connection");
+    let mut anonymous = ManagerClient::new(channel);
+    assert_eq!(error_code(anonymous.status(old::StatusRequest {}).await), Code::Forbidden);
+    let granted = reply(anonymous.login(login).await);
     let mut viewer = connect(&cluster, &key.granted(granted.certificate, granted.trusted)).await;
     assert_eq!(reply(viewer.status(old::StatusRequest {}).await).nodes.len(), 3);
     assert_eq!(error_code(viewer.commit(web(1)).await), Code::Forbidden);
@@ -152,7 +174,8 @@ async fn a_client_of_0_2_0_logs_in_and_has_the_rights_of_its_role() {
     );
 
     reply(admin.revoke_token(old::RevokeTokenRequest { id, ..Default::default() }).await);
-    until("the viewer is refused", async || viewer.status(old::StatusRequest {}).await.err()).await;
+    let mut refusal = async || viewer.status(old::StatusRequest {}).await.err().map(api::Error::from);
+    until("the viewer is refused", async || refusal().await.filter(|it| it.code == Code::Forbidden)).await;
     assert_eq!(reply(admin.get_authority(old::GetAuthorityRequest {}).await).trusted.len(), 1);
     reply(admin.rotate_authority(old::RotateAuthorityRequest::default()).await);
     let events = async || String::from_utf8(cluster.run(&["events"], b"").stdout).ok();
