@@ -193,13 +193,13 @@ impl Attack {
                 && self.cluster.is_running(i)
                 && self.cluster.manager_mut(i).ended().is_some()
             {
+                let log = self.cluster.manager(i).log();
                 self.cluster.kill(i);
                 let expected = self.removed == Some(i)
                     || self.off_by_days.contains(&i)
                     || std::mem::take(&mut self.bad_disks[i]);
                 if !expected {
-                    let log = self.cluster.manager(i).log();
-                    let last: Vec<&str> = log.lines().rev().take(3).collect();
+                    let last: Vec<&str> = log.lines().rev().take(10).collect();
                     self.violations.push(format!("m{} ended by itself: {}", i + 1, last.join("; ")));
                 }
                 if self.removed == Some(i) {
