@@ -49,21 +49,26 @@ need_rust() {
         || fail "Rust $have is too old; $want or newer is needed" "run 'rustup update'"
 }
 
+# Tells cargo where the RocksDB library is, or will be. ROCKSDB_STATIC stays unset, so that the library is needed only for the
+# final link. The directory holds only a static library, so the result is the same.
+locate_rocksdb() { # optimisation
+    cd "$top"
+    cargo fetch --locked --quiet
+    local manifest
+    manifest=$(cargo metadata --locked --format-version 1 2>/dev/null | python3 -c '
+import json, sys
+print(next(p["manifest_path"] for p in json.load(sys.stdin)["packages"] if p["name"] == "librocksdb-sys"))')
+    rocksdb_source=$(dirname "$manifest")
+    export ROCKSDB_LIB_DIR=$cache/$(basename "$rocksdb_source")$1
+}
+
 # Builds RocksDB once, in a few large pieces: its headers are most of what a compiler reads, so two pieces for each
 # processor are compiled, of up to ninety files. What tests and the first run need is not optimised, which takes a quarter of
 # the time; releases are, but for what no write and no read of ours passes through.
 need_rocksdb() { # optimisation
     local level=${1:--O0}
-    cd "$top"
-    cargo fetch --locked --quiet
-    local manifest source version
-    manifest=$(cargo metadata --locked --format-version 1 2>/dev/null | python3 -c '
-import json, sys
-print(next(p["manifest_path"] for p in json.load(sys.stdin)["packages"] if p["name"] == "librocksdb-sys"))')
-    source=$(dirname "$manifest")
-    version=$(basename "$source")
-    local dir=$cache/$version$level
-    export ROCKSDB_LIB_DIR=$dir ROCKSDB_STATIC=1
+    locate_rocksdb "$level"
+    local source=$rocksdb_source dir=$ROCKSDB_LIB_DIR
     [ ! -f "$dir/librocksdb.a" ] || return 0
     say "building RocksDB once ($level), into $dir"
     note "this is C++ and takes minutes; it is reused by every later build"
