@@ -24,6 +24,7 @@ need_cargo_tool() { # name, version on conda-forge, version to compile (which th
 # Builds the tests and the programs that they start.
 build_tests() {
     need_cargo_tool cargo-nextest 0.9.132 0.9.128
+    export RUSTC_WORKSPACE_WRAPPER=${top:?}/deploy/check/rustc-wrapper
     cargo build "${WORKSPACE[@]}" --bins --tests --examples
     export INFRAKIT_BIN=$CARGO_TARGET_DIR/debug/infrakit
 }
