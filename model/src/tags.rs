@@ -25,6 +25,13 @@ pub const SLOT: &str = "infrakit.slot";
 /// The generation of that slot, for plugins that name instances after their slot.
 pub const GENERATION: &str = "infrakit.generation";
 
+/// `true` on an instance with an attachment that only one instance can have at a time, such as a block device. Its group
+/// destroys a member before it creates the successor.
+pub const EXCLUSIVE: &str = "infrakit.exclusive";
+
+/// The shared resources of a Terraform instance. A `@dedicated` one is exclusive.
+const ATTACH: &str = "infrakit.attach";
+
 /// The value of [`CONFIG_HASH`] on a manually created machine that is to be adopted (semantics §2.8).
 pub const BOOTSTRAP: &str = "bootstrap";
 
@@ -75,6 +82,11 @@ impl Packed {
     pub fn get(&self, key: &str) -> Option<&str> {
         let key = packed_key(key);
         str::from_utf8(self.pairs().find(|(it, _)| *it == key)?.1).ok()
+    }
+
+    /// Whether the instance has an exclusive attachment: see [`EXCLUSIVE`].
+    pub fn has_exclusive_attachment(&self) -> bool {
+        self.get(EXCLUSIVE) == Some("true") || self.get(ATTACH).is_some_and(|it| it.contains("_dedicated_"))
     }
 
     pub fn is_empty(&self) -> bool {

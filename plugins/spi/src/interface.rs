@@ -26,4 +26,6 @@ pub use schema::ID as SCHEMA;
 pub use stack::ID as STACK;
 pub use updatable::ID as UPDATABLE;
 
-pub use crate::powers::{CHANGES, FENCE, MAINTENANCE, RESTART, SOURCES, START, UPDATE};
+pub use crate::powers::{
+    CHANGES, FENCE, MAINTENANCE, OWN_LOGICAL_ID, RESTART, SOURCES, START, UPDATE, ZONES,
+};

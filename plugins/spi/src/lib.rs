@@ -129,8 +129,8 @@ pub use interface::flavor::{Flavors, Index, Source, Verdict};
 pub use interface::group::{Groups, Members};
 pub use interface::handshake::Hello;
 pub use interface::instance::{
-    Attachment, Follower, InstanceSpec, Instances, description_to_json, descriptions_from_json,
-    instance_spec_from_json, instance_spec_to_json,
+    Attachment, Follower, InstanceSpec, Instances, PartialListing, Placement, description_to_json,
+    descriptions_from_json, instance_spec_from_json, instance_spec_to_json,
 };
 pub use interface::l4::{HealthCheck, LoadBalancer, Route};
 pub use interface::metadata::{Metadata, Values};

@@ -30,6 +30,14 @@ pub const MAINTENANCE: &str = "Maintenance/0.1.0";
 /// An extension of flavor plugins: they tell which files and URLs their scripts are made from (`Flavor.Sources`).
 pub const SOURCES: &str = "Sources/0.1.0";
 
+/// An extension of instance plugins that create in several zones: they can list without the zones that are unreachable
+/// ([`Instances::describe_reachable`](crate::Instances::describe_reachable)), and follow a [`Placement`](crate::Placement).
+pub const ZONES: &str = "Zones/0.1.0";
+
+/// An extension of flavor plugins: `Flavor.Prepare` does not read the logical IDs of other members. It is then sent only the
+/// instance's own ID, so that the size of a request does not grow with the group.
+pub const OWN_LOGICAL_ID: &str = "OwnLogicalID/0.1.0";
+
 /// Prefix of an object of `Fence/0.1.0` in Hello with the listing lag of the plugin.
 const LISTS_WITHIN: &str = "lists-within=";
 /// The object of a plugin whose listings never prove that an instance was not created: class D.
@@ -68,6 +76,8 @@ pub(crate) struct Powers {
     pub(crate) updates: bool,
     pub(crate) maintains: bool,
     pub(crate) tells_sources: bool,
+    pub(crate) has_zones: bool,
+    pub(crate) needs_own_id_only: bool,
 }
 
 impl Powers {
@@ -81,6 +91,8 @@ impl Powers {
             UPDATE => self.updates,
             MAINTENANCE => self.maintains,
             SOURCES => self.tells_sources,
+            ZONES => self.has_zones,
+            OWN_LOGICAL_ID => self.needs_own_id_only,
             _ => false,
         }
     }
@@ -107,6 +119,8 @@ impl Powers {
             (UPDATE, flavors),
             (MAINTENANCE, flavors),
             (SOURCES, flavors),
+            (ZONES, instances),
+            (OWN_LOGICAL_ID, flavors),
         ];
         for (extension, of) in all {
             if self.has(extension) {

@@ -378,6 +378,7 @@ impl Flavors for Nodes {
                 spec.attachments.push(Attachment { id: it.id.clone(), kind: it.kind.clone() });
             }
         }
+        spec.share_attachments(allocation);
         Ok(spec)
     }
 

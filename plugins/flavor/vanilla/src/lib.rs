@@ -44,6 +44,7 @@ pub fn plugin(config: Config) -> Plugin {
         .with_flavor("", Arc::new(Vanilla { config, watch: Watch::default() }))
         .updating()
         .telling_sources()
+        .needing_own_id_only()
 }
 
 /// The options of the plugin: what its operator allows.
@@ -195,7 +196,7 @@ impl Flavors for Vanilla {
         &self,
         properties: &Opaque,
         mut spec: InstanceSpec,
-        _: &Allocation,
+        allocation: &Allocation,
         _: &Index,
     ) -> Result<InstanceSpec, Error> {
         let read = read(properties)?;
@@ -214,6 +215,7 @@ impl Flavors for Vanilla {
         spec.tags.extend(read.tags.unwrap_or_default());
         let attachments = read.attachments.unwrap_or_default().into_iter();
         spec.attachments.extend(attachments.map(|it| Attachment { id: it.id, kind: it.kind }));
+        spec.share_attachments(allocation);
         Ok(spec)
     }
 

@@ -6,18 +6,20 @@ mod follow;
 mod listing;
 mod splitter;
 mod state;
+mod zones;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use model::tags::{self, Tags};
-use model::{Description, InstanceId, LogicalId, Opaque};
+use model::{Allocation, Description, InstanceId, LogicalId, Opaque};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 pub(crate) use described::{Described, Shown};
 pub use follow::Follower;
+pub use zones::{PartialListing, Placement};
 
 use crate::bounds;
 use crate::call::Call;
@@ -68,6 +70,14 @@ impl InstanceSpec {
         call.token.as_ref().or_else(|| self.tags.get(tags::INTENT))
     }
 
+    /// For a flavor that gives all members the same attachments. In a group of several they are shared, so this tags them as not
+    /// exclusive, unless the tag `infrakit.exclusive` is set already.
+    pub fn share_attachments(&mut self, allocation: &Allocation) {
+        if !self.attachments.is_empty() && matches!(allocation, Allocation::Size(2..)) {
+            self.tags.entry(tags::EXCLUSIVE.to_owned()).or_insert_with(|| "false".to_owned());
+        }
+    }
+
     /// A name for the instance, which is always the same for a token: `instance-` and a number, as those of Docker's
     /// InfraKit. Without a token it is random.
     pub fn name(&self, call: &Call) -> InstanceId {
@@ -104,8 +114,9 @@ pub trait Instances: Send + Sync + 'static {
     /// Adds or replaces tags of an instance, and keeps the others. An unknown id is an error.
     async fn label(&self, instance: &InstanceId, labels: &Tags, call: &Call) -> Result<(), Error>;
 
-    /// Destroys an instance; one that does not exist counts as destroyed. `reason` is `terminate` or
-    /// `rolling_update`.
+    /// Destroys an instance; one that does not exist counts as destroyed. `reason` is `rolling_update` when the instance is
+    /// replaced, whether by a rollout, by healing or by an operator: keep the disks that its successor takes over. It is
+    /// `terminate` when the instance is removed for good.
     async fn destroy(&self, instance: &InstanceId, reason: &str, call: &Call) -> Result<(), Error>;
 
     /// Starts a stopped instance; a running one is left alone. Idempotent, and creates nothing. Only for
@@ -169,6 +180,12 @@ pub trait Instances: Send + Sync + 'static {
     /// holds. A reply without `Descriptions` is an error; null is an empty list.
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error>;
 
+    /// Like [`describe`](Self::describe), but a zone that cannot be listed is reported instead of failing the whole listing. Only
+    /// called on plugins that list `Zones/0.1.0`.
+    async fn describe_reachable(&self, tags: &Tags, properties: bool) -> Result<PartialListing, Error> {
+        Ok(PartialListing { instances: self.describe(tags, properties).await?, ..PartialListing::default() })
+    }
+
     /// What changed among all instances since the reply that had this cursor; since the beginning for an empty one. Whoever
     /// applies the replies has what [`describe`](Self::describe) lists. Only for plugins that list `Changes/0.1.0`, for
     /// which a [`Journal`](crate::Journal) does the work; callers use a [`Follower`].
@@ -218,9 +235,17 @@ impl Object for Served {
             "DescribeInstances" => {
                 let it: DescribeInstances = request.params()?;
                 let tags = it.tags.unwrap_or_default();
-                let found = self.0.describe(&tags, it.properties).await?;
-                let descriptions: Option<Vec<_>> = Some(found.iter().map(Shown::of).collect());
-                rpc::done(&Descriptions { r#type: it.r#type, descriptions })
+                let PartialListing { instances, unreachable } = match it.partial {
+                    true => self.0.describe_reachable(&tags, it.properties).await?,
+                    false => PartialListing {
+                        instances: self.0.describe(&tags, it.properties).await?,
+                        ..Default::default()
+                    },
+                };
+                let descriptions: Option<Vec<_>> = Some(instances.iter().map(Shown::of).collect());
+                let unreachable =
+                    unreachable.into_iter().map(|(zone, why)| (zone.to_string(), why)).collect();
+                rpc::done(&Descriptions { r#type: it.r#type, descriptions, unreachable })
             }
             "DescribeChanges" => {
                 let it: DescribeChanges = request.params()?;
@@ -244,7 +269,12 @@ impl Client {
         tags: &Tags,
         properties: bool,
     ) -> Result<Vec<Box<RawValue>>, Error> {
-        let params = DescribeInstances { r#type: subtype.to_owned(), tags: Some(tags.clone()), properties };
+        let params = DescribeInstances {
+            r#type: subtype.to_owned(),
+            tags: Some(tags.clone()),
+            properties,
+            partial: false,
+        };
         let reply: ReadDescriptions = self
             .call("Instance.DescribeInstances", &params, &Call::default())
             .await
@@ -398,6 +428,9 @@ struct DescribeInstances {
     r#type: String,
     tags: Option<BTreeMap<String, String>>,
     properties: bool,
+    /// Of the extension `Zones/0.1.0`: the caller accepts a listing without the unreachable zones.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    partial: bool,
 }
 
 #[derive(Serialize)]
@@ -405,6 +438,8 @@ struct DescribeInstances {
 struct Descriptions<D> {
     r#type: String,
     descriptions: Option<Vec<D>>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    unreachable: BTreeMap<String, String>,
 }
 
 /// A listing as it is read: null is an empty one, and none at all is not a listing.
@@ -413,6 +448,8 @@ struct Descriptions<D> {
 struct ReadDescriptions {
     #[serde(default, deserialize_with = "if_present")]
     descriptions: Option<Vec<Box<RawValue>>>,
+    #[serde(default, deserialize_with = "null_as_default")]
+    unreachable: BTreeMap<String, String>,
 }
 
 impl ReadDescriptions {

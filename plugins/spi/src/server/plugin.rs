@@ -161,6 +161,20 @@ impl Plugin {
         self
     }
 
+    /// The plugin lists without its unreachable zones when asked to, and follows placement hints (`Zones/0.1.0`).
+    #[must_use]
+    pub fn with_zones(mut self) -> Self {
+        self.powers.has_zones = true;
+        self
+    }
+
+    /// The flavor prepares an instance without the logical IDs of the other members (`OwnLogicalID/0.1.0`).
+    #[must_use]
+    pub fn needing_own_id_only(mut self) -> Self {
+        self.powers.needs_own_id_only = true;
+        self
+    }
+
     /// The plugin calls others, and promises what they allow: its class, its listing lag, and whether it starts and restarts
     /// instances are said by `promises` at each handshake.
     #[must_use]

@@ -1,17 +1,18 @@
 //! Lists all instances of a plugin again and again, and makes each listing from the one before.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use model::InstanceId;
 use model::observed::{Compressed, Item, Items};
 use model::tags::Tags;
+use model::{InstanceId, PluginName};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use super::splitter::Splitter;
 use super::{Changed, DescribeChanges, DescribeInstances, ReadDescriptions, listing};
+use crate::bounds;
 use crate::call::Call;
 use crate::client::Client;
 use crate::error::{Class, Error};
@@ -45,10 +46,32 @@ impl Follower {
     ///
     /// Those of the call; more than 300,000 instances or 256 MiB.
     pub async fn list(&mut self, client: &Client, subtype: &str) -> Result<Items, Error> {
+        Ok(self.list_zones(client, subtype, false).await?.0)
+    }
+
+    /// The same for a plugin with `Zones/0.1.0`: the instances of its reachable zones, and the other zones with their errors.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`list`](Self::list).
+    pub async fn list_reachable(
+        &mut self,
+        client: &Client,
+        subtype: &str,
+    ) -> Result<(Items, BTreeMap<PluginName, String>), Error> {
+        self.list_zones(client, subtype, true).await
+    }
+
+    async fn list_zones(
+        &mut self,
+        client: &Client,
+        subtype: &str,
+        partial: bool,
+    ) -> Result<(Items, BTreeMap<PluginName, String>), Error> {
         let mut reader = Reader::after(self);
-        let unread = match client.older() {
-            None => stream(client, subtype, &mut reader).await?,
-            Some(_) => Some(client.listed(subtype, &Tags::new(), true).await?),
+        let (unread, unreachable) = match client.older() {
+            None => stream(client, subtype, partial, &mut reader).await?,
+            Some(_) => (Some(client.listed(subtype, &Tags::new(), true).await?), BTreeMap::new()),
         };
         if let Some(items) = unread {
             reader = Reader::after(self);
@@ -65,7 +88,9 @@ impl Follower {
         }
         self.items.extend(items);
         (self.by_text, self.cursor) = (Arc::new(by_text), String::new());
-        Ok(self.items.clone())
+        let unreachable =
+            unreachable.into_iter().map(|(zone, why)| (PluginName::new(zone), bounds::shorten(why)));
+        Ok((self.items.clone(), unreachable.collect()))
     }
 
     /// The same of a plugin with `Changes/0.1.0`, which sends only what has changed.
@@ -142,12 +167,15 @@ fn too_many() -> String {
 }
 
 /// Gives the items of a listing to the reader as they arrive. Of a reply in an unusual form they are returned instead.
+/// Also returns the unreachable zones.
 async fn stream(
     client: &Client,
     subtype: &str,
+    partial: bool,
     reader: &mut Reader<'_>,
-) -> Result<Option<Vec<Box<RawValue>>>, Error> {
-    let asked = DescribeInstances { r#type: subtype.to_owned(), tags: Some(Tags::new()), properties: true };
+) -> Result<(Option<Vec<Box<RawValue>>>, BTreeMap<String, String>), Error> {
+    let asked =
+        DescribeInstances { r#type: subtype.to_owned(), tags: Some(Tags::new()), properties: true, partial };
     let mark = rand::random::<u64>().to_string();
     let mut splitter = Splitter::new(&mark);
     let each = |piece: &[u8]| splitter.push(piece, |item| reader.read(item));
@@ -155,8 +183,10 @@ async fn stream(
         wire::stream(&client.transport, "Instance.DescribeInstances", &asked, client.deadline, each).await;
     let rest =
         sent.map_err(Fault::from).and_then(|()| reply::read::<ReadDescriptions>(&splitter.rest().into()));
-    let items = rest.map_err(|fault| fault.into_error(Class::Internal))?.items()?;
-    Ok(items.first().is_none_or(|it| it.get() != mark).then_some(items))
+    let mut rest = rest.map_err(|fault| fault.into_error(Class::Internal))?;
+    let unreachable = std::mem::take(&mut rest.unreachable);
+    let items = rest.items()?;
+    Ok((items.first().is_none_or(|it| it.get() != mark).then_some(items), unreachable))
 }
 
 /// A whole listing while it is read.
