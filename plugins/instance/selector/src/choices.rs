@@ -1,5 +1,6 @@
 //! The instance plugins behind a selector: how they are called, and what their instances are called.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -9,11 +10,13 @@ use model::{Description, InstanceId, PluginName};
 use spi::{Call, Class, Directory, Error, Instances, LONGEST_TEXT, since_boot};
 
 use crate::options::Choice;
+use crate::outages::Outages;
 
 /// The choices of one selector, found in a plugin directory at each call.
 pub(crate) struct Choices {
     pub(crate) directory: Directory,
     pub(crate) all: Vec<Choice>,
+    pub(crate) outages: Arc<Outages>,
 }
 
 /// By when a call needs its answer, on the clock of [`since_boot`].
@@ -61,9 +64,28 @@ impl Choices {
             let tags = tags(choice);
             async move { self.reach(choice, within)?.0.describe(&tags, properties).await }
         };
+        self.all_or_error(join_all(self.all.iter().map(list)).await)
+    }
+
+    /// The listing of each choice, or its error. A choice that is known to be down fails quickly.
+    pub(crate) async fn listed_each(
+        &self,
+        tags: &Tags,
+        properties: bool,
+        within: Duration,
+    ) -> Vec<Result<Vec<Description>, Error>> {
+        let list = |choice: &Choice| {
+            let (plugin, tags) = (self.reach(choice, within), tags.clone());
+            async move { plugin?.0.describe(&tags, properties).await }
+        };
+        join_all(self.all.iter().map(|choice| self.outages.list(&choice.name, list(choice)))).await
+    }
+
+    /// The listings of all choices, or one error with the causes of those that failed.
+    pub(crate) fn all_or_error<T>(&self, results: Vec<Result<T, Error>>) -> Result<Vec<T>, Error> {
         let (mut listed, mut failed) = (Vec::new(), Vec::new());
-        for (choice, instances) in self.all.iter().zip(join_all(self.all.iter().map(list)).await) {
-            match instances {
+        for (choice, result) in self.all.iter().zip(results) {
+            match result {
                 Ok(instances) => listed.push(instances),
                 Err(error) => failed.push((&choice.name, error)),
             }

@@ -1,13 +1,14 @@
 //! Instance plugins over other instance plugins: `spread` puts as many instances in each, `weighted` gives each its share, and
 //! `tiered` takes the first that accepts them.
 //!
-//! They take the properties and options of the selectors of Docker's InfraKit (instance-plugins §2.21). An instance is called
+//! They take the properties and options of the selectors of Docker's InfraKit. An instance is called
 //! `CHOICE::ID`, and an id without its choice is found, too.
 
 mod choices;
 mod doubts;
 mod events;
 mod options;
+mod outages;
 mod place;
 mod promises;
 mod properties;
@@ -50,6 +51,11 @@ pub const KIND: Kind = Kind {
             summary: "those of them that get no new instances, as NAME;NAME",
             variable: None,
         },
+        KindOption {
+            key: options::PLACEMENT,
+            summary: "flexible: a slot moves to another choice when its own has no capacity; strict: it waits [default: flexible]",
+            variable: None,
+        },
     ],
     schema: Schema::of::<properties::Written>("1.0.0"),
     make: |setup| {
@@ -66,21 +72,27 @@ pub fn plugin(
     options: &BTreeMap<String, String>,
 ) -> Result<Plugin, String> {
     let rules = options::read(name, options).map_err(|problems| problems.join("; "))?;
+    let is_strict = options::is_strict(options)?;
     let behind = rules.iter().flat_map(|(_, choices)| choices).map(|it| it.name.clone()).collect();
     let has_tiers = rules.iter().any(|(rule, _)| *rule == Rule::Tiered);
     let behind = Arc::new(Behind::new(directory.clone(), behind, has_tiers));
     let events = events::of(rules.iter().map(|(rule, _)| *rule));
-    let mut plugin =
-        Plugin::default().with_events(events.clone()).starting().restarting().promising(behind.clone());
+    let mut plugin = Plugin::default()
+        .with_events(events.clone())
+        .starting()
+        .restarting()
+        .with_zones()
+        .promising(behind.clone());
     for (rule, all) in rules {
         let selector = Selector {
             rule,
+            is_strict,
             behind: behind.clone(),
             doubts: Doubts::default(),
             counting: tokio::sync::Mutex::default(),
             under_way: Mutex::new(vec![0; all.len()]),
             _following: events::follow(directory, rule, &all, &events),
-            choices: Choices { directory: directory.clone(), all },
+            choices: Choices { directory: directory.clone(), all, outages: Arc::default() },
         };
         plugin = plugin.with_instances(rule.name(), Arc::new(selector));
     }

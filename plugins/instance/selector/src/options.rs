@@ -49,6 +49,18 @@ impl Rule {
 /// The option with the choices that get no new instances.
 pub(crate) const CLOSED: &str = "closed";
 
+/// The option that says whether a slot may leave its choice.
+pub(crate) const PLACEMENT: &str = "placement";
+
+/// Whether a slot waits for its own choice, even when that choice has no capacity.
+pub(crate) fn is_strict(options: &BTreeMap<String, String>) -> Result<bool, String> {
+    match options.get(PLACEMENT).map(String::as_str) {
+        None | Some("flexible") => Ok(false),
+        Some("strict") => Ok(true),
+        Some(other) => Err(format!("{PLACEMENT}: `{other}` is unknown; give `flexible` or `strict`")),
+    }
+}
+
 /// The choices of each rule that is given, or everything that is wrong with the options; `own` is the name of the plugin.
 pub(crate) fn read(
     own: &str,

@@ -49,6 +49,16 @@ pub(crate) fn of_number(weights: &[u32], number: u64) -> Option<usize> {
     last
 }
 
+/// The choice of the instance with this number, after `detour` choices have had no capacity for it. The instances of a full choice
+/// are divided among the others. When all have been tried, it begins again with its own.
+pub(crate) fn after_detour(weights: &[u32], number: u64, detour: u32) -> Option<usize> {
+    let own = of_number(weights, number)?;
+    let others: Vec<usize> = (0..weights.len()).filter(|at| *at != own && weights[*at] > 0).collect();
+    let Some(step) = (detour as usize % (others.len() + 1)).checked_sub(1) else { return Some(own) };
+    let round = number / weights.iter().copied().map(u64::from).sum::<u64>();
+    Some(others[((round + step as u64) % others.len() as u64) as usize])
+}
+
 /// The choice that lacks most of its share, once there is one instance more than these; the first of several.
 pub(crate) fn neediest(weights: &[u32], counts: &[u64]) -> Option<usize> {
     let open = || (0..weights.len()).filter(|at| weights[*at] > 0);
@@ -107,6 +117,21 @@ mod tests {
             }
             assert_eq!(of_number(&weights, 0).is_none(), total == 0);
         }
+    }
+
+    #[test]
+    fn detours_try_every_open_choice_once_and_divide_the_overflow() {
+        let weights = [1, 1, 0, 1];
+        for number in 0..12 {
+            let mut tried: Vec<_> =
+                (0..3).filter_map(|detour| after_detour(&weights, number, detour)).collect();
+            assert_eq!(Some(tried[0]), of_number(&weights, number));
+            assert_eq!(Some(tried[0]), after_detour(&weights, number, 3));
+            tried.sort_unstable();
+            assert_eq!(tried, [0, 1, 3]);
+        }
+        assert_eq!([1, 4, 7, 10].map(|number| after_detour(&weights, number, 1)), [0, 3, 0, 3].map(Some));
+        assert_eq!(after_detour(&[1], 5, 2), Some(0));
     }
 
     #[test]

@@ -2,9 +2,10 @@
 
 use std::sync::MutexGuard;
 
+use model::ids::OF_CHOICE;
 use model::tags::{self, Tags};
-use model::{InstanceId, PluginName};
-use spi::{Call, Class, Error, InstanceSpec, Instances, since_boot};
+use model::{Description, InstanceId, PluginName};
+use spi::{Call, Class, Error, InstanceSpec, Instances, Placement, since_boot};
 
 use crate::choices::{Deadline, causes, id_of};
 use crate::options::{Choice, Rule};
@@ -17,9 +18,14 @@ struct Request<'a> {
     spec: &'a InstanceSpec,
     properties: ByChoice,
     token: Option<&'a str>,
+    /// None from callers that do not know `Zones/0.1.0`.
+    placement: Option<Placement>,
     call: &'a Call,
     deadline: Deadline,
 }
+
+/// What each choice lists for a token, in the order of the choices.
+type Lookups = Vec<Result<Vec<Description>, Error>>;
 
 /// The places to try, in order.
 struct Places<'a> {
@@ -45,11 +51,14 @@ impl Selector {
     }
 
     pub(crate) async fn create(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
+        let mut spec = spec.clone();
+        let placement = Placement::take_from(&mut spec.tags);
         let token = call.token.as_deref().or(spec.tags.get(tags::INTENT).map(String::as_str));
-        let properties = ByChoice::read(&spec.properties)?;
-        let request = Request { spec, properties, token, call, deadline: self.choices.deadline(call) };
+        let (properties, deadline) = (ByChoice::read(&spec.properties)?, self.choices.deadline(call));
+        let request = Request { spec: &spec, properties, token, placement, call, deadline };
+        let lookups = self.look_up_token(&request).await?;
         if let Some(token) = token
-            && let Some((choice, id)) = self.made_for(token, &request).await?
+            && let Some((choice, id)) = created_for(token, &lookups)
         {
             self.doubts.forget(token);
             let known = &self.choices.all[choice];
@@ -62,6 +71,14 @@ impl Selector {
         let places = self.places(&request).await?;
         let mut refused: Vec<(&PluginName, Error)> = Vec::new();
         for choice in places.order {
+            if let Some(Err(error)) = lookups.get(choice) {
+                // To the managers an unreachable zone is one without capacity: the slot may move to another one.
+                refused.push((
+                    &self.choices.all[choice].name,
+                    Error::new(Class::Exhausted, error.message.clone()),
+                ));
+                continue;
+            }
             // Noted before, so that it is known even if this call is cut off.
             let before = token.and_then(|token| self.doubts.may_have(token, choice, since_boot()));
             let created = self.create_in(choice, &request).await;
@@ -98,21 +115,17 @@ impl Selector {
         }
     }
 
-    /// The instance that an earlier call with this token has created. Every choice is asked, and must answer.
-    async fn made_for(
-        &self,
-        token: &str,
-        request: &Request<'_>,
-    ) -> Result<Option<(usize, InstanceId)>, Error> {
+    /// Asks every choice for the instance of the request's token. An unreachable choice fails the request, unless the request
+    /// cannot have gone there before: the placement fixes its choice, or it is a first attempt.
+    async fn look_up_token(&self, request: &Request<'_>) -> Result<Lookups, Error> {
+        let Some(token) = request.token else { return Ok(Vec::new()) };
         let wanted = Tags::from([(tags::INTENT.to_owned(), token.to_owned())]);
         let within = request.deadline.left()?.min(self.choices.directory.deadline() / 3);
+        if request.placement.as_ref().is_some_and(|it| !it.repeat || self.rule != Rule::Tiered) {
+            return Ok(self.choices.listed_each(&wanted, false, within).await);
+        }
         let listed = self.choices.listed(|_| wanted.clone(), false, within).await.map_err(not_created)?;
-        let mut made = listed
-            .into_iter()
-            .enumerate()
-            .flat_map(|(choice, instances)| instances.into_iter().map(move |instance| (choice, instance)));
-        let is_its = |tags: &Tags| tags.get(tags::INTENT).is_some_and(|it| it == token);
-        Ok(made.find(|(_, instance)| is_its(&instance.tags)).map(|(choice, instance)| (choice, instance.id)))
+        Ok(listed.into_iter().map(Ok).collect())
     }
 
     async fn places(&self, request: &Request<'_>) -> Result<Places<'_>, Error> {
@@ -124,6 +137,14 @@ impl Selector {
         if let Some(pinned) = id.and_then(|id| all.iter().position(|it| it.instances.contains(id))) {
             return fixed(Some(pinned).filter(open).into_iter().collect());
         }
+        let Placement { detour, position, previous, .. } = request.placement.clone().unwrap_or_default();
+        let previous = previous.as_deref().and_then(|id| id.split_once(OF_CHOICE));
+        // Closing a choice is how an operator moves its members elsewhere.
+        if let Some(same) =
+            previous.and_then(|(name, _)| all.iter().position(|it| it.name.as_str() == name)).filter(open)
+        {
+            return fixed(vec![same]);
+        }
         if self.rule == Rule::Tiered {
             let tiers: Vec<usize> = (0..all.len()).filter(open).collect();
             return fixed(match request.token {
@@ -131,8 +152,11 @@ impl Selector {
                 None => tiers,
             });
         }
-        if let Some(number) = place::number(request.spec, request.token) {
-            return fixed(place::of_number(&weights, number).into_iter().collect());
+        if let Some(number) = position.map(u64::from).or_else(|| place::number(request.spec, request.token)) {
+            let stays = self.is_strict || id.is_some() || !request.spec.attachments.is_empty();
+            return fixed(
+                place::after_detour(&weights, number, if stays { 0 } else { detour }).into_iter().collect(),
+            );
         }
         self.count(&weights, request).await
     }
@@ -176,6 +200,14 @@ impl Selector {
         let spec = InstanceSpec { properties, ..request.spec.clone() };
         plugin.provision(&spec, &call).await.map(|id| id_of(choice, &id))
     }
+}
+
+/// The instance that an earlier call with this token has created, and its choice.
+fn created_for(token: &str, lookups: &Lookups) -> Option<(usize, InstanceId)> {
+    let has_token = |it: &&Description| it.tags.get(tags::INTENT).is_some_and(|it| it == token);
+    let mut choices = lookups.iter().enumerate();
+    choices
+        .find_map(|(choice, listed)| Some((choice, listed.as_ref().ok()?.iter().find(has_token)?.id.clone())))
 }
 
 /// A listing that was needed first has failed.

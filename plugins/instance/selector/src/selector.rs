@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use model::ids::OF_CHOICE;
 use model::tags::Tags;
 use model::{Description, InstanceId, Opaque, Problem};
-use spi::{Call, Class, Error, InstanceSpec, Instances};
+use spi::{Call, Class, Error, InstanceSpec, Instances, PartialListing};
 use tokio::task::JoinSet;
 
 use crate::choices::{Choices, causes, id_of};
@@ -19,6 +19,8 @@ use crate::properties::ByChoice;
 /// One rule and its choices.
 pub(crate) struct Selector {
     pub(crate) rule: Rule,
+    /// A slot never moves to another choice.
+    pub(crate) is_strict: bool,
     pub(crate) choices: Choices,
     pub(crate) behind: Arc<Behind>,
     pub(crate) doubts: Doubts,
@@ -68,18 +70,24 @@ impl Selector {
 
 #[async_trait]
 impl Instances for Selector {
-    /// Asks each choice that gets new instances about its own properties, and reports all problems together.
+    /// Asks each choice that gets new instances about its own properties, and reports all problems together. A choice that
+    /// does not answer is skipped if another one accepts, so that groups can be changed during the outage of a zone.
     async fn validate(&self, properties: &Opaque) -> Result<(), Error> {
         let by_choice = ByChoice::read(properties)?;
         let within = self.choices.deadline(&Call::default()).left()?;
         let check = async |choice: &Choice| {
             let own = by_choice.of(&choice.name)?;
+            if let Some(error) = self.choices.outages.error_of(&choice.name) {
+                let quickly = self.choices.reach(choice, within / 10)?.0.validate(&own).await;
+                return quickly.map_err(|now| if now.class == Class::InvalidSpec { now } else { error });
+            }
             self.choices.reach(choice, within)?.0.validate(&own).await
         };
         let open: Vec<&Choice> = self.choices.all.iter().filter(|it| it.weight > 0).collect();
         let checked = join_all(open.iter().map(|choice| check(choice))).await;
         let failed = open.iter().zip(checked).filter_map(|(it, checked)| Some((&it.name, checked.err()?)));
         let failed: Vec<_> = failed.collect();
+        let is_accepted = failed.len() < open.len();
         let mut problems = by_choice.unknown(&self.choices.all);
         let mut said: Vec<String> = problems.iter().map(Problem::to_string).collect();
         let is_invalid =
@@ -95,6 +103,7 @@ impl Instances for Selector {
         match (said.is_empty(), is_invalid) {
             (true, _) => Ok(()),
             (false, true) => Err(Error { problems, ..Error::invalid(said.join("; ")) }),
+            (false, false) if is_accepted => Ok(()),
             // Perhaps they are valid: it is not known yet.
             (false, false) => Err(Error::new(Class::Unavailable, said.join("; "))),
         }
@@ -136,10 +145,27 @@ impl Instances for Selector {
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
         let within = self.choices.deadline(&Call::default()).left()?;
         let listed = self.choices.listed(|_| tags.clone(), properties, within).await?;
-        let named = |(choice, instances): (&Choice, Vec<Description>)| {
-            let name = |it: Description| Description { id: id_of(choice, &it.id), ..it };
-            instances.into_iter().map(name).collect::<Vec<_>>()
-        };
         Ok(self.choices.all.iter().zip(listed).flat_map(named).collect())
     }
+
+    async fn describe_reachable(&self, tags: &Tags, properties: bool) -> Result<PartialListing, Error> {
+        let within = self.choices.deadline(&Call::default()).left()?;
+        let listed = self.choices.listed_each(tags, properties, within).await;
+        if listed.iter().all(Result::is_err) {
+            return self.choices.all_or_error(listed).map(|_| PartialListing::default());
+        }
+        let mut listing = PartialListing::default();
+        for (choice, result) in self.choices.all.iter().zip(listed) {
+            match result {
+                Ok(instances) => listing.instances.extend(named((choice, instances))),
+                Err(error) => drop(listing.unreachable.insert(choice.name.clone(), error.message)),
+            }
+        }
+        Ok(listing)
+    }
+}
+
+/// The instances of a choice, with the ids that they have in the selector.
+fn named((choice, instances): (&Choice, Vec<Description>)) -> impl Iterator<Item = Description> {
+    instances.into_iter().map(move |it| Description { id: id_of(choice, &it.id), ..it })
 }

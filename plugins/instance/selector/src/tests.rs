@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use model::plugin::PluginClass;
 use model::tags::{self, Tags};
 use model::{InstanceId, Opaque};
-use spi::{Call, Class, Client, Directory, Epoch, Error, InstanceSpec, Instances, interface};
+use spi::{Call, Class, Client, Directory, Epoch, Error, InstanceSpec, Instances, Placement, interface};
 
 use crate::fake::{Fake, Fault};
 
@@ -55,6 +55,17 @@ impl Bed {
         let tags = [(tags::SLOT, slot.to_string()), (tags::INTENT, token.to_owned())];
         let spec = spec(tags.map(|(key, value)| (key.to_owned(), value)).into());
         self.selector().provision(&spec, &with(token)).await
+    }
+
+    /// The same with a placement. Returns the choice that got the instance.
+    async fn place(&self, slot: &str, placement: Placement) -> Result<String, Error> {
+        let token = format!("t-{slot}-{}", placement.detour);
+        let mut spec =
+            spec(Tags::from([(tags::SLOT.into(), slot.into()), (tags::INTENT.into(), token.clone())]));
+        spec.logical_id = slot.parse::<u32>().is_err().then(|| slot.into());
+        placement.add_to(&mut spec.tags);
+        let id = self.selector().provision(&spec, &with(&token)).await?;
+        Ok(id.as_str().split('/').next().unwrap_or_default().to_owned())
     }
 
     async fn destroy(&self, id: &InstanceId) -> Result<(), Error> {
@@ -179,6 +190,69 @@ async fn while_one_choice_hangs_nothing_is_created_twice_or_elsewhere() {
     assert_eq!(bed.fill(1, "t-1").await.expect("it is found").as_str(), "zone-b/compute::i-1");
     bed.fill(2, "t-2").await.expect("an instance");
     assert_eq!(bed.counts(), [0, 1, 1]);
+}
+
+#[tokio::test]
+async fn the_other_choices_are_listed_validated_and_filled_while_one_hangs() {
+    let bed = Bed::of(Default::default(), &[("spread", ALL)], Duration::from_secs(3));
+    bed.fill(0, "t-0").await.expect("an instance");
+    bed.fill(1, "t-1").await.expect("an instance");
+    bed.fakes[1].now().hangs = true;
+    let listed = async || {
+        let listing = spi::Follower::default().list_reachable(&bed.client(), "spread").await;
+        let (items, unreachable) = listing.expect("a partial listing");
+        (items.len(), unreachable.keys().map(ToString::to_string).collect::<Vec<_>>())
+    };
+    assert_eq!(listed().await, (1, vec!["zone-b/compute".to_owned()]));
+    bed.selector().validate(&Opaque::null()).await.expect("two choices accept it");
+    for repeat in [false, true] {
+        assert_eq!(bed.place("2", Placement { repeat, ..Placement::default() }).await, Ok("zone-c".into()));
+        let refused = bed.place("4", Placement { repeat, ..Placement::default() }).await;
+        assert_eq!(refused.expect_err("its choice is down").class, Class::Exhausted);
+    }
+    assert_eq!(bed.counts(), [1, 1, 1]);
+    bed.fakes[1].now().hangs = false;
+    let is_back = async { while listed().await != (3, Vec::new()) {} };
+    tokio::time::timeout(Duration::from_secs(30), is_back).await.expect("the choice is listed again");
+}
+
+#[tokio::test]
+async fn a_repeat_skips_no_unreachable_tier() {
+    let mut bed = Bed::new("tiered", ALL);
+    drop(bed.running.remove(0));
+    assert_eq!(bed.place("0", Placement::default()).await, Ok("zone-b".into()));
+    let repeated = bed.place("1", Placement { repeat: true, ..Placement::default() }).await;
+    assert_eq!(repeated.expect_err("it may be in the first tier").class, Class::Unavailable);
+    assert_eq!(bed.counts(), [0, 1, 0]);
+}
+
+#[tokio::test]
+async fn only_a_numbered_slot_of_a_flexible_selector_takes_a_detour() {
+    let detour = Placement { detour: 1, position: None, ..Placement::default() };
+    for (placement, expected) in [("flexible", "zone-a"), ("strict", "zone-b")] {
+        let bed = Bed::of(
+            Default::default(),
+            &[("spread", ALL), ("placement", placement)],
+            Duration::from_secs(15),
+        );
+        assert_eq!(bed.place("1", detour.clone()).await, Ok(expected.into()));
+        assert_eq!(bed.place("db-1", detour.clone()).await, Ok("zone-b".into()));
+        assert!(bed.fakes[1].now().made.iter().all(|it| it.spec.tags.len() == 2), "the placement is no tag");
+    }
+}
+
+#[tokio::test]
+async fn logical_ids_are_spread_by_position_and_a_successor_stays_in_its_choice() {
+    let bed = Bed::new("spread", ALL);
+    for (position, zone) in (0..).zip(ZONES) {
+        let placement = Placement { position: Some(position), ..Placement::default() };
+        assert_eq!(bed.place(&format!("10.0.{position}.10"), placement).await, Ok(zone.into()));
+    }
+    let previous = Some("zone-c/compute::i-9".to_owned());
+    assert_eq!(
+        bed.place("db", Placement { position: Some(0), previous, ..Placement::default() }).await,
+        Ok("zone-c".into())
+    );
 }
 
 #[tokio::test]
