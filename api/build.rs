@@ -32,6 +32,17 @@ fn main() -> Result<(), Failed> {
             .message_attribute(&path, "#[derive(serde::Serialize, serde::Deserialize)]")
             .message_attribute(&path, "#[serde(rename_all = \"camelCase\", default, deny_unknown_fields)]");
     }
+    // The digest of a plan file covers its JSON. Fields added after 0.3.0 are left out when unset, so that older files stay valid.
+    for (field, is_unset) in [
+        ("min_size", "Option::is_none"),
+        ("max_size", "Option::is_none"),
+        ("keep_size", "std::ops::Not::not"),
+    ] {
+        build = build.field_attribute(
+            format!(".infrakit.v1.Spec.{field}"),
+            format!("#[serde(skip_serializing_if = {is_unset:?})]"),
+        );
+    }
     build.compile_fds(compiler.file_descriptor_set())?;
     compile_legacy(&directory.join("legacy"))
 }

@@ -37,7 +37,10 @@ pub fn spec(spec: &GroupSpec, revision: Revision) -> pb::Spec {
         plugin: part.plugin.at_major(major),
         properties: part.properties.as_json().to_owned(),
     };
+    let limits = spec.size_limits;
     let (size, logical_ids) = match &spec.allocation {
+        // Without a size, a manager of an earlier release refuses the request. With one, it would resize the group.
+        Allocation::Size(_) if limits.keeps_size && revision == Revision(0) => (None, Vec::new()),
         Allocation::Size(size) => (Some(*size), Vec::new()),
         Allocation::LogicalIds(ids) => (None, ids.iter().map(LogicalId::to_string).collect()),
     };
@@ -49,6 +52,9 @@ pub fn spec(spec: &GroupSpec, revision: Revision) -> pb::Spec {
     pb::Spec {
         id: spec.id.to_string(),
         size,
+        min_size: limits.min,
+        max_size: limits.max,
+        keep_size: limits.keeps_size,
         logical_ids,
         instance: Some(part(&spec.template.instance, spec.majors.instance)),
         flavor: Some(part(&spec.template.flavor, spec.majors.flavor)),
@@ -98,7 +104,9 @@ pub fn spec_from(spec: Option<pb::Spec>) -> Result<GroupSpec, Error> {
     let id = GroupId::check(&spec.id).map_err(|why| wrong(why.to_string()))?;
     let first = |errors: Vec<SpecError>| refused_spec(&spec.id, &errors[0]);
     let ids = spec.logical_ids.iter().map(LogicalId::new).collect();
-    let allocation = Allocation::new(spec.size, ids).map_err(first)?;
+    let size = spec.size.filter(|_| !spec.keep_size);
+    let (allocation, size_limits) =
+        Allocation::with_limits(size, ids, (spec.min_size, spec.max_size)).map_err(first)?;
     let part = |part: Option<pb::Part>, which: &str| {
         let part = part.ok_or_else(|| wrong(format!("group `{}` has no {which} plugin", spec.id)))?;
         let (plugin, major) = PluginName::with_major(&part.plugin).map_err(|why| wrong(why.to_string()))?;
@@ -156,7 +164,7 @@ pub fn spec_from(spec: Option<pb::Spec>) -> Result<GroupSpec, Error> {
     };
     let read =
         GroupSpec::new(id, allocation, Template { instance, flavor }, updating, healing).map_err(first)?;
-    Ok(GroupSpec { majors: Majors { instance: instance_major, flavor: flavor_major }, ..read })
+    Ok(GroupSpec { size_limits, majors: Majors { instance: instance_major, flavor: flavor_major }, ..read })
 }
 
 fn windows(spec: &pb::Spec) -> Result<Windows, Error> {
@@ -274,7 +282,7 @@ pub fn event(event: &Event) -> pb::Event {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::spec::Amount;
+    use model::spec::{Amount, SizeLimits};
 
     #[test]
     fn a_spec_comes_back_as_it_was_and_a_wrong_one_is_refused() {
@@ -285,6 +293,10 @@ mod tests {
                 let whole = GroupSpec {
                     id: "web".into(),
                     allocation: allocation.clone(),
+                    size_limits: SizeLimits {
+                        max: allocation.logical_ids().is_none().then_some(9),
+                        ..SizeLimits::default()
+                    },
                     template: Template { instance: part("file"), flavor: part("vanilla") },
                     majors: Majors { instance: Some(1), flavor: None },
                     updating: Updating {

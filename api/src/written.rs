@@ -74,10 +74,12 @@ pub fn written_spec(spec: pb::Spec) -> Value {
     if !spec.max_unhealthy.is_empty() {
         healing["MaxUnhealthy"] = amount(&spec.max_unhealthy);
     }
-    let allocation = match spec.size {
-        Some(size) => json!({ "Size": size }),
-        None => json!({ "LogicalIDs": spec.logical_ids }),
-    };
+    let sizes =
+        [("Size", spec.size.filter(|_| !spec.keep_size)), ("Min", spec.min_size), ("Max", spec.max_size)];
+    let mut allocation: Value = sizes.into_iter().filter_map(|(name, size)| Some((name, size?))).collect();
+    if allocation == json!({}) {
+        allocation = json!({ "LogicalIDs": spec.logical_ids });
+    }
     let mut value = json!({
         "kind": "group",
         "metadata": {"name": spec.id},

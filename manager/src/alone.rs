@@ -74,6 +74,7 @@ pub(crate) fn group(id: &str, size: u32, version: &str) -> GroupSpec {
             flavor: part("vanilla", "null".into()),
         },
         updating: Updating::default(),
+        size_limits: Default::default(),
         majors: Default::default(),
         healing: Default::default(),
     }
@@ -184,7 +185,7 @@ impl Alone {
         let is_well = |group: &GroupState| {
             let ready =
                 group.roster.values().filter_map(|it| it.occupied()).filter(|it| it.is_ready()).count();
-            ready == group.desired() && matches!(group.phase, model::Phase::Succeeded { .. })
+            ready == group.desired() && group.phase.is_complete()
         };
         self.until_group(id, &format!("`{id}` is as declared"), is_well).await;
     }

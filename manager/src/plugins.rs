@@ -2,6 +2,7 @@
 
 mod call;
 mod joining;
+mod listing;
 mod pace;
 mod resolve;
 mod tend;
@@ -20,13 +21,14 @@ use model::secret::redacted;
 use model::state::TemplateRecord;
 use model::{ClusterId, Description, GroupSpec, Health, InstanceId, Outcome, Part, PluginName, Template};
 use raft::Published;
-use spi::{Call, Class, Client, Directory, Flavors, Follower, Hello, Instances, interface};
+use spi::{Call, Class, Client, Directory, Flavors, Hello, Instances, interface};
 use tokio::sync::watch;
 
 use crate::lease::Lease;
 use crate::metrics::{self, Metrics};
 use crate::telemetry;
 use crate::world::{Listed, Rejection, Told, Upkeep, Work, World};
+use listing::Lister;
 use pace::Pace;
 
 /// Plugins found in a directory.
@@ -35,7 +37,7 @@ pub(crate) struct Plugins {
     known: Mutex<BTreeMap<String, PluginSession>>,
     streams: Mutex<BTreeMap<PluginName, Events>>,
     /// The latest listings.
-    followers: Mutex<BTreeMap<PluginName, Follower>>,
+    listers: Mutex<BTreeMap<PluginName, Lister>>,
     secrets: watch::Receiver<Published>,
     metrics: Metrics,
 }
@@ -60,7 +62,7 @@ impl Plugins {
             directory,
             known: Mutex::default(),
             streams: Mutex::default(),
-            followers: Mutex::default(),
+            listers: Mutex::default(),
             secrets,
             metrics,
         }
@@ -70,13 +72,13 @@ impl Plugins {
         self.known.lock().expect("nobody panics while holding the plugins")
     }
 
-    fn followers(&self) -> std::sync::MutexGuard<'_, BTreeMap<PluginName, Follower>> {
-        self.followers.lock().expect("nobody panics while holding the listings")
+    fn listers(&self) -> std::sync::MutexGuard<'_, BTreeMap<PluginName, Lister>> {
+        self.listers.lock().expect("nobody panics while holding the listings")
     }
 
     /// Frees the memory of the latest listings.
     pub(crate) fn forget_listings(&self) {
-        self.followers().clear();
+        self.listers().clear();
     }
 
     /// The plugin after a new handshake. Its connections are reused while its address is the same.
@@ -178,25 +180,41 @@ impl Plugins {
         if !known.hello.serves(interface::INSTANCE, plugin.subtype()) {
             return Err(known.hello.lacks(interface::INSTANCE, plugin.subtype()));
         }
-        let mut follower = self.followers().get(plugin).cloned().unwrap_or_default();
-        let by_changes = match known.hello.serves(interface::CHANGES, plugin.subtype()) {
-            true => Some(follower.catch_up(&known.client, plugin.subtype()).await),
-            false => None,
-        };
-        let items = match by_changes {
-            None | Some(Err(spi::Error { class: Class::Conflict, .. })) => {
-                follower.list(&known.client, plugin.subtype()).await
-            }
-            Some(items) => items,
-        };
-        self.followers().insert(plugin.clone(), follower);
-        let items = self.without_secrets(items.map_err(|error| error.message)?);
+        let mut lister = self.listers().get(plugin).cloned().unwrap_or_default();
+        let listed = lister.list(&known.client, &known.hello, plugin.subtype()).await;
+        self.listers().insert(plugin.clone(), lister);
+        let (items, unreachable) = listed.map_err(|error| error.message)?;
+        let items = self.without_secrets(items);
         let guarantees = Guarantees {
             class: known.hello.class(),
             lists_within: known.hello.lists_within(),
             restarts: known.hello.serves(interface::RESTART, plugin.subtype()),
         };
-        Ok(Listed { items, guarantees })
+        Ok(Listed { items, guarantees, unreachable })
+    }
+
+    /// Asks the flavor of a spec whether it accepts its properties for this allocation.
+    pub(crate) async fn validate_flavor(&self, spec: &GroupSpec) -> Option<Rejection> {
+        let flavor = &spec.template.flavor;
+        let validate = async {
+            let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
+            self.has_major(&flavor.plugin, spec.majors.flavor).await?;
+            let plugin = known.client.flavors(flavor.plugin.subtype());
+            let resolved = self.resolve(flavor)?;
+            let valid = plugin.validate(&resolved.part.properties, &spec.allocation).await;
+            valid.map_err(|error| resolved.clean(error))
+        };
+        validate.await.err().map(|error| rejection(flavor, true, error))
+    }
+}
+
+fn rejection(part: &Part, is_flavor: bool, error: spi::Error) -> Rejection {
+    Rejection {
+        flavor: is_flavor,
+        plugin: part.plugin.clone(),
+        absent: matches!(error.class, Class::Unavailable | Class::Unsure),
+        message: error.message,
+        problems: error.problems,
     }
 }
 
@@ -215,7 +233,7 @@ impl World for Plugins {
     }
 
     fn forget(&self, plugin: &PluginName) {
-        self.followers().remove(plugin);
+        self.listers().remove(plugin);
         self.streams.lock().expect("nobody panics while holding the streams").remove(plugin);
     }
 
@@ -322,21 +340,13 @@ impl World for Plugins {
         };
         match ask.await {
             Ok(verdict) => verdict,
-            // Unknown is not unhealthy (semantics §8.1, TestHealthError).
+            // Unknown is not unhealthy.
             Err(error) => spi::Verdict::new(Health::Unknown, format!("{}: {error}", flavor.plugin)),
         }
     }
 
     async fn validate(&self, spec: &GroupSpec) -> Vec<Rejection> {
-        let (flavor, instance) = (&spec.template.flavor, &spec.template.instance);
-        let by_flavor = async {
-            let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
-            self.has_major(&flavor.plugin, spec.majors.flavor).await?;
-            let plugin = known.client.flavors(flavor.plugin.subtype());
-            let resolved = self.resolve(flavor)?;
-            let valid = plugin.validate(&resolved.part.properties, &spec.allocation).await;
-            valid.map_err(|error| resolved.clean(error))
-        };
+        let instance = &spec.template.instance;
         let by_instance = async {
             let known = if spec.healing.start {
                 self.able(&instance.plugin, interface::INSTANCE, interface::START).await.map_err(|error| {
@@ -350,19 +360,12 @@ impl World for Plugins {
             let plugin = known.client.instances(instance.plugin.subtype());
             plugin.validate(&resolved.part.properties).await.map_err(|error| resolved.clean(error))
         };
-        let (by_instance, by_flavor) = tokio::join!(by_instance, by_flavor);
-        let rejection = |part: &Part, flavor: bool, result: Result<(), spi::Error>| {
-            result.err().map(|error| Rejection {
-                flavor,
-                plugin: part.plugin.clone(),
-                absent: matches!(error.class, Class::Unavailable | Class::Unsure),
-                message: error.message,
-                problems: error.problems,
-            })
-        };
-        rejection(instance, false, by_instance)
+        let (by_instance, by_flavor) = tokio::join!(by_instance, self.validate_flavor(spec));
+        by_instance
+            .err()
+            .map(|error| rejection(instance, false, error))
             .into_iter()
-            .chain(rejection(flavor, true, by_flavor))
+            .chain(by_flavor)
             .collect()
     }
 }

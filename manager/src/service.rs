@@ -14,6 +14,7 @@ mod mux;
 mod node;
 mod pages;
 mod rollout;
+mod scale;
 mod secret;
 mod strays;
 mod terraform;

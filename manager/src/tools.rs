@@ -131,6 +131,8 @@ fn request_id() -> Vec<u8> {
 
 /// The properties of a group, with all the fields that Docker's InfraKit writes.
 fn properties_of(spec: pb::Spec) -> Value {
+    // Its tools read the size from here, so it is written even if the spec has only limits.
+    let spec = pb::Spec { keep_size: false, ..spec };
     let mut properties = api::written_spec(spec)["properties"].take();
     let usual = serde_json::json!({
         "Allocation": {"Size": 0, "LogicalIDs": null},

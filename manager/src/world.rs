@@ -4,7 +4,9 @@
 #[cfg(test)]
 pub(crate) mod tabletop;
 
+use std::collections::BTreeMap;
 use std::future::Future;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -26,6 +28,8 @@ const DRAIN_PATIENCE: Duration = Duration::from_secs(60);
 pub struct Listed {
     pub items: Items,
     pub guarantees: Guarantees,
+    /// The zones that could not be listed, each with its error.
+    pub unreachable: BTreeMap<PluginName, String>,
 }
 
 /// Everything a plugin must be told to carry out one intent.
@@ -48,6 +52,10 @@ pub struct Work {
     pub refused_for: Duration,
     /// The whole group is being destroyed.
     pub group_ends: bool,
+    /// The instance that is destroyed gets a successor, which may need its disks.
+    pub is_replaced: bool,
+    /// The last instance of the slot, if the new one must be in the same zone.
+    pub previous: Option<InstanceId>,
     /// What becomes known beside the outcome.
     pub notes: Arc<Notes>,
     /// Asked right before every call that changes something.
@@ -61,10 +69,12 @@ pub struct Notes {
     pub not_drained: OnceLock<String>,
     /// The tags that the flavor prepared for what is made.
     pub prepared: OnceLock<Tags>,
+    /// The provider refused it for lack of capacity or quota.
+    pub lacks_capacity: AtomicBool,
 }
 
 impl Work {
-    /// Whether a member stays when its flavor refuses to drain it (decision 43). Where an operator asked for its end, by
+    /// Whether a member stays when its flavor refuses to drain it. Where an operator asked for its end, by
     /// a smaller size or the end of the group, it does not stay for ever, unless a quorum may depend on it in a group that goes on:
     /// managers run on it, or its flavor says that it `is_needed`.
     pub fn stays_undrained(&self, is_needed: bool) -> bool {

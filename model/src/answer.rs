@@ -6,6 +6,7 @@ use crate::access::{BadToken, TokenId};
 use crate::ids::{GroupId, InstanceId, IntentId, LogIndex, NodeId, Revision};
 use crate::rollout::NoSteer;
 use crate::secret::SecretName;
+use crate::spec::SizeLimits;
 use crate::terraform::StateName;
 
 /// What is answered when a command is applied.
@@ -69,6 +70,8 @@ pub enum Denial {
     Protected,
     /// So many members are ill that none is replaced for it, or this slot's was replaced too often.
     NoRemedy,
+    /// The target template is not proven yet, and has as many members as it may have until then.
+    TrialFull,
 }
 
 /// Why a command changed nothing.
@@ -89,6 +92,12 @@ pub enum Refusal {
     /// Size cannot become LogicalIDs or the reverse: no member could keep its place.
     OtherAllocation {
         group: GroupId,
+    },
+    /// The size violates `Allocation.Min` or `Allocation.Max`.
+    SizeOutOfRange {
+        group: GroupId,
+        size: u32,
+        limits: SizeLimits,
     },
     NameTaken {
         name: String,
@@ -218,6 +227,9 @@ impl fmt::Display for Refusal {
                 f,
                 "group `{group}` cannot change between Size and LogicalIDs: no member could keep its place"
             ),
+            Refusal::SizeOutOfRange { group, size, limits } => {
+                write!(f, "group `{group}`: {}", limits.violation(*size))
+            }
             Refusal::NameTaken { name } => write!(f, "the name `{name}` belongs to another manager"),
             Refusal::AddressTaken { address, name } => {
                 write!(f, "the address {address} belongs to manager `{name}`")
@@ -301,7 +313,8 @@ impl fmt::Display for Denial {
             Denial::Paused => "it is paused",
             Denial::NotReady => "its successor is not ready",
             Denial::Protected => "an operator protects the instance",
-            Denial::NoRemedy => "too many members are ill, or this one was replaced too often",
+            Denial::NoRemedy => "too many members are unhealthy, or this one was replaced too often",
+            Denial::TrialFull => "the new template is not proven yet",
         })
     }
 }

@@ -1,12 +1,11 @@
-//! Which slots of a group have to be looked at, so that a plan and a status cost what is going on, and not what is there.
+//! Selects the slots that a plan or a status has to inspect, so that their cost depends on the activity, not on the group's size.
 //!
-//! A slot *rests* when one ready instance holds it, nothing else is known of either, and it is not next in line to be replaced.
-//! All of one template that rest are alike, so they are counted. Every other slot that is taken is *awake*.
+//! A slot *rests* when one ready instance holds it, nothing else is recorded about either, and it is not next in line to be
+//! replaced. Resting slots of one template are alike, so they are only counted. Every other slot that is taken is *awake*.
 
-use crate::ids::Slot;
+use crate::ids::{OF_CHOICE, Slot};
 use crate::limits::LARGEST_BATCH;
 use crate::observed::Observed;
-use crate::rollout::Phase;
 use crate::spec::HealthGate;
 use crate::state::{GroupState, Member};
 
@@ -56,10 +55,9 @@ pub(crate) fn in_line(group: &GroupState) -> usize {
     (group.updated_at_once() + 1).min(LARGEST_BATCH)
 }
 
-/// Named members are not alike. A rollout with a gate keeps the answers of every member.
+/// A rollout with a health gate needs the health samples of all members.
 fn may_rest(group: &GroupState) -> bool {
-    let is_over = matches!(group.phase, Phase::Succeeded { .. } | Phase::RolledBack { .. });
-    group.spec.allocation.logical_ids().is_none() && (is_over || group.spec.updating.gate == HealthGate::Once)
+    group.phase.is_complete() || group.spec.updating.gate == HealthGate::Once
 }
 
 fn noted<'a>(group: &'a GroupState, observed: Option<&'a Observed>) -> Vec<&'a Slot> {
@@ -70,7 +68,14 @@ fn noted<'a>(group: &'a GroupState, observed: Option<&'a Observed>) -> Vec<&'a S
     }
     let mut noted: Vec<&Slot> = group.care.marks.keys().filter_map(|it| roster.slot_of(it)).collect();
     noted.extend(group.rollout.failed.iter().map(|(slot, _)| slot));
+    noted.extend(roster.unwanted());
+    if group.observes_new_members() {
+        noted.extend(roster.with_template(group.target).map(|(slot, _)| slot));
+    }
     if let Some(observed) = observed {
+        for zone in observed.views.values().flat_map(|view| view.unreachable.keys()) {
+            noted.extend(roster.with_id_prefix(format!("{zone}{OF_CHOICE}")));
+        }
         let stopped = observed.views.values().flat_map(|view| &view.not_running);
         let by_id = stopped.chain(observed.bounds.hosts.ids()).flat_map(|id| roster.with_id(id));
         let single = [&observed.leader_on, &observed.leading_member, &observed.restarting];
@@ -93,7 +98,7 @@ std::thread_local! {
     static EVERYBODY: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
 }
 
-/// The law of this module: whoever looks at every slot, and looks up all that is known of it, comes to the same.
+/// Asserts that inspecting every slot gives the same result as inspecting only the awake ones.
 #[cfg(test)]
 pub(crate) fn checked<T: PartialEq + std::fmt::Debug>(reckon: impl Fn() -> T) -> T {
     let usual = reckon();

@@ -60,6 +60,11 @@ impl FromIterator<(Machine, String)> for Hosts {
 }
 
 impl Bounds {
+    /// No limits, at this feature level.
+    pub fn at_level(level: u32) -> Self {
+        Self { level, ..Self::default() }
+    }
+
     /// How many more intents a group may open that has so many open: one in any case, whatever the others hold.
     pub fn open_for(&self, open: usize) -> usize {
         if self.level >= 2 && open == 0 { self.open.max(1) } else { self.open }

@@ -55,6 +55,13 @@ pub enum Change {
         key: ObjectKey,
         verb: Verb,
     },
+    /// Change the size of a group without a new revision.
+    Resize {
+        group: GroupId,
+        size: u32,
+        /// Refuse when the group is at another revision.
+        if_revision: Option<Revision>,
+    },
     /// What the reconciler of one object observed, and what it wants to do next.
     Report(Report),
     /// Store a variable, or a cluster setting.
@@ -231,6 +238,7 @@ impl Change {
             Change::Object { verb, .. } => verb.level(),
             Change::Report(report) => report.level(),
             Change::Declare { items } => items.iter().map(|item| item.spec.level()).max().unwrap_or(0),
+            Change::Resize { .. } => 3,
             Change::SetSecret { .. } | Change::RemoveSecret { .. } => 1,
             Change::Strays(_)
             | Change::Member(_)

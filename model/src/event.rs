@@ -91,6 +91,7 @@ kinds! {
     SecretSet,
     SecretRemoved,
     GroupCommitted,
+    GroupResized,
     GroupDestroyed,
     RolloutStarted,
     RolloutSucceeded,

@@ -49,6 +49,24 @@ pub enum Protection {
     Breaker,
     /// What is too large to be sent is not written.
     TooLarge,
+    /// A new member is ready only when a listing shows it running.
+    ListedRunning,
+    /// A bake or monitor period ends only with a fresh healthy answer.
+    FreshHealth,
+    /// A new member that disappears while it is monitored has failed.
+    VanishedFails,
+    /// A template becomes stable only after a member of it has run.
+    StableHasRun,
+    /// Healing and scale-up use the stable template while the target is not proven.
+    StableTemplate,
+    /// Committing the stable template again is a rollback.
+    ReturnIsRollback,
+    /// Plugins are told when an instance is replaced, whatever the cause.
+    ReplacedReason,
+    /// A member with an exclusive attachment is destroyed before its successor is created.
+    StopFirst,
+    /// Members whose logical IDs were removed are destroyed within `MaxUnavailable`.
+    RenameInTurn,
 }
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
@@ -72,6 +90,19 @@ pub const PROTECTIONS: [(&str, &[Protection]); 18] = [
     ("went-back", &[Protection::WentBack]),
     ("no-restore", &[Protection::NoRestore]),
     ("breaker", &[Protection::Breaker]),
+];
+
+/// The failpoints that only the simulation with ground truth notices.
+pub const OF_ROLLOUTS: [(&str, &[Protection]); 9] = [
+    ("listed-running", &[Protection::ListedRunning]),
+    ("fresh-health", &[Protection::FreshHealth]),
+    ("vanished-fails", &[Protection::VanishedFails]),
+    ("stable-has-run", &[Protection::StableHasRun]),
+    ("stable-template", &[Protection::StableTemplate]),
+    ("return-is-rollback", &[Protection::ReturnIsRollback]),
+    ("replaced-reason", &[Protection::ReplacedReason]),
+    ("stop-first", &[Protection::StopFirst]),
+    ("rename-in-turn", &[Protection::RenameInTurn]),
 ];
 
 /// Those that real processes can leave out, in the same way.

@@ -26,6 +26,17 @@ pub struct Intent {
     pub term: Term,
     /// When this attempt was admitted.
     pub since: Timestamp,
+    /// Since feature level 3.
+    pub placement: Placement,
+}
+
+/// What decides the zone of a new instance. It is fixed with the intent, so that every attempt goes to the same zone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Placement {
+    /// How many zones the slot skips because they had no capacity.
+    pub detour: u32,
+    /// The position of the slot in `LogicalIDs`, from 0.
+    pub position: Option<u32>,
 }
 
 /// What an intent is to do.
@@ -119,13 +130,10 @@ impl Reason {
         }
     }
 
-    /// The text on the wire (plugin-protocol §8.2).
+    /// The text on the wire. The protocol has two reasons: `terminate` lets a plugin delete the instance's disks, and
+    /// `rolling_update` tells it that a successor needs them.
     pub fn as_str(self) -> &'static str {
-        match self {
-            // Plugins of Docker's InfraKit know two reasons.
-            Reason::Terminate | Reason::Remediation => "terminate",
-            Reason::RollingUpdate => "rolling_update",
-        }
+        if self.replaces() { "rolling_update" } else { "terminate" }
     }
 }
 

@@ -144,3 +144,24 @@ pub const LARGEST_ROUND: usize = 64;
 
 /// How many slots a forecast looks at, in all its turns together: a large group is looked ahead less far.
 pub const MOST_FORETOLD: usize = 400_000;
+
+/// How old a healthy answer may be when a listing confirms the member. An older answer is requested again.
+pub const MAX_HEALTH_AGE: Millis = Millis::seconds(5);
+
+/// A member that recovered is checked every second until it has given this many healthy answers, so that a relapse is seen.
+pub const RECOVERY_CHECKS: u32 = 10;
+
+/// How long a member must stay healthy, at least, before its earlier failures stop counting as flapping.
+pub const MIN_FLAP_MEMORY: Millis = Millis::seconds(60);
+
+/// How long after a deliberate restart a plugin may still list the member as failed.
+pub const RESTART_GRACE: Millis = Millis::seconds(30);
+
+/// After this many refusals for lack of capacity, a slot tries another zone or gives up its surge. One refusal may be throttling.
+pub const CAPACITY_REFUSALS: u32 = 2;
+
+/// How many zones a slot tries before its member is replaced stop-first.
+pub const MAX_DETOURS: u32 = 3;
+
+/// How many destroyed groups the cluster remembers.
+pub const MAX_TOMBSTONES: usize = 1000;

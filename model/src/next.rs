@@ -55,6 +55,7 @@ impl Next<'_> {
             Wait::Rollout {
                 phase: Phase::Paused { .. },
                 cause: Some(Cause::Failures(_) | Cause::NoProgress),
+                ..
             } => format!("rollout abort {group}"),
             Wait::Rollout { .. } => format!("rollout resume {group}"),
             Wait::Canary { until: None, .. } => format!("rollout promote {group}"),
@@ -112,7 +113,8 @@ mod tests {
         let protected = |id: &str| next(&Wait::Protected { instance: id.into() });
         assert_eq!(protected("i-0").as_deref(), Some("infrakit instance unprotect i-0"));
         assert_eq!(protected("i; rm"), None, "a shell would read more than an id");
-        let paused = |cause| Wait::Rollout { phase: Phase::Paused { to: Revision(2) }, cause };
+        let paused =
+            |cause| Wait::Rollout { phase: Phase::Paused { to: Revision(2) }, cause, detail: String::new() };
         assert_eq!(next(&paused(Some(Cause::Failures(1)))).as_deref(), Some("infrakit rollout abort web"));
         assert_eq!(next(&paused(None)).as_deref(), Some("infrakit rollout resume web"));
     }

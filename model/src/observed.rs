@@ -16,7 +16,7 @@ use crate::time::Timestamp;
 
 pub use backoff::{Absence, Backoff, Trouble, Unsure};
 pub use compressed::Compressed;
-pub use health::{Health, HealthSample};
+pub use health::{Flaps, Health, HealthSample};
 pub use listing::{Description, InstanceState, Item, Items, Listing, ListingHistory, RunStatus};
 pub use view::{Scope, Seen, View};
 
@@ -36,6 +36,10 @@ pub struct Observed {
     pub views: BTreeMap<PluginName, Arc<View>>,
     /// Plugins that cannot be asked: since when and why.
     pub troubles: BTreeMap<PluginName, Trouble>,
+    /// A plugin with members whose first listing by this leader has not ended yet.
+    pub awaited_listing: Option<PluginName>,
+    /// When a zone was last listed again after an outage.
+    pub outage_ended_at: Timestamp,
     /// Answers of the flavor.
     pub health: BTreeMap<InstanceRef, HealthSample>,
     /// Who at rest was asked last how it is, and when.
@@ -86,6 +90,11 @@ impl Observed {
     /// An instance as its plugin lists it, if it does.
     pub fn seen(&self, instance: &InstanceRef) -> Option<&Seen> {
         self.views.get(&instance.plugin)?.seen.get(&instance.id)
+    }
+
+    /// Why the zone of an instance cannot be listed, if it cannot.
+    pub fn zone_trouble(&self, instance: &InstanceRef) -> Option<(&PluginName, &Trouble)> {
+        self.views.get(&instance.plugin)?.zone_trouble(&instance.id)
     }
 }
 

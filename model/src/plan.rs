@@ -2,9 +2,11 @@
 
 mod adopt;
 mod allocate;
+mod attachments;
 mod evidence;
 mod health;
 mod in_place;
+mod monitor;
 mod operator;
 mod planner;
 mod presence;
@@ -14,6 +16,7 @@ mod rollout;
 mod settle;
 mod steps;
 mod taken;
+mod trial;
 mod waiting;
 
 use planner::Planner;
@@ -29,44 +32,29 @@ pub use operator::{NoStray, Unasked, is_own_stray, operators_word, word_on_stray
 pub use steps::{Action, Plan};
 pub use waiting::{Anomaly, Wait};
 
-/// The next steps for a group, in order. Empty means the group is as desired.
+/// The next steps for a group, in order. An empty plan means that the group is as desired.
 ///
-/// Called again after every step, with whatever is then observed.
+/// The reconciler calls it again after every step, with the latest observations.
 pub fn plan(group: &GroupState, observed: &Observed, now: Timestamp) -> Plan {
-    let mut planner = Planner::open(group, observed, now);
+    let mut planner = Planner::new(group, observed, now);
     planner.report_strangers();
     planner.settle_intents();
     planner.check_members();
     if let Some(paused) = &group.paused {
         if group.lifecycle == Lifecycle::Managed {
-            // For the strays among them.
-            planner.take_in();
+            // A paused group adopts nothing, but still reports its strays.
+            planner.adopt_instances();
         }
         planner.plan.bound();
-        return planner.at_rest(paused);
+        return planner.into_paused_plan(paused);
     }
     match group.lifecycle {
         Lifecycle::PendingValidation => {
             let message = observed.unaccepted.clone();
             planner.plan.waits.push(Wait::Validation { message, was_accepted: false });
         }
-        Lifecycle::Managed => {
-            planner.take_in();
-            match &group.spec.allocation {
-                Allocation::Size(size) => planner.size(*size as usize),
-                Allocation::LogicalIds(ids) => planner.names(ids),
-            }
-            if observed.unaccepted.is_empty() {
-                planner.roll();
-                planner.update();
-                planner.remediate();
-            } else {
-                // Who goes now has no successor.
-                let message = observed.unaccepted.clone();
-                planner.plan.waits.insert(0, Wait::Validation { message, was_accepted: true });
-            }
-        }
-        Lifecycle::Destroying => planner.clear_out(),
+        Lifecycle::Managed => planner.manage(),
+        Lifecycle::Destroying => planner.destroy_all(),
         Lifecycle::Releasing => {
             planner.plan.finished = planner.open == 0 && planner.plan.outcomes.is_empty();
         }
@@ -74,17 +62,60 @@ pub fn plan(group: &GroupState, observed: &Observed, now: Timestamp) -> Plan {
     planner.patrol();
     let is_complete = || planner.present == group.desired() && !group.has_outdated();
     if observed.bounds.open == 0 && !is_complete() {
-        // Whoever makes room does not say so here.
+        // This group is not notified when another group closes an intent, so it polls.
         planner.wake(now + HEALTH_EVERY);
         planner.plan.waits.push(Wait::Others);
     }
-    // What one report carries is bounded too: the rest follows in the next.
+    // A report has a size limit. What does not fit follows in the next one.
     planner.plan.bound();
-    // Only new work is bounded: a repeat opens no intent, and must be possible however many are open.
+    // Only new work is limited: a repeat opens no intent, and must be possible however many are open.
     let repeats = planner.plan.actions.iter().take_while(|it| matches!(it, Action::Repeat { .. })).count();
     let most = if repeats >= LARGEST_BATCH { LARGEST_BATCH } else { repeats + planner.room };
     planner.plan.actions.truncate(most);
     planner.plan
+}
+
+impl Planner<'_> {
+    /// Adopts, scales, rolls out and heals, in this order.
+    fn manage(&mut self) {
+        self.adopt_instances();
+        let unnamed = match &self.group.spec.allocation {
+            Allocation::Size(size) => {
+                self.converge_size(*size as usize);
+                Vec::new()
+            }
+            Allocation::LogicalIds(_) => self.converge_logical_ids(),
+        };
+        self.check_attachments();
+        if !self.observed.unaccepted.is_empty() {
+            // A member that is destroyed now would get no successor.
+            let message = self.observed.unaccepted.clone();
+            self.plan.waits.insert(0, Wait::Validation { message, was_accepted: true });
+        } else if self.plan.stop_first.is_none() {
+            self.roll_out();
+            self.update();
+            self.remediate();
+            self.stop_for_failures();
+        }
+        self.postpone_blind_destroys();
+        if !unnamed.is_empty() {
+            // Their health decides how many of them may go, so the patrol checks them too.
+            self.running.extend(unnamed);
+            self.running.sort_by_key(|it| it.slot);
+        }
+    }
+
+    /// Before its first listing, a new leader does not know which members are missing or unreachable. It therefore cannot tell how
+    /// many others the group can spare.
+    fn postpone_blind_destroys(&mut self) {
+        let is_destroy = |it: &Action| matches!(it, Action::Destroy { .. });
+        if let Some(plugin) = self.observed.awaited_listing.clone()
+            && self.plan.actions.iter().any(is_destroy)
+        {
+            self.plan.actions.retain(|it| !is_destroy(it));
+            self.wait_once(Wait::Listing { plugin });
+        }
+    }
 }
 
 #[cfg(test)]

@@ -21,6 +21,9 @@ pub struct Care {
     /// When so many served again that ill members are seen to: whoever still seems ill then has its time once more, for it
     /// may get well with the others.
     pub calm_since: Timestamp,
+    /// How many members that are not ready are in unreachable zones. The breaker does not count them, so that the outage of one
+    /// zone does not stop healing in the others. Since feature level 3.
+    pub unreachable: u32,
 }
 
 /// What is said of one member.

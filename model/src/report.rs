@@ -14,6 +14,9 @@ pub struct Report {
     /// The revision the plan was made from. A claim or an adoption that was planned from another is
     /// denied: a commit in between may have changed what is wanted, and where.
     pub revision: Revision,
+    /// The group's size when the plan was made. A resize has no revision, and invalidates a plan in the same way. Since feature
+    /// level 3.
+    pub size: Option<u32>,
     /// In the order in which they are applied.
     pub facts: Vec<Fact>,
     pub claims: Vec<Claim>,
@@ -58,6 +61,10 @@ pub enum Fact {
     MembersKnown,
     /// Its members are machines of managers, and until now nobody could say for a while how they are.
     OutOfSight,
+    /// Whether listings show members with exclusive attachments.
+    StopFirst(bool),
+    /// How many members that are not ready are in unreachable zones.
+    Unreachable(u32),
     /// The group was being destroyed, and nothing of it is left.
     Emptied,
 }
@@ -65,15 +72,20 @@ pub enum Fact {
 /// What the leader finds out about a rollout.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Finding {
-    /// The new member of this generation did not become ready by its deadline, or turned unhealthy while it was watched.
+    /// The new member of this generation was not ready by its deadline, or became unhealthy or disappeared while it was monitored.
     Failed {
         slot: Slot,
         generation: Generation,
         /// What was said of it last.
         message: String,
     },
-    /// No member became ready for longer than the group allows.
-    NoProgress,
+    /// No member became ready within `ProgressDeadline`.
+    NoProgress {
+        /// What the rollout was waiting for, such as a provider's refusal.
+        message: String,
+    },
+    /// A member of the target template has passed the health gate, in a rollout without canaries.
+    TemplateProven,
     /// All canaries are there and healthy.
     CanariesHealthy,
     /// They were healthy for as long as they are watched.
@@ -98,19 +110,40 @@ pub struct Adoption {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Claim {
     /// An instance for an empty slot.
-    Provision { slot: Slot },
+    Provision { slot: Slot, creation: Creation },
     /// An instance that is to take the slot over from the one that holds it: start-first.
-    Replace { slot: Slot },
+    Replace { slot: Slot, creation: Creation },
     /// The end of an instance of the plugin of that template.
     Destroy { instance: InstanceId, slot: Option<Slot>, template: Revision, reason: Reason },
     /// A label for an instance of the target's plugin.
     Label { instance: InstanceId },
 }
 
+/// How a new instance is created. Anything but the default needs feature level 3.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Creation {
+    /// From the stable template, not the target.
+    pub stable: bool,
+    /// See [`Placement::detour`](crate::intent::Placement::detour).
+    pub detour: u32,
+}
+
+impl Claim {
+    /// An instance of the target template for an empty slot.
+    pub fn provision(slot: Slot) -> Self {
+        Claim::Provision { slot, creation: Creation::default() }
+    }
+
+    /// A successor of the target template.
+    pub fn replace(slot: Slot) -> Self {
+        Claim::Replace { slot, creation: Creation::default() }
+    }
+}
+
 impl Report {
     /// A report that says nothing yet.
     pub fn new(key: ObjectKey, revision: Revision, term: Term) -> Self {
-        Self { key, term, revision, facts: Vec::new(), claims: Vec::new(), repeats: Vec::new() }
+        Self { key, term, revision, size: None, facts: Vec::new(), claims: Vec::new(), repeats: Vec::new() }
     }
 
     #[must_use]
@@ -140,29 +173,16 @@ impl Report {
     pub fn outcomes(&self) -> impl Iterator<Item = (IntentId, &Outcome)> {
         self.facts.iter().filter_map(|fact| match fact {
             Fact::Outcome(intent, outcome) => Some((*intent, outcome)),
-            Fact::NotDrained { .. }
-            | Fact::Failed { .. }
-            | Fact::Started { .. }
-            | Fact::Restarted { .. }
-            | Fact::Drained { .. }
-            | Fact::Activated { .. }
-            | Fact::Updating { .. }
-            | Fact::Updated { .. }
-            | Fact::Gone { .. }
-            | Fact::Ready { .. }
-            | Fact::Unhealthy { .. }
-            | Fact::Adopted(_)
-            | Fact::AllReplaced(_)
-            | Fact::Rollout { .. }
-            | Fact::MembersKnown
-            | Fact::OutOfSight
-            | Fact::Emptied => None,
+            _ => None,
         })
     }
 
     /// The feature level whose programs know all of this.
     pub fn level(&self) -> u32 {
         let fact = |fact: &Fact| match fact {
+            Fact::StopFirst(_)
+            | Fact::Unreachable(_)
+            | Fact::Rollout { finding: Finding::TemplateProven, .. } => 3,
             Fact::Unhealthy { .. }
             | Fact::NotDrained { .. }
             | Fact::Failed { .. }
@@ -183,9 +203,20 @@ impl Report {
             | Fact::Emptied => 0,
         };
         let claim = |claim: &Claim| match claim {
+            Claim::Provision { creation, .. } | Claim::Replace { creation, .. }
+                if *creation != Creation::default() =>
+            {
+                3
+            }
             Claim::Replace { .. } | Claim::Destroy { reason: Reason::Remediation, .. } => 2,
             Claim::Provision { .. } | Claim::Destroy { .. } | Claim::Label { .. } => 0,
         };
-        self.facts.iter().map(fact).chain(self.claims.iter().map(claim)).max().unwrap_or(0)
+        self.facts
+            .iter()
+            .map(fact)
+            .chain(self.claims.iter().map(claim))
+            .chain(self.size.map(|_| 3))
+            .max()
+            .unwrap_or(0)
     }
 }

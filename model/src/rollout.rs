@@ -25,7 +25,7 @@ use crate::time::Timestamp;
 ///                         +-- no progress, and nothing is to be done --> Failed <-- no progress
 /// ```
 ///
-/// A commit with another template begins a new rollout from any of them.
+/// A commit with another template begins a new rollout from any phase. A commit with the stable template begins a rollback.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
     /// Members are being created, or replaced.
@@ -70,6 +70,15 @@ pub struct Rollout {
     pub forgiven: OrdSet<(Slot, Generation)>,
     /// When each new member became ready, where the group has a `Monitor`: it is watched from then on.
     pub ready_at: OrdMap<(Slot, Generation), Timestamp>,
+    /// The last template whose rollout succeeded with running members, as a key of the group's templates. This field and the
+    /// following ones are set since feature level 3.
+    pub stable_template: Option<Revision>,
+    /// A member of the target template has passed the health gate. Only counts in a rollout without canaries.
+    pub proven: bool,
+    /// How many of the slots that were added together with the target template are still empty.
+    pub growth: u32,
+    /// What a plugin reported about the cause, such as `quota exceeded`.
+    pub detail: String,
 }
 
 /// Why a rollout does not go on to its target.
@@ -143,9 +152,19 @@ impl fmt::Display for NoSteer {
 }
 
 impl Rollout {
-    /// One that begins now. What a rollback goes back to stays what it was.
-    pub(crate) fn begun(at: Timestamp, stable: Option<Revision>) -> Self {
-        Rollout { began: at, since: at, progressed: at, stable, ..Rollout::default() }
+    /// The rollout that begins at `at`. Only the stable revision and template carry over.
+    pub(crate) fn next(&self, at: Timestamp) -> Self {
+        let Rollout { stable, stable_template, .. } = *self;
+        Rollout { began: at, since: at, progressed: at, stable, stable_template, ..Rollout::default() }
+    }
+
+    /// Why it is paused, rolls back or has failed, as a sentence; empty if there is no cause.
+    pub fn explanation(&self) -> String {
+        match &self.cause {
+            None => String::new(),
+            Some(cause) if self.detail.is_empty() => cause.to_string(),
+            Some(cause) => format!("{cause}: {}", self.detail),
+        }
     }
 
     /// Whether it has done all that it may, and is paused for that alone.
@@ -177,6 +196,16 @@ impl Phase {
             | Phase::Failed { to } => to,
             Phase::Succeeded { at } | Phase::RolledBack { at } => at,
         }
+    }
+
+    /// Whether every member has reached the target template.
+    pub fn is_complete(self) -> bool {
+        matches!(self, Phase::Succeeded { .. } | Phase::RolledBack { .. })
+    }
+
+    /// Whether the rollout is replacing members with a new template, or watching canaries.
+    pub fn is_rolling_forward(self) -> bool {
+        matches!(self, Phase::Running { .. } | Phase::Baking { .. })
     }
 
     /// Whether it is over, one way or the other.
@@ -247,6 +276,11 @@ impl fmt::Display for Phase {
 }
 
 impl Cause {
+    /// Whether the rollout stopped because of the new template, not because of an operator.
+    pub fn is_failure(&self) -> bool {
+        matches!(self, Cause::Failures(_) | Cause::NoProgress)
+    }
+
     /// The code, for scripts.
     pub fn code(&self) -> &'static str {
         match self {

@@ -12,7 +12,7 @@ use crate::limits::{
 use crate::part::Part;
 use crate::time::Millis;
 
-pub use allocation::Allocation;
+pub use allocation::{Allocation, SizeLimits};
 pub use check::SpecError;
 pub use updating::{Amount, Canary, Disruption, HealthGate, OnFailure, Updating};
 pub(crate) use window::time_of_week;
@@ -34,6 +34,7 @@ impl Spec {
     /// The feature level whose programs know all of this.
     pub fn level(&self) -> u32 {
         match self {
+            Spec::Group(group) if group.size_limits != SizeLimits::default() => 3,
             Spec::Group(group) => {
                 let is_new = group.healing != Healing::default()
                     || group.majors != Majors::default()
@@ -110,6 +111,11 @@ impl Healing {
         self.max_unhealthy.map_or_else(|| (size / 5).max(ILL_AT_ONCE), |most| most.rounded_down(size).max(1))
     }
 
+    /// `MaxUnhealthy: 100%` turns the breaker off.
+    pub fn has_breaker(&self) -> bool {
+        self.max_unhealthy != Some(Amount::Percent(100))
+    }
+
     /// How often members at rest are asked how they are, in a cluster of so many groups.
     pub fn asked_every(&self, groups: usize) -> Millis {
         self.check_every.unwrap_or(HEALTH_AT_REST.max(Millis(1000 * groups as u64 / GROUPS_ASKED_AT_REST)))
@@ -128,7 +134,9 @@ pub struct Majors {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupSpec {
     pub id: GroupId,
+    /// In a stored spec this is the current size, which a resize changes without a new revision.
     pub allocation: Allocation,
+    pub size_limits: SizeLimits,
     pub template: Template,
     pub majors: Majors,
     pub updating: Updating,
@@ -147,6 +155,17 @@ impl GroupSpec {
     #[must_use]
     pub fn rolled_into(&self, other: &Self) -> Self {
         Self { template: self.template.clone(), majors: self.majors, ..other.clone() }
+    }
+
+    /// The spec that is stored when this one is committed over `stored`. A spec without `Size` takes the current size.
+    #[must_use]
+    pub fn committed_over(&self, stored: Option<&Self>) -> Self {
+        match stored.map(|it| &it.allocation) {
+            Some(Allocation::Size(size)) if self.size_limits.keeps_size => {
+                Self { allocation: Allocation::Size(self.size_limits.nearest(*size)), ..self.clone() }
+            }
+            _ => self.clone(),
+        }
     }
 
     /// It in a few words.

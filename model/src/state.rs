@@ -18,6 +18,7 @@ mod order;
 mod records;
 mod recovery;
 mod report;
+mod resize;
 mod rollout;
 mod roster;
 mod runs;
@@ -27,11 +28,13 @@ mod settle;
 mod slot;
 mod strays;
 mod terraform;
+mod tombstones;
+mod trial;
 
 use std::sync::Arc;
 
 use context::Context;
-use imbl::{OrdMap, OrdSet};
+use imbl::{OrdMap, OrdSet, Vector};
 
 use crate::ObjectKey;
 use crate::access::{Authorities, Token, TokenId};
@@ -46,6 +49,7 @@ use crate::time::Timestamp;
 
 pub use answers::Answers;
 pub use destroyed::Destroyed;
+pub use destroyed::Tombstone;
 pub use group::{Accepted, GroupState, Lifecycle, Paused, Recorded, TemplateRecord};
 pub use groups::Groups;
 pub use invariants::Broken;
@@ -66,6 +70,8 @@ pub struct State {
     /// Revision numbers outlive their object: one that is declared again goes on counting, so
     /// that an old `--if-revision` never fits by accident.
     pub revisions: OrdMap<ObjectKey, Revision>,
+    /// The groups that were destroyed last, oldest first. Since feature level 3.
+    pub tombstones: Vector<Tombstone>,
     pub managers: OrdMap<NodeId, Manager>,
     /// Managers that receive the log and do not vote.
     pub learners: OrdSet<NodeId>,
@@ -117,6 +123,9 @@ impl State {
             Change::Join { manager, token } => self.join(&mut context, manager, token.as_ref()),
             Change::Declare { items } => self.declare(&mut context, items),
             Change::Object { key, verb } => self.object(&mut context, key, *verb),
+            Change::Resize { group, size, if_revision } => {
+                self.resize(&mut context, group, *size, *if_revision)
+            }
             Change::Report(report) => self.report(&mut context, report),
             Change::SetVariable { key, value } => self.set_variable(&mut context, key, value),
             Change::Settle(settle) => self.settle(&mut context, settle),

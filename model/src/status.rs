@@ -241,6 +241,10 @@ pub fn status(
         drained += usize::from(!is_ready && first.state == SlotState::Drained);
         updated += usize::from(first.template == group.target);
     }
+    // Only an earlier leader's calls have no message: this leader has no error of its own about them.
+    let is_inherited =
+        |it: &&SlotStatus| it.state == SlotState::Unknown && it.instance.is_none() && it.message.is_empty();
+    let unconfirmed = slots.iter().filter(is_inherited).filter(|it| !it.incoming).count();
     let desired = group.desired();
     let converged = group.lifecycle == Lifecycle::Managed
         && matches!(group.phase, Phase::Succeeded { at } | Phase::RolledBack { at } if at == group.target)
@@ -268,7 +272,7 @@ pub fn status(
         ready,
         updated,
         converged,
-        summary: summary(group, (running, ready, updated), converged),
+        summary: summary(group, (running, ready, updated), unconfirmed, converged),
         conditions,
         by_state,
         more_waits: all.len() - waits.len(),
@@ -345,9 +349,10 @@ fn stalled(
 ) -> Option<(Wait, Option<Timestamp>)> {
     let is_long = |since: &Timestamp| now.since(*since) >= STALLED_AFTER;
     let waits = plan.waits.iter().find_map(|wait| match wait {
-        Wait::Ceiling | Wait::Operator { .. } | Wait::Validation { was_accepted: true, .. } => {
-            Some((wait.clone(), None))
-        }
+        Wait::Ceiling
+        | Wait::ExclusiveAttachment
+        | Wait::Operator { .. }
+        | Wait::Validation { was_accepted: true, .. } => Some((wait.clone(), None)),
         Wait::Rollout { cause: Some(Cause::Failures(_) | Cause::NoProgress), .. } => {
             Some((wait.clone(), Some(group.rollout.since)))
         }
@@ -361,7 +366,7 @@ fn stalled(
     });
     // While the next attempt is under way, the plan waits for its call.
     let failing = || {
-        let lasts = |it: &Backoff| it.template == group.target && it.failures > 1 && is_long(&it.since);
+        let lasts = |it: &Backoff| group.creates_from(it.template) && it.failures > 1 && is_long(&it.since);
         let (last, _) = observed.backoff.iter().rfind(|(_, it)| lasts(it))?;
         let due = slots.iter().filter(|it| it.state != SlotState::Ready).map(|it| it.slot.clone());
         due.chain(unfilled(group).0.take_while(|it| it <= last))
@@ -376,7 +381,13 @@ fn stalled(
 /// The maximal number of reasons: about a screenful; a group of thousands of members could have thousands.
 const MOST_REASONS: usize = 10;
 
-fn summary(group: &GroupState, (running, ready, updated): (usize, usize, usize), converged: bool) -> String {
+/// `unconfirmed` slots may have healthy instances that the leader has not recorded yet, so they are not reported as not ready.
+fn summary(
+    group: &GroupState,
+    (running, ready, updated): (usize, usize, usize),
+    unconfirmed: usize,
+    converged: bool,
+) -> String {
     let desired = group.desired();
     match group.lifecycle {
         Lifecycle::PendingValidation => "waits until its plugins have accepted its spec".to_owned(),
@@ -386,6 +397,12 @@ fn summary(group: &GroupState, (running, ready, updated): (usize, usize, usize),
         }
         Lifecycle::Managed if group.paused.is_some() => format!("is paused: {ready}/{desired} ready"),
         Lifecycle::Managed if converged => format!("{ready}/{desired} ready at revision {}", group.revision),
+        Lifecycle::Managed if unconfirmed > 0 && ready == 0 => {
+            format!("{unconfirmed}/{desired} being confirmed")
+        }
+        Lifecycle::Managed if unconfirmed > 0 => {
+            format!("{ready}/{desired} ready, {unconfirmed} being confirmed")
+        }
         Lifecycle::Managed if updated < running => {
             format!("{ready}/{desired} ready, {updated}/{desired} updated")
         }

@@ -45,7 +45,7 @@ impl Machine {
             let id = InstanceId::new(format!("i-{:017x}", intent.index.0 << 12 | u64::from(offset)));
             Some(Fact::Outcome(intent, Outcome::Done(id)))
         });
-        let claims = (first..first + BATCH).map(|n| Claim::Provision { slot: Slot::Ordinal(n) });
+        let claims = (first..first + BATCH).map(|n| Claim::provision(Slot::Ordinal(n)));
         Change::Report(report.with_facts(outcomes).with_claims(claims))
     }
 }
@@ -60,6 +60,7 @@ fn spec() -> GroupSpec {
             flavor: part("vanilla", "null"),
         },
         updating: Updating::default(),
+        size_limits: Default::default(),
         majors: Default::default(),
         healing: Default::default(),
     }

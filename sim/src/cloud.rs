@@ -105,7 +105,7 @@ pub(crate) struct Cloud {
     pub(crate) undrained_since: BTreeMap<InstanceRef, (Instant, Option<Instant>)>,
     /// Instances that were not listed for a while, and until when.
     pub(crate) hidden: BTreeMap<InstanceRef, Instant>,
-    /// Who is ill, and who is ill every other second, as their flavor says.
+    /// The members that their flavor calls unhealthy, and one that is unhealthy for five seconds in every ten.
     pub(crate) ill: BTreeSet<InstanceRef>,
     pub(crate) flaps: Option<InstanceRef>,
     /// An instance that does not run, whatever its flavor says.
@@ -312,7 +312,7 @@ impl Cloud {
 
     /// Whether its flavor calls an instance healthy now.
     pub(crate) fn is_healthy(&self, it: &Instance, now: Instant) -> bool {
-        let flaps = self.flaps.as_ref() == Some(&it.at) && (now - it.born).as_secs() % 2 == 1;
+        let flaps = self.flaps.as_ref() == Some(&it.at) && (now - it.born).as_secs() % 10 < 5;
         it.healthy_from <= now && !self.ill.contains(&it.at) && !flaps
     }
 

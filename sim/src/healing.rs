@@ -1,4 +1,4 @@
-//! Members that fall ill under leaders that die: a few are replaced, many at once are not, and those that flap never are.
+//! Healing while leaders are killed: a few unhealthy members are replaced, a flapping one is too, and many at once are not.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -99,9 +99,23 @@ impl Story {
 
     async fn one_flaps(&mut self, cluster: &mut Cluster, damage: &mut Damage) {
         self.count("a member that flaps");
-        cluster.cloud.lock().expect("the cloud").flaps = some_of(&members(cluster), 1).pop_first();
-        self.is_left_alone(cluster, damage, "one flapped").await;
+        let Some(flapping) = some_of(&members(cluster), 1).pop_first() else { return };
+        self.groups[0].may_destroy += 2;
+        {
+            let mut cloud = cluster.cloud.lock().expect("the cloud");
+            cloud.restarted = true;
+            cloud.flaps = Some(flapping.clone());
+        }
+        let until = Instant::now() + HEALED_IN;
+        let mut deaths = raft::between(0, 2);
+        while Instant::now() < until && members(cluster).contains(&flapping) {
+            self.pass_with_a_death(cluster, damage, &mut deaths).await;
+        }
+        if members(cluster).contains(&flapping) {
+            self.break_promise(format!("{flapping} flaps and stays after {HEALED_IN:?}"));
+        }
         cluster.cloud.lock().expect("the cloud").flaps = None;
+        self.until_whole(cluster, damage, false).await;
     }
 
     /// Whatever leaders die meanwhile, nobody is made and nobody destroyed.
@@ -132,7 +146,7 @@ impl Story {
         }
     }
 
-    fn end_leader(&mut self, cluster: &mut Cluster, damage: &mut Damage) {
+    pub(crate) fn end_leader(&mut self, cluster: &mut Cluster, damage: &mut Damage) {
         let Some(leader) = cluster.leader() else { return };
         self.count("the leader killed");
         cluster.crash(leader);

@@ -221,7 +221,8 @@ impl World for Sight {
             PluginClass::D => None,
         };
         let items = Description::listed(items);
-        Ok(Listed { items, guarantees: Guarantees { class: class(plugin), lists_within, restarts: false } })
+        let guarantees = Guarantees { class: class(plugin), lists_within, restarts: false };
+        Ok(Listed { items, guarantees, unreachable: Default::default() })
     }
 
     async fn next_event(&self, _: &PluginName) -> Result<Told, String> {

@@ -335,6 +335,7 @@ impl Story {
                 instance: part(group.plugin, format!("{{\"version\":{}}}", group.version)),
                 flavor: part("flavor", format!("\"{}\"", group.plugin)),
             },
+            size_limits: Default::default(),
             majors: Default::default(),
             updating: group.updating,
             healing: group.healing,

@@ -6,6 +6,7 @@ use api::proto as pb;
 use serde_json::{Value, json};
 use spi::Directory;
 
+use super::group::strays;
 use super::outage::{NO_LEADER, describe_outage};
 use super::{client, plugins_dir};
 use crate::global::Global;
@@ -184,6 +185,11 @@ fn groups(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
             let remedy =
                 format!("`infrakit group describe {}` shows its members and what they wait for", group.id);
             findings.push(Finding::bad(what, remedy));
+        }
+        if let Some(strays) = strays::summary(group) {
+            let what =
+                format!("group `{}` has {strays}: instances with its tag that are not managed", group.id);
+            findings.push(Finding::warning(what, strays::remedy(group)));
         }
         if group.state == "Paused" {
             findings.push(Finding::warning(

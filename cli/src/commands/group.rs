@@ -6,7 +6,7 @@ mod kept;
 mod planned;
 mod request;
 mod show;
-mod strays;
+pub(super) mod strays;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -81,6 +81,10 @@ pub(crate) enum GroupVerb {
     /// Compare two revisions of a group, or what is stored with a file
     Diff(diff::DiffArgs),
     /// Change the number of members
+    ///
+    /// The size must be within Allocation.Min and Max. Scaling creates no revision. The next commit of a spec with a Size sets
+    /// that size again; a spec with only Min and Max keeps the current size.
+    #[command(visible_alias = "resize")]
     Scale {
         /// The name of the group
         name: String,
@@ -293,6 +297,12 @@ async fn destroy(name: &str, yes: bool, wait: &Wait, global: &Global) -> Result<
     let client = client(global)?;
     let group = client.call(async |c| c.groups().describe(about(name)).await).await?;
     let there = group.slots.iter().filter(|it| !it.instance.is_empty()).count();
+    if let Some(strays) = strays::summary(&group) {
+        report::warn(&format!(
+            "{name}: {strays} will not be destroyed with the group; {}",
+            strays::remedy(&group)
+        ));
+    }
     confirm(yes, &format!("This drains and destroys the {there} instances of `{name}`"), name).await?;
     let request = about(name);
     client.call(async |c| c.groups().destroy(request.clone()).await).await?;

@@ -143,6 +143,7 @@ async fn status(name: &str, global: &Global) -> Result<u8, Failure> {
         ),
     ];
     match it.goes_back_to {
+        _ if matches!(it.phase.as_str(), "Succeeded" | "RolledBack") => {}
         Some(_) if it.restart => lines.push(format!(
             "a restart: `infrakit rollout abort {}` keeps all members as they are now",
             it.group

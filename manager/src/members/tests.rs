@@ -140,7 +140,7 @@ async fn a_stranger_needs_a_token_and_one_that_guesses_writes_nothing() {
 async fn a_machine_that_is_ready_before_its_plugin_answers_may_ask_again() {
     let door = opened().await;
     door.manager.commit(group("web", 1, "v1")).await;
-    let claim = Claim::Provision { slot: slot(0) };
+    let claim = Claim::provision(slot(0));
     let report = Report::new(ObjectKey::group(&"web".into()), Revision(1), Term(1)).with_claims(vec![claim]);
     let granted = door.manager.propose(Change::Report(report)).await;
     assert!(

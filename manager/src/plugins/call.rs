@@ -1,11 +1,12 @@
 //! The calls that change something at a provider: an instance is prepared and created, destroyed, or labelled.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use model::intent::Reason;
-use model::{Description, InstanceId, Outcome, Part, Slot};
+use model::{Allocation, Description, InstanceId, Outcome, Part, Slot, tags};
 use opentelemetry::Context;
-use spi::{Call, Class, Flavors, Index, InstanceSpec, Instances, interface};
+use spi::{Call, Class, Flavors, Index, InstanceSpec, Instances, Placement, interface};
 
 use super::resolve::ResolvedPart;
 use super::{PluginSession, Plugins};
@@ -25,7 +26,7 @@ fn unsure(part: &Part, error: &spi::Error) -> Outcome {
 impl Plugins {
     pub(super) async fn provision(&self, work: &Work, slot: &Slot, attempt: &Context) -> Outcome {
         match self.prepare(work, slot, attempt).await {
-            Ok((spec, resolved)) => self.create(work, &spec, &resolved, attempt).await,
+            Ok((spec, resolved)) => self.create(work, spec, &resolved, attempt).await,
             // Until the instance plugin is called, any error means that nothing was created.
             Err(refused) => refused,
         }
@@ -52,8 +53,14 @@ impl Plugins {
             logical_id: slot.logical_id().cloned(),
             attachments: Vec::new(),
         };
-        let allocation = &work.spec.allocation;
-        let index = Index { group: work.group.clone(), sequence: allocation.count() as u32 };
+        let index = Index { group: work.group.clone(), sequence: work.spec.allocation.count() as u32 };
+        let needs_own_id_only =
+            flavor.hello.serves(interface::OWN_LOGICAL_ID, template.flavor.plugin.subtype());
+        let own_id = slot
+            .logical_id()
+            .filter(|_| needs_own_id_only)
+            .map(|id| Allocation::LogicalIds(vec![id.clone()]));
+        let allocation = own_id.as_ref().unwrap_or(&work.spec.allocation);
         let prepared = {
             let _turn = flavor.pace.turn().await;
             let flavor = flavor.client.flavors(template.flavor.plugin.subtype());
@@ -73,6 +80,10 @@ impl Plugins {
             .map_err(|error| refused(&template.instance, &error))?;
         // A flavor that drops our tags must not make us lose the instance.
         spec.tags.extend(work.tags.clone());
+        // Attachments are exclusive unless the flavor says otherwise. Members with logical IDs are replaced stop-first anyway.
+        if !spec.attachments.is_empty() && spec.logical_id.is_none() {
+            spec.tags.entry(tags::EXCLUSIVE.to_owned()).or_insert_with(|| "true".to_owned());
+        }
         let _ = work.notes.prepared.set(spec.tags.clone());
         Ok((spec, for_instance))
     }
@@ -97,7 +108,7 @@ impl Plugins {
     async fn create(
         &self,
         work: &Work,
-        spec: &InstanceSpec,
+        mut spec: InstanceSpec,
         resolved: &ResolvedPart,
         attempt: &Context,
     ) -> Outcome {
@@ -106,18 +117,24 @@ impl Plugins {
             Ok(known) => known,
             Err(error) => return refused(part, &error),
         };
+        if instances.hello.serves(interface::ZONES, part.plugin.subtype()) {
+            let (intent, previous) = (&work.intent, work.previous.as_ref().map(InstanceId::to_string));
+            let (detour, position) = (intent.placement.detour, intent.placement.position);
+            Placement { repeat: intent.attempt > 1, detour, position, previous }.add_to(&mut spec.tags);
+        }
         let _turn = instances.pace.turn().await;
         let plugin = instances.client.instances(part.plugin.subtype());
         let mut call = self.call(work, &instances).await;
         let span = telemetry::calls(attempt, &part.plugin, "Instance.Provision");
         call.traceparent = span.traceparent().filter(|_| instances.hello.has_fence());
-        match span.ended(plugin.provision(spec, &call).await) {
+        match span.ended(plugin.provision(&spec, &call).await) {
             Ok(id) => {
                 instances.pace.faster();
                 Outcome::Done(id)
             }
             Err(error) if error.class.is_refusal() => {
                 if error.class == Class::Exhausted {
+                    work.notes.lacks_capacity.store(true, Ordering::Relaxed);
                     self.metrics.was_throttled(&part.plugin);
                     instances.pace.slower();
                 }
@@ -165,6 +182,7 @@ impl Plugins {
         let mut call = self.call(work, &instances).await;
         let span = telemetry::calls(attempt, &template.instance.plugin, "Instance.Destroy");
         call.traceparent = span.traceparent().filter(|_| instances.hello.has_fence());
+        let reason = if work.is_replaced { Reason::RollingUpdate } else { Reason::Terminate };
         let destroyed = span.ended(plugin.destroy(instance, reason.as_str(), &call).await);
         match destroyed.map_err(|error| self.clean(&template.instance, error)) {
             Ok(()) => Outcome::Done(instance.clone()),
@@ -217,7 +235,7 @@ impl Plugins {
         match listed {
             Ok(listed) => match listed.items.get(instance) {
                 Some(found) => (Arc::new(found.unpack()), true),
-                None => (work.described(instance), false),
+                None => (work.described(instance), !listed.unreachable.is_empty()),
             },
             Err(_) => (work.described(instance), true),
         }

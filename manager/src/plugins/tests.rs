@@ -175,17 +175,28 @@ impl Stage {
         let known = model::state::TemplateRecord { template: spec.template.clone(), hash: "h".into() };
         let id = IntentId { index: model::LogIndex(7), offset: 0 };
         let (term, since) = (self.term, Timestamp(1));
+        let is_replaced = matches!(&task, Task::Destroy { reason, .. } if reason.replaces());
         Work {
             group: spec.id.clone(),
             spec,
             revision: Revision(1),
-            intent: Intent { id, task, attempt: 1, admitted: model::LogIndex(7), term, since },
+            intent: Intent {
+                id,
+                task,
+                attempt: 1,
+                admitted: model::LogIndex(7),
+                term,
+                since,
+                placement: Default::default(),
+            },
             known: Arc::new(known),
             token: "01234567-1-7-0".into(),
             tags: Tags::from([(model::tags::GROUP.into(), "web".into())]),
             seen: None,
             refused_for: std::time::Duration::ZERO,
             group_ends: false,
+            is_replaced,
+            previous: None,
             notes: Default::default(),
             lease: Lease::new(self.manager.replica.clone(), term),
         }

@@ -10,18 +10,19 @@ use std::time::Duration;
 
 use model::answer::Admission;
 use model::failpoints::{Protection, is_left_out};
-use model::intent::Task;
-use model::limits::{HEALTH_EVERY, LARGEST_BATCH};
+use model::intent::{Reason, Task};
+use model::limits::{HEALTH_EVERY, LARGEST_BATCH, MIN_FLAP_MEMORY};
 use model::observed::{HealthSample, Observed, Scope, View};
 use model::plan::Wait;
+use model::remediation::Asked;
 use model::report::{Fact, Report};
 use model::spec::HealthGate;
 use model::state::{Lifecycle, Occupied, TemplateRecord};
 use model::tags::{self, Tags};
 use model::{
     Actor, Answer, Change, Command, Generation, GroupId, GroupState, Health, InstanceRef, IntentId, LogId,
-    LogIndex, Millis, ObjectKey, Outcome, Phase, Plan, PluginName, RequestId, Revision, Slot, State,
-    Timestamp, plan,
+    LogIndex, Millis, ObjectKey, Outcome, Plan, PluginName, RequestId, Revision, Slot, State, Timestamp,
+    plan,
 };
 use raft::Published;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
@@ -35,10 +36,8 @@ use crate::world::{Notes, Rejection, Upkeep, Work, World};
 /// The maximal number of health checks of one group under way at once. Others may wait for them: they go on while a large
 /// group is planned.
 const ASKED_AT_ONCE: usize = 64;
-/// Of so many outcomes the plan knows before they are in the log. Of more, the entries are large anyway.
-const FEW: usize = 64;
-/// How long the outcomes of calls wait for what flavors say of the instances that were made.
-const FIRST_WORD: Duration = Duration::from_millis(10);
+/// Up to this many outcomes are applied to a copy of the state before planning, which saves one log entry.
+const MAX_SPECULATIVE_OUTCOMES: usize = 64;
 /// The first pause after a failure; it doubles with every further one, up to the last.
 const FIRST_PAUSE: Millis = Millis(500);
 const LAST_PAUSE: Millis = Millis::seconds(30);
@@ -145,7 +144,6 @@ impl<W: World> Reconciler<W> {
 
     /// Runs until the group is gone.
     pub(super) async fn run(mut self) {
-        let mut has_waited = false;
         loop {
             self.gather().await;
             let published = self.shared.replica.published();
@@ -158,14 +156,6 @@ impl<W: World> Reconciler<W> {
             let (recorded, group) = (group.clone(), self.with_outcomes(&published, group, &outcomes, now));
             let plan = plan(&group, &self.observed, now);
             self.start_side_work(&plan, &group, now);
-            if !has_waited && plan.actions.is_empty() && self.asks_newcomers(&recorded, &group) {
-                // If they are well, what follows from that is in the same entry.
-                self.outcomes.splice(0..0, outcomes);
-                self.take_those_that_end_with_it(&group, FIRST_WORD).await;
-                has_waited = true;
-                continue;
-            }
-            has_waited = false;
             let remarks = self.remarks.drain(..self.remarks.len().min(LARGEST_BATCH));
             let mut report =
                 plan.report(&self.id, (group.revision, group.target), self.shared.term, outcomes);
@@ -201,7 +191,7 @@ impl<W: World> Reconciler<W> {
         now: Timestamp,
     ) -> Arc<GroupState> {
         let out_of_sight = self.remarks.iter().find(|it| **it == Fact::OutOfSight).cloned();
-        if outcomes.is_empty() && out_of_sight.is_none() || outcomes.len() > FEW {
+        if outcomes.is_empty() && out_of_sight.is_none() || outcomes.len() > MAX_SPECULATIVE_OUTCOMES {
             return group;
         }
         let facts = outcomes.iter().map(|(id, outcome)| Fact::Outcome(*id, outcome.clone()));
@@ -212,11 +202,6 @@ impl<W: World> Reconciler<W> {
         let mut state = (*published.state).clone();
         state.apply(log, &self.command(Change::Report(report), now));
         state.group(&self.id).cloned().unwrap_or(group)
-    }
-
-    /// Whether flavors are being asked about instances whose making is not in the log yet.
-    fn asks_newcomers(&self, recorded: &GroupState, group: &GroupState) -> bool {
-        self.asking.iter().any(|it| group.occupied(it).is_some() && recorded.occupied(it).is_none())
     }
 
     /// The views that are newer than those at hand, for every plugin the group has members with.
@@ -286,12 +271,17 @@ impl<W: World> Reconciler<W> {
                 }
             }
         }
+        let Observed { views, troubles, .. } = &self.observed;
+        let mut plugins = group.roster.templates().map(|it| group.plugin_of(it));
+        self.observed.awaited_listing =
+            plugins.find(|it| !views.contains_key(*it) && !troubles.contains_key(*it)).cloned();
         for (plugin, view) in &mut self.observed.views {
             view.follow(plugin, &group.roster);
         }
         // No samples are kept of healthy members at rest, so that a large group costs little, and none of members
         // of unknown health, so that they are checked again in turn.
         let made = self.unreported();
+        let flap_memory = group.spec.healing.patience().max(MIN_FLAP_MEMORY);
         let worth_keeping = |id: &InstanceRef, sample: &HealthSample| {
             group.occupied(id).map_or_else(
                 || made.contains(&id.id),
@@ -300,12 +290,17 @@ impl<W: World> Reconciler<W> {
                     let is_recent = || self.asked_at.get(id).is_some_and(|at| now.since(*at) < HEALTH_EVERY);
                     !it.is_ready()
                         || sample.health == Health::Unhealthy
+                        || sample.has_recent_failures(flap_memory, now)
                         || is_watched(group, it)
                         || it.template != group.target && is_recent()
                 },
             )
         };
-        self.observed.health.retain(|id, sample| worth_keeping(id, sample));
+        // The answers about a member in an unreachable zone say more about the outage than about the member.
+        let views = &self.observed.views;
+        let is_reachable =
+            |id: &InstanceRef| views.get(&id.plugin).is_none_or(|it| it.zone_trouble(&id.id).is_none());
+        self.observed.health.retain(|id, sample| worth_keeping(id, sample) && is_reachable(id));
         self.asked_at.retain(|id, _| self.observed.health.contains_key(id) || self.asking.contains(id));
         if has_looked {
             self.forget_prepared(group);
@@ -323,7 +318,7 @@ impl<W: World> Reconciler<W> {
         });
         for plugin in self.listings.keys() {
             self.shared.observers.moving(plugin, &self.id, !plan.is_at_rest() || !group.intents.is_empty());
-            if wants_look {
+            if wants_look || plan.needs_listing.contains(plugin) {
                 self.shared.observers.poke(plugin);
             }
         }
@@ -426,6 +421,19 @@ impl<W: World> Reconciler<W> {
         }
     }
 
+    /// Whether the task destroys an instance whose slot remains, so that another instance may need its disks.
+    fn is_replaced(&self, group: &GroupState, task: &Task) -> bool {
+        let Task::Destroy { instance, slot, reason, .. } = task else { return false };
+        if is_left_out(Protection::ReplacedReason) {
+            return *reason == Reason::RollingUpdate;
+        }
+        // A duplicate has no slot, but shares the disks of its logical ID with the member.
+        let named = slot.clone().or_else(|| self.observed.seen(instance)?.logical_id().map(Slot::Logical));
+        let name_remains = named.is_some_and(|it| it.logical_id().is_some() && group.wants(&it));
+        let shrinks = group.care.mark(instance).asked == Some(Asked::Shrink);
+        reason.replaces() && !shrinks || name_remains && group.lifecycle != Lifecycle::Destroying
+    }
+
     fn perform(&mut self, published: &Published, group: &Arc<GroupState>, id: IntentId) {
         let now = self.shared.clock.now();
         let (Some(intent), Some(cluster)) = (group.intents.get(&id), &published.state.cluster) else {
@@ -476,6 +484,8 @@ impl<W: World> Reconciler<W> {
             seen,
             refused_for: self.refused_for(&intent.task, now),
             group_ends: group.lifecycle == Lifecycle::Destroying,
+            is_replaced: self.is_replaced(group, &intent.task),
+            previous: intent.task.slot().and_then(|slot| group.vacated.get(slot)).cloned(),
             notes: Arc::default(),
             lease: self.shared.lease.clone(),
         };
@@ -501,13 +511,11 @@ fn last_patrol(state: &State, id: &GroupId, now: Timestamp) -> Timestamp {
     now - period + Millis(raft::between(0, period.0))
 }
 
-/// Whether it matters of this member how long it has been well: a rollout may still ask for that, and since when nobody can
-/// say how the machines of managers are is always asked for.
+/// Whether the member's health sample is kept although it is healthy: a rollout needs its history, or it hosts a manager.
 fn is_watched(group: &GroupState, member: &Occupied) -> bool {
-    let rolls = !matches!(group.phase, Phase::Succeeded { .. } | Phase::RolledBack { .. })
-        && group.lifecycle == Lifecycle::Managed;
-    // Whoever is ready has passed the usual gate, unless another template is still brought to it.
-    let has_passed =
-        group.spec.updating.gate == HealthGate::Once && !group.care.mark(&member.instance).is_updating();
-    rolls && !has_passed || group.template_of(member.template).template.makes_managers()
+    let rolls = !group.phase.is_complete() && group.lifecycle == Lifecycle::Managed;
+    let needs_history = group.spec.updating.gate != HealthGate::Once
+        || group.care.mark(&member.instance).is_updating()
+        || member.template == group.target && group.observes_new_members();
+    rolls && needs_history || group.template_of(member.template).template.makes_managers()
 }

@@ -213,6 +213,7 @@ async fn list_again_and_again<W: World>(
                     tracing::info!(%plugin, "the plugin lists its instances again");
                 }
                 let mut listing = listings_seen.showed(look.items, look.guarantees, taken_at, after);
+                listing.set_unreachable(look.unreachable, latest.borrow().listing.as_deref());
                 listing.said_gone = demand.gone_from(&listing, began);
                 latest.send_replace(Latest { listing: Some(Arc::new(listing)), trouble: None });
             }

@@ -17,6 +17,10 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
         Refusal::OtherAllocation { .. } => {
             error(Code::Conflict, "scale it to 0 first, or use another name; nothing was changed")
         }
+        Refusal::SizeOutOfRange { .. } => error(
+            Code::Guarded,
+            "choose a size within the limits, or commit the group with other limits; nothing was changed",
+        ),
         Refusal::NotInDoubt { .. } => {
             error(Code::Conflict, "check it again with `infrakit group describe`; nothing was changed")
         }
@@ -156,6 +160,7 @@ mod tests {
             Refusal::TerraformLocked { name: SecretName::new("web"), id: "1".into() },
             Refusal::TerraformUnlocked { name: SecretName::new("web"), id: "1".into() },
             Refusal::TooManyTerraformStates { most: 100 },
+            Refusal::SizeOutOfRange { group: "web".into(), size: 9, limits: Default::default() },
         ]
     }
 
@@ -193,6 +198,7 @@ mod tests {
             Refusal::TerraformLocked { .. } => 28,
             Refusal::TerraformUnlocked { .. } => 29,
             Refusal::TooManyTerraformStates { .. } => 30,
+            Refusal::SizeOutOfRange { .. } => 31,
         }
     }
 

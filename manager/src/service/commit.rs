@@ -1,10 +1,12 @@
 //! Commits of specs, after their plugins have validated them.
 
+use std::collections::BTreeSet;
+
 use api::{Code, Error, proto as pb};
 use futures_util::future::join_all;
 use model::answer::Committed;
 use model::command::Declaration;
-use model::{Actor, Answer, Change, GroupSpec, ObjectKey, PluginName, Problem, RequestId, Revision};
+use model::{Actor, Answer, Change, GroupSpec, GroupState, PluginName, Problem, RequestId, Revision};
 
 use super::Service;
 use crate::telemetry;
@@ -19,6 +21,15 @@ impl Service {
         allow_missing: bool,
     ) -> Result<Vec<Option<String>>, Error> {
         let asked = join_all(specs.iter().map(|spec| self.world.validate(spec))).await;
+        Self::verdict_of_plugins(specs, asked, allow_missing)
+    }
+
+    /// Turns the rejections of each spec into one error, or into the reasons why each spec waits.
+    pub(super) fn verdict_of_plugins(
+        specs: &[&GroupSpec],
+        asked: Vec<Vec<Rejection>>,
+        allow_missing: bool,
+    ) -> Result<Vec<Option<String>>, Error> {
         let mut waits: Vec<Vec<String>> = vec![Vec::new(); specs.len()];
         let (mut objections, mut said) = (Vec::new(), None);
         for (item, rejection) in
@@ -72,29 +83,22 @@ impl Service {
         asked: Vec<pb::CommitItem>,
         allow_missing: bool,
     ) -> Result<(Vec<Declaration>, Vec<Option<String>>), Error> {
-        let mut items: Vec<Declaration> = Vec::new();
+        let state = self.replica.published().state;
+        let (mut items, mut names) = (Vec::new(), BTreeSet::new());
         for item in asked {
             let spec = api::spec_from(item.spec)?;
-            if items.iter().any(|other| other.spec.key() == ObjectKey::group(&spec.id)) {
+            let stored = state.group(&spec.id);
+            let spec = spec.committed_over(stored.map(|group| &*group.spec));
+            if !names.insert(spec.id.clone()) {
                 return Err(Error::new(Code::Invalid, format!("the group `{}` is declared twice", spec.id)));
             }
-            self.check_rules(&spec)?;
+            check_rules(&spec, stored.map(|group| &**group))?;
             let if_revision = item.if_revision.map(Revision);
             items.push(Declaration { spec: spec.into(), if_revision, unvalidated: false });
         }
         let specs: Vec<&GroupSpec> = items.iter().filter_map(|item| item.spec.as_group()).collect();
         let waits = self.accept(&specs, allow_missing).await?;
         Ok((items, waits))
-    }
-
-    /// Rules of updates that somebody writes fit the size. Those that are stored stay when a group is scaled.
-    fn check_rules(&self, spec: &GroupSpec) -> Result<(), Error> {
-        let state = self.replica.published().state;
-        let is_stored = state.group(&spec.id).is_some_and(|group| group.spec.updating == spec.updating);
-        match spec.updating.check_written(&spec.allocation).first().filter(|_| !is_stored) {
-            Some(wrong) => Err(api::refused_spec(spec.id.as_str(), wrong)),
-            None => Ok(()),
-        }
     }
 
     pub(super) async fn commit_now(
@@ -153,4 +157,28 @@ impl Service {
         });
         pb::CommitReply { committed: committed.collect() }
     }
+}
+
+/// Checks a spec's `Updating` against its members.
+fn check_rules(spec: &GroupSpec, stored: Option<&GroupState>) -> Result<(), Error> {
+    // Stored rules stay valid when the group is scaled below its canaries or its batch.
+    let size_may_differ =
+        spec.size_limits.keeps_size || stored.is_some_and(|it| it.spec.updating == spec.updating);
+    if let Some(wrong) = spec.updating.check_written(&spec.allocation).first().filter(|_| !size_may_differ) {
+        return Err(api::refused_spec(spec.id.as_str(), wrong));
+    }
+    let needs_downtime =
+        |it: &GroupState| it.stop_first && it.spec.template.instance != spec.template.instance;
+    if spec.updating.forbids_downtime() && stored.is_some_and(needs_downtime) {
+        return Err(Error::new(
+            Code::Invalid,
+            format!("group `{}`: its members cannot be replaced", spec.id),
+        )
+        .cause(
+            "they have exclusive attachments, such as @dedicated disks, so MaxSurge cannot be used, and \
+                 MaxUnavailable is 0",
+        )
+        .remedy("set Updating.MaxUnavailable to at least 1; nothing was changed"));
+    }
+    Ok(())
 }

@@ -40,7 +40,9 @@ impl Service {
         // Without a reply, the plan is made without observations.
         if let Ok(look) = self.world.list(plugin, &lease).await {
             let guarantees = state.guarantees(plugin, look.guarantees);
-            let listing = ListingHistory::default().showed(look.items, guarantees, began, published.index);
+            let mut listing =
+                ListingHistory::default().showed(look.items, guarantees, began, published.index);
+            listing.set_unreachable(look.unreachable, None);
             let roster = state.group(id).map(|it| it.roster.clone()).unwrap_or_default();
             let view = View::of(
                 &listing,
@@ -166,7 +168,7 @@ pub(super) fn legacy_summary(summary: &str) -> &str {
 }
 
 /// InfraKit's words for what a commit does.
-fn summary(before: Option<&GroupSpec>, after: &GroupSpec, outdated: usize) -> String {
+pub(super) fn summary(before: Option<&GroupSpec>, after: &GroupSpec, outdated: usize) -> String {
     let Some(before) = before else { return format!("Managing {} instances", after.allocation.count()) };
     if before == after {
         return NOOP.to_owned();

@@ -14,10 +14,7 @@ use model::observed::{Item, Items};
 use model::plan::{Unasked, operators_word};
 use model::state::{Member, Occupied};
 use model::status::{slots, status};
-use model::{
-    Allocation, Change, GroupId, GroupState, InstanceId, InstanceRef, ObjectKey, PluginName, Revision, Slot,
-    State, tags,
-};
+use model::{Change, GroupId, GroupState, InstanceId, InstanceRef, ObjectKey, PluginName, Slot, State, tags};
 use raft::Role;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -28,9 +25,6 @@ use super::pages::{self, Pages};
 use super::{Answered, Service, principal, role};
 use crate::auth::may_name_secrets;
 use crate::leadership::leads;
-
-/// How often a scale is retried if another commit came in between.
-const RETRIES: usize = 5;
 
 /// The shortest time between two messages of a watched group.
 const WATCH_EVERY: Duration = Duration::from_millis(2);
@@ -73,39 +67,7 @@ impl Groups for Service {
 
     async fn scale(&self, request: Request<pb::ScaleRequest>) -> Answered<pb::CommitReply> {
         let by = principal(&request);
-        let request = request.into_inner();
-        for attempt in 0..RETRIES {
-            let state = self.read().await?.state;
-            let group =
-                state.group(&request.group.as_str().into()).ok_or_else(|| no_group(&request.group))?;
-            if let Allocation::LogicalIds(_) = group.spec.allocation {
-                return Err(Error::new(
-                    Code::Conflict,
-                    format!("group `{}` has logical ids and no size", request.group),
-                )
-                .remedy("commit it with other LogicalIDs; nothing was changed")
-                .into());
-            }
-            let mut spec = (*group.spec).clone();
-            spec.allocation = Allocation::Size(request.size);
-            let stored = group.revision.0;
-            let commit = pb::CommitRequest {
-                // Each attempt is a new request: the one before was refused and changed nothing.
-                request_id: if attempt == 0 { request.request_id.clone() } else { Vec::new() },
-                items: vec![pb::CommitItem {
-                    spec: Some(api::spec(&spec, Revision(0))),
-                    if_revision: Some(request.if_revision.unwrap_or(stored)),
-                }],
-                allow_missing_plugins: false,
-            };
-            match self.commit_now(commit, &by).await {
-                Err(Error { code: Code::Conflict, .. }) if request.if_revision.is_none() => {}
-                result => return Ok(Response::new(result?)),
-            }
-        }
-        Err(Error::new(Code::Conflict, format!("group `{}` is being changed concurrently", request.group))
-            .remedy("try again; nothing was changed")
-            .into())
+        Ok(Response::new(self.scale_now(request.into_inner(), &by).await?))
     }
 
     async fn resolve(&self, request: Request<pb::ResolveRequest>) -> Answered<pb::Done> {

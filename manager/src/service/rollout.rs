@@ -66,8 +66,7 @@ impl Rollouts for Service {
         let earlier = match request.to_revision {
             Some(revision) => kept(group, revision)?,
             None => {
-                let is_good = |it: &&Accepted| it.rolled_out && it.spec.template != group.spec.template;
-                group.revisions.values().rev().find(is_good).ok_or_else(|| {
+                group.undo_revision().and_then(|at| group.revisions.get(&at)).ok_or_else(|| {
                     Error::new(
                         Code::Conflict,
                         format!("no other template of group `{}` that is kept was rolled out", request.group),
@@ -141,7 +140,7 @@ fn rollout(group: &GroupState, shown: pb::Group, now: Timestamp) -> pb::Rollout 
         group: shown.id,
         phase: shown.phase,
         reason: cause.map(|it| it.code().to_owned()).unwrap_or_default(),
-        message: cause.map(ToString::to_string).unwrap_or_default(),
+        message: group.rollout.explanation(),
         revision: group.revision.0,
         target_revision: group.target.0,
         began_ms: group.rollout.began.0,
@@ -158,7 +157,8 @@ fn rollout(group: &GroupState, shown: pb::Group, now: Timestamp) -> pb::Rollout 
         on_failure: group.spec.updating.on_failure.as_str().to_owned(),
         goes_back_to: group.goes_back_to().map(|it| it.0),
         waits: shown.waits,
-        restart: group.rollout.restart,
+        // With a fallback, the restart is part of a rollout to a new template, which `abort` rolls back.
+        restart: group.rollout.restart && group.fallback().is_none(),
         window_opens_ms: group.spec.updating.windows.open_next(now).map(|at| at.0),
     }
 }

@@ -382,7 +382,9 @@ impl World for Tabletop {
         let (items, guarantees) = self.see(|table| (table.listed(plugin), table.script.guarantees));
         tokio::time::sleep(takes).await;
         match fate {
-            Fate::Done => Ok(Listed { items: Description::listed(items), guarantees }),
+            Fate::Done => {
+                Ok(Listed { items: Description::listed(items), guarantees, unreachable: Default::default() })
+            }
             Fate::Panics => panic!("told so: the caller has a defect"),
             Fate::Refused | Fate::Lost | Fate::HalfMade | Fate::Late(_) | Fate::Hangs => {
                 Err("told so: it cannot be looked at".into())

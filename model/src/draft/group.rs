@@ -9,7 +9,7 @@ use crate::ids::{GroupId, LogicalId, PluginName};
 use crate::joining;
 use crate::part::{Opaque, Part};
 use crate::problem::{Place, Problem};
-use crate::spec::{Allocation, GroupSpec, Healing, Majors, SpecError, Template, Updating};
+use crate::spec::{Allocation, GroupSpec, Healing, Majors, SizeLimits, SpecError, Template, Updating};
 use crate::time::Millis;
 
 /// The problems, warnings and spots that were found.
@@ -19,6 +19,8 @@ pub(super) struct Notes {
     pub(super) warnings: Vec<Problem>,
     /// The instances and flavors, in the order in which they are read.
     pub(super) parts: Vec<Spot>,
+    /// The groups that the file has declared so far.
+    names: BTreeSet<GroupId>,
 }
 
 impl Notes {
@@ -152,6 +154,7 @@ pub(super) struct Fields<'a> {
 /// The properties of a group.
 struct Body {
     allocation: Allocation,
+    size_limits: SizeLimits,
     template: Template,
     majors: Majors,
     updating: Updating,
@@ -213,7 +216,7 @@ impl<'a> Reader<'a> {
             None
         };
         if let Some(spec) = spec {
-            if specs.iter().any(|other| other.id == spec.id) {
+            if !self.notes.names.insert(spec.id.clone()) {
                 self.notes.wrong(
                     node.place,
                     path,
@@ -310,10 +313,10 @@ impl<'a> Reader<'a> {
     fn spec(
         &mut self,
         (id, place): (GroupId, Place),
-        Body { allocation, template, majors, updating, healing }: Body,
+        Body { allocation, size_limits, template, majors, updating, healing }: Body,
     ) -> Option<GroupSpec> {
         match GroupSpec::new(id, allocation, template, updating, healing) {
-            Ok(spec) => Some(GroupSpec { majors, ..spec }),
+            Ok(spec) => Some(GroupSpec { size_limits, majors, ..spec }),
             Err(errors) => {
                 for error in &errors {
                     self.refuse(place, "", error);
@@ -341,9 +344,11 @@ impl<'a> Reader<'a> {
             .and_then(|node| self.part(node, &join(path, "Instance")));
         let flavor =
             self.required(&fields, path, "Flavor").and_then(|node| self.part(node, &join(path, "Flavor")));
+        // Without `Size`, the number of members is not known here.
+        let members = allocation.as_ref().filter(|(_, limits)| !limits.keeps_size).map(|(it, _)| it);
         let updating = match fields.get("Updating") {
             None => Some(Updating::default()),
-            Some(node) => self.updating(node, &join(path, "Updating"), allocation.as_ref()),
+            Some(node) => self.updating(node, &join(path, "Updating"), members),
         };
         let healing = match fields.get("Healing") {
             None => Some(Healing::default()),
@@ -352,20 +357,22 @@ impl<'a> Reader<'a> {
         let ((instance, instance_major), (flavor, flavor_major)) = (instance?, flavor?);
         let template = Template { instance, flavor };
         let majors = Majors { instance: instance_major, flavor: flavor_major };
-        Some(Body { allocation: allocation?, template, majors, updating: updating?, healing: healing? })
+        let (allocation, size_limits) = allocation?;
+        Some(Body { allocation, size_limits, template, majors, updating: updating?, healing: healing? })
     }
 
-    fn allocation(&mut self, node: &'a Node, path: &str) -> Option<Allocation> {
-        let fields = self.fields(node, path, &["Size", "LogicalIDs"])?;
-        let size = match fields.get("Size") {
-            None => None,
-            Some(node) => Some(self.whole_number(node, &join(path, "Size"))?),
-        };
+    fn allocation(&mut self, node: &'a Node, path: &str) -> Option<(Allocation, SizeLimits)> {
+        let fields = self.fields(node, path, &["Size", "Min", "Max", "LogicalIDs"])?;
+        let [size, min, max] = ["Size", "Min", "Max"].map(|name| match fields.get(name) {
+            None => Some(None),
+            Some(node) => self.whole_number(node, &join(path, name)).map(Some),
+        });
+        let (size, limits) = (size?, (min?, max?));
         let ids = match fields.get("LogicalIDs") {
             None => Vec::new(),
             Some(node) => self.logical_ids(node, &join(path, "LogicalIDs"))?,
         };
-        let errors = match Allocation::new(size, ids) {
+        let errors = match Allocation::with_limits(size, ids, limits) {
             Ok(allocation) => return Some(allocation),
             Err(errors) => errors,
         };

@@ -130,6 +130,8 @@ impl<'a> Rehearsal<'a> {
         observed.bounds = self.state.bounds(self.index, self.id);
         // Who is at rest is asked in turn, and stays as it is.
         observed.patrolled_at = self.now;
+        // Every health check is answered immediately, and as before.
+        observed.health.values_mut().for_each(|it| it.answered_at = self.now);
         for (plugin, mut view) in std::mem::take(&mut observed.views) {
             view.follow(&plugin, &group.roster);
             // One that does not answer goes on not answering: what it showed last proves nothing new.
@@ -218,11 +220,11 @@ impl<'a> Rehearsal<'a> {
         match action {
             // The successor of a member without a name takes the lowest free slot, which need not be the same.
             Action::Provision { .. } if self.told.to_fill > 0 => self.told.to_fill -= 1,
-            Action::Provision { slot } => {
+            Action::Provision { slot, .. } => {
                 let why = if self.told.lost.contains(slot) { Why::Gone } else { Why::Missing };
                 self.foretell(Verb::Create, Some(slot), None, why);
             }
-            Action::Replace { slot } => {
+            Action::Replace { slot, .. } => {
                 if let Some(holder) = group.roster.get(slot).and_then(Member::occupied) {
                     self.replace(group, slot, &holder.instance, true);
                 }
@@ -317,5 +319,5 @@ impl<'a> Rehearsal<'a> {
 
 /// Whether a new member has to be healthy for a while before it counts.
 fn is_gated(group: &GroupState) -> bool {
-    group.spec.updating.gate != HealthGate::Once
+    group.spec.updating.gate != HealthGate::Once || group.observes_new_members()
 }

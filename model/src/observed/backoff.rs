@@ -10,6 +10,8 @@ pub struct Backoff {
     pub since: Timestamp,
     /// How many there were in a row.
     pub failures: u32,
+    /// How many of them were definite refusals for lack of capacity or quota.
+    pub capacity_refusals: u32,
     /// The template of the group that failed: another one is tried at once.
     pub template: Revision,
     pub until: Timestamp,
@@ -32,6 +34,8 @@ pub struct Absence {
     pub since: Timestamp,
     /// The same, whatever listings failed in between.
     pub first: Timestamp,
+    /// When the last listing began that may have shown it.
+    pub last_seen: Timestamp,
     pub listings_seen: u32,
 }
 

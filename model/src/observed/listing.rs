@@ -1,14 +1,15 @@
 //! The listing of one plugin, and what is remembered of its recent listings.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use imbl::OrdMap;
 
+use super::backoff::Trouble;
 use super::compared::changes;
 use super::compressed::Compressed;
-use crate::ids::{GroupId, InstanceId, LogIndex, LogicalId};
+use crate::ids::{GroupId, InstanceId, LogIndex, LogicalId, PluginName};
 use crate::limits::MANY_GONE;
 use crate::part::Opaque;
 use crate::plugin::Guarantees;
@@ -167,8 +168,22 @@ pub struct Listing {
     pub said_gone: BTreeSet<InstanceId>,
     /// Whether something is listed whose tags cannot be read: it may be anything.
     pub has_unreadable: bool,
+    /// The zones (choices of a selector) that could not be listed. The listing proves nothing about their instances.
+    pub unreachable: BTreeMap<PluginName, Trouble>,
     /// The items by the group that they are tagged with.
     pub(super) by_group: OrdMap<GroupId, Items>,
+}
+
+impl Listing {
+    /// Records the zones that could not be listed, each with its error. An outage that `before` already had keeps its start time.
+    pub fn set_unreachable(&mut self, errors: BTreeMap<PluginName, String>, before: Option<&Listing>) {
+        let since = |zone: &PluginName| before?.unreachable.get(zone).map(|it| it.since);
+        let trouble = |(zone, message)| {
+            let since = since(&zone).unwrap_or(self.taken_at);
+            (zone, Trouble { since, message })
+        };
+        self.unreachable = errors.into_iter().map(trouble).collect();
+    }
 }
 
 /// The recent listings of one plugin, with which the next one is compared.
@@ -210,6 +225,7 @@ impl ListingHistory {
             after,
             guarantees,
             said_gone: BTreeSet::new(),
+            unreachable: BTreeMap::new(),
         }
     }
 

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
+use super::backoff::Trouble;
 use super::compared::{Compared, changes};
 use super::listing::{InstanceState, Item, Items, Listing, RunStatus};
 use crate::failpoints::{Protection, is_left_out};
-use crate::ids::{ClusterId, GroupId, InstanceId, IntentId, LogIndex, LogicalId, PluginName};
+use crate::ids::{ClusterId, GroupId, InstanceId, IntentId, LogIndex, LogicalId, OF_CHOICE, PluginName};
 use crate::lineage::Lineages;
 use crate::plugin::Guarantees;
 use crate::spec::Allocation;
@@ -43,6 +44,10 @@ pub struct View {
     pub said_gone: BTreeSet<InstanceId>,
     /// Instances with this cluster's id and an unknown token: not one of this cluster, or one of a later lineage.
     pub unknown_tokens: BTreeMap<InstanceId, String>,
+    /// See [`Listing::unreachable`].
+    pub unreachable: BTreeMap<PluginName, Trouble>,
+    /// How many of the listed instances have an exclusive attachment.
+    pub exclusive: usize,
     /// What had the group's tag, and the latest comparison with the roster: the next ones begin from these.
     pub(crate) tagged: Items,
     pub(crate) compared: Option<Compared<Seen>>,
@@ -102,6 +107,7 @@ impl View {
             total: listing.items.len(),
             has_unreadable: listing.has_unreadable,
             said_gone: BTreeSet::new(),
+            unreachable: listing.unreachable.clone(),
             tagged: tagged.clone(),
             ..self.clone()
         };
@@ -134,11 +140,32 @@ impl View {
         self.after >= group.changed.max(group.list_from)
             && self.guarantees == listing.guarantees
             && self.untagged.is_empty()
+            && self.unreachable.keys().eq(listing.unreachable.keys())
             && self.compared.as_ref().is_some_and(agrees)
             && listing
                 .by_group
                 .get(&group.spec.id)
                 .map_or(self.tagged.is_empty(), |it| it.ptr_eq(&self.tagged))
+    }
+
+    /// Whether every zone was listed.
+    pub fn is_complete(&self) -> bool {
+        self.unreachable.is_empty()
+    }
+
+    /// The zone of an instance, and why it could not be listed, if it could not.
+    pub fn zone_trouble(&self, id: &InstanceId) -> Option<(&PluginName, &Trouble)> {
+        let is_in = |zone: &PluginName| {
+            id.as_str().strip_prefix(zone.as_str()).is_some_and(|rest| rest.starts_with(OF_CHOICE))
+        };
+        self.unreachable.iter().find(|(zone, _)| is_in(zone))
+    }
+
+    /// Whether it lists the instance as running. A plugin that reports no states lists only running instances.
+    pub fn shows_running(&self, id: &InstanceId) -> bool {
+        let runs =
+            |seen: &Seen| seen.description.state.as_ref().is_none_or(|it| it.status == RunStatus::Running);
+        self.seen.get(id).is_some_and(runs)
     }
 
     /// Who is listed and no member, and which members of this plugin are not listed.
@@ -182,12 +209,14 @@ impl View {
         if let Some(listed) = seen.is_listed_as_another() {
             self.misnamed.insert(id.clone(), listed.clone());
         }
+        self.exclusive += usize::from(item.tags.has_exclusive_attachment());
         self.seen.insert(id.clone(), seen);
     }
 
     /// It is not listed any more.
     pub(crate) fn remove(&mut self, id: &InstanceId) {
         let Some(seen) = self.seen.remove(id) else { return };
+        self.exclusive -= usize::from(seen.description.tags.has_exclusive_attachment());
         self.untagged.remove(id);
         self.not_running.remove(id);
         self.misnamed.remove(id);

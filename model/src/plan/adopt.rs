@@ -19,9 +19,9 @@ use crate::tags;
 
 impl<'a> Planner<'a> {
     /// Fills empty slots with instances that exist already. An instance that gets no slot is a stray, and
-    /// a stray is never destroyed automatically (decision 16), except when this cluster created it and it
+    /// a stray is never destroyed automatically, except when this cluster created it and it
     /// is a second instance of one logical id or of one token.
-    pub(super) fn take_in(&mut self) {
+    pub(super) fn adopt_instances(&mut self) {
         let ended: BTreeSet<&InstanceRef> = self
             .group
             .intents
@@ -60,7 +60,8 @@ impl<'a> Planner<'a> {
                     self.newcomer(&instance, seen);
                 } else {
                     self.keep_place(plugin, seen);
-                    self.unplaced |= self.is_too_new(&instance, seen) && self.is_unplaced(&instance, seen);
+                    self.unplaced |= self.is_too_new(&instance, seen) && self.is_unplaced(&instance, seen)
+                        || self.successor_slot(plugin, seen).is_some();
                 }
             }
         }
@@ -116,7 +117,7 @@ impl<'a> Planner<'a> {
         let Some(slot) = self.place_for(seen) else { return };
         self.taken.insert(slot);
         self.present += 1;
-        self.kept += 1;
+        self.undecided += 1;
         self.unrecorded += 1;
         self.wait_once(Wait::Listing { plugin: plugin.clone() });
     }
@@ -150,6 +151,12 @@ impl<'a> Planner<'a> {
             self.plan.strays.push(instance.clone());
             return;
         }
+        if let Some(slot) = self.successor_slot(plugin, seen) {
+            self.ceiling = self.ceiling.saturating_sub(1);
+            self.adopted.insert(instance.id.clone(), self.plugin_of(template));
+            self.plan.adopt.push(Adoption { slot, instance: instance.id.clone(), template });
+            return;
+        }
         match self.place_for(seen) {
             // The label is the fingerprint of the target, so an instance of another plugin cannot get it.
             Some(_) if seen.bootstrap && *self.plugin_of(self.group.target) != *plugin => {
@@ -178,13 +185,28 @@ impl<'a> Planner<'a> {
                     self.destroy_stray(instance, template);
                     return;
                 }
-                // It may be the one in use: an operator must say which of the two stays (decision 42).
+                // It may be the one in use: an operator must say which of the two stays.
                 self.plan.strays.push(instance.clone());
                 let name = seen.logical_id().map(|id| id.to_string()).unwrap_or_default();
                 self.plan.anomalies.push(Anomaly::SecondOfName { instance: instance.id.clone(), name });
             }
             None => self.plan.strays.push(instance.clone()),
         }
+    }
+
+    /// The slot in which the instance is the successor of an outdated member. Such an instance was created by a rollout after the
+    /// backup from which the cluster was restored.
+    fn successor_slot(&self, plugin: &PluginName, seen: &Seen) -> Option<Slot> {
+        if !seen.lost || template_of(self.group, plugin, seen) != self.group.target {
+            return None;
+        }
+        let slot = Slot::Ordinal(seen.tag(tags::SLOT)?.parse().ok()?);
+        let roster = &self.group.roster;
+        // One successor for each plan, so that the state's check of the surge has the same answer.
+        let is_first = self.plan.adopt.iter().all(|it| roster.is_free(&it.slot));
+        let has_room = self.taken.contains(&slot)
+            && self.group.has_room_for_successor(&slot, self.observed.bounds.level);
+        (is_first && has_room).then_some(slot)
     }
 
     /// Whether it is of a group of names, and its tags do not tell its own: what its plugin calls it may be another's.
@@ -247,7 +269,7 @@ impl<'a> Planner<'a> {
         }
         if !counts {
             self.present += 1;
-            self.kept += 1;
+            self.undecided += 1;
         }
         self.unrecorded += 1;
         true

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::ids::{InstanceId, InstanceRef, PluginName};
-use crate::limits::{LISTINGS_LAG, MANY, MOST_LOST, TAGS_OUT};
+use crate::limits::{LISTINGS_LAG, LONGEST_CALL, MANY, MOST_LOST, TAGS_OUT};
 use crate::observed::{Absence, FirstLook, Observed, Seen, View};
 use crate::plugin::PluginClass;
 use crate::state::{GroupState, Recorded};
@@ -28,6 +28,14 @@ pub fn see(observed: &mut Observed, plugin: &PluginName, view: Arc<View>, group:
     observed
         .missing
         .retain(|it, _| it.plugin != *plugin || !view.seen.contains_key(&it.id) || !is_recorded(it));
+    if !view.is_complete() {
+        observed.missing.retain(|it, _| it.plugin != *plugin || view.zone_trouble(&it.id).is_none());
+    }
+    let is_back = |zone: &PluginName| !view.unreachable.contains_key(zone);
+    if observed.views.get(plugin).is_some_and(|before| before.unreachable.keys().any(is_back)) {
+        observed.outage_ended_at = view.taken_at;
+    }
+    let last_seen = observed.views.get(plugin).map_or(view.taken_at, |before| before.taken_at);
     let before = observed.views.get(plugin).zip(observed.seen_with.insert(plugin.clone(), group.changed));
     let before = before.filter(|(view, _)| view.guarantees.listings_lag() > Millis(0));
     let members = compared.absent.iter().filter_map(|it| group.occupied(it)).map(Recorded::of);
@@ -40,6 +48,7 @@ pub fn see(observed: &mut Observed, plugin: &PluginName, view: Arc<View>, group:
         }
         if !view.seen.contains_key(&instance.id)
             && view.after >= index
+            && view.zone_trouble(&instance.id).is_none()
             && (age(observed, since, view.taken_at) >= lag
                 || observed.listed_once.contains(instance)
                 // Of such a plugin nobody is called ready who was not listed; see the planner.
@@ -47,12 +56,12 @@ pub fn see(observed: &mut Observed, plugin: &PluginName, view: Arc<View>, group:
         {
             // A look that began before the member was recorded, or when it need not be listed yet,
             // proves nothing, and is not counted later.
-            let first = Absence { since: view.taken_at, first: view.taken_at, listings_seen: 0 };
+            let first = Absence { since: view.taken_at, first: view.taken_at, last_seen, listings_seen: 0 };
             let absence = observed.missing.entry(instance.clone()).or_insert(first);
             if absence.since < view.unbroken_since {
                 // A plugin that fails in between is in trouble: what it showed before that is no
                 // confirmation.
-                *absence = Absence { first: absence.first, ..first };
+                *absence = Absence { first: absence.first, last_seen: absence.last_seen, ..first };
             }
             absence.listings_seen += 1;
         }
@@ -93,11 +102,14 @@ fn see_members_of_before(observed: &mut Observed, plugin: &PluginName, view: &Vi
     // For so long, somebody has taken them away.
     let tags_are_out = without_tags && view.taken_at < from + TAGS_OUT;
     let now = FirstLook { at: view.taken_at, total: view.total, seen: view.seen.len() };
+    // Other groups of the plugin may be shrinking, so a smaller listing counts as truncated only for a while.
+    let may_be_truncated =
+        |first: &FirstLook| first.total >= now.total + MANY && view.taken_at < from + LONGEST_CALL;
     let goes_on = |first: &FirstLook| {
-        view.unbroken_since <= first.at && first.total <= now.total && first.seen <= now.seen
+        view.unbroken_since <= first.at && first.seen <= now.seen && !may_be_truncated(first)
     };
     let first = observed.first_look.filter(goes_on).map_or(now.at, |first| first.at);
-    observed.first_look = (!tags_are_out).then_some(FirstLook { at: first, ..now });
+    observed.first_look = (!tags_are_out && view.is_complete()).then_some(FirstLook { at: first, ..now });
 }
 
 /// Since when instances that may have been left behind by a closed intent, or lack some of our tags, are shown without

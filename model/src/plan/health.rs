@@ -1,4 +1,4 @@
-//! Who is asked how it is, and which answers are verdicts.
+//! Decides which members get a health check, and turns the answers into verdicts.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +9,7 @@ use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{InstanceRef, Slot};
 use crate::limits::{
     ASKED_AT_REST, ASKED_WHEN_ILL, HEALTH_AGREES, HEALTH_AT_REST, HEALTH_EVERY, LARGEST_ROUND,
+    MAX_HEALTH_AGE, RECOVERY_CHECKS, RESTART_GRACE,
 };
 use crate::observed::{Backoff, Health, InstanceState, RunStatus};
 use crate::plugin::PluginClass;
@@ -16,7 +17,7 @@ use crate::state::{Lifecycle, Verdict};
 use crate::time::{Millis, Timestamp};
 
 impl Planner<'_> {
-    /// What the latest answers about a member come to; asks again whoever is not known to be well.
+    /// Updates a member's verdict, and requests a health check unless the member is known to be healthy.
     pub(super) fn check_health(&mut self, member: &RunningMember<'_>) {
         if self.mark_of(member).drained.is_some() {
             self.plan
@@ -25,71 +26,46 @@ impl Planner<'_> {
             return;
         }
         if let Some(state) = self.not_running(member).filter(|_| !is_left_out(Protection::RunningIsReady)) {
-            self.check_state(member, state);
+            self.check_stopped(member, state);
             return;
         }
         match member.health {
-            Verdict::Booting => self.await_health(member),
+            Verdict::Booting => self.check_booting(member),
             Verdict::Ready => self.check_ready(member),
-            Verdict::Unhealthy { since } => {
-                let sample = self.sample_of(member);
-                if sample.is_some_and(|it| it.health == Health::Healthy && it.streak >= HEALTH_AGREES) {
-                    self.plan.ready.push((member.slot.clone(), member.instance.clone()));
-                    return;
-                }
-                let message = sample.map_or_else(String::new, |it| it.message.clone());
-                self.ask(member.slot, member.instance);
-                if self.group.breaker(&self.observed.bounds).is_some() {
-                    // It is said once for all of them that nothing is done: see `remediate`.
-                    return;
-                }
-                self.plan.waits.push(Wait::Unhealthy {
-                    slot: member.slot.clone(),
-                    instance: member.instance.id.clone(),
-                    since,
-                    until: self.treated_at(member),
-                    message,
-                });
-            }
+            Verdict::Unhealthy { since } => self.check_unhealthy(member, since),
         }
     }
 
-    /// Its plugin says that it does not run: it is not ready, whatever its flavor would say.
-    fn check_state(&mut self, member: &RunningMember<'_>, state: &InstanceState) {
+    /// A member that its plugin lists as not running is not ready, whatever its flavor answers.
+    fn check_stopped(&mut self, member: &RunningMember<'_>, state: &InstanceState) {
         let (slot, instance) = (member.slot.clone(), member.instance.clone());
         let listed_at = self.view_of(member.template).map_or(self.now, |view| view.taken_at);
+        // A container that is restarted on purpose is listed as failed for a moment.
+        let is_restarting = self.observed.restarting.as_ref() == Some(member.instance)
+            || self.mark_of(member).restarted.is_some_and(|at| listed_at < at + RESTART_GRACE);
+        // Managers of feature level 1 know neither of these facts.
+        let reports = self.observed.bounds.level >= 2;
         let since = match member.health {
             Verdict::Unhealthy { since } => since,
-            // Not the managers' own word yet, whose programs do not know it.
-            Verdict::Ready if self.observed.bounds.level >= 2 => {
-                self.plan.unhealthy.push((slot.clone(), instance.clone(), listed_at));
-                listed_at
-            }
             Verdict::Ready | Verdict::Booting => listed_at,
         };
-        if state.status == RunStatus::Failed && self.observed.bounds.level >= 2 {
+        if reports && member.is_ready() && self.observed.restarting.as_ref() != Some(member.instance) {
+            self.plan.unhealthy.push((slot.clone(), instance.clone(), listed_at));
+        }
+        if reports && state.status == RunStatus::Failed && !is_restarting {
             self.plan.failed.push((instance.clone(), state.to_string()));
         }
         let overdue = self.is_overdue(member, &state.to_string());
         let acts = self.group.lifecycle == Lifecycle::Managed && self.group.paused.is_none();
         if acts && self.group.spec.healing.start && state.can_be_started() {
             self.start(slot, instance, since, state);
-            return;
+        } else if !overdue {
+            let (until, state) = (self.remedy_due_at(member), state.clone());
+            self.plan.waits.push(Wait::NotRunning { slot, instance: instance.id, since, until, state });
         }
-        if overdue {
-            return;
-        }
-        let until = self.treated_at(member);
-        self.plan.waits.push(Wait::NotRunning {
-            slot,
-            instance: instance.id,
-            since,
-            until,
-            state: state.clone(),
-        });
     }
 
-    /// Starts it, unless that was tried a moment ago.
+    /// Starts a stopped member, unless the last attempt is backing off.
     fn start(&mut self, slot: Slot, instance: InstanceRef, since: Timestamp, state: &InstanceState) {
         let (until, message) = match self.held_off(&instance) {
             Some(Backoff { until, message, .. }) => (Some(until), message),
@@ -102,91 +78,144 @@ impl Planner<'_> {
         self.plan.waits.push(Wait::Start { slot, instance, since, state, until, message });
     }
 
-    /// Whether it has not become ready by the deadline of its group; if so, the plan says what it said last.
+    /// Whether the member has exceeded `BootDeadline`. If so, the plan gets a wait with `message`.
     fn is_overdue(&mut self, member: &RunningMember<'_>, message: &str) -> bool {
         let deadline = self.group.spec.healing.boots_within();
-        let made = member.since;
         if member.health != Verdict::Booting {
             return false;
         }
-        if evidence::age(self.observed, made, self.now) < deadline {
-            self.wake(made.max(self.observed.leading_since) + deadline);
+        if evidence::age(self.observed, member.since, self.now) < deadline {
+            self.wake(member.since.max(self.observed.leading_since) + deadline);
             return false;
         }
         self.plan.overdue.insert(member.instance.clone());
         self.plan.waits.push(Wait::Overdue {
             slot: member.slot.clone(),
             instance: member.instance.id.clone(),
-            since: made,
+            since: member.since,
             deadline,
-            replaced: self.treated_at(member).is_some(),
+            replaced: self.remedy_due_at(member).is_some(),
             message: message.to_owned(),
         });
         true
     }
 
-    fn ask(&mut self, slot: &Slot, instance: &InstanceRef) {
+    /// Requests a health check now, and another plan in a second.
+    fn recheck(&mut self, member: &RunningMember<'_>) {
         self.wake(self.now + HEALTH_EVERY);
-        self.plan.ask.push((slot.clone(), instance.clone()));
+        self.plan.ask.push((member.slot.clone(), member.instance.clone()));
     }
 
-    /// Who was never listed by a plugin that proves nothing is not believed to be there, whatever its flavor says; and
-    /// which plugin that is, a listing tells.
-    pub(super) fn is_unseen(&self, member: &RunningMember<'_>) -> bool {
+    /// Whether listings say nothing about the member yet: none began after its creation, or its plugin may list it at any time.
+    pub(super) fn is_unlisted(&self, member: &RunningMember<'_>) -> bool {
         self.view_of(member.template).is_none_or(|view| {
-            view.guarantees.class == PluginClass::D && !view.seen.contains_key(&member.instance.id)
+            view.after < member.recorded
+                || view.guarantees.class == PluginClass::D && !view.seen.contains_key(&member.instance.id)
         })
     }
 
-    fn await_health(&mut self, member: &RunningMember<'_>) {
-        let (slot, instance) = (member.slot, member.instance);
-        let unseen = self.is_unseen(member);
-        if self.health_of(instance) == Health::Healthy && !unseen {
-            self.plan.ready.push((slot.clone(), instance.clone()));
+    /// A new member is ready when a listing that began after its creation shows it running, and its flavor calls it healthy. The
+    /// flavor alone is not enough: one without a probe calls every instance healthy.
+    fn check_booting(&mut self, member: &RunningMember<'_>) {
+        let (slot, instance) = (member.slot.clone(), member.instance.clone());
+        let view = self.view_of(member.template).filter(|view| view.after >= member.recorded);
+        let skips_listing = is_left_out(Protection::ListedRunning) || is_left_out(Protection::RunningIsReady);
+        let runs = view.is_some_and(|view| view.shows_running(&instance.id)) || skips_listing;
+        let sample = self.sample_of(member);
+        let healthy = sample.filter(|it| it.health == Health::Healthy);
+        let fresh_until = healthy.map(|it| it.answered_at + MAX_HEALTH_AGE).filter(|until| self.now < *until);
+        if runs && fresh_until.is_some() {
+            self.plan.ready.push((slot, instance));
             return;
         }
-        let sample = self.sample_of(member).map_or("", |sample| &sample.message);
-        let message = if unseen { "its plugin has not listed it yet" } else { sample }.to_owned();
-        let (slot, instance) = (slot.clone(), instance.clone());
-        if !self.is_overdue(member, &message) {
-            self.plan.waits.push(Wait::Health { slot: slot.clone(), instance: instance.id.clone(), message });
+        // A plan may include creations that are not in the log yet. No listing can follow those.
+        if view.is_none() && member.recorded <= self.observed.bounds.index {
+            self.plan.needs_listing.insert(instance.plugin.clone());
         }
-        self.plan.ask.push((slot, instance));
+        let message = match sample {
+            Some(sample) if runs || !sample.message.is_empty() && healthy.is_none() => {
+                sample.message.as_str()
+            }
+            _ if runs => "",
+            _ if view.is_some_and(|view| view.seen.contains_key(&instance.id)) => {
+                "its plugin does not list it as running"
+            }
+            _ => "its plugin has not listed it yet",
+        };
+        if !self.is_overdue(member, message) {
+            let (slot, instance) = (slot.clone(), instance.id.clone());
+            self.plan.waits.push(Wait::Health { slot, instance, message: message.to_owned() });
+        }
+        match fresh_until {
+            Some(until) => self.wake(until),
+            None => self.plan.ask.push((slot, instance)),
+        }
     }
 
-    /// A member that was ready last: one bad answer is asked about again, and the next makes a verdict.
+    /// One failed check of a ready member is only repeated. A second one in a row makes the member unhealthy.
     fn check_ready(&mut self, member: &RunningMember<'_>) {
         let Some(sample) = self.sample_of(member) else { return };
+        let is_verdict = (sample.streak >= HEALTH_AGREES || self.is_flapping(member))
+            && self.observed.restarting.as_ref() != Some(member.instance)
+            && self.observed.bounds.level >= 2;
         match sample.health {
-            Health::Healthy | Health::Unknown => {}
-            // Not the managers' own word yet, whose programs do not know it.
-            Health::Unhealthy if sample.streak >= HEALTH_AGREES && self.observed.bounds.level >= 2 => {
-                let verdict = (member.slot.clone(), member.instance.clone(), sample.since);
-                self.plan.unhealthy.push(verdict);
+            Health::Unhealthy if is_verdict => {
+                self.plan.unhealthy.push((member.slot.clone(), member.instance.clone(), sample.since));
             }
-            Health::Unhealthy => self.ask(member.slot, member.instance),
+            Health::Unhealthy => self.recheck(member),
+            Health::Healthy if sample.flaps.episodes > 0 && sample.streak < RECOVERY_CHECKS => {
+                self.recheck(member)
+            }
+            Health::Healthy | Health::Unknown => {}
         }
     }
 
-    /// Everybody else is asked in turn: a small group every ten seconds, a large one as often as is cheap, so that
-    /// nobody is called ready for long who is not.
+    fn check_unhealthy(&mut self, member: &RunningMember<'_>, since: Timestamp) {
+        let sample = self.sample_of(member);
+        let has_recovered =
+            sample.is_some_and(|it| it.health == Health::Healthy && it.streak >= HEALTH_AGREES);
+        let is_flapping = self.is_flapping(member);
+        if has_recovered && !is_flapping {
+            self.plan.ready.push((member.slot.clone(), member.instance.clone()));
+            return;
+        }
+        self.recheck(member);
+        if self.group.breaker(&self.observed.bounds).is_some() {
+            // `remediate` adds one wait for all of them.
+            return;
+        }
+        let message = match sample {
+            Some(sample) if is_flapping && sample.message.is_empty() => "it is flapping".to_owned(),
+            sample => sample.map_or_else(String::new, |it| it.message.clone()),
+        };
+        self.plan.waits.push(Wait::Unhealthy {
+            slot: member.slot.clone(),
+            instance: member.instance.id.clone(),
+            since,
+            until: self.remedy_due_at(member),
+            message,
+        });
+    }
+
+    /// Whether the member's repeated failures add up to `UnhealthyFor`. For a canary or a monitored member, three are enough.
+    pub(super) fn is_flapping(&self, member: &RunningMember<'_>) -> bool {
+        let Some(flaps) = self.sample_of(member).map(|it| it.flaps) else { return false };
+        let is_observed = || member.template == self.group.target && self.group.observes_new_members();
+        flaps.episodes >= 2 && flaps.unhealthy_time >= self.group.spec.healing.patience()
+            || flaps.episodes >= 3 && is_observed()
+    }
+
+    /// Checks all other ready members in turn: a small group every `CheckEvery`, a large one as often as is cheap.
     pub(super) fn patrol(&mut self) {
-        // Counted first, and listed only when somebody is to be asked: this is a part of every plan.
-        let ready = self.resting + self.running.iter().filter(|it| it.is_ready()).count();
+        // This is part of every plan, so the members are only counted until a round is due.
+        let ready = self.resting + self.running.iter().filter(|it| it.is_ready() && !it.unreachable).count();
         if ready == 0 {
             return;
         }
         let batch = ready.min(LARGEST_ROUND);
-        let is_ill = self.group.roster.unhealthy() > 0;
-        let (period, cheap) = match self.group.spec.healing.asked_every(self.observed.bounds.groups) {
-            // Whether others are ill, too, decides what is done.
-            period if is_ill => (period.min(HEALTH_AT_REST), ASKED_WHEN_ILL),
-            // The sick among the old go first, and count as away.
-            period if self.group.roster.other_than(self.group.target) > 0 => (period, ASKED_WHEN_ILL),
-            period => (period, ASKED_AT_REST),
-        };
+        let (period, per_second) = self.patrol_pace();
         let share = period.0 * batch as u64 / ready as u64;
-        let cheap = 1000 * batch as u64 / cheap as u64;
+        let cheap = 1000 * batch as u64 / per_second as u64;
         let every = if batch == ready { period } else { Millis(share.max(cheap)) };
         let due = self.observed.patrolled_at + every;
         if self.now < due {
@@ -198,11 +227,24 @@ impl Planner<'_> {
         let roster = &self.group.roster;
         let round = roster.taken(last).chain(roster.taken(None).take_while(|(slot, _)| Some(*slot) <= last));
         let members = round.flat_map(|it| self.running_in(it.0).cloned().chain(self.resting_in(it)));
-        let rests = |it: &RunningMember<'_>| {
-            it.is_ready() && !asked.contains(it.instance) && self.not_running(it).is_none()
+        let is_due = |it: &RunningMember<'_>| {
+            it.is_ready() && !it.unreachable && !asked.contains(it.instance) && self.not_running(it).is_none()
         };
-        let turn = members.filter(rests).take(batch);
+        let turn = members.filter(is_due).take(batch);
         self.plan.patrol = turn.map(|it| (it.slot.clone(), it.instance.clone())).collect();
         self.wake(self.now + every);
+    }
+
+    /// How long a round of the patrol takes, and how many checks per second it may use for that.
+    fn patrol_pace(&self) -> (Millis, usize) {
+        let period = self.group.spec.healing.asked_every(self.observed.bounds.groups);
+        let roster = &self.group.roster;
+        // Healing and rollouts depend on how many other members serve, so they need recent answers.
+        let is_replacing = roster.other_than(self.group.target) > 0 || !roster.unwanted().is_empty();
+        if roster.unhealthy() > 0 || is_replacing && !is_left_out(Protection::FreshHealth) {
+            (period.min(HEALTH_AT_REST), ASKED_WHEN_ILL)
+        } else {
+            (period, ASKED_AT_REST)
+        }
     }
 }

@@ -36,7 +36,7 @@ impl<'a> Planner<'a> {
             .into_iter()
             .partition(|it| self.is_updated_in_place(it.template) != Some(false));
         *outdated = rest;
-        for old in self.by_turn(changed) {
+        for old in self.in_replacement_order(changed) {
             // One that is being updated goes on to the next template in its own place.
             let has_place = self.group.is_updating(old.instance);
             let may = room > 0 && (free > 0 || has_place) && self.group.may_update(old.slot, old.instance);

@@ -1,50 +1,54 @@
 //! The working state of one call of `plan`, and the rules that all its parts share.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::evidence;
 use super::steps::{Action, Plan};
 use super::taken::Taken;
 use super::waiting::Wait;
-use crate::ids::{Generation, InstanceId, InstanceRef, PluginName, Revision, Slot};
+use crate::ids::{Generation, InstanceId, InstanceRef, LogIndex, PluginName, Revision, Slot};
 use crate::intent::Reason;
-use crate::limits::{HEALTH_EVERY, LARGEST_BATCH, MANY_GONE, MOST_OPEN};
+use crate::limits::{CAPACITY_REFUSALS, HEALTH_EVERY, LARGEST_BATCH, MANY_GONE, MAX_DETOURS, MOST_OPEN};
 use crate::observed::{Backoff, FirstLook, Health, HealthSample, InstanceState, Observed, View};
-use crate::remediation::{Asked, Mark};
+use crate::remediation::Mark;
+use crate::report::Creation;
 use crate::state::{GroupState, Lifecycle, Member, Occupied, Paused, Verdict};
 use crate::time::Timestamp;
 
-/// A member that exists, as the planner sees it.
+/// An existing member, as the planner sees it.
 #[derive(Clone)]
 pub(super) struct RunningMember<'a> {
     pub(super) slot: &'a Slot,
     pub(super) instance: &'a InstanceRef,
     pub(super) template: Revision,
     pub(super) generation: Generation,
-    /// When its making was recorded.
+    /// When its creation was recorded, and by which log entry.
     pub(super) since: Timestamp,
+    pub(super) recorded: LogIndex,
     pub(super) health: Verdict,
-    /// It replaces the current holder of its slot.
+    /// It is the successor of the member that holds its slot.
     pub(super) incoming: bool,
-    /// Something is known of who is in its slot beside the roster: an answer about its health, an absence, a mark. It is said
-    /// of few, so that a plan looks up few of a hundred thousand.
+    /// Its slot has a health sample, an absence or a mark. Few slots do, and the planner skips those lookups for the others.
     pub(super) noted: bool,
+    /// Its zone cannot be listed. It does not count as serving, and is neither checked nor destroyed.
+    pub(super) unreachable: bool,
 }
 
 impl<'a> RunningMember<'a> {
-    /// The holder of a slot, of which nothing else is known.
+    /// The holder of a slot, with nothing but what the roster records.
     pub(super) fn of(slot: &'a Slot, it: &'a Occupied) -> Self {
-        let Occupied { template, generation, since, health, .. } = *it;
+        let Occupied { template, generation, since, recorded, health, .. } = *it;
         Self {
             slot,
             instance: &it.instance,
             template,
             generation,
             since,
+            recorded,
             health,
             incoming: false,
             noted: false,
+            unreachable: false,
         }
     }
 
@@ -52,8 +56,8 @@ impl<'a> RunningMember<'a> {
         self.health == Verdict::Ready
     }
 
-    /// It is ready, and nothing else is known of it: there is nothing to do about it by itself.
-    pub(super) fn is_at_rest(&self) -> bool {
+    /// It is ready and has no notes, so it needs no attention of its own.
+    pub(super) fn is_idle(&self) -> bool {
         self.is_ready() && !self.noted
     }
 }
@@ -64,50 +68,55 @@ pub(super) struct Planner<'a> {
     pub(super) observed: &'a Observed,
     pub(super) now: Timestamp,
     pub(super) plan: Plan,
-    /// The slots that are looked at, in their order, and how many others have a member at rest: see [`crate::awake`].
+    /// The slots that the planner inspects, in order: see [`crate::awake`].
     pub(super) awake: Vec<&'a Slot>,
+    /// How many other slots have an idle member, and how many of those members are outdated.
     pub(super) resting: usize,
-    /// How many of those have an older template.
     pub(super) resting_outdated: usize,
-    /// Members in slots that are awake, which exist, and are neither terminating nor found gone.
+    /// The members in awake slots that exist, and are neither terminating nor missing.
     pub(super) running: Vec<RunningMember<'a>>,
-    /// Those that are called ready by this plan, and not in the state yet.
+    /// The members that this plan reports as ready.
     pub(super) becomes_ready: BTreeSet<InstanceRef>,
-    /// One of them was ill until now.
+    /// One of those was unhealthy until now.
     pub(super) recovers: bool,
     pub(super) taken: Taken<'a>,
-    /// How many of them count toward the desired number.
+    /// How many slots count toward the desired size.
     pub(super) present: usize,
-    /// How many of them are only reserved for the replacement of a terminating instance.
+    /// How many of those only wait for the replacement of a terminating instance.
     pub(super) replacing: usize,
-    /// How many of them are only reserved for instances that a newer listing has to decide about.
-    pub(super) kept: usize,
-    /// Something is listed whose tags are still to tell which member it is.
+    /// How many of those have an instance that is still being created.
+    pub(super) creating: usize,
+    /// How many empty slots have a place in the trial of the target, and wait for a listing.
+    pub(super) awaiting_trial: usize,
+    /// How many of those are reserved for instances about which a newer listing has to decide.
+    pub(super) undecided: usize,
+    /// An instance is listed whose slot is not known yet.
     pub(super) unplaced: bool,
-    /// Newcomers that are there, and recorded only later: they are judged, or labelled, first.
+    /// How many listed instances will be recorded later, after they are evaluated or labelled.
     pub(super) unrecorded: usize,
-    /// Those that this plan adopts, with their plugins.
+    /// The instances that this plan adopts, with their plugins.
     pub(super) adopted: BTreeMap<InstanceId, &'a PluginName>,
-    /// Those that this cluster cannot have created, although they carry its id.
+    /// Instances that carry this cluster's id although this cluster cannot have created them.
     pub(super) doubtful: BTreeSet<&'a InstanceId>,
-    /// Plugins whose latest listing lacks more members than can have gone at once.
+    /// Plugins whose latest listing lacks more members than are likely to have gone together.
     pub(super) suspicious: BTreeSet<&'a PluginName>,
     /// How many intents are still open after this plan's outcomes.
     pub(super) open: usize,
     /// How many more actions fit.
     pub(super) room: usize,
-    /// How many more instances the group's rate allows, and the cluster's ceiling.
+    /// How many more instances the group's rate limit and the cluster's ceiling allow.
     pub(super) rate: usize,
     pub(super) ceiling: usize,
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn open(group: &'a GroupState, observed: &'a Observed, now: Timestamp) -> Self {
+    pub(super) fn new(group: &'a GroupState, observed: &'a Observed, now: Timestamp) -> Self {
+        let size = (observed.bounds.level >= 3).then(|| group.spec.allocation.count() as u32);
         Planner {
             group,
             observed,
             now,
-            plan: Plan::default(),
+            plan: Plan { size, ..Plan::default() },
             awake: Vec::new(),
             resting: 0,
             resting_outdated: 0,
@@ -117,7 +126,9 @@ impl<'a> Planner<'a> {
             taken: Taken::of(&group.roster),
             present: 0,
             replacing: 0,
-            kept: 0,
+            creating: 0,
+            awaiting_trial: 0,
+            undecided: 0,
             unplaced: false,
             unrecorded: 0,
             adopted: BTreeMap::new(),
@@ -133,22 +144,41 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The member of a slot that rests.
+    /// The member of a slot that is not awake.
     pub(super) fn resting_in(&self, (slot, member): (&'a Slot, &'a Member)) -> Option<RunningMember<'a>> {
         let holder = member.occupied().filter(|_| self.awake.binary_search(&slot).is_err())?;
         Some(RunningMember::of(slot, holder))
     }
 
-    /// Looks at so many members at rest, too: the first in these slots.
-    fn rouse(&mut self, slots: impl Iterator<Item = (&'a Slot, &'a Member)>, many: usize) {
-        let roused: Vec<_> =
-            slots.filter_map(|it| self.resting_in(it)).take(many.min(self.resting)).collect();
-        self.resting -= roused.len();
-        self.resting_outdated -= roused.iter().filter(|it| it.template != self.group.target).count();
-        self.awake.extend(roused.iter().map(|it| it.slot));
+    /// Adds the first `count` resting members among `slots` to the awake ones.
+    pub(super) fn wake_slots(&mut self, slots: impl Iterator<Item = (&'a Slot, &'a Member)>, count: usize) {
+        let woken: Vec<_> =
+            slots.filter_map(|it| self.resting_in(it)).take(count.min(self.resting)).collect();
+        self.resting -= woken.len();
+        self.resting_outdated -= woken.iter().filter(|it| it.template != self.group.target).count();
+        self.awake.extend(woken.iter().map(|it| it.slot));
         self.awake.sort();
-        self.running.extend(roused);
+        self.running.extend(woken);
         self.running.sort_by_key(|it| it.slot);
+    }
+
+    /// The running members of a slot: the holder, then its successor.
+    pub(super) fn running_in(&self, slot: &Slot) -> impl Iterator<Item = &RunningMember<'a>> {
+        let from = self.running.partition_point(|it| it.slot < slot);
+        self.running[from..].iter().take_while(move |it| it.slot == slot)
+    }
+
+    /// Whether the slot has a successor, running or pending, beside its holder.
+    pub(super) fn is_being_replaced(&self, slot: &Slot) -> bool {
+        self.group
+            .roster
+            .get(slot)
+            .is_some_and(|member| member.current.is_some() && member.incoming.is_some())
+    }
+
+    /// Whether it is known which instances exist: no member is missing, and none is about to be adopted.
+    pub(super) fn is_membership_settled(&self) -> bool {
+        self.undecided == 0 && self.plan.gone.is_empty() && self.plan.adopt.is_empty()
     }
 
     /// The plugin that creates members of this template.
@@ -161,7 +191,7 @@ impl<'a> Planner<'a> {
         self.observed.views.get(self.plugin_of(template)).map(|view| &**view)
     }
 
-    /// Its state as its plugin lists it, when it is not running.
+    /// The member's state, if its plugin lists it as not running.
     pub(super) fn not_running(&self, member: &RunningMember<'_>) -> Option<&'a InstanceState> {
         if !member.noted {
             return None;
@@ -171,78 +201,96 @@ impl<'a> Planner<'a> {
         view.seen.get(id)?.not_running()
     }
 
-    pub(super) fn health_of(&self, instance: &InstanceRef) -> Health {
-        self.observed.health.get(instance).map_or(Health::Unknown, |sample| sample.health)
-    }
-
-    /// The latest answer about its health, if one is kept.
+    /// The member's health sample, if one is stored.
     pub(super) fn sample_of(&self, member: &RunningMember<'_>) -> Option<&'a HealthSample> {
         if member.noted { self.observed.health.get(member.instance) } else { None }
     }
 
-    /// What is said of a member beside the roster; nothing of most.
+    /// The member's mark. Most members have none.
     pub(super) fn mark_of(&self, member: &RunningMember<'_>) -> Mark {
         if member.noted { self.group.care.mark(member.instance) } else { Mark::default() }
     }
 
-    /// Whether its latest health sample is unhealthy, or its verdict if there is none.
-    pub(super) fn is_sick(&self, member: &RunningMember<'_>) -> bool {
+    /// Whether the member is not running, or is unhealthy by its latest answer or, without one, by its verdict.
+    pub(super) fn is_unhealthy(&self, member: &RunningMember<'_>) -> bool {
         if self.not_running(member).is_some() {
             return true;
         }
-        let verdict = matches!(member.health, Verdict::Unhealthy { .. });
         match self.sample_of(member).map(|sample| sample.health) {
             Some(Health::Unhealthy) => true,
             Some(Health::Healthy) => false,
-            Some(Health::Unknown) | None => verdict,
+            Some(Health::Unknown) | None => matches!(member.health, Verdict::Unhealthy { .. }),
         }
     }
 
+    /// Whether the member is ready, and no later observation casts doubt on that.
+    pub(super) fn serves(&self, member: &RunningMember<'_>) -> bool {
+        member.is_ready() && !member.unreachable && !self.is_unhealthy(member)
+    }
+
+    /// Plans again at `at` at the latest.
     pub(super) fn wake(&mut self, at: Timestamp) {
-        // What was due waits for a listing: that is no reason to plan again at once.
+        // A time in the past means that a listing is awaited. Planning again immediately would not help.
         let at = if at > self.now { at } else { self.now + HEALTH_EVERY };
         self.plan.wake_at = Some(self.plan.wake_at.map_or(at, |earlier| earlier.min(at)));
     }
 
-    pub(super) fn report_troubles(&mut self) {
-        for (plugin, trouble) in &self.observed.troubles {
-            self.plan.waits.push(Wait::Plugin {
-                plugin: plugin.clone(),
-                since: trouble.since,
-                message: trouble.message.clone(),
-            });
+    pub(super) fn wait_once(&mut self, waiting: Wait) {
+        if !self.plan.waits.contains(&waiting) {
+            self.plan.waits.push(waiting);
         }
     }
 
-    /// Fills an empty slot, unless it failed a moment ago, or too many instances exist or were created.
-    pub(super) fn provision(&mut self, slot: Slot) {
-        if !self.is_held_back(&slot) && self.rate_allows() && self.ceiling_allows() {
-            self.rate -= 1;
-            self.ceiling -= 1;
-            self.plan.actions.push(Action::Provision { slot });
-        }
+    /// Plans the successor of a slot's member, which is created before the member is destroyed.
+    pub(super) fn create_successor(&mut self, slot: &Slot, template: Revision) {
+        let creation = self.creation(slot, template);
+        self.plan.actions.push(Action::Replace { slot: slot.clone(), creation });
+        self.rate -= 1;
+        self.ceiling -= 1;
     }
 
-    /// Whether the cluster may have one more instance; if not, the plan says so.
+    /// How the next instance of a slot is created. A slot with a logical ID or an exclusive attachment stays in its zone.
+    pub(super) fn creation(&self, slot: &Slot, template: Revision) -> Creation {
+        let may_move =
+            self.observed.bounds.level >= 3 && slot.logical_id().is_none() && !self.group.stop_first;
+        let detour = if may_move { self.capacity_refusals(slot, template) / CAPACITY_REFUSALS } else { 0 };
+        Creation { stable: template != self.group.target, detour }
+    }
+
+    /// How often the provider has refused an instance of `template` for this slot for lack of capacity.
+    pub(super) fn capacity_refusals(&self, slot: &Slot, template: Revision) -> u32 {
+        self.observed
+            .backoff
+            .get(slot)
+            .filter(|it| it.template == template)
+            .map_or(0, |it| it.capacity_refusals)
+    }
+
+    /// Whether the provider has no room for a successor beside this member. A member of a selector tries other zones first.
+    pub(super) fn cannot_surge(&self, member: &RunningMember<'_>, template: Revision) -> bool {
+        let zones = if member.instance.of_choice().is_some() { MAX_DETOURS } else { 1 };
+        self.capacity_refusals(member.slot, template) >= zones * CAPACITY_REFUSALS
+    }
+
+    /// Whether the cluster may have one more instance. If not, the plan gets a wait.
     pub(super) fn ceiling_allows(&mut self) -> bool {
         if self.ceiling > 0 {
             return true;
         }
-        // When an instance of another group goes, there is room again, and this group is not told.
+        // This group is not notified when another group destroys an instance, so it polls.
         self.wake(self.now + HEALTH_EVERY);
         self.wait_once(Wait::Ceiling);
         false
     }
 
-    /// How many instances there are beyond those that are wanted, with those that are going, and those that will come into
-    /// empty slots: these may wait for a listing, or for their turn.
-    pub(super) fn above(&self) -> usize {
+    /// How much of `MaxSurge` is in use. Terminating instances count, and so do those that empty slots will get.
+    pub(super) fn surge_in_use(&self) -> usize {
         let (roster, desired) = (&self.group.roster, self.group.desired());
         let to_come = desired.saturating_sub(self.present);
         roster.pairs().max((roster.existing() + to_come).saturating_sub(desired))
     }
 
-    /// Whether a member that is destroyed now may be replaced; if not, the plan says so.
+    /// Whether the ceiling allows replacing a member that is destroyed now. If not, the plan gets a wait.
     pub(super) fn may_be_refilled(&mut self) -> bool {
         if self.observed.bounds.overfull {
             self.wake(self.now + HEALTH_EVERY);
@@ -251,7 +299,7 @@ impl<'a> Planner<'a> {
         !self.observed.bounds.overfull
     }
 
-    /// Whether the group may create another instance by its rate; if not, the plan says until when it waits.
+    /// Whether the rate limit allows another instance. If not, the plan gets a wait.
     pub(super) fn rate_allows(&mut self) -> bool {
         if self.rate > 0 {
             return true;
@@ -262,16 +310,15 @@ impl<'a> Planner<'a> {
         false
     }
 
-    pub(super) fn wait_once(&mut self, waiting: Wait) {
-        if !self.plan.waits.contains(&waiting) {
-            self.plan.waits.push(waiting);
-        }
+    /// Whether the slot is backing off after a failure. The failure of a template that is no longer in use does not count.
+    pub(super) fn is_backing_off(&mut self, slot: &Slot) -> bool {
+        let template = self.observed.backoff.get(slot).map(|it| it.template);
+        template.is_some_and(|it| self.group.creates_from(it) && self.is_backing_off_from(slot, it))
     }
 
-    /// Whether the last attempt for this slot failed a moment ago; if so, the plan says why it waits. What a template
-    /// failed at says nothing about the one that replaced it, such as that of before.
-    pub(super) fn is_held_back(&mut self, slot: &Slot) -> bool {
-        let holds = |it: &&Backoff| self.now < it.until && it.template == self.group.target;
+    /// Whether the slot is backing off after a failure of this template. If so, the plan gets a wait.
+    pub(super) fn is_backing_off_from(&mut self, slot: &Slot, template: Revision) -> bool {
+        let holds = |it: &&Backoff| self.now < it.until && it.template == template;
         let backoff = self.observed.backoff.get(slot).filter(holds);
         let Some(Backoff { until, message, .. }) = backoff.cloned() else { return false };
         self.wake(until);
@@ -279,34 +326,34 @@ impl<'a> Planner<'a> {
         true
     }
 
-    /// Whether the plugin that creates new members was listed since the group was created or got its template, and all
-    /// that it had before is known: without that, a member that exists already might be created again.
-    pub(super) fn can_provision(&mut self) -> bool {
-        let plugin = self.plugin_of(self.group.target);
-        let listed = self.view_of(self.group.target).is_some_and(|view| view.after >= self.group.list_from);
+    /// Whether an empty slot may get an instance of `template`. Its plugin must have been listed since the group was created, grew
+    /// or changed its template, and every listed instance must be placed. Otherwise an existing instance might be created again.
+    pub(super) fn can_provision(&mut self, template: Revision) -> bool {
+        let plugin = self.plugin_of(template);
+        let listed = self.view_of(template).is_some_and(|view| view.after >= self.group.list_from);
         if listed && !self.unplaced && self.group.declared_again.is_none() {
             return true;
         }
         if self.observed.troubles.contains_key(plugin) {
             return false;
         }
-        match self.members_of_before().filter(|until| listed && !self.unplaced && self.now < *until) {
+        match self.earlier_members_awaited().filter(|until| listed && !self.unplaced && self.now < *until) {
             Some(until) => self.wait_once(Wait::Known { plugin: plugin.clone(), until }),
             None => self.wait_once(Wait::Listing { plugin: plugin.clone() }),
         }
         false
     }
 
-    /// Whether a successor may be made for somebody who holds a slot. No listing has to have begun after a new template
-    /// was committed: who holds the slot is known, and nobody else can have it yet.
-    pub(super) fn can_replace(&mut self) -> bool {
-        let has_looked = self.view_of(self.group.target).is_some();
-        has_looked && !self.unplaced && self.group.declared_again.is_none() || self.can_provision()
+    /// Whether a slot's member may get a successor of `template`. Any listing will do: the holder of the slot is known, so no
+    /// other instance can belong to the slot yet.
+    pub(super) fn can_replace(&mut self, template: Revision) -> bool {
+        let is_listed = self.view_of(template).is_some();
+        is_listed && !self.unplaced && self.group.declared_again.is_none() || self.can_provision(template)
     }
 
-    /// Until when listings may lack what a group of this name had before it was declared again: like the absence of
-    /// members it is confirmed, for listings may be cut short. None when there was none.
-    fn members_of_before(&mut self) -> Option<Timestamp> {
+    /// Until when listings may lack members of an earlier group of this name; none if there was no such group. A listing may be
+    /// truncated, so the result is confirmed like the absence of a member.
+    fn earlier_members_awaited(&mut self) -> Option<Timestamp> {
         let view = self.view_of(self.group.target)?;
         let from = evidence::shows_all_from(self.observed, view, self.group)?;
         let until = self.observed.first_look.map_or(from, |first| first.at + MANY_GONE);
@@ -314,8 +361,7 @@ impl<'a> Planner<'a> {
         Some(until)
     }
 
-    /// Whether two listings, apart from each other, have shown all of it, and all of it is recorded: the next listing may
-    /// be cut short.
+    /// Whether two listings, some time apart, have shown the members of an earlier group of this name, and all are recorded.
     pub(super) fn knows_its_members(&self) -> bool {
         let Some(view) = self.view_of(self.group.target) else { return false };
         let confirmed = |first: FirstLook| view.taken_at >= first.at + MANY_GONE;
@@ -326,26 +372,24 @@ impl<'a> Planner<'a> {
             && self.observed.first_look.is_some_and(confirmed)
     }
 
-    pub(super) fn destroy(&mut self, running: &RunningMember<'_>, reason: Reason) {
-        if self.is_held_back(running.slot) {
-            return;
-        }
-        if self.must_stay(running.instance) {
+    /// Plans to destroy a member, unless it has to stay or its slot is backing off.
+    pub(super) fn destroy(&mut self, member: &RunningMember<'_>, reason: Reason) {
+        if member.unreachable || self.is_backing_off(member.slot) || self.must_stay(member.instance) {
             return;
         }
         self.plan.actions.push(Action::Destroy {
-            instance: running.instance.id.clone(),
-            slot: Some(running.slot.clone()),
-            template: running.template,
+            instance: member.instance.id.clone(),
+            slot: Some(member.slot.clone()),
+            template: member.template,
             reason,
         });
     }
 
-    /// Whether a manager runs on it; if so, the plan says that it stays.
+    /// Whether a manager runs on the instance. If so, the plan gets a wait.
     pub(super) fn hosts_a_manager(&mut self, instance: &InstanceRef) -> bool {
         let Some(manager) = self.observed.bounds.hosts.manager_on(instance) else { return false };
         let (instance, manager) = (instance.clone(), manager.to_owned());
-        self.plan.waits.push(if self.managers_leave() {
+        self.plan.waits.push(if self.retires_managers() {
             self.plan.retire.insert(instance.clone());
             Wait::Retires { instance: instance.id, manager }
         } else {
@@ -354,14 +398,13 @@ impl<'a> Planner<'a> {
         true
     }
 
-    /// Whether a manager on a member that is to go leaves the cluster: another one comes, or fewer are wanted. Otherwise
-    /// the member stays.
-    pub(super) fn managers_leave(&self) -> bool {
+    /// Whether a manager leaves the cluster when its machine is to be destroyed. Only a group that creates managers does that;
+    /// in any other group the machine stays.
+    pub(super) fn retires_managers(&self) -> bool {
         self.group.lifecycle == Lifecycle::Managed && self.group.template().template.makes_managers()
     }
 
-    /// Whether a member stays whatever its group would do with it: a manager runs on it, or an operator protects it. If so,
-    /// the plan says why.
+    /// Whether the member is protected or hosts a manager. If so, the plan gets a wait.
     pub(super) fn must_stay(&mut self, instance: &InstanceRef) -> bool {
         if self.group.lifecycle == Lifecycle::Managed && self.group.care.mark(instance).protected {
             self.wait_once(Wait::Protected { instance: instance.id.clone() });
@@ -370,64 +413,19 @@ impl<'a> Planner<'a> {
         self.hosts_a_manager(instance)
     }
 
-    /// The same, and the plan does not say so.
+    /// Whether the member can never be destroyed by its group. Unlike [`Planner::must_stay`], this adds no wait.
     pub(super) fn stays(&self, instance: &InstanceRef) -> bool {
         self.group.care.mark(instance).protected
-            || self.observed.bounds.hosts.has(instance) && !self.managers_leave()
+            || self.observed.bounds.hosts.has(instance) && !self.retires_managers()
     }
 
-    /// So many members that a group can do without, in the order in which they are destroyed: those that an operator wants to go first, those
-    /// that stay last, the unhealthy first, because they cost no availability, then those that are not ready, then older
-    /// templates, then the highest slots. Only one of each slot is among them.
-    pub(super) fn least_worth(&mut self, many: usize) -> Vec<RunningMember<'a>> {
-        for template in self.group.roster.templates() {
-            self.rouse(self.group.roster.with_template(template).rev(), many);
-        }
-        let worth = |running: &RunningMember<'a>| {
-            (
-                self.stays(running.instance),
-                self.observed.leader_on.as_ref() == Some(running.instance),
-                !self.mark_of(running).asked.is_some_and(Asked::ends),
-                !self.is_sick(running),
-                running.is_ready(),
-                running.template == self.group.target,
-                // A member that stays keeps its slot, so the highest go first (decision 46).
-                Reverse(running.slot),
-            )
-        };
-        let holders = self.running.iter().filter(|it| self.stands_for_its_slot(it));
-        let mut all: Vec<_> = holders.map(|it| (worth(it), it)).collect();
-        if many < all.len() {
-            // The others need no order, and may be a hundred thousand.
-            all.select_nth_unstable_by(many, |a, b| a.0.cmp(&b.0));
-            all.truncate(many);
-        }
-        all.sort_by(|a, b| a.0.cmp(&b.0));
-        all.into_iter().map(|(_, it)| it.clone()).collect()
-    }
-
-    /// The plan of a paused group: it reports what is known, and has no actions.
-    pub(super) fn at_rest(mut self, paused: &Paused) -> Plan {
+    /// The plan of a paused group: it reports observations, and has no actions.
+    pub(super) fn into_paused_plan(mut self, paused: &Paused) -> Plan {
         self.plan.actions.clear();
         self.plan.adopt.clear();
         self.patrol();
         let (since, by) = (paused.since, paused.by.to_string());
         self.plan.waits.insert(0, Wait::Paused { since, by });
         self.plan
-    }
-
-    /// Destroys all members, and removes the group when nothing is left.
-    pub(super) fn clear_out(&mut self) {
-        self.rouse(self.group.roster.taken(None), self.room);
-        for running in self.running.clone() {
-            self.destroy(&running, Reason::Terminate);
-        }
-        // A plugin that was never reached may still hold an instance of an open intent, so the
-        // intents must be settled before the group is forgotten.
-        self.plan.finished = self.running.is_empty()
-            && self.open == 0
-            && self.plan.outcomes.is_empty()
-            && self.plan.gone.is_empty()
-            && self.group.is_empty();
     }
 }

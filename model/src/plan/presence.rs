@@ -1,4 +1,4 @@
-//! Who is there and who is gone, as far as listings prove it.
+//! Decides which members exist and which are gone, as far as listings prove it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +13,17 @@ use crate::observed::View;
 use crate::spec::Healing;
 use crate::state::{Incarnation, Lifecycle, Verdict};
 
-/// Whether a member is there.
+/// Whether a member exists.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Presence {
     There,
-    /// The latest look did not show it, and that is not enough.
+    /// The latest listing lacks it, which is not proof yet.
     Doubtful,
     Gone,
 }
 
 impl<'a> Planner<'a> {
-    /// Who is there, who is gone, who has become ready.
+    /// Sorts the members of the awake slots into running, doubtful and gone, and updates their verdicts.
     pub(super) fn check_members(&mut self) {
         let mut doubtful: BTreeMap<&PluginName, usize> = BTreeMap::new();
         let settled: BTreeSet<IntentId> = self.plan.outcomes.iter().map(|(id, _)| *id).collect();
@@ -37,6 +37,7 @@ impl<'a> Planner<'a> {
                 let occupied = match incarnation {
                     Incarnation::Pending(_) => {
                         (taken, counts) = (true, true);
+                        self.creating += usize::from(!incoming);
                         continue;
                     }
                     Incarnation::Occupied(it) => it,
@@ -44,7 +45,7 @@ impl<'a> Planner<'a> {
                 if let Some(intent) = occupied.terminating {
                     let over = settled.contains(&intent);
                     taken |= !over;
-                    // Its place is kept for whoever replaces it.
+                    // The slot stays reserved for its replacement.
                     replaced |= !over && self.is_replaced_by(intent);
                     continue;
                 }
@@ -58,11 +59,17 @@ impl<'a> Planner<'a> {
                 }
                 (taken, counts) = (true, true);
                 if presence == Presence::Doubtful {
-                    self.kept += 1;
+                    self.undecided += 1;
                     *doubtful.entry(self.plugin_of(occupied.template)).or_default() += 1;
                     continue;
                 }
-                self.running.push(RunningMember { incoming, noted, ..RunningMember::of(slot, occupied) });
+                let unreachable = noted && self.observed.zone_trouble(&occupied.instance).is_some();
+                self.running.push(RunningMember {
+                    incoming,
+                    noted,
+                    unreachable,
+                    ..RunningMember::of(slot, occupied)
+                });
             }
             self.present += usize::from(counts || replaced);
             self.replacing += usize::from(replaced && !counts);
@@ -74,13 +81,27 @@ impl<'a> Planner<'a> {
             self.plan.waits.push(Wait::Missing { plugin: plugin.clone(), members });
         }
         let running = std::mem::take(&mut self.running);
-        running.iter().filter(|it| !it.is_at_rest()).for_each(|it| self.check_health(it));
+        running.iter().filter(|it| !it.is_idle() && !it.unreachable).for_each(|it| self.check_health(it));
         self.running = running;
         self.take_verdicts();
         self.report_troubles();
     }
 
-    /// What follows from who is ready now is in the same report, which says that first.
+    /// Adds a wait for each unreachable plugin, and for each unreachable zone that has members of this group.
+    fn report_troubles(&mut self) {
+        let unreachable = || self.running.iter().filter(|it| it.unreachable);
+        let zones: BTreeMap<_, _> =
+            unreachable().filter_map(|it| self.observed.zone_trouble(it.instance)).collect();
+        let unready = unreachable().filter(|it| !it.is_ready()).count() as u32;
+        for (plugin, trouble) in self.observed.troubles.iter().chain(zones) {
+            self.wait_once(Wait::for_plugin(plugin, trouble));
+        }
+        if self.observed.bounds.level >= 3 && unready != self.group.care.unreachable {
+            self.plan.unreachable = Some(unready);
+        }
+    }
+
+    /// Applies this plan's `Ready` facts to the working state. A report lists facts first, so its actions may rely on them.
     fn take_verdicts(&mut self) {
         self.plan.bound_ready();
         self.becomes_ready = self.plan.ready.iter().map(|(_, instance)| instance.clone()).collect();
@@ -93,24 +114,24 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Whether this intent destroys a member so that another takes its place.
+    /// Whether this intent destroys a member in order to replace it.
     fn is_replaced_by(&self, intent: IntentId) -> bool {
         let task = self.group.intents.get(&intent).map(|open| &open.task);
         matches!(task, Some(Task::Destroy { reason, .. }) if reason.replaces())
             && self.group.lifecycle == Lifecycle::Managed
     }
 
-    /// Whether an instance is there, as far as its plugin's listings prove it. None proves it by itself: a
-    /// page may be cut short, and a provider that has lost its mind shows nothing at all.
+    /// Whether an instance exists. No single listing proves that it is gone: a listing may be truncated, and a failing provider
+    /// may return an empty one.
     fn presence(&mut self, slot: &Slot, instance: &InstanceRef, template: Revision) -> Presence {
         let Some(view) = self.view_of(template) else { return Presence::There };
         let Some(absence) = self.observed.missing.get(instance) else { return Presence::There };
         let plugin = self.plugin_of(template);
         let many = self.suspicious.contains(plugin);
         let confirmed = if many { self.is_surely_gone(instance, view) } else { absence.listings_seen >= 2 };
-        // The plugin's own word counts at once; mere absence lasts longer, of one with a name and where the group asks.
+        // An event from the plugin counts immediately. Mere absence must last for `AbsentFor`.
         let said = view.said_gone.contains(&instance.id) && (!many || self.observed.missing.len() == 1);
-        // Nobody has to wait for one that is to go anyway.
+        // A member that is to be destroyed anyway gets the default.
         let stays = self.group.lifecycle == Lifecycle::Managed && self.group.wants(slot);
         let named = matches!(slot, Slot::Logical(_));
         let lasts =
@@ -123,7 +144,7 @@ impl<'a> Planner<'a> {
         if confirmed || is_left_out(Protection::ListingGuard) { Presence::Gone } else { Presence::Doubtful }
     }
 
-    /// Whether looks over some time agree that it is not there, however many are missing.
+    /// Whether three listings over several seconds lack the instance. That is proof however many are missing.
     pub(super) fn is_surely_gone(&self, instance: &InstanceRef, view: &View) -> bool {
         let absence = self.observed.missing.get(instance);
         absence.is_some_and(|it| it.listings_seen >= 3 && view.taken_at.since(it.since) >= MANY_GONE)

@@ -1,10 +1,12 @@
-//! Whether the new members of a rollout are proven or have failed, and whether it gets on.
+//! Decides whether the new members of a rollout have passed or failed, and when the rollout is complete.
 
 use super::evidence;
 use super::planner::{Planner, RunningMember};
-use super::rollout::Standing;
+use super::rollout::Census;
 use super::steps::Action;
 use super::waiting::Wait;
+use crate::failpoints::{Protection, is_left_out};
+use crate::ids::{InstanceRef, Slot};
 use crate::limits::HEALTH_EVERY;
 use crate::observed::{Health, HealthSample};
 use crate::report::Finding;
@@ -14,160 +16,233 @@ use crate::state::Verdict;
 use crate::time::{Millis, Timestamp};
 
 impl<'a> Planner<'a> {
-    /// Tells which new members have failed, and whether nothing gets on.
-    pub(super) fn judge(&mut self, standing: &Standing<'a>) {
-        let rollout = &self.group.rollout;
-        let is_judged = match self.group.phase {
-            Phase::Running { .. } | Phase::Baking { .. } => rollout.stable.is_some(),
-            Phase::RollingBack { .. } => true,
-            _ => false,
-        };
-        if !is_judged || self.observed.bounds.level < 2 {
+    /// Reports the new members that have failed, and a rollout that has exceeded its `ProgressDeadline`.
+    pub(super) fn find_failures(&mut self, census: &Census<'a>) {
+        let rolls_back = matches!(self.group.phase, Phase::RollingBack { .. });
+        if !self.can_fail() && !rolls_back || self.observed.bounds.level < 2 {
             return;
         }
-        let updating = &self.group.spec.updating;
-        let within = updating.healthy_within();
-        let rolls_back = matches!(self.group.phase, Phase::RollingBack { .. });
-        let new = self.running.iter().filter(|it| it.template == standing.to && !rolls_back);
-        // Whoever is watched fails at once when it turns ill; others have as long as they had to become ready.
-        let is_watched = |member: &RunningMember<'_>, at: Timestamp| {
-            let ready_at = rollout.ready_at.get(&(member.slot.clone(), member.generation));
-            let bakes = matches!(self.group.phase, Phase::Baking { .. });
-            at >= rollout.since && (bakes || ready_at.is_some_and(|it| at <= *it + updating.monitor))
-        };
-        let mut findings = Vec::new();
-        let mut wakes = Vec::new();
-        for member in new {
-            if member.is_at_rest() || !self.is_tried(member) || self.has_outlived_an_update(member) {
-                continue;
-            }
-            // Whoever was there when it was resumed gets its time once more.
-            let updated = self.mark_of(member).updated;
-            let from = updated.map_or(member.since, |it| it.since).max(rollout.since);
-            let (from, within) = match member.health {
-                Verdict::Ready if updated.is_some_and(|it| !it.done) => (from, within),
-                Verdict::Ready => continue,
-                Verdict::Booting => (from, within),
-                Verdict::Unhealthy { since } if is_watched(member, since) => (since, Millis(0)),
-                Verdict::Unhealthy { since } => (since.max(rollout.since), within),
-            };
-            wakes.push(from.max(self.observed.leading_since) + within);
-            let has_failed = evidence::age(self.observed, from, self.now) >= within;
-            if has_failed {
-                let refused = self.observed.held_off.get(member.instance).map(|it| &it.message);
-                let said = refused.or(self.observed.health.get(member.instance).map(|it| &it.message));
-                let ended = self.not_running(member).map(|state| format!("it {state}"));
-                let message = ended.or(said.cloned()).unwrap_or_default();
-                findings.push(Finding::Failed {
-                    slot: member.slot.clone(),
-                    generation: member.generation,
-                    message,
-                });
+        if !rolls_back {
+            let vanished: Vec<Finding> =
+                self.plan.gone.iter().filter_map(|it| self.failure_by_loss(it)).collect();
+            self.plan.findings.extend(vanished);
+            let is_judged =
+                |it: &&RunningMember<'a>| it.template == census.target && !it.is_idle() && !it.unreachable;
+            for member in self.running.iter().filter(is_judged).cloned().collect::<Vec<_>>() {
+                self.check_deadline(&member);
             }
         }
-        // Whoever bakes is not to get on before that is over.
-        let most: Option<Millis> = match (self.group.phase, updating.canary) {
-            (Phase::Baking { .. }, Some(canary)) if canary.manual => None,
-            (Phase::Baking { .. }, Some(canary)) => Some(canary.bake + updating.progress_within()),
-            _ => Some(updating.progress_within()),
-        };
-        let gets_on = !findings.is_empty() || !self.becomes_ready.is_empty();
-        if let Some(most) = most.filter(|_| !gets_on) {
-            // It cannot get on while its windows are shut; what is taken back waits for none.
-            let windows = if rolls_back { Windows::default() } else { updating.windows };
-            let since = rollout.progressed.max(self.observed.leading_since);
-            let had = windows.open_between(since, self.now);
-            if had >= most {
-                findings.push(Finding::NoProgress);
-            }
-            wakes.push(self.now + Millis(most.0.saturating_sub(had.0)));
-        }
-        self.plan.findings.extend(findings);
-        let now = self.now;
-        for at in wakes.into_iter().filter(|at| *at > now) {
-            self.wake(at);
+        if self.plan.findings.is_empty() && self.becomes_ready.is_empty() {
+            self.check_progress(rolls_back);
         }
     }
 
-    /// Nobody is left to be replaced: it is over when everybody is there, ready, and was watched for long enough. If some with
-    /// another template stay, it pauses then.
-    pub(super) fn conclude(&mut self, standing: &Standing<'a>) {
-        // A label changes nothing about who is there; whoever is about to be taken in does.
-        let acts = |action: &Action| !matches!(action, Action::Label { .. });
-        let quiet = self.open == 0
-            && self.kept == 0
-            && !self.plan.actions.iter().any(acts)
-            && self.plan.gone.is_empty()
-            && self.plan.adopt.is_empty();
-        // Who has no work by an operator's word is not waited for.
+    /// Whether new members can fail the rollout. The first rollout of a group cannot fail: there is nothing to go back to.
+    pub(super) fn can_fail(&self) -> bool {
+        self.group.phase.is_rolling_forward() && self.group.rollout.stable.is_some()
+    }
+
+    /// The failure of a new member that disappeared as a canary or during `Monitor`. Any other loss is healed like the loss of an
+    /// old member.
+    fn failure_by_loss(&self, (slot, instance): &(Slot, InstanceRef)) -> Option<Finding> {
+        let member = RunningMember { noted: true, ..RunningMember::of(slot, self.group.occupied(instance)?) };
+        let last_seen = self.observed.missing.get(instance).map_or(self.now, |it| it.last_seen);
+        let was_observed = self.group.awaits_promotion()
+            || member.health == Verdict::Booting
+            || self.monitor_end(&member).is_some_and(|end| last_seen < end);
+        let fails = self.group.observes_new_members()
+            && member.template == self.group.target
+            && self.is_under_test(&member)
+            && was_observed;
+        (fails && !is_left_out(Protection::VanishedFails)).then(|| Finding::Failed {
+            slot: slot.clone(),
+            generation: member.generation,
+            message: "its plugin no longer lists it".to_owned(),
+        })
+    }
+
+    /// Reports a new member that was not ready within `HealthyDeadline`, or became unhealthy while it was observed.
+    fn check_deadline(&mut self, member: &RunningMember<'a>) {
+        if !self.is_under_test(member) || self.has_outlived_an_update(member) {
+            return;
+        }
+        let (rollout, deadline) = (&self.group.rollout, self.group.spec.updating.healthy_within());
+        let updated = self.mark_of(member).updated;
+        // A resumed rollout gives its members the whole time again.
+        let began = updated.map_or(member.since, |it| it.since).max(rollout.since);
+        let was_observed = |at: Timestamp| {
+            let bakes = matches!(self.group.phase, Phase::Baking { .. });
+            at >= rollout.since && (bakes || self.monitor_end(member).is_some_and(|end| at <= end))
+        };
+        let (from, timeout) = match member.health {
+            Verdict::Ready if updated.is_some_and(|it| !it.done) => (began, deadline),
+            Verdict::Ready => return,
+            Verdict::Booting => (began, deadline),
+            Verdict::Unhealthy { since } if was_observed(since) => (since, Millis(0)),
+            // Healing leaves this member to the rollout, so the rollout must not take longer than healing would.
+            Verdict::Unhealthy { since } => {
+                (since.max(rollout.since), deadline.min(self.group.spec.healing.patience()))
+            }
+        };
+        if evidence::age(self.observed, from, self.now) < timeout {
+            return self.wake(from.max(self.observed.leading_since) + timeout);
+        }
+        let state = self.not_running(member).map(|state| format!("it {state}"));
+        let refused = self.observed.held_off.get(member.instance).map(|it| it.message.clone());
+        let answered = self.sample_of(member).map(|it| it.message.clone());
+        self.plan.findings.push(Finding::Failed {
+            slot: member.slot.clone(),
+            generation: member.generation,
+            message: state.or(refused).or(answered).unwrap_or_default(),
+        });
+    }
+
+    /// A rollout cannot complete while members are in an unreachable zone. That says nothing about the template, so the deadline
+    /// begins again after the outage.
+    fn check_progress(&mut self, rolls_back: bool) {
+        if self.running.iter().any(|it| it.unreachable) {
+            return;
+        }
+        let updating = &self.group.spec.updating;
+        let deadline = match (self.group.phase, updating.canary) {
+            (Phase::Baking { .. }, Some(canary)) if canary.manual => return,
+            (Phase::Baking { .. }, Some(canary)) => canary.bake + updating.progress_within(),
+            _ => updating.progress_within(),
+        };
+        // Only time within the update windows counts. A rollback ignores the windows.
+        let windows = if rolls_back { Windows::default() } else { updating.windows };
+        let since =
+            self.group.rollout.progressed.max(self.observed.leading_since).max(self.observed.outage_ended_at);
+        let elapsed = windows.open_between(since, self.now);
+        if elapsed >= deadline {
+            // `stop_for_failures` adds the cause when all waits are known.
+            self.plan.findings.push(Finding::NoProgress { message: String::new() });
+        } else {
+            self.wake(self.now + Millis(deadline.0 - elapsed.0));
+        }
+    }
+
+    /// A failure may stop the rollout and change the template for new members, so a plan that reports one begins nothing.
+    pub(super) fn stop_for_failures(&mut self) {
+        let is_failure = |it: &Finding| matches!(it, Finding::Failed { .. } | Finding::NoProgress { .. });
+        if !self.plan.findings.iter().any(is_failure) {
+            return;
+        }
+        self.plan.actions.retain(|it| matches!(it, Action::Repeat { .. }));
+        self.plan.updating.clear();
+        self.plan.findings.retain(is_failure);
+        self.plan.replaced = None;
+        let obstacle = self.obstacle();
+        for finding in &mut self.plan.findings {
+            if let Finding::NoProgress { message } = finding {
+                message.clone_from(&obstacle);
+            }
+        }
+    }
+
+    /// What keeps the rollout from making progress: the provider's latest refusal, or else the first wait with a cause.
+    fn obstacle(&self) -> String {
+        let failures =
+            self.observed.backoff.values().filter(|it| it.template == self.group.target && it.failures > 0);
+        let refusal = failures.max_by_key(|it| it.until).map(|it| it.message.clone());
+        let has_cause =
+            |it: &&Wait| !matches!(it, Wait::Calls { .. } | Wait::Canary { .. } | Wait::Monitor { .. });
+        refusal.or_else(|| self.plan.waits.iter().find(has_cause).map(Wait::to_string)).unwrap_or_default()
+    }
+
+    /// Called when no member is left to replace. The rollout is complete when every member is ready, has passed the gate and has
+    /// been monitored. If outdated members have to stay, it pauses instead.
+    pub(super) fn conclude(&mut self, census: &Census<'a>) {
+        // A label does not change which instances exist.
+        let is_quiet = self.open == 0
+            && self.is_membership_settled()
+            && self.plan.actions.iter().all(|it| matches!(it, Action::Label { .. }));
+        // The rollout does not wait for a drained member.
         let is_done = |it: &RunningMember<'_>| {
-            it.is_ready() || it.template != standing.to || self.mark_of(it).drained.is_some()
+            it.is_ready() && !it.unreachable
+                || it.template != census.target
+                || self.mark_of(it).drained.is_some()
         };
         let is_updating = self.group.care.marks.values().any(|mark| mark.is_updating());
         let all_ready = self.running.iter().all(is_done) && !is_updating;
-        if !quiet || self.present != self.group.desired() || !all_ready {
+        let has_passed = census.unproven == 0 || !self.group.has_new_target();
+        if !is_quiet || self.present != self.group.desired() || !all_ready || !has_passed {
             return;
         }
-        let goes_on = matches!(
-            self.group.phase,
-            Phase::Running { .. } | Phase::Baking { .. } | Phase::RollingBack { .. }
-        );
-        let may_pause = goes_on && self.observed.bounds.level >= 2;
-        if !standing.outdated.is_empty() && !may_pause {
+        let is_active =
+            self.group.phase.is_rolling_forward() || matches!(self.group.phase, Phase::RollingBack { .. });
+        let is_recorded = is_active && self.observed.bounds.level >= 2;
+        if !census.outdated.is_empty() && !is_recorded {
             return;
         }
-        // Canaries that are the whole group are watched, too.
-        if self.canaries_left(standing) != usize::MAX {
+        // Canaries that are the whole group bake too.
+        if self.canaries_left(census) != usize::MAX {
             return;
         }
-        let (rollout, watch) = (&self.group.rollout, self.group.spec.updating.monitor);
-        let from = self.last_progress();
-        if rollout.stable.is_some() && evidence::age(self.observed, from, self.now) < watch {
-            let until = from.max(self.observed.leading_since) + watch;
-            self.wake(until);
-            self.plan.waits.push(Wait::Monitor { until });
-            return;
+        if self.group.observes_new_members() && self.group.desired() > 0 {
+            // A stopped rollout does not judge its members, so it cannot complete an observation period either.
+            if !is_active {
+                return;
+            }
+            let until =
+                self.last_progress().max(self.observed.leading_since) + self.group.spec.updating.monitor;
+            if self.now < until || !census.is_confirmed && !self.group.awaits_promotion() {
+                self.wake(until);
+                self.plan.waits.push(Wait::Monitor { until });
+                return;
+            }
         }
-        if standing.outdated.is_empty() {
-            self.plan.replaced = Some(standing.to);
+        if census.outdated.is_empty() {
+            self.plan.replaced = Some(census.target);
         } else {
             self.plan.findings.push(Finding::OnlyStayingLeft);
         }
     }
 
-    /// When a member became ready last, those of this plan included.
+    /// When a member last became ready, including by this plan.
     pub(super) fn last_progress(&self) -> Timestamp {
         if self.becomes_ready.is_empty() { self.group.rollout.progressed } else { self.now }
     }
 
-    /// Whether a new member has been well for as long as was asked; if not, it is asked.
-    pub(super) fn is_proven(&mut self, member: &RunningMember<'a>) -> bool {
-        // Whoever was not ready yet is asked, and waited for, as every member is. Who has no work says nothing.
-        let mark = self.mark_of(member);
-        if !member.health.is_settled() || mark.is_updating() || mark.drained.is_some() {
-            return false;
-        }
-        let gate = self.group.spec.updating.gate;
-        let sample = self.sample_of(member);
-        let well = member.is_ready()
-            && !self.is_sick(member)
-            && match (gate, sample.filter(|sample| sample.health == Health::Healthy)) {
+    /// The health gate in force. A rollback has none, and neither has a group whose rollout is complete.
+    fn gate(&self) -> HealthGate {
+        let applies = !self.group.rollout.back && !self.group.phase.is_complete();
+        if applies { self.group.spec.updating.gate } else { HealthGate::Once }
+    }
+
+    /// Whether the member serves and has been healthy for as long as the gate asks. An observed member whose health has become
+    /// unknown does not count, so that no other member is destroyed in reliance on it.
+    pub(super) fn passes_gate(&self, member: &RunningMember<'_>) -> bool {
+        let is_unknown = self.sample_of(member).is_some_and(|it| it.health == Health::Unknown);
+        self.serves(member)
+            && !(is_unknown && self.group.observes_new_members())
+            && match (self.gate(), self.sample_of(member).filter(|sample| sample.health == Health::Healthy)) {
                 (HealthGate::Once, _) => true,
                 (_, None) => false,
                 (HealthGate::Count(count), Some(sample)) => sample.streak >= count,
-                (HealthGate::Duration(span), Some(sample)) => self.now.since(sample.since) >= span,
-            };
-        if well {
+                // Time since the last answer proves nothing.
+                (HealthGate::Duration(span), Some(sample)) => sample.answered_at.since(sample.since) >= span,
+            }
+    }
+
+    /// Whether a member of the target has passed the gate. If it has been ready and has not, its health is checked again.
+    pub(super) fn check_gate(&mut self, member: &RunningMember<'a>) -> bool {
+        // A booting member is checked by `check_health`. A drained one proves nothing.
+        let mark = self.mark_of(member);
+        if !member.health.is_settled() || mark.is_updating() || mark.drained.is_some() || member.unreachable {
+            return false;
+        }
+        if self.passes_gate(member) {
             return true;
         }
         self.wake(self.now + HEALTH_EVERY);
         self.plan.ask.push((member.slot.clone(), member.instance.clone()));
-        let message = match (sample, gate) {
+        let message = match (self.sample_of(member), self.gate()) {
             (Some(HealthSample { health: Health::Healthy, streak, .. }), HealthGate::Count(count)) => {
                 format!("healthy {streak} of {count} times in a row")
             }
             (Some(HealthSample { health: Health::Healthy, since, .. }), HealthGate::Duration(span)) => {
-                format!("healthy for {} of {span}", self.now.since(*since))
+                format!("healthy for {} of {span}", self.now.since(*since).min(span))
             }
             (Some(sample), _) => sample.message.clone(),
             (None, _) => String::new(),

@@ -1,5 +1,4 @@
-//! What is done about members that are of no use: restarted where their plugin can, and replaced otherwise, one disruption
-//! like any other.
+//! Healing: restarts or replaces members that stay unhealthy, and carries out operators' orders for single members.
 
 use std::collections::BTreeSet;
 
@@ -12,47 +11,47 @@ use crate::intent::Reason;
 use crate::limits::{HEALTH_EVERY, REMEDIES_WINDOW};
 use crate::observed::{Backoff, Health};
 use crate::remediation::Asked;
-use crate::state::{Occupied, Verdict};
+use crate::state::{Lifecycle, Occupied, Verdict};
 use crate::time::Timestamp;
 
-/// What becomes of a member.
+/// What is done to a member.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Remedy {
     Restart,
     Replace,
-    /// An operator wants it to go, before there is another.
+    /// An operator wants it destroyed without waiting for a successor.
     Destroy,
-    /// An operator wants its work to move away.
     Drain,
-    /// An operator wants it to get work again.
+    /// Ends a drain.
     Activate,
 }
 
 impl<'a> Planner<'a> {
-    /// Sees to members that were of no use for as long as their group bears, and to those that an operator spoke about.
+    /// Plans the remedies that are due, and the orders of operators.
     pub(super) fn remediate(&mut self) {
-        let is_known = self.kept == 0 && self.plan.gone.is_empty() && self.plan.adopt.is_empty();
-        if self.observed.bounds.level < 2 || !is_known {
+        if self.observed.bounds.level < 2 || !self.is_membership_settled() {
             return;
         }
-        // A rollout replaces the sick itself; what an operator wants is done all the same.
         self.end_remedies();
         if let Some(breaker) = self.group.breaker(&self.observed.bounds) {
             self.wait_once(Wait::Breaker { breaker });
         }
-        if self.present > self.group.desired() {
+        // Scale-in comes first: it may remove the member. It waits for unreachable zones, and healing must not.
+        let unreachable = self.running.iter().filter(|it| it.unreachable).count();
+        if self.present > self.group.desired() + unreachable {
             return;
         }
         let busy: BTreeSet<Slot> = self.plan.actions.iter().filter_map(Action::slot).cloned().collect();
         let mut due: Vec<(Remedy, RunningMember<'a>)> = Vec::new();
-        let restless: Vec<_> = self.running.iter().filter(|it| !it.is_at_rest()).cloned().collect();
-        for member in restless {
+        let noted: Vec<_> =
+            self.running.iter().filter(|it| !it.is_idle() && !it.unreachable).cloned().collect();
+        for member in noted {
             if member.incoming || self.is_being_replaced(member.slot) || busy.contains(member.slot) {
                 continue;
             }
             if let Some(remedy) = self.ordered(&member) {
                 due.push((remedy, member));
-            } else if let Some(at) = self.treated_at(&member) {
+            } else if let Some(at) = self.remedy_due_at(&member) {
                 if at > self.now {
                     self.wake(at);
                 } else if self.may_treat(&member) {
@@ -71,10 +70,10 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// What an operator wants to be done with it.
+    /// What an operator has ordered for the member.
     fn ordered(&self, member: &RunningMember<'_>) -> Option<Remedy> {
         match self.mark_of(member).asked? {
-            // What its plugin refuses again and again keeps nobody from replacing it.
+            // A restart that the plugin keeps refusing must not block the replacement.
             Asked::Restart if self.has_refused(member) && !member.is_ready() => None,
             Asked::Restart => Some(Remedy::Restart),
             Asked::Replace => Some(Remedy::Replace),
@@ -84,58 +83,69 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Whether it was not restarted though that was tried.
+    /// Whether restarting the member has failed more than once.
     fn has_refused(&self, member: &RunningMember<'_>) -> bool {
         self.observed.held_off.get(member.instance).is_some_and(|it| it.failures > 1)
     }
 
-    /// When something is done about a member that is of no use; none when nothing ever is. Not to know how it is, is not
-    /// to know that it is ill; and every answer that it is well begins its time again.
-    pub(super) fn treated_at(&self, member: &RunningMember<'_>) -> Option<Timestamp> {
+    /// When the member is restarted or replaced if it stays as it is; none if it never is. Unknown health is not a reason, and a
+    /// healthy answer resets the time unless the member is flapping.
+    pub(super) fn remedy_due_at(&self, member: &RunningMember<'_>) -> Option<Timestamp> {
         let healing = &self.group.spec.healing;
         let mark = self.group.care.mark(member.instance);
         let can_restart = member.health.is_settled() && self.can_restart(member);
-        let is_treated = can_restart || healing.replaces(&self.group.spec.allocation);
-        // A rollout sees to the others itself.
+        let has_remedy = can_restart || healing.replaces(&self.group.spec.allocation);
         let outlived = self.has_outlived_an_update(member);
         if mark.is_left_alone()
-            || !is_treated
+            || !has_remedy
             || self.observed.bounds.level < 2
-            || !self.group.remedies_now() && !outlived
+            || !self.may_heal(member) && !outlived
         {
             return None;
         }
         let from = match member.health {
             Verdict::Ready => return None,
-            // Whether it is there is not known yet: see `await_health`.
-            Verdict::Booting if self.is_unseen(member) => return None,
+            Verdict::Booting if self.is_unlisted(member) => return None,
             Verdict::Booting => {
                 return Some(member.since.max(self.observed.leading_since) + healing.boots_within());
             }
             Verdict::Unhealthy { since } if self.not_running(member).is_some() => since,
             Verdict::Unhealthy { since } => {
-                let sample = self.observed.health.get(member.instance)?;
-                (sample.health == Health::Unhealthy).then(|| since.max(sample.since))?
+                let sample = self.sample_of(member).filter(|it| it.health == Health::Unhealthy)?;
+                // A flapping member has used up its time already.
+                if self.is_flapping(member) {
+                    self.now - sample.flaps.unhealthy_time
+                } else {
+                    since.max(sample.since)
+                }
             }
         };
         let from = from.max(self.group.care.calm_since).max(self.observed.leading_since);
-        // What it got while it ran has as long to help as a new member has to become ready.
-        let helps =
+        // An in-place update gets as long to cure the member as a new member gets to become ready.
+        let cured =
             mark.updated.filter(|_| outlived).map(|it| it.since + self.group.spec.updating.healthy_within());
-        Some((from + healing.patience()).max(helps.unwrap_or_default()))
+        Some((from + healing.patience()).max(cured.unwrap_or_default()))
     }
 
-    /// Whether it was ill already when it began to get another template while it runs, and still is: that is no fault of
-    /// the template.
+    /// Whether healing is responsible for the member. It is in every phase, except for a new member that a running rollout still
+    /// judges: replacing that member would hide the failure of its template.
+    fn may_heal(&self, member: &RunningMember<'_>) -> bool {
+        let acts = self.group.lifecycle == Lifecycle::Managed && self.group.paused.is_none();
+        let is_judged = self.can_fail() && member.template == self.group.target && self.is_under_test(member);
+        // Below feature level 3 there is no stable template to heal with.
+        self.group.remedies_now() || acts && self.observed.bounds.level >= 3 && !is_judged
+    }
+
+    /// Whether the member was unhealthy before its in-place update began, and still is. That is not the template's fault.
     pub(super) fn has_outlived_an_update(&self, member: &RunningMember<'_>) -> bool {
         let updated = self.group.care.mark(member.instance).updated;
         matches!((member.health, updated), (Verdict::Unhealthy { since }, Some(it)) if since <= it.since)
     }
 
-    /// Whether it runs, its plugin can restart it, and that was not tried a short while ago.
+    /// Whether the member runs, its plugin can restart it, and it was not restarted recently.
     fn can_restart(&self, member: &RunningMember<'_>) -> bool {
         let restarted = self.group.care.mark(member.instance).restarted;
-        // A leader's clock is never behind what was agreed on.
+        // A leader's clock is never behind the time in the state.
         let lately = |at: Timestamp| self.now.since(at) < REMEDIES_WINDOW;
         let can = self.view_of(member.template).is_some_and(|view| view.guarantees.restarts);
         can && !restarted.is_some_and(lately)
@@ -145,15 +155,15 @@ impl<'a> Planner<'a> {
     }
 
     fn remedy_for(&self, member: &RunningMember<'_>) -> Remedy {
-        let is_ill = matches!(member.health, Verdict::Unhealthy { .. });
-        if is_ill && self.can_restart(member) { Remedy::Restart } else { Remedy::Replace }
+        let is_unhealthy = matches!(member.health, Verdict::Unhealthy { .. });
+        if is_unhealthy && self.can_restart(member) { Remedy::Restart } else { Remedy::Replace }
     }
 
-    /// Whether it is its own illness: everybody else was asked since it began, and few are ill; and whether its slot was
-    /// not seen to too often.
+    /// Whether the fault is likely the member's own: all other members were checked since it began, and few are unhealthy. The slot
+    /// must also be below its limit of replacements.
     fn may_treat(&mut self, member: &RunningMember<'a>) -> bool {
         if let Verdict::Unhealthy { since } = member.health {
-            let others = self.resting > 0 || self.running.iter().any(|it| it.is_ready());
+            let others = self.resting > 0 || self.running.iter().any(|it| it.is_ready() && !it.unreachable);
             if others && self.observed.asked_all_since < since && self.not_running(member).is_none() {
                 self.wake(self.now + HEALTH_EVERY);
                 return false;
@@ -172,7 +182,7 @@ impl<'a> Planner<'a> {
         true
     }
 
-    /// One at a time, as soon as the group can spare it: each is away for a while.
+    /// Restarts one member at a time, when the group can spare it.
     fn restart(&mut self, member: &RunningMember<'_>) {
         if let Some(Backoff { until, message, .. }) = self.held_off(member.instance) {
             let slot = member.slot.clone();
@@ -190,7 +200,7 @@ impl<'a> Planner<'a> {
         self.observed.restarting.as_ref().or(self.plan.restart.first())
     }
 
-    /// Whether one more member that serves may be away by an operator's word.
+    /// Whether an operator's order may take one more serving member out of service.
     fn can_spare_another(&self) -> bool {
         let going = self.plan.actions.iter().filter_map(Action::destroys_in).count();
         self.serving() + self.group.away_at_once() > self.group.desired() + going
@@ -198,11 +208,13 @@ impl<'a> Planner<'a> {
 
     /// How many members serve, and are neither about to be drained nor being restarted.
     fn serving(&self) -> usize {
-        let restarting = self.restarting().and_then(|it| self.group.occupied(it));
-        self.group.serving().saturating_sub(usize::from(restarting.is_some_and(Occupied::is_ready)))
+        let restarting =
+            self.restarting().and_then(|it| self.group.occupied(it)).is_some_and(Occupied::is_ready);
+        let unreachable = self.running.iter().filter(|it| it.unreachable && it.is_ready()).count();
+        self.group.serving().saturating_sub(usize::from(restarting) + unreachable)
     }
 
-    /// As soon as the group can spare it. One by which the group has become smaller is not missed.
+    /// Destroys the member when the group can spare it. With `--shrink` the group no longer needs it.
     fn destroy_as_ordered(&mut self, member: &RunningMember<'_>) {
         let is_missed = member.is_ready() && self.mark_of(member).asked == Some(Asked::Destroy);
         if is_missed && !self.can_spare_another() {
@@ -212,7 +224,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// One at a time, as soon as the others serve.
+    /// Drains one member at a time, when enough others serve.
     fn drain(&mut self, member: &RunningMember<'_>) {
         if let Some(Backoff { until, message, .. }) = self.held_off(member.instance) {
             let slot = member.slot.clone();
@@ -236,55 +248,73 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Another is made first where the group may have one more; where it may not, whoever serves nobody goes first.
+    /// Replaces a member with the template for healing: start-first where the group can surge, stop-first otherwise.
     fn replace(&mut self, member: &RunningMember<'a>) {
         let stays = self.stays(member.instance) && self.must_stay(member.instance);
-        if stays || self.is_held_back(member.slot) {
+        if stays || self.is_backing_off(member.slot) {
             return;
         }
-        let may = self.group.disruption(&self.observed.bounds);
-        let begun = self.plan.actions.iter().filter(|it| matches!(it, Action::Replace { .. })).count();
-        let is_named = self.group.spec.allocation.logical_ids().is_some();
-        if !is_named && may.surge > 0 && self.ceiling > 0 {
-            let above = self.above() + begun;
-            if above >= may.surge {
-                self.wait_once(Wait::Surge { above });
-            } else if self.rate_allows() && self.can_replace() {
-                self.plan.actions.push(Action::Replace { slot: member.slot.clone() });
-                self.rate -= 1;
-                self.ceiling -= 1;
+        let (may, template) = (self.group.disruption(&self.observed.bounds), self.group.fill_template());
+        let serves = member.is_ready() && !self.is_to_be_drained(member.instance);
+        let going = self.plan.actions.iter().filter_map(Action::destroys_in).count();
+        let may_stop_first = !serves || self.serving() + may.unavailable > self.group.desired() + going;
+        if self.group.spec.allocation.logical_ids().is_none() && may.surge > 0 && self.ceiling > 0 {
+            let begun = self.plan.actions.iter().filter(|it| matches!(it, Action::Replace { .. })).count();
+            let above = self.surge_in_use() + begun;
+            // A rollout can hold the surge for hours. A member that does not serve need not wait for that.
+            let is_blocked = above >= may.surge && !serves && !self.group.remedies_now();
+            let stops_first = is_blocked || may_stop_first && self.cannot_surge(member, template);
+            if !stops_first {
+                if above >= may.surge {
+                    self.wait_once(Wait::Surge { above });
+                } else if self.rate_allows() && self.can_replace(template) {
+                    self.create_successor(member.slot, template);
+                }
+                return;
             }
-            return;
         }
-        let least = self.group.desired().saturating_sub(may.unavailable);
-        let serves = member.is_ready() && !self.is_to_leave(member.instance);
-        if (!serves || self.serving() > least) && self.may_be_refilled() && self.rate_allows() {
+        if !may_stop_first && self.group.stop_first && may.unavailable == 0 {
+            self.wait_once(Wait::ExclusiveAttachment);
+        } else if may_stop_first && self.may_be_refilled() && self.rate_allows() {
             self.destroy(member, Reason::Remediation);
         }
     }
 
-    /// Of two in a slot the one that is well stays: the new one when both are, the old one when it gets well first. Of two
-    /// templates a rollout decides, while there is one.
+    /// Finishes the replacements of healing. Of the two members of a slot the healthy one stays: the old one if it recovers
+    /// first, the new one if both are healthy.
     fn end_remedies(&mut self) {
-        let heals = self.group.remedies_now();
         if self.group.roster.pairs() == 0 {
             return;
         }
+        let (target, timeout) = (self.group.target, self.group.spec.healing.patience());
         let going: BTreeSet<Slot> = self.plan.actions.iter().filter_map(Action::destroys_in).collect();
         let incoming = self.running.iter().filter(|it| it.incoming && !going.contains(it.slot));
         for new in incoming.cloned().collect::<Vec<_>>() {
             let Some(old) = self.running_in(new.slot).find(|it| !it.incoming).cloned() else { continue };
-            if !heals && (old.template != self.group.target || new.template != self.group.target) {
+            let is_hopeless = self.plan.overdue.contains(new.instance)
+                || matches!(new.health, Verdict::Unhealthy { since } if evidence::age(self.observed, since, self.now) >= timeout);
+            let is_for_healing = self.group.remedies_now()
+                || self.heals_with(new.template)
+                || old.template == target && new.template == target;
+            if !is_for_healing {
+                // A stopped rollout keeps a failed successor for inspection, but not in the way of healing the holder.
+                let is_useless = !self.serves(&new) && (is_hopeless || self.has_failed(&new));
+                if is_useless && self.remedy_due_at(&old).is_some_and(|at| at <= self.now) {
+                    self.destroy(&new, Reason::Remediation);
+                }
                 continue;
             }
-            let is_well = |it: &RunningMember<'_>| it.is_ready() && !self.is_sick(it);
-            let is_wanted_away = self.ordered(&old).is_some() || old.template != self.group.target;
-            let patience = self.group.spec.healing.patience();
-            let is_hopeless = self.plan.overdue.contains(new.instance)
-                || matches!(new.health, Verdict::Unhealthy { since } if evidence::age(self.observed, since, self.now) >= patience);
-            if self.stays(old.instance) || is_hopeless || is_well(&old) && !is_wanted_away && !is_well(&new) {
+            let must_go =
+                self.ordered(&old).is_some() || old.template != target && old.template != new.template;
+            // The health gate of a running rollout decides when a serving old member goes.
+            let is_rolled_out = self.group.phase.is_rolling_forward()
+                && old.template != target
+                && new.template == target
+                && self.serves(&old);
+            if self.stays(old.instance) || is_hopeless || self.serves(&old) && !must_go && !self.serves(&new)
+            {
                 self.destroy(&new, Reason::Remediation);
-            } else if is_well(&new) {
+            } else if self.serves(&new) && !is_rolled_out {
                 self.destroy(&old, Reason::Remediation);
             }
         }

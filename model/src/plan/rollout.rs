@@ -1,8 +1,7 @@
-//! Replaces members of older templates within what the group allows, and tells how that goes.
+//! Replaces outdated members within the limits of `Updating`.
 
 use std::collections::BTreeSet;
 
-use super::evidence;
 use super::planner::{Planner, RunningMember};
 use super::steps::Action;
 use super::waiting::Wait;
@@ -17,97 +16,101 @@ use crate::rollout::Phase;
 use crate::spec::{Disruption, OnFailure};
 use crate::state::{Member, Occupied, Verdict};
 
-/// Where a rollout stands, as the members show it.
-pub(super) struct Standing<'a> {
-    pub(super) to: Revision,
-    /// The members of other templates that are awake, and those that are one too many.
+/// The progress of a rollout, counted from its members.
+pub(super) struct Census<'a> {
+    pub(super) target: Revision,
+    /// The awake members of other templates, and successors that are no longer needed.
     pub(super) outdated: Vec<RunningMember<'a>>,
-    /// How many of them can get the template in no way: they stay, and their flavor cannot bring it to them.
+    /// How many of those cannot get the target: they have to stay, and their flavor cannot update them in place.
     staying: usize,
-    /// Whether one of them is known to be able to get it.
+    /// Whether one of them is known to be able to get the target.
     any_may_change: bool,
-    /// The slots that are awake and whose new member has passed the gate, in their order.
-    proven: Vec<&'a Slot>,
-    /// How many they are with those that rest.
+    /// The awake slots whose new member has passed the health gate, in order.
+    passed_slots: Vec<&'a Slot>,
+    /// How many slots have such a member, including resting slots.
     passed: usize,
     /// The new members that have failed.
     failed: Vec<RunningMember<'a>>,
-    /// How many new members have still to prove themselves: there, coming, or held back.
+    /// How many new members exist and have not passed the gate.
+    pub(super) unproven: usize,
+    /// Those, plus the new members that are being created or retried.
     at_risk: usize,
-    /// How many slots have no member that serves.
+    /// How many slots have no serving member.
     unavailable: usize,
-    /// The slots whose new member failed to be made a moment ago.
-    held_back: BTreeSet<&'a Slot>,
+    /// Whether every bake and monitor period has ended with evidence.
+    pub(super) is_confirmed: bool,
 }
 
 impl<'a> Planner<'a> {
-    /// Takes the next steps towards the target's template.
-    pub(super) fn roll(&mut self) {
-        let (to, acts) = match self.group.phase {
+    /// Plans the next steps toward the target template.
+    pub(super) fn roll_out(&mut self) {
+        let (target, is_active) = match self.group.phase {
             Phase::Running { to } | Phase::Baking { to } | Phase::RollingBack { to } => (to, true),
             Phase::Paused { to } | Phase::Failed { to } => (to, false),
             Phase::Succeeded { .. } | Phase::RolledBack { .. } => return,
         };
-        let standing = self.standing(to);
-        self.judge(&standing);
+        let census = self.census(target);
+        self.find_failures(&census);
+        let has_canaries = self.group.spec.updating.canary.is_some();
+        if is_active && self.group.is_on_trial() && !has_canaries && census.passed > 0 {
+            self.plan.findings.push(Finding::TemplateProven);
+        }
         let is_held = self.group.rollout.is_held_by_members();
-        if standing.staying == standing.outdated.len() {
-            self.conclude(&standing);
-        } else if is_held && standing.any_may_change {
+        if census.staying == census.outdated.len() {
+            self.conclude(&census);
+        } else if is_held && census.any_may_change {
             self.plan.findings.push(Finding::MoreToReplace);
         }
         if is_held {
-            for old in &standing.outdated {
+            for old in &census.outdated {
                 self.must_stay(old.instance);
             }
-        } else if !acts && self.plan.replaced.is_none() {
-            let (phase, cause) = (self.group.phase, self.group.rollout.cause.clone());
-            self.wait_once(Wait::Rollout { phase, cause });
+        } else if !is_active && self.plan.replaced.is_none() {
+            let rollout = &self.group.rollout;
+            let (cause, detail) = (rollout.cause.clone(), rollout.detail.clone());
+            self.wait_once(Wait::Rollout { phase: self.group.phase, cause, detail });
         }
-        if standing.outdated.is_empty() {
+        if census.outdated.is_empty() {
             return;
         }
-        let replaces = acts && !self.is_shut();
+        let replaces = is_active && !self.is_outside_windows();
         if replaces {
-            // The health of the old is asked too, so that the sick among them go first. The shell limits how often it really
-            // asks; the planner only says what it wants to know. At the beginning it is known from when they were at rest.
+            // Unhealthy old members are replaced first, so their health is checked too. The reconciler limits the rate of those
+            // checks. In the first second the verdicts of the regular patrol are used.
             self.wake(self.now + HEALTH_EVERY);
             if self.now >= self.group.rollout.since + HEALTH_EVERY {
-                self.ask_the_next(&standing);
+                self.check_next_in_line(&census);
             }
         }
-        // Whoever may be gone, or is about to be taken in, is known first.
-        let known = self.kept == 0 && self.plan.gone.is_empty() && self.plan.adopt.is_empty();
-        if !known || self.has_unsettled_managers() {
+        if !self.is_membership_settled() || self.has_unsettled_managers() {
             return;
         }
-        self.end_replacements(&standing, acts);
-        if acts && self.present <= self.group.desired() {
-            // Canaries are watched at any time.
-            let most = self.canaries_left(&standing).min(self.batch_left(&standing));
+        self.end_replacements(&census, is_active);
+        if is_active && self.present <= self.group.desired() {
+            // Canaries bake outside the update windows too.
+            let most = self.canaries_left(&census).min(self.batch_left(&census));
             if replaces {
-                self.begin_replacements(standing, most);
+                self.begin_replacements(census, most);
             }
         }
     }
 
-    /// Asks the old members that go next. The others of a large group are asked in turn.
-    fn ask_the_next(&mut self, standing: &Standing<'a>) {
+    /// Checks the health of the old members that go next. The patrol covers the rest of a large group.
+    fn check_next_in_line(&mut self, census: &Census<'a>) {
         let (roster, most) = (&self.group.roster, in_line(self.group).max(LARGEST_ROUND));
-        let mut next = standing.outdated.clone();
-        for template in roster.templates().filter(|it| *it != standing.to) {
+        let mut next: Vec<_> = census.outdated.iter().filter(|it| !it.unreachable).cloned().collect();
+        for template in roster.templates().filter(|it| *it != census.target) {
             next.extend(roster.with_template(template).filter_map(|it| self.resting_in(it)).take(most));
         }
         next.sort_by_cached_key(|it| {
-            let is_passed = self.is_being_replaced(it.slot) || self.stays(it.instance);
-            (is_passed, self.group.rollout.failures_of(it.slot), it.slot)
+            let is_skipped = self.is_being_replaced(it.slot) || self.stays(it.instance);
+            (is_skipped, self.group.rollout.failures_of(it.slot), it.slot)
         });
         self.plan.ask.extend(next.iter().take(most).map(|it| (it.slot.clone(), it.instance.clone())));
     }
 
-    /// Whether no member is replaced now, because of the windows of the group; if so, the plan says until when. What is
-    /// taken back waits for none.
-    fn is_shut(&mut self) -> bool {
+    /// Whether no update window is open. If so, the plan gets a wait. A rollback ignores the windows.
+    fn is_outside_windows(&mut self) -> bool {
         if matches!(self.group.phase, Phase::RollingBack { .. }) {
             return false;
         }
@@ -117,112 +120,118 @@ impl<'a> Planner<'a> {
         true
     }
 
-    /// Whether managers run on its members, and one of them fell ill, or became well again, a moment ago; if so, the plan says
-    /// until when nobody goes. One that stays ill is replaced like any other, and first.
+    /// Whether the members host managers and one of them recently became unhealthy or recovered. If so, the plan gets a wait and
+    /// replaces no member. A member that stays unhealthy is then replaced first.
     fn has_unsettled_managers(&mut self) -> bool {
-        if !self.managers_leave() {
+        if !self.retires_managers() {
             return false;
         }
-        // Whoever was cut off may need longer than that to be well again.
-        let patience = self.group.spec.healing.patience().max(MANAGERS_REST);
-        // One whose drain was broken off is ill by this rollout's own doing, and the cluster lacks a voter until it goes on.
+        // A manager that was partitioned may need longer than `UnhealthyFor` to recover.
+        let timeout = self.group.spec.healing.patience().max(MANAGERS_REST);
+        // A member whose drain was interrupted is unhealthy because of this rollout. The cluster lacks a voter until it continues.
         let has_left = |it: &RunningMember<'_>| {
             it.template != self.group.target && !self.observed.bounds.hosts.has(it.instance)
         };
-        let ill = self.running.iter().filter(|it| !has_left(it)).filter_map(|it| match it.health {
-            Verdict::Unhealthy { since } => Some(since + patience),
+        let unhealthy = self.running.iter().filter(|it| !has_left(it)).filter_map(|it| match it.health {
+            Verdict::Unhealthy { since } => Some(since + timeout),
             Verdict::Booting | Verdict::Ready => None,
         });
-        // That somebody is well again by this plan is not in the state yet.
+        // A recovery that this plan reports is not in the state yet.
         let troubled = self.group.troubled.max(self.recovers.then_some(self.now));
-        let last = ill.chain(troubled.map(|at| at + MANAGERS_REST)).max();
+        let last = unhealthy.chain(troubled.map(|at| at + MANAGERS_REST)).max();
         let Some(until) = last.filter(|it| self.now < *it) else { return false };
         self.wake(until);
         self.plan.waits.push(Wait::Unsettled { until });
         true
     }
 
-    /// Looks once at every member that is awake.
-    fn standing(&mut self, to: Revision) -> Standing<'a> {
+    fn census(&mut self, target: Revision) -> Census<'a> {
         let running = std::mem::take(&mut self.running);
-        let (mut proven, mut unproven, mut outdated) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut passed_slots, mut new, mut outdated) = (Vec::new(), Vec::new(), Vec::new());
         for member in &running {
-            if member.template != to || self.is_spare(member) {
+            if member.template != target || self.is_spare(member) {
                 outdated.push(member.clone());
-            } else if self.is_proven(member) {
-                proven.push(member.slot);
+            } else if self.check_gate(member) {
+                passed_slots.push(member.slot);
             } else {
-                unproven.push(member.clone());
+                new.push(member.clone());
             }
         }
         self.running = running;
-        proven.dedup();
-        // One of two in a slot is enough.
-        unproven.retain(|it| proven.binary_search(&it.slot).is_err());
-        let serves = |it: &&RunningMember<'a>| it.is_ready() && !self.is_sick(it);
-        let mut old: Vec<&Slot> = outdated.iter().filter(serves).map(|it| it.slot).collect();
+        passed_slots.dedup();
+        // One of the two members of a slot is enough.
+        new.retain(|it| passed_slots.binary_search(&it.slot).is_err());
+        let mut old: Vec<&Slot> = outdated.iter().filter(|it| self.serves(it)).map(|it| it.slot).collect();
         old.dedup();
-        old.retain(|it| proven.binary_search(it).is_err());
-        // Whoever is about to be without work is away for everybody else.
-        let leaving = self.group.care.marks.keys().filter(|it| self.is_to_leave(it));
-        let leaving = leaving.chain(&self.observed.restarting);
+        old.retain(|it| passed_slots.binary_search(it).is_err());
+        let leaving =
+            self.group.care.marks.keys().chain(&self.observed.restarting).filter(|it| self.is_going_away(it));
         let leaving: BTreeSet<&Slot> = leaving.filter_map(|it| self.group.roster.slot_of(it)).collect();
-        let leaving = leaving.iter().filter(|it| proven.binary_search(it).or(old.binary_search(it)).is_ok());
-        let passed = proven.len() + self.resting - self.resting_outdated;
+        let leaving =
+            leaving.iter().filter(|it| passed_slots.binary_search(it).or(old.binary_search(it)).is_ok());
+        let passed = passed_slots.len() + self.resting - self.resting_outdated;
         let serving = passed + old.len() + self.resting_outdated - leaving.count();
-        let unavailable = self.group.desired().saturating_sub(serving);
-        // Whoever was there before proves nothing about it, and neither does who has failed already.
-        let tried = unproven.iter().filter(|it| self.is_tried(it)).count();
-        let coming: BTreeSet<&Slot> = self
-            .group
-            .intents
-            .values()
-            .filter(|open| match &open.task {
-                Task::Provision { .. } => true,
-                // Its place is to be filled.
-                Task::Destroy { reason: Reason::RollingUpdate, slot: Some(slot), .. } => {
-                    self.group.roster.get(slot).is_none_or(|member| member.incoming.is_none())
-                }
-                Task::Destroy { .. } | Task::Label { .. } => false,
-            })
-            .filter_map(|open| open.task.slot())
-            .collect();
-        let filled = |action: &&Action| matches!(action, Action::Provision { .. });
-        let begun = self.plan.actions.iter().filter(filled).count();
-        // What failed at this template a moment ago is tried again first.
-        let backoff = &self.observed.backoff;
-        let held_back: BTreeSet<&Slot> = backoff
-            .iter()
-            .filter(|(slot, it)| it.template == to && self.now < it.until && !coming.contains(slot))
-            .map(|(slot, _)| slot)
-            .filter(|slot| self.group.wants(slot))
-            .collect();
-        let at_risk = tried + coming.len() + begun + held_back.len();
-        let failed = unproven.into_iter().filter(|it| self.has_failed(it)).collect();
+        // A zone outage says nothing about the template, and must not stop the rollout in the other zones.
+        let unproven =
+            new.iter().filter(|it| self.is_under_test(it) && !(it.unreachable && it.is_ready())).count();
         let (mut staying, mut any_may_change) = (0, false);
-        for old in outdated.iter().filter(|it| it.template != to) {
+        for old in outdated.iter().filter(|it| it.template != target) {
             match if self.stays(old.instance) { self.is_updated_in_place(old.template) } else { Some(true) } {
                 Some(true) => any_may_change = true,
                 Some(false) => staying += 1,
                 None => {}
             }
         }
-        Standing {
-            to,
+        Census {
+            target,
             outdated,
             staying,
             any_may_change,
-            proven,
+            passed_slots,
             passed,
-            failed,
-            at_risk,
-            unavailable,
-            held_back,
+            failed: new.into_iter().filter(|it| self.has_failed(it)).collect(),
+            unproven,
+            at_risk: unproven + self.coming(),
+            unavailable: self.group.desired().saturating_sub(serving),
+            is_confirmed: self.observe_new_members(),
         }
     }
 
-    /// Whether it was to take a slot over from one that stays: since a restart was taken back, both have the template. One
-    /// that is ill, or that an operator wants to go, does not stay.
+    /// How many slots are about to get a member of the target.
+    fn coming(&self) -> usize {
+        let target = self.group.target;
+        let is_coming = |task: &&Task| match task {
+            Task::Provision { template, .. } => Some(*template) != self.group.fallback(),
+            Task::Destroy { reason: Reason::RollingUpdate, slot: Some(slot), .. } => {
+                !self.is_being_replaced(slot)
+            }
+            Task::Destroy { .. } | Task::Label { .. } => false,
+        };
+        let open: BTreeSet<&Slot> = self
+            .group
+            .intents
+            .values()
+            .map(|open| &open.task)
+            .filter(is_coming)
+            .filter_map(Task::slot)
+            .collect();
+        // A slot that failed is retried before others are begun. A full zone is the exception: the other zones may have room.
+        let is_in_full_zone = |slot: &Slot| {
+            let holder = self.group.roster.get(slot).and_then(Member::occupied);
+            self.capacity_refusals(slot, target) > 0
+                && holder.is_some_and(|it| it.instance.of_choice().is_some())
+        };
+        let retried = self.observed.backoff.iter().filter(|(slot, backoff)| {
+            backoff.template == target
+                && self.now < backoff.until
+                && !open.contains(slot)
+                && self.group.wants(slot)
+                && !is_in_full_zone(slot)
+        });
+        open.len() + retried.count() + self.plan.actions.iter().filter(|it| it.creates_from_target()).count()
+    }
+
+    /// Whether the member is the successor of a healthy member of the target. That happens when a restart is aborted.
     fn is_spare(&self, member: &RunningMember<'_>) -> bool {
         if !member.incoming {
             return false;
@@ -237,51 +246,60 @@ impl<'a> Planner<'a> {
         holder.is_some_and(stays)
     }
 
-    /// Whether its work is to move away.
-    pub(super) fn is_to_leave(&self, instance: &InstanceRef) -> bool {
+    /// Whether an operator has asked to drain the member.
+    pub(super) fn is_to_be_drained(&self, instance: &InstanceRef) -> bool {
         self.group.care.mark(instance).asked == Some(Asked::Drain)
     }
 
-    fn has_failed(&self, member: &RunningMember<'_>) -> bool {
+    /// Whether the member is about to be drained or is being restarted, so that other disruptions cannot count on it.
+    pub(super) fn is_going_away(&self, instance: &InstanceRef) -> bool {
+        self.is_to_be_drained(instance) || self.observed.restarting.as_ref() == Some(instance)
+    }
+
+    pub(super) fn has_failed(&self, member: &RunningMember<'_>) -> bool {
         self.group.rollout.has_failed(member.slot, member.generation)
     }
 
-    /// Whether it was made by this rollout, and has not failed. Who has no work by an operator's word shows nothing.
-    pub(super) fn is_tried(&self, member: &RunningMember<'_>) -> bool {
+    /// Whether the member's health counts for or against the target: this rollout created or updated it, it has not failed, and it
+    /// is not drained.
+    pub(super) fn is_under_test(&self, member: &RunningMember<'_>) -> bool {
         let mark = self.mark_of(member);
         let is_new =
             mark.updated.map_or(member.since, |it| it.since.max(member.since)) >= self.group.rollout.began;
         is_new && mark.drained.is_none() && !self.has_failed(member)
     }
 
-    /// The old ones of slots whose new ones are proven go, and so do new ones of templates that nobody wants any more:
-    /// those have replaced nobody. While the rollout goes on, so do those that have failed: each is tried again.
-    fn end_replacements(&mut self, standing: &Standing<'a>, acts: bool) {
-        // Whoever goes because there are too many goes once.
+    /// Finishes start-first replacements. An old member goes when its successor has passed the gate. A successor goes when its
+    /// template is no longer wanted, or when it has failed and the rollout continues.
+    fn end_replacements(&mut self, census: &Census<'a>, is_active: bool) {
+        // Scale-in may be destroying the slot already.
         let going: BTreeSet<Slot> = self.plan.actions.iter().filter_map(Action::destroys_in).collect();
-        for failed in standing.failed.iter().filter(|it| acts && it.incoming && !going.contains(it.slot)) {
-            // Whoever has become well after all takes its slot over.
-            if !failed.is_ready() && self.health_of(failed.instance) != Health::Healthy {
+        for failed in census.failed.iter().filter(|it| is_active && it.incoming && !going.contains(it.slot)) {
+            // A successor that has recovered takes its slot over after all.
+            if !failed.is_ready() && self.sample_of(failed).is_none_or(|it| it.health != Health::Healthy) {
                 self.destroy(failed, Reason::RollingUpdate);
             }
         }
-        for old in standing.outdated.iter().filter(|old| !going.contains(old.slot)) {
+        for old in census.outdated.iter().filter(|old| !going.contains(old.slot)) {
             let Some(member) = self.group.roster.get(old.slot) else { continue };
+            if member.incoming_occupied().is_some_and(|it| self.heals_with(it.template)) {
+                continue;
+            }
             let is_ready = |it: &Occupied| it.is_ready() || self.becomes_ready.contains(&it.instance);
             let serves =
                 |it: Option<&Occupied>| it.is_some_and(|it| is_ready(it) && it.terminating.is_none());
             let ends = if old.incoming {
-                // One that serves alone takes the slot over first, and is replaced like any other.
+                // If only the successor serves, it takes the slot over first, and is then replaced like any other member.
                 let is_needed = serves(member.incoming_occupied()) && !serves(member.occupied());
                 if is_needed {
-                    self.end_holder(old.slot, standing.to);
+                    self.end_holder(old.slot, census.target);
                 }
                 !is_needed && !self.stays(old.instance)
             } else {
                 let next = member.incoming_occupied().filter(|it| it.terminating.is_none());
-                let is_proven = standing.proven.binary_search(&old.slot).is_ok();
-                let is_late = next.is_some_and(|it| it.template != standing.to);
-                serves(next) && (is_proven || is_late && !old.is_ready())
+                let has_passed = census.passed_slots.binary_search(&old.slot).is_ok();
+                let is_outdated_too = next.is_some_and(|it| it.template != census.target);
+                serves(next) && (has_passed || is_outdated_too && !old.is_ready())
             };
             if ends {
                 self.destroy(old, Reason::RollingUpdate);
@@ -289,74 +307,90 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The one that holds a slot has the template, and does not serve: it goes, and leaves the slot to the one that does.
-    fn end_holder(&mut self, slot: &Slot, to: Revision) {
-        let holder = self.running.iter().find(|it| it.slot == slot && !it.incoming && it.template == to);
-        if let Some(holder) = holder.cloned() {
+    /// Whether a successor of this template belongs to healing: it has the stable template while the target is not trusted.
+    pub(super) fn heals_with(&self, template: Revision) -> bool {
+        template != self.group.target && template == self.group.fill_template()
+    }
+
+    /// Destroys a holder of the target that does not serve, so that its serving successor gets the slot.
+    fn end_holder(&mut self, slot: &Slot, target: Revision) {
+        let holder = self.running_in(slot).find(|it| !it.incoming && it.template == target).cloned();
+        if let Some(holder) = holder {
             self.destroy(&holder, Reason::RollingUpdate);
         }
     }
 
-    /// Replaces as many as may be replaced now, and no more than these: the new one first where there is room for it.
-    fn begin_replacements(&mut self, standing: Standing<'a>, most_now: usize) {
+    /// Begins at most `most_now` replacements: start-first where the group can surge, stop-first otherwise.
+    fn begin_replacements(&mut self, census: Census<'a>, most_now: usize) {
+        let target = census.target;
         let Disruption { surge, unavailable, at_risk, failures } =
             self.group.disruption(&self.observed.bounds);
-        let rolls_back = matches!(self.group.phase, Phase::RollingBack { .. });
-        let failed = self.group.rollout.failed.len();
+        if self.group.stop_first && unavailable == 0 {
+            let needs_an_instance =
+                |it: &RunningMember<'_>| self.is_updated_in_place(it.template) == Some(false);
+            if census.outdated.iter().any(needs_an_instance) {
+                return self.wait_once(Wait::ExclusiveAttachment);
+            }
+        }
         let updating = &self.group.spec.updating;
-        // No more than may still fail, where the group says how many may and stops for it.
-        let is_bound = updating.max_failures.is_some() && updating.on_failure != OnFailure::Continue;
-        let most = match (rolls_back, is_bound) {
-            (true, _) | (_, false) => surge + unavailable,
-            (false, true) => at_risk.min(failures.saturating_sub(failed)),
+        // Where failures stop the rollout, no more members are at risk than may still fail.
+        let stops = updating.max_failures.is_some() && updating.on_failure != OnFailure::Continue;
+        let most = if stops && !matches!(self.group.phase, Phase::RollingBack { .. }) {
+            at_risk.min(failures.saturating_sub(self.group.rollout.failed.len()))
+        } else {
+            surge + unavailable
         };
-        let mut room = most.saturating_sub(standing.at_risk).min(most_now).min(in_line(self.group));
-        let mut candidates = standing.outdated;
+        let most = most.max(usize::from(self.group.stop_first && unavailable == 0));
+        let mut room =
+            most.saturating_sub(census.at_risk).min(most_now).min(in_line(self.group)).min(self.trial_room());
+        let mut candidates = census.outdated;
+        candidates.retain(|it| !it.unreachable);
         room = self.begin_updates(&mut candidates, room);
-        let mut surge_left = surge.saturating_sub(self.above());
-        let mut away = unavailable.saturating_sub(standing.unavailable);
-        let named = self.group.spec.allocation.logical_ids().is_some();
-        let may_surge = self.observed.bounds.level >= 2 && !named;
-        candidates.retain(|it| !it.incoming && !self.is_being_replaced(it.slot));
-        // They say themselves why they wait.
-        candidates.retain(|it| !standing.held_back.contains(it.slot) || !self.is_held_back(it.slot));
-        candidates.retain(|it| !self.is_given_up(it.slot));
-        for old in self.by_turn(candidates) {
+        let mut surge_left = surge.saturating_sub(self.surge_in_use());
+        let mut unavailable_left = unavailable.saturating_sub(census.unavailable);
+        let may_surge = self.observed.bounds.level >= 2 && self.group.spec.allocation.logical_ids().is_none();
+        candidates
+            .retain(|it| !it.incoming && !self.is_being_replaced(it.slot) && !self.is_left_to_healing(it));
+        candidates.retain(|it| !self.is_backing_off(it.slot) && !self.is_given_up(it.slot));
+        for old in self.in_replacement_order(candidates) {
             if room == 0 {
                 break;
             }
             if self.stays(old.instance) {
-                // These come last, and none of them can go.
+                // Members that stay are sorted last, so no candidate is left.
                 self.must_stay(old.instance);
                 break;
             }
-            if may_surge && surge_left > 0 && self.ceiling > 0 {
-                if !self.rate_allows() || !self.can_replace() {
+            let cost = usize::from(self.serves(&old) && !self.is_to_be_drained(old.instance));
+            let is_plugin_up = !self.observed.troubles.contains_key(self.plugin_of(target));
+            let may_stop_first = unavailable > 0 && cost <= unavailable_left && is_plugin_up;
+            let has_surge = may_surge && surge_left > 0;
+            if has_surge && self.ceiling > 0 && !(may_stop_first && self.cannot_surge(&old, target)) {
+                if !self.rate_allows() || !self.can_replace(target) {
                     break;
                 }
-                self.plan.actions.push(Action::Replace { slot: old.slot.clone() });
-                self.rate -= 1;
-                self.ceiling -= 1;
+                self.create_successor(old.slot, target);
                 (surge_left, room) = (surge_left - 1, room - 1);
-                continue;
-            }
-            // Whoever does not serve leaves nothing that was there.
-            let serves = old.is_ready() && !self.is_sick(&old) && !self.is_to_leave(old.instance);
-            if unavailable == 0 || serves && away == 0 {
-                if may_surge && surge_left > 0 && !self.ceiling_allows() {
+            } else if may_stop_first {
+                if !self.may_be_refilled() || !self.rate_allows() {
                     break;
                 }
-                continue;
-            }
-            if !self.may_be_refilled() || !self.rate_allows() {
+                self.destroy(&old, Reason::RollingUpdate);
+                (unavailable_left, room) = (unavailable_left - cost, room - 1);
+            } else if has_surge && !self.ceiling_allows() {
                 break;
             }
-            self.destroy(&old, Reason::RollingUpdate);
-            (away, room) = (away - usize::from(serves), room - 1);
         }
     }
 
-    /// Whether its new members failed so often that it is left as it is; if so, the plan says so.
+    /// Whether the member needs healing, and the rollout has already failed to replace it with the unproven target.
+    fn is_left_to_healing(&self, member: &RunningMember<'_>) -> bool {
+        let has_failed = self.observed.backoff.contains_key(member.slot)
+            || self.group.rollout.failures_of(member.slot) > 0;
+        has_failed && self.group.is_on_trial() && self.remedy_due_at(member).is_some_and(|at| at <= self.now)
+    }
+
+    /// Whether so many new members failed in the slot that it is not tried again. If so, the plan gets a wait.
     fn is_given_up(&mut self, slot: &Slot) -> bool {
         let failures = self.group.rollout.failures_of(slot);
         if failures < MOST_TRIES {
@@ -366,55 +400,62 @@ impl<'a> Planner<'a> {
         true
     }
 
-    /// How many more may be replaced before all of their batch have passed the gate; no limit without batches. Whoever
-    /// has failed is not waited for.
-    fn batch_left(&self, standing: &Standing<'_>) -> usize {
+    /// How many more members the current batch may replace; unlimited without `BatchSize`. A batch does not wait for failed members.
+    fn batch_left(&self, census: &Census<'_>) -> usize {
         let batch = self.group.spec.updating.batch_of(self.group.desired());
         let Some(batch) = batch.filter(|_| !matches!(self.group.phase, Phase::RollingBack { .. })) else {
             return usize::MAX;
         };
-        let done = standing.passed + standing.failed.len();
-        (batch - done % batch).saturating_sub(standing.at_risk)
+        let done = census.passed + census.failed.len();
+        (batch - done % batch).saturating_sub(census.at_risk)
     }
 
-    /// How many more canaries may be made; no limit when there are none, or they are proven.
-    pub(super) fn canaries_left(&mut self, standing: &Standing<'_>) -> usize {
+    /// Advances the canary stage, and returns how many more canaries may be created; unlimited outside that stage.
+    pub(super) fn canaries_left(&mut self, census: &Census<'_>) -> usize {
         let Some(canary) = self.group.spec.updating.canary else { return usize::MAX };
-        let rollout = &self.group.rollout;
-        let is_watched = matches!(self.group.phase, Phase::Running { .. } | Phase::Baking { .. });
-        if rollout.promoted || !is_watched || rollout.stable.is_none() {
+        let possible = self.group.desired().saturating_sub(census.staying);
+        let can_skip = possible == 0 && self.observed.bounds.level >= 3;
+        if !self.group.awaits_promotion() || !self.group.phase.is_rolling_forward() || can_skip {
             return usize::MAX;
         }
-        let count = canary.count as usize;
-        let possible = self.group.desired().saturating_sub(standing.staying);
-        let are_healthy = standing.passed >= count.min(possible) && standing.at_risk == 0;
-        if let Phase::Baking { .. } = self.group.phase {
-            // One that takes the place of a canary that failed bakes as long.
-            let from = self.last_progress().max(rollout.since);
-            let until = from.max(self.observed.leading_since) + canary.bake;
-            let is_over = evidence::age(self.observed, from, self.now) >= canary.bake;
+        let count = self.group.canary_count(canary);
+        let are_healthy = census.passed >= count.min(possible) && census.at_risk == 0;
+        if let Some(until) = self.bake_end() {
+            let is_over = self.now >= until && census.is_confirmed;
             if !is_over {
                 self.wake(until);
-            } else if !canary.manual && are_healthy {
+            } else if !canary.manual && are_healthy && !self.plan.findings.contains(&Finding::CanariesProven)
+            {
                 self.plan.findings.push(Finding::CanariesProven);
             }
-            self.plan
-                .waits
-                .push(Wait::Canary { canaries: count, until: (!is_over || !canary.manual).then_some(until) });
-        } else if are_healthy {
+            self.wait_once(Wait::Canary {
+                canaries: count,
+                until: (!is_over || !canary.manual).then_some(until),
+            });
+        } else if are_healthy && !self.plan.findings.contains(&Finding::CanariesHealthy) {
             self.plan.findings.push(Finding::CanariesHealthy);
         }
-        count.saturating_sub(standing.passed + standing.at_risk)
+        count.saturating_sub(census.passed + census.at_risk)
     }
 
-    /// The sick first, for they cost no availability; the machines of managers that stay last, before them the one of the
-    /// leader and whoever leads the members, and before that those whose new member has failed; then the lowest slots.
-    pub(super) fn by_turn(&self, mut outdated: Vec<RunningMember<'a>>) -> Vec<RunningMember<'a>> {
-        let failures = |slot: &Slot| self.group.rollout.failures_of(slot);
+    /// Sorts members into the order in which they are replaced.
+    pub(super) fn in_replacement_order(
+        &self,
+        mut outdated: Vec<RunningMember<'a>>,
+    ) -> Vec<RunningMember<'a>> {
         outdated.sort_by_cached_key(|it| {
             let leaders = [&self.observed.leader_on, &self.observed.leading_member];
-            let leads = leaders.map(|leader| leader.as_ref() == Some(it.instance));
-            (self.stays(it.instance), leads, failures(it.slot), !self.is_sick(it), it.slot)
+            (
+                self.stays(it.instance),
+                // Leaders go last, so that the others hold only one election.
+                leaders.map(|leader| leader.as_ref() == Some(it.instance)),
+                self.group.rollout.failures_of(it.slot),
+                // Replacing an unhealthy member costs no availability.
+                !self.is_unhealthy(it),
+                // Members of an abandoned rollout go before stable ones.
+                Some(it.template) == self.group.rollout.stable_template,
+                it.slot,
+            )
         });
         outdated
     }

@@ -126,6 +126,13 @@ impl Planner<'_> {
             }
             return None;
         }
+        if !guarantees.class.dedupes()
+            && let Some((zone, trouble)) = view.unreachable.first_key_value()
+        {
+            // The instance may be in the zone that was not listed.
+            self.wait_once(Wait::for_plugin(zone, trouble));
+            return None;
+        }
         if guarantees.class == PluginClass::D {
             let over = ended_at + LONGEST_CALL;
             self.plan.waits.push(if view.taken_at < over {

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::waiting::{Anomaly, Wait};
 use crate::ObjectKey;
-use crate::ids::{GroupId, InstanceId, InstanceRef, IntentId, Revision, Slot, Term};
+use crate::ids::{GroupId, InstanceId, InstanceRef, IntentId, PluginName, Revision, Slot, Term};
 use crate::intent::{Outcome, Reason};
 use crate::limits::{HEAVIEST_PART, LARGEST_BATCH};
 use crate::report::Finding;
-use crate::report::{Adoption, Claim, Fact, Report};
+use crate::report::{Adoption, Claim, Creation, Fact, Report};
 use crate::time::Timestamp;
 
 /// The next steps for a group. Advice for one moment, never a program to be resumed.
@@ -29,26 +29,34 @@ pub struct Plan {
     pub actions: Vec<Action>,
     /// Members whose health is to be checked now.
     pub ask: Vec<(Slot, InstanceRef)>,
-    /// Members at rest whose health is to be checked in turn; the next turn begins after the last of them.
+    /// Idle members whose regular health check is due. The next round begins after the last of them.
     pub patrol: Vec<(Slot, InstanceRef)>,
-    /// Members that do not run and are to be started: that makes and destroys nothing, so it is no action.
+    /// Plugins that have not been listed since they created a member.
+    pub needs_listing: BTreeSet<PluginName>,
+    /// Stopped members to start. That creates and destroys nothing, so it needs no intent.
     pub start: Vec<InstanceRef>,
-    /// Members that are unhealthy, or of which an operator wants it, and are to be restarted.
+    /// Members to restart, because they are unhealthy or an operator ordered it.
     pub restart: Vec<InstanceRef>,
-    /// Members whose work is to move away.
+    /// Members to drain for maintenance.
     pub drain: Vec<InstanceRef>,
-    /// Members that are to get work again.
+    /// Drained members to activate.
     pub activate: Vec<InstanceRef>,
-    /// Members that get the target's template while they run, from now on.
+    /// Members whose in-place update begins.
     pub updating: Vec<(Slot, InstanceRef)>,
-    /// Those of them that their flavor has still to bring there.
+    /// Members whose flavor still has to apply an in-place update.
     pub update: Vec<InstanceRef>,
-    /// Templates of which their flavor is to say whether it can bring their members to the target's.
+    /// Templates about which the flavor is asked whether it can update their members in place.
     pub compare: BTreeSet<Revision>,
-    /// Members that did not become ready by the deadline of their group.
+    /// Members that have exceeded `BootDeadline`.
     pub overdue: BTreeSet<InstanceRef>,
-    /// Members that are to go, and whose managers leave the cluster first.
+    /// Members that are to be destroyed after their managers have left the cluster.
     pub retire: BTreeSet<InstanceRef>,
+    /// The group's size when this was planned. Since feature level 3.
+    pub size: Option<u32>,
+    /// The new value of the group's `stop_first`, if it changes.
+    pub stop_first: Option<bool>,
+    /// The new number of unready members in unreachable zones, if it changes.
+    pub unreachable: Option<u32>,
     /// Why the plan does not proceed.
     pub waits: Vec<Wait>,
     /// Instances with this group's tag that hold no slot and are left alone.
@@ -72,10 +80,12 @@ pub struct Plan {
 pub enum Action {
     Provision {
         slot: Slot,
+        creation: Creation,
     },
     /// Create the replacement of the instance in a slot before that one is destroyed: start-first.
     Replace {
         slot: Slot,
+        creation: Creation,
     },
     /// Of the plugin of that template.
     Destroy {
@@ -98,13 +108,13 @@ impl Action {
     /// The slot that it is about.
     pub(super) fn slot(&self) -> Option<&Slot> {
         match self {
-            Action::Provision { slot } | Action::Replace { slot } => Some(slot),
+            Action::Provision { slot, .. } | Action::Replace { slot, .. } => Some(slot),
             Action::Destroy { slot, .. } => slot.as_ref(),
             Action::Repeat { .. } | Action::Label { .. } => None,
         }
     }
 
-    /// The slot in which it destroys somebody.
+    /// The slot in which it destroys a member.
     pub(super) fn destroys_in(&self) -> Option<Slot> {
         match self {
             Action::Destroy { slot, .. } => slot.clone(),
@@ -139,8 +149,15 @@ impl Plan {
         outcomes: impl IntoIterator<Item = (IntentId, Outcome)>,
     ) -> Report {
         let mut report = Report::new(ObjectKey::group(group), revision, term);
+        report.size = self.size;
         let outcomes = self.outcomes.iter().cloned().chain(outcomes);
         report.facts.extend(outcomes.map(|(intent, outcome)| Fact::Outcome(intent, outcome)));
+        // A member that failed by disappearing must still be in its slot when the failure is recorded.
+        let findings = self.findings.iter().cloned();
+        let (failures, findings): (Vec<_>, Vec<_>) =
+            findings.partition(|it| matches!(it, Finding::Failed { .. }));
+        let about_rollout = |finding| Fact::Rollout { to: target, finding };
+        report.facts.extend(failures.into_iter().map(about_rollout));
         let gone = self.gone.iter().cloned().map(|(slot, instance)| Fact::Gone { slot, instance });
         report.facts.extend(gone);
         let ready = self.ready.iter().cloned().map(|(slot, instance)| Fact::Ready { slot, instance });
@@ -155,14 +172,19 @@ impl Plan {
         let updating = self.updating.iter().cloned();
         report.facts.extend(updating.map(|(slot, instance)| Fact::Updating { slot, instance }));
         report.facts.extend(self.replaced.map(Fact::AllReplaced));
-        let to = target;
-        report.facts.extend(self.findings.iter().cloned().map(|finding| Fact::Rollout { to, finding }));
+        report.facts.extend(findings.into_iter().map(about_rollout));
+        report.facts.extend(self.stop_first.map(Fact::StopFirst));
+        report.facts.extend(self.unreachable.map(Fact::Unreachable));
         report.facts.extend(self.known.then_some(Fact::MembersKnown));
         report.facts.extend(self.finished.then_some(Fact::Emptied));
         for action in &self.actions {
             match action {
-                Action::Provision { slot } => report.claims.push(Claim::Provision { slot: slot.clone() }),
-                Action::Replace { slot } => report.claims.push(Claim::Replace { slot: slot.clone() }),
+                Action::Provision { slot, creation } => {
+                    report.claims.push(Claim::Provision { slot: slot.clone(), creation: *creation });
+                }
+                Action::Replace { slot, creation } => {
+                    report.claims.push(Claim::Replace { slot: slot.clone(), creation: *creation });
+                }
                 Action::Destroy { instance, slot, template, reason } => report.claims.push(Claim::Destroy {
                     instance: instance.clone(),
                     slot: slot.clone(),
@@ -178,7 +200,7 @@ impl Plan {
         report
     }
 
-    /// Keeps as many that are ready as one report may carry: what is planned then may rely on them.
+    /// Truncates `ready` to what one report may carry, before any action relies on it.
     pub(super) fn bound_ready(&mut self) {
         fit(&mut self.ready, |(_, instance)| instance.id.as_str().len());
     }

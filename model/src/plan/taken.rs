@@ -27,6 +27,11 @@ impl<'a> Taken<'a> {
         self.search = None;
     }
 
+    /// The slots of the roster that this plan empties.
+    pub(super) fn released(&self) -> impl Iterator<Item = &Slot> {
+        self.released.iter()
+    }
+
     pub(super) fn insert(&mut self, slot: Slot) {
         self.reserved.insert(slot);
     }

@@ -13,7 +13,10 @@ mod laws;
 mod managers;
 mod presence;
 mod replacement;
+mod resize;
 mod rollout;
+mod tombstones;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +29,7 @@ use crate::command::{Change, Command, Declaration, Verb};
 use crate::ids::{ClusterId, Generation, InstanceRef, LogId, LogIndex, RequestId};
 use crate::intent::{Intent, Task};
 use crate::limits::LONGEST_CALL;
-use crate::observed::{Description, HealthSample, InstanceState, Seen, View};
+use crate::observed::{Description, HealthSample, InstanceState, Seen, Trouble, View};
 use crate::part::{Opaque, Part};
 use crate::plugin::{Guarantees, PluginClass};
 use crate::report::{Claim, Fact, Report};
@@ -34,8 +37,8 @@ use crate::rollout::Phase;
 use crate::spec::{GroupSpec, HealthGate, Template, Updating};
 use crate::state::{Member, Occupied, State, Verdict};
 use crate::{
-    Actor, GroupId, Health, InstanceId, IntentId, LogicalId, Millis, ObjectKey, Outcome, Revision, Slot,
-    Term, Timestamp, tags,
+    Actor, GroupId, Health, InstanceId, IntentId, LogicalId, Millis, ObjectKey, Outcome, PluginName,
+    Revision, Slot, Term, Timestamp, tags,
 };
 
 /// A group, the provider it lives on, and the clock, told in the domain's words.
@@ -60,6 +63,8 @@ struct Story {
     said_gone: BTreeSet<InstanceId>,
     /// The logical id by which its plugin lists all of them.
     listed_as: Option<LogicalId>,
+    /// The zones that its plugin cannot list.
+    unreachable: BTreeMap<PluginName, Trouble>,
 }
 
 const TERM: Term = Term(1);
@@ -82,6 +87,7 @@ fn spec(version: &str, allocation: Allocation) -> GroupSpec {
             flavor: part("vanilla", "null".into()),
         },
         updating: Updating::default(),
+        size_limits: Default::default(),
         majors: Default::default(),
         healing: Default::default(),
     }
@@ -107,6 +113,7 @@ impl Story {
             states: BTreeMap::new(),
             said_gone: BTreeSet::new(),
             listed_as: None,
+            unreachable: BTreeMap::new(),
         };
         story.commit(spec);
         story
@@ -130,6 +137,17 @@ impl Story {
             items: vec![Declaration { spec: spec.into(), if_revision: None, unvalidated: false }],
         });
         assert!(matches!(answer, Answer::Committed(_)), "{answer:?}");
+    }
+
+    fn resize(&mut self, size: u32) -> Answer {
+        self.apply(Change::Resize { group: web(), size, if_revision: None })
+    }
+
+    /// Takes this many steps of a second each, whether or not there is anything to do.
+    fn steps(&mut self, count: usize) {
+        for _ in 0..count {
+            self.step();
+        }
     }
 
     fn wants(mut self, version: &str, allocation: Allocation) -> Self {
@@ -184,6 +202,8 @@ impl Story {
                 .collect(),
             said_gone: self.said_gone.clone(),
             not_running: self.states.keys().cloned().collect(),
+            unreachable: self.unreachable.clone(),
+            exclusive: self.provider.iter().filter(|(_, tags, _)| tags.contains_key(tags::EXCLUSIVE)).count(),
             ..View::default()
         };
         self.observed.bounds = self.state.bounds(LogIndex(self.index), &web());
@@ -291,7 +311,7 @@ impl Story {
             self.provider.iter().filter(|(_, tags, _)| tags.get(tags::CONFIG_HASH) == Some(hash)).collect();
         assert_eq!(group.running(), group.desired(), "{group:?}");
         assert!(current.len() >= group.desired(), "{:?}", self.provider);
-        assert_eq!(group.phase, Phase::Succeeded { at: group.target }, "{group:?}");
+        assert!(group.phase.is_complete() && group.phase.target() == group.target, "{group:?}");
         let mut held: Vec<_> = group.members().collect();
         let count = held.len();
         held.sort();
@@ -305,8 +325,8 @@ impl Story {
             .actions
             .iter()
             .map(|action| match action {
-                Action::Provision { slot } => format!("create slot {slot}"),
-                Action::Replace { slot } => format!("replace slot {slot}"),
+                Action::Provision { slot, .. } => format!("create slot {slot}"),
+                Action::Replace { slot, .. } => format!("replace slot {slot}"),
                 Action::Destroy { instance, reason, .. } => {
                     format!("destroy {instance}: {}", reason.as_str())
                 }
@@ -410,11 +430,9 @@ fn the_gate_waits_for_its_count_or_its_duration() {
             story.look();
             for sample in story.observed.health.values_mut() {
                 *sample = HealthSample {
-                    health: Health::Healthy,
                     since: begun,
                     streak: look as u32,
-                    message: String::new(),
-                    ill_for: Millis(0),
+                    ..HealthSample::after(None, Health::Healthy, String::new(), story.now)
                 };
             }
             assert_eq!(story.told().is_empty(), look < listings_seen, "{gate:?} at look {look}");

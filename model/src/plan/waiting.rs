@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::ids::{InstanceId, IntentId, LogicalId, PluginName, Slot};
-use crate::observed::{InstanceState, RunStatus};
+use crate::observed::{InstanceState, RunStatus, Trouble};
 use crate::remediation::Breaker;
 use crate::rollout::{Cause, Phase};
 use crate::spec::time_of_week;
@@ -83,7 +83,11 @@ pub enum Wait {
     /// The work of a member is to move away, and as many are away as may be.
     OthersAway { slot: Slot },
     /// Its rollout is paused or has failed: no further member is replaced.
-    Rollout { phase: Phase, cause: Option<Cause> },
+    Rollout { phase: Phase, cause: Option<Cause>, detail: String },
+    /// Members have exclusive attachments, so they must be replaced stop-first, and `MaxUnavailable` is 0.
+    ExclusiveAttachment,
+    /// The slot's logical ID was removed, and destroying its member now would exceed `MaxUnavailable`.
+    Removal { slot: Slot },
     /// No member is replaced outside of the update windows of the group.
     Window { until: Timestamp },
     /// A manager fell ill, or became well again, a moment ago: no further one is replaced yet.
@@ -115,6 +119,10 @@ pub enum Wait {
 }
 
 impl Wait {
+    pub(super) fn for_plugin(plugin: &PluginName, trouble: &Trouble) -> Self {
+        Wait::Plugin { plugin: plugin.clone(), since: trouble.since, message: trouble.message.clone() }
+    }
+
     /// The code of the reason, for scripts: it stays the same whatever the sentence says.
     pub fn reason(&self) -> &'static str {
         match self {
@@ -143,6 +151,8 @@ impl Wait {
             Wait::Overdue { .. } => "BootDeadlineExceeded",
             Wait::Rollout { cause: Some(cause), .. } => cause.code(),
             Wait::Rollout { cause: None, .. } => "RolloutPaused",
+            Wait::ExclusiveAttachment => "ExclusiveAttachment",
+            Wait::Removal { .. } => "RemovalAwaitsOthers",
             Wait::Window { .. } => "OutsideUpdateWindows",
             Wait::Unsettled { .. } => "ManagersUnsettled",
             Wait::Tried { .. } => "FailedTooOften",
@@ -184,6 +194,8 @@ impl Wait {
             | Wait::Listing { .. }
             | Wait::Calls { .. }
             | Wait::Rollout { .. }
+            | Wait::ExclusiveAttachment
+            | Wait::Removal { .. }
             | Wait::Tried { .. }
             | Wait::Health { .. }
             | Wait::Overdue { .. }
@@ -221,6 +233,7 @@ impl Wait {
             | Wait::Remedies { slot, .. }
             | Wait::Drained { slot, .. }
             | Wait::OthersAway { slot }
+            | Wait::Removal { slot }
             | Wait::Overdue { slot, .. } => slot.to_string(),
             Wait::Label { instance, .. }
             | Wait::Stray { instance, .. }
@@ -231,6 +244,7 @@ impl Wait {
             | Wait::Validation { .. }
             | Wait::Calls { .. }
             | Wait::Rollout { .. }
+            | Wait::ExclusiveAttachment
             | Wait::Window { .. }
             | Wait::Unsettled { .. }
             | Wait::Canary { .. }
@@ -256,6 +270,7 @@ impl Wait {
             | Wait::Drained { .. }
             | Wait::OthersAway { .. }
             | Wait::Rollout { .. }
+            | Wait::ExclusiveAttachment
             | Wait::Window { .. }
             | Wait::Unsettled { .. }
             | Wait::Tried { .. }
@@ -367,16 +382,24 @@ impl fmt::Display for Wait {
                 "the member in slot {slot} is taken out of service as soon as enough others serve: `infrakit instance \
                  activate` gives others their work again, and `infrakit instance destroy PLUGIN ID` waits for nobody"
             ),
-            Wait::Rollout { phase: Phase::Failed { .. }, cause } => write!(
-                f,
-                "its rollout has failed{}: commit what mends it, or `infrakit rollout resume` or `abort`",
-                because(&cause.as_ref().map(Cause::to_string).unwrap_or_default())
+            Wait::Rollout { phase, cause, detail } => {
+                let cause = cause.as_ref().map(Cause::to_string).unwrap_or_default();
+                let (cause, detail) = (because(&cause), because(detail));
+                match phase {
+                    Phase::Failed { .. } => write!(
+                        f,
+                        "its rollout has failed{cause}{detail}; commit a fix, or run `infrakit rollout resume` or `abort`"
+                    ),
+                    _ => write!(f, "its rollout is paused{cause}{detail}; run `infrakit rollout resume`, `abort` or `undo`"),
+                }
+            }
+            Wait::ExclusiveAttachment => f.write_str(
+                "its members have exclusive attachments, such as @dedicated disks, so MaxSurge cannot be used and \
+                 MaxUnavailable is 0; set Updating.MaxUnavailable to at least 1",
             ),
-            Wait::Rollout { cause, .. } => write!(
-                f,
-                "its rollout is paused{}: `infrakit rollout resume`, `abort` or `undo` says how it goes on",
-                because(&cause.as_ref().map(Cause::to_string).unwrap_or_default())
-            ),
+            Wait::Removal { slot } => {
+                write!(f, "{slot} is no longer in LogicalIDs, and is destroyed when enough other members are ready")
+            }
             Wait::Window { until } => write!(
                 f,
                 "no member is replaced outside of its update windows; the next one opens on {} UTC",

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::allocation::Allocation;
+use super::allocation::{Allocation, SizeLimits};
 use super::updating::{Amount, HealthGate, Updating};
 use super::{GroupSpec, Healing, Majors, Template};
 use crate::ids::{GroupId, LogicalId};
@@ -61,6 +61,19 @@ pub enum SpecError {
     },
     /// Nothing would ever be done about an ill member.
     NobodyMayBeIll,
+    LimitsWithLogicalIds,
+    LimitTooLarge {
+        field: &'static str,
+        limit: u32,
+    },
+    MinAboveMax {
+        min: u32,
+        max: u32,
+    },
+    SizeOutOfRange {
+        size: u32,
+        limits: SizeLimits,
+    },
 }
 
 impl SpecError {
@@ -72,7 +85,9 @@ impl SpecError {
             | SpecError::LongName { at, .. } => format!("LogicalIDs[{at}]"),
             SpecError::TooManyMembers { named: true, .. } => "LogicalIDs".to_owned(),
             SpecError::TooManyMembers { named: false, .. } => "Size".to_owned(),
-            SpecError::Time { field, .. } => (*field).to_owned(),
+            SpecError::Time { field, .. } | SpecError::LimitTooLarge { field, .. } => (*field).to_owned(),
+            SpecError::MinAboveMax { .. } => "Min".to_owned(),
+            SpecError::SizeOutOfRange { .. } => "Size".to_owned(),
             SpecError::NothingMayChange { .. } => "MaxUnavailable".to_owned(),
             SpecError::SurgeOfNames => "MaxSurge".to_owned(),
             SpecError::Deadlines { .. } => "HealthyDeadline".to_owned(),
@@ -81,6 +96,7 @@ impl SpecError {
             SpecError::Batch { .. } => "BatchSize".to_owned(),
             SpecError::NeitherSizeNorNames
             | SpecError::SizeAndNames
+            | SpecError::LimitsWithLogicalIds
             | SpecError::CountAndDuration
             | SpecError::TooHeavy { .. } => String::new(),
         }
@@ -91,7 +107,12 @@ impl SpecError {
         match self {
             SpecError::NeitherSizeNorNames => "give `Size: N` for cattle, or `LogicalIDs: [...]` for pets",
             SpecError::SizeAndNames => "keep Size for cattle, or LogicalIDs for pets",
-            SpecError::TooManyMembers { .. } => "split it into several groups",
+            SpecError::TooManyMembers { .. } | SpecError::LimitTooLarge { .. } => {
+                "split it into several groups"
+            }
+            SpecError::LimitsWithLogicalIds => "remove Min and Max: the list sets the number of members",
+            SpecError::MinAboveMax { .. } => "lower Min, or raise Max",
+            SpecError::SizeOutOfRange { .. } => "change the limit, or remove Size to keep the current size",
             SpecError::EmptyName { .. } => "give a name, or remove it",
             SpecError::LongName { .. } => "give a shorter name",
             SpecError::RepeatedName { .. } | SpecError::CountAndDuration => "keep one of them",
@@ -122,6 +143,12 @@ impl fmt::Display for SpecError {
             SpecError::TooManyMembers { members, .. } => {
                 write!(f, "{members} members are requested; a group has at most {}", GroupSpec::MOST_MEMBERS)
             }
+            SpecError::LimitsWithLogicalIds => f.write_str("Min and Max cannot be combined with LogicalIDs"),
+            SpecError::LimitTooLarge { limit, .. } => {
+                write!(f, "the limit is {limit}; a group has at most {} members", GroupSpec::MOST_MEMBERS)
+            }
+            SpecError::MinAboveMax { min, max } => write!(f, "Min is {min}, which is more than Max, {max}"),
+            SpecError::SizeOutOfRange { size, limits } => f.write_str(&limits.violation(*size)),
             SpecError::EmptyName { .. } => f.write_str("the logical id is empty"),
             SpecError::LongName { bytes, .. } => {
                 write!(f, "the logical id has {bytes} bytes; at most {} are accepted", LogicalId::LONGEST)
@@ -188,6 +215,39 @@ impl Allocation {
             Some(size) => Ok(Allocation::Size(size)),
             None => Err(vec![SpecError::NeitherSizeNorNames]),
         }
+    }
+
+    /// Like [`Allocation::new`], with `Min` and `Max`. If either is given, the size may be left out.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Allocation::new`]; limits beside logical IDs; limits that contradict each other or the size.
+    pub fn with_limits(
+        size: Option<u32>,
+        names: Vec<LogicalId>,
+        (min, max): (Option<u32>, Option<u32>),
+    ) -> Result<(Self, SizeLimits), Vec<SpecError>> {
+        if min.is_none() && max.is_none() {
+            return Ok((Self::new(size, names)?, SizeLimits::default()));
+        }
+        if !names.is_empty() {
+            return Err(vec![SpecError::LimitsWithLogicalIds]);
+        }
+        let limits = SizeLimits { min, max, keeps_size: size.is_none() };
+        let mut wrong = Vec::new();
+        for (field, limit) in [("Min", min), ("Max", max)] {
+            let too_large = limit.filter(|it| *it > GroupSpec::MOST_MEMBERS);
+            wrong.extend(too_large.map(|limit| SpecError::LimitTooLarge { field, limit }));
+        }
+        match (min.zip(max), size) {
+            (Some((min, max)), _) if min > max => wrong.push(SpecError::MinAboveMax { min, max }),
+            (_, Some(size)) if !limits.allows(size) => wrong.push(SpecError::SizeOutOfRange { size, limits }),
+            _ => {}
+        }
+        if !wrong.is_empty() {
+            return Err(wrong);
+        }
+        Ok((Self::new(size.or(min).or(Some(0)), names)?, limits))
     }
 }
 
@@ -328,7 +388,8 @@ impl GroupSpec {
         healing: Healing,
     ) -> Result<Self, Vec<SpecError>> {
         let mut wrong = updating.check(&allocation);
-        let spec = Self { id, allocation, template, majors: Majors::default(), updating, healing };
+        let (size_limits, majors) = (SizeLimits::default(), Majors::default());
+        let spec = Self { id, allocation, size_limits, template, majors, updating, healing };
         let bytes = spec.weight();
         if bytes > Self::LARGEST {
             wrong.push(SpecError::TooHeavy { bytes });
@@ -361,6 +422,25 @@ mod tests {
         assert!(Allocation::new(None, many[1..].to_vec()).is_ok());
         let wrong = Allocation::new(None, many).expect_err("one too many");
         assert_eq!(wrong, [SpecError::TooManyMembers { members: most + 1, named: true }]);
+    }
+
+    #[test]
+    fn size_limits_must_agree_with_each_other_and_with_the_size() {
+        let of = |size, min, max| Allocation::with_limits(size, Vec::new(), (min, max));
+        let fields = |wrong: Vec<SpecError>| wrong.iter().map(SpecError::field).collect::<Vec<_>>().join(" ");
+        let keeps = |min, max| SizeLimits { min, max, keeps_size: true };
+        assert_eq!(of(None, Some(2), Some(5)), Ok((Allocation::Size(2), keeps(Some(2), Some(5)))));
+        assert_eq!(of(None, None, Some(5)), Ok((Allocation::Size(0), keeps(None, Some(5)))));
+        assert!(of(Some(5), Some(5), Some(5)).is_ok_and(|(_, limits)| !limits.keeps_size));
+        for (wrong, field) in [
+            (of(Some(1), Some(2), None), "Size"),
+            (of(Some(6), None, Some(5)), "Size"),
+            (of(Some(3), Some(4), Some(2)), "Min"),
+            (of(None, None, Some(100_001)), "Max"),
+            (Allocation::with_limits(None, vec!["a".into()], (Some(1), None)), ""),
+        ] {
+            assert_eq!(wrong.map_err(fields), Err(field.to_owned()));
+        }
     }
 
     #[test]

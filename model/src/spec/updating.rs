@@ -166,6 +166,11 @@ impl Updating {
         Disruption { surge, unavailable, failures, at_risk }
     }
 
+    /// Whether the spec sets `MaxUnavailable` to 0 explicitly.
+    pub fn forbids_downtime(&self) -> bool {
+        matches!(self.max_unavailable, Some(Amount::Members(0) | Amount::Percent(0)))
+    }
+
     /// How many members of a group of this size make a batch: one at least.
     pub fn batch_of(&self, size: usize) -> Option<usize> {
         self.batch.map(|batch| batch.rounded_up(size).max(1))

@@ -1,5 +1,4 @@
-//! The rules that no leader gets past, not even a faulty or deposed one: they are applied on every replica alike
-//! (ha-raft §3.2, A1 to A6).
+//! The rules that no leader gets past, not even a faulty or deposed one: they are applied on every replica alike.
 
 use std::sync::Arc;
 
@@ -10,10 +9,10 @@ use crate::answer::Denial;
 use crate::bounds::Bounds;
 use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{InstanceId, InstanceRef, IntentId, Revision, Slot};
-use crate::intent::{Intent, Reason, Task};
+use crate::intent::{Intent, Placement, Reason, Task};
 use crate::limits::MOST_OPEN;
 use crate::remediation::Asked;
-use crate::report::Claim;
+use crate::report::{Claim, Creation};
 use crate::spec::Allocation;
 
 /// The end of an instance, as it is claimed.
@@ -44,8 +43,10 @@ impl GroupState {
             return Err(Denial::Paused);
         }
         let task = match claim {
-            Claim::Provision { slot } => self.admit_provision(context, id, slot, bounds)?,
-            Claim::Replace { slot } => self.admit_replace(context, id, slot, bounds)?,
+            Claim::Provision { slot, creation } => {
+                self.admit_provision(context, id, slot, *creation, bounds)?
+            }
+            Claim::Replace { slot, creation } => self.admit_replace(context, id, slot, *creation, bounds)?,
             Claim::Destroy { instance, slot, template, reason } => {
                 let end = End { instance, slot: slot.as_ref(), template: *template, reason: *reason };
                 self.admit_destroy(context, id, &end, bounds)?
@@ -53,6 +54,12 @@ impl GroupState {
             Claim::Label { instance } => self.admit_label(instance, bounds)?,
         };
         bounds.open = bounds.open.saturating_sub(1);
+        let placement = match claim {
+            Claim::Provision { slot, creation } | Claim::Replace { slot, creation } if context.level >= 3 => {
+                Placement { detour: creation.detour, position: self.roster.position(slot) }
+            }
+            _ => Placement::default(),
+        };
         let intent = Intent {
             id,
             task,
@@ -60,6 +67,7 @@ impl GroupState {
             admitted: context.log.index,
             term: context.log.term,
             since: context.at,
+            placement,
         };
         self.intents.insert(id, intent);
         Ok(())
@@ -70,6 +78,7 @@ impl GroupState {
         context: &Context<'_>,
         id: IntentId,
         slot: &Slot,
+        creation: Creation,
         bounds: &mut Bounds,
     ) -> Result<Task, Denial> {
         if self.lifecycle != Lifecycle::Managed {
@@ -83,8 +92,27 @@ impl GroupState {
         if (self.has_enough() || !self.wants(slot)) && guarded {
             return Err(Denial::EnoughMembers);
         }
+        let template = self.admit_template(creation, bounds)?;
         self.pay_for_one(context, bounds)?;
-        Ok(self.make(id, slot, |member, pending| member.current = Some(pending)))
+        if template == self.target {
+            self.rollout.growth = self.rollout.growth.saturating_sub(1);
+        }
+        Ok(self.make(id, slot, template, |member, pending| member.current = Some(pending)))
+    }
+
+    /// The template of a new instance. An unproven target gets no more members than its trial allows.
+    fn admit_template(&self, creation: Creation, bounds: &Bounds) -> Result<Revision, Denial> {
+        if creation.stable {
+            return Ok(self.fallback().unwrap_or(self.target));
+        }
+        let is_full = || {
+            self.instances_on_trial().count() + self.pending_of_target()
+                >= self.trial_limit(self.disruption(bounds))
+        };
+        if self.is_on_trial() && is_full() && !is_left_out(Protection::Admission) {
+            return Err(Denial::TrialFull);
+        }
+        Ok(self.target)
     }
 
     /// The one that holds the slot stays until the other is ready.
@@ -93,6 +121,7 @@ impl GroupState {
         context: &Context<'_>,
         id: IntentId,
         slot: &Slot,
+        creation: Creation,
         bounds: &mut Bounds,
     ) -> Result<Task, Denial> {
         if self.lifecycle != Lifecycle::Managed {
@@ -124,12 +153,13 @@ impl GroupState {
         if is_full && !is_left_out(Protection::Admission) {
             return Err(Denial::EnoughMembers);
         }
-        let counts = !is_outdated && self.is_remedy(context, slot, held, bounds)?;
+        let template = self.admit_template(creation, bounds)?;
+        let counts = (creation.stable || !is_outdated) && self.is_remedy(context, slot, held, bounds)?;
         self.pay_for_one(context, bounds)?;
         if counts {
             self.care.count_remedy(slot, context.at);
         }
-        Ok(self.make(id, slot, |member, pending| member.incoming = Some(Box::new(pending))))
+        Ok(self.make(id, slot, template, |member, pending| member.incoming = Some(Box::new(pending))))
     }
 
     /// Whether a member of the right template is replaced because it is of no use: that is counted. An operator's word is
@@ -268,12 +298,18 @@ impl GroupState {
     }
 
     /// Marks the place in a slot as being filled under this intent.
-    fn make(&mut self, id: IntentId, slot: &Slot, place: impl FnOnce(&mut Member, Incarnation)) -> Task {
+    fn make(
+        &mut self,
+        id: IntentId,
+        slot: &Slot,
+        template: Revision,
+        place: impl FnOnce(&mut Member, Incarnation),
+    ) -> Task {
         let generation = self.roster.next_generation(slot);
         self.roster.update(slot, |member| {
             member.generation = generation;
             place(member, Incarnation::Pending(id));
         });
-        Task::Provision { slot: slot.clone(), generation, template: self.target }
+        Task::Provision { slot: slot.clone(), generation, template }
     }
 }

@@ -2,7 +2,7 @@
 
 use imbl::{OrdMap, OrdSet};
 
-use crate::ids::{InstanceId, InstanceRef};
+use crate::ids::{GroupId, InstanceId, InstanceRef};
 use crate::limits::{DESTROYED_KEPT, FORGOTTEN_AFTER};
 use crate::time::Timestamp;
 
@@ -11,6 +11,15 @@ use crate::time::Timestamp;
 pub struct Destroyed {
     by_instance: OrdMap<InstanceRef, Timestamp>,
     by_time: OrdSet<(Timestamp, InstanceRef)>,
+}
+
+/// A group whose members were all destroyed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Tombstone {
+    pub group: GroupId,
+    pub at: Timestamp,
+    /// Its last instances. A lagging listing may still show them, and a new group of the same name must not adopt them.
+    pub destroyed: Destroyed,
 }
 
 impl Destroyed {

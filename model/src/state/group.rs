@@ -15,7 +15,7 @@ use crate::limits::{
     HEAVIEST_HISTORY, MOST_REPEATED, MOST_REVISIONS, RATE_BASE, RATE_PER_MEMBER, RATE_WINDOW,
 };
 use crate::remediation::{Breaker, Care};
-use crate::rollout::{Phase, Rollout};
+use crate::rollout::{Cause, Phase, Rollout};
 use crate::spec::{Allocation, Disruption, GroupSpec, Template};
 use crate::state::{Member, Occupied, Roster, Verdict};
 use crate::time::{Millis, Timestamp};
@@ -35,7 +35,7 @@ pub struct GroupState {
     pub paused: Option<Paused>,
     /// The revision whose template members should have: the oldest one with that template.
     pub target: Revision,
-    /// Templates by the revision that introduced them: the target's, and every one that still has a
+    /// Templates by the revision that introduced them: the target, the stable one, and every one that still has a
     /// member or an open intent, so that old members are drained and destroyed by their own plugins.
     pub templates: OrdMap<Revision, Arc<TemplateRecord>>,
     pub phase: Phase,
@@ -72,6 +72,11 @@ pub struct GroupState {
     /// When members that managers are to run on were last in trouble: one was ill until then, or nobody could say how they
     /// are. Since feature level 2.
     pub troubled: Option<Timestamp>,
+    /// Members have exclusive attachments, so each is destroyed before its successor is created. Since feature level 3.
+    pub stop_first: bool,
+    /// Empty slots whose next instance takes over a disk or an address, with their last instance. They are filled first, and in
+    /// the same zone. Since feature level 3.
+    pub vacated: OrdMap<Slot, InstanceId>,
 }
 
 /// A spec that was accepted.
@@ -219,6 +224,8 @@ impl GroupState {
                 care: Care::default(),
                 took: Took::default(),
                 troubled: None,
+                stop_first: false,
+                vacated: OrdMap::new(),
             },
             Some(before) => GroupState {
                 spec: spec.clone(),
@@ -230,6 +237,11 @@ impl GroupState {
                 ..before.clone()
             },
         };
+        if before.is_none_or(|before| before.spec.allocation.logical_ids() != spec.allocation.logical_ids()) {
+            group.roster.set_logical_ids(spec.allocation.logical_ids().unwrap_or_default());
+            let is_needed = |slot: &Slot| group.wants(slot) || !group.roster.is_free(slot);
+            group.vacated = group.vacated.clone().into_iter().filter(|(slot, _)| is_needed(slot)).collect();
+        }
         // Going back to a template that still has members finds them up to date. A restart has introduced it again: the
         // newest is the one that members get.
         let known = group.templates.iter().rev().find(|(_, known)| known.hash == hash).map(|(at, _)| *at);
@@ -250,26 +262,46 @@ impl GroupState {
         }
         let phase = group.phase.with_target(group.target);
         if context.level >= 2 && (before.is_none() || phase != group.phase || group.target != target) {
-            // Of before this was recorded.
-            let succeeded = before.filter(|before| matches!(before.phase, Phase::Succeeded { .. }));
-            let stable = group.rollout.stable.or(succeeded.map(|before| before.revision));
+            group.rollout = group.rollout.next(context.at);
             if let Some(before) = before {
                 group.revisions.entry(before.revision).or_insert_with(|| before.accepted());
+                group.rollout.stable = before.stable_revision(context);
             }
-            group.rollout = Rollout::begun(context.at, stable);
+            if context.level >= 3 && group.target != target {
+                let added = before.map_or(0, |before| spec.allocation.added_since(&before.spec.allocation));
+                group.rollout.growth = added as u32;
+            }
         }
         group.phase = match phase {
             // Nobody is watched any more.
             Phase::Baking { to } if spec.updating.canary.is_none() => Phase::Running { to },
             phase => phase,
         };
-        let is_stable =
-            matches!(phase, Phase::Succeeded { at } | Phase::RolledBack { at } if at == group.target);
-        if context.level >= 2 && is_stable {
+        if group.target != target && group.target_is_stable() && !is_left_out(Protection::ReturnIsRollback) {
+            group.phase = Phase::RollingBack { to: group.target };
+            group.rollout.stable_template = Some(group.target);
+            (group.rollout.back, group.rollout.cause) = (true, Some(Cause::Operator(context.by.clone())));
+        }
+        let is_complete = phase.is_complete() && phase.target() == group.target;
+        if context.level >= 2 && is_complete && (context.level < 3 || group.target_is_stable()) {
             group.rollout.stable = Some(revision);
         }
+        group.roll_out_unproven_target(context);
         group.forget_templates();
         group
+    }
+
+    /// The revision that a rollback would declare again. A rollout that succeeded below feature level 2 did not record it.
+    pub(super) fn stable_revision(&self, context: &Context<'_>) -> Option<Revision> {
+        let has_succeeded =
+            matches!(self.phase, Phase::Succeeded { .. }) && (context.level < 3 || self.target_is_stable());
+        self.rollout.stable.or(has_succeeded.then_some(self.revision))
+    }
+
+    /// The latest earlier revision with another template whose rollout succeeded: the default of `rollout undo`.
+    pub fn undo_revision(&self) -> Option<Revision> {
+        let is_other = |it: &Accepted| it.rolled_out && it.spec.template != self.spec.template;
+        self.revisions.iter().rev().find(|(_, it)| is_other(it)).map(|(at, _)| *at)
     }
 
     /// Its spec, as it is kept.
@@ -283,7 +315,7 @@ impl GroupState {
     }
 
     /// Keeps the spec for history and undo, and drops the oldest when there are too many.
-    pub(super) fn keep_revision(&mut self) {
+    pub(super) fn keep_revision(&mut self, context: &Context<'_>) {
         self.revisions.insert(self.revision, self.accepted());
         let weight =
             |all: &OrdMap<Revision, Accepted>| -> usize { all.values().map(|it| it.spec.weight()).sum() };
@@ -292,7 +324,10 @@ impl GroupState {
         {
             // What a rollback goes back to stays.
             let is_needed = |at: &&Revision| **at == self.revision || self.rollout.stable == Some(**at);
-            let Some(oldest) = self.revisions.keys().find(|at| !is_needed(at)).copied() else { return };
+            // What `rollout undo` goes back to is dropped last.
+            let undo = self.undo_revision().filter(|_| context.level >= 3);
+            let spare = self.revisions.keys().filter(|at| !is_needed(at));
+            let Some(oldest) = spare.min_by_key(|at| Some(**at) == undo).copied() else { return };
             self.revisions.remove(&oldest);
         }
     }
@@ -387,47 +422,55 @@ impl GroupState {
         }
     }
 
-    /// What a rollout may do to it. Where the cluster has no room for one more, and the spec does not say how many may be
-    /// away, one may.
+    /// The limits for rollouts and healing. Where the group cannot surge, `MaxUnavailable` defaults to 1.
     pub fn disruption(&self, bounds: &Bounds) -> Disruption {
-        let mut may = self.spec.updating.disruption(&self.spec.allocation);
+        let updating = &self.spec.updating;
+        let mut may = updating.disruption(&self.spec.allocation);
         let is_full = bounds.instances == 0 || bounds.level < 2;
-        if is_full && self.spec.updating.max_unavailable.is_none() {
+        if is_full && updating.max_unavailable.is_none() {
             may.unavailable = may.unavailable.max(1);
+        }
+        if self.stop_first && may.surge > 0 {
+            may.surge = 0;
+            may.unavailable = if updating.forbids_downtime() { 0 } else { may.unavailable.max(1) };
+            may.at_risk = may.at_risk.min(may.unavailable);
         }
         may
     }
 
-    /// Why nobody is restarted or replaced for its health now; none when somebody may be.
+    /// Why no member is restarted or replaced for its health now; none when members may be.
     pub fn breaker(&self, bounds: &Bounds) -> Option<Breaker> {
-        self.tripped_by(self.roster.unhealthy()).or_else(|| {
-            (self.roster.unhealthy() > 0 && bounds.probes_fail)
+        self.tripped_by(self.roster.unhealthy(), bounds).or_else(|| {
+            (self.roster.unhealthy() > 0 && bounds.probes_fail && self.has_breaker(bounds))
                 .then(|| Breaker::ProbesFail { flavor: self.template().template.flavor.plugin.clone() })
         })
     }
 
     /// The same when somebody is about to be restarted or replaced: whoever boots serves as little as whoever is ill.
     pub fn breaker_now(&self, bounds: &Bounds) -> Option<Breaker> {
-        self.tripped_by(self.desired().saturating_sub(self.roster.ready())).or_else(|| self.breaker(bounds))
+        self.tripped_by(self.desired().saturating_sub(self.roster.ready()), bounds)
+            .or_else(|| self.breaker(bounds))
     }
 
-    fn tripped_by(&self, unhealthy: usize) -> Option<Breaker> {
+    fn has_breaker(&self, bounds: &Bounds) -> bool {
+        (bounds.level < 3 || self.spec.healing.has_breaker()) && !is_left_out(Protection::Breaker)
+    }
+
+    fn tripped_by(&self, unhealthy: usize, bounds: &Bounds) -> Option<Breaker> {
         // Of whoever an operator leaves alone it is known that it is ill.
         let is_out = |instance: &InstanceRef| self.occupied(instance).is_some_and(|it| !it.is_ready());
         let ignored = self.care.marks.iter().filter(|(it, mark)| mark.is_left_alone() && is_out(it)).count();
-        let unhealthy = unhealthy.saturating_sub(ignored);
+        let unhealthy = unhealthy.saturating_sub(ignored + self.care.unreachable as usize);
         let most = self.spec.healing.most_ill(self.desired());
         let nobody_is_well = unhealthy > 1 && self.roster.ready() == 0;
-        (!is_left_out(Protection::Breaker) && (unhealthy > most || nobody_is_well))
+        (self.has_breaker(bounds) && (unhealthy > most || nobody_is_well))
             .then(|| Breaker::TooManyUnhealthy { unhealthy, most: most.min(unhealthy - 1) })
     }
 
-    /// Whether members that are of no use are seen to now. A rollout sees to them itself: the sick are replaced first, and
-    /// what fails stops it.
+    /// Whether no rollout competes with healing: it is complete, the first of the group, or held up by protected members.
     pub fn remedies_now(&self) -> bool {
         let is_first = self.rollout.stable.is_none() && matches!(self.phase, Phase::Running { .. });
-        let is_over = matches!(self.phase, Phase::Succeeded { .. } | Phase::RolledBack { .. });
-        let rests = is_over || self.rollout.is_held_by_members();
+        let rests = self.phase.is_complete() || self.rollout.is_held_by_members();
         self.lifecycle == Lifecycle::Managed && self.paused.is_none() && (rests || is_first)
     }
 
@@ -435,7 +478,7 @@ impl GroupState {
     pub fn wants(&self, slot: &Slot) -> bool {
         match (&self.spec.allocation, slot) {
             (Allocation::Size(_), Slot::Ordinal(_)) => true,
-            (Allocation::LogicalIds(ids), Slot::Logical(id)) => ids.contains(id),
+            (Allocation::LogicalIds(_), Slot::Logical(_)) => self.roster.position(slot).is_some(),
             (Allocation::Size(_), Slot::Logical(_)) | (Allocation::LogicalIds(_), Slot::Ordinal(_)) => false,
         }
     }
@@ -475,6 +518,11 @@ impl GroupState {
         may
     }
 
+    /// Lets the rate limit allow `instances` more.
+    pub(super) fn refund(&mut self, instances: u32, now: Timestamp) {
+        self.paid_until = self.paid(now) - self.price() * u64::from(instances);
+    }
+
     pub(super) fn remember_repeated(&mut self, intent: IntentId, kept: Option<InstanceId>) {
         self.repeated.insert(intent, kept);
         while self.repeated.len() > MOST_REPEATED {
@@ -489,7 +537,7 @@ impl GroupState {
             return;
         }
         let mut needed = OrdSet::unit(self.target);
-        needed.extend(self.roster.templates());
+        needed.extend(self.roster.templates().chain(self.rollout.stable_template));
         for intent in self.intents.values() {
             needed.insert(intent.task.template());
         }

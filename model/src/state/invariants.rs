@@ -59,7 +59,11 @@ impl GroupState {
         let weight: usize = self.revisions.values().map(|it| it.spec.weight()).sum();
         fail(self.revisions.len() <= 1 || weight <= HEAVIEST_HISTORY, "the kept revisions are too large")?;
         fail(self.revisions.keys().all(|it| *it <= self.revision), "a revision is kept that is to come")?;
-        let again: Roster = self.roster.iter().map(|(slot, member)| (slot.clone(), member.clone())).collect();
+        let has_stable = self.rollout.stable_template.is_none_or(|at| self.templates.contains_key(&at));
+        fail(has_stable, "its stable template is not stored")?;
+        let mut again: Roster =
+            self.roster.iter().map(|(slot, member)| (slot.clone(), member.clone())).collect();
+        again.set_logical_ids(self.spec.allocation.logical_ids().unwrap_or_default());
         fail(again == self.roster, "what is reckoned of the roster is not what it holds")?;
         self.check_slots()?;
         self.check_intents()

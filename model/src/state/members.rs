@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::State;
 use super::context::Context;
+use super::group::GroupState;
 use crate::access::{Authorities, Authority, Token, TokenId};
 use crate::answer::{Answer, Refusal};
 use crate::command::{Machine, Manager, MemberRole};
@@ -130,14 +131,19 @@ impl State {
         }
     }
 
-    /// From feature level 2 on, instances are known with their plugins. Until then only the ids are written, and the
-    /// plugin of a stray that is being destroyed follows from its template: as a snapshot of this moment is read.
+    /// Migrates the groups to a higher feature level.
+    ///
+    /// From level 2 on, instances are known with their plugins. Until then only the ids are written, and the plugin of a stray
+    /// that is being destroyed follows from its template. From level 3 on, a group stores its stable template.
     pub(super) fn rises_to(&mut self, level: u32) {
-        if self.level < 2 && level >= 2 {
+        type Migration = fn(&mut GroupState);
+        let migrations: [(u32, Migration); 2] =
+            [(2, GroupState::name_plugins_of_strays), (3, GroupState::derive_stable_template)];
+        for (_, migrate) in migrations.into_iter().filter(|(at, _)| self.level < *at && *at <= level) {
             let ids: Vec<_> = self.groups.keys().cloned().collect();
             for id in ids {
                 if let Some(group) = self.groups.get_mut(&id) {
-                    Arc::make_mut(group).name_plugins_of_strays();
+                    migrate(Arc::make_mut(group));
                 }
             }
         }

@@ -29,6 +29,7 @@ impl State {
         let (id, key) = (&spec.id, ObjectKey::group(&spec.id));
         let before = self.groups.get(id).cloned();
         let replaced = before.as_ref().map(|group| group.revision);
+        let spec = &spec.committed_over(before.as_ref().map(|group| &*group.spec));
         if let Some(before) = &before
             && *before.spec == *spec
             && before.lifecycle != Lifecycle::Releasing
@@ -38,7 +39,12 @@ impl State {
         let revision = Revision(self.revisions.get(&key).map_or(0, |last| last.0) + 1);
         let mut group = GroupState::committed(before.as_deref(), spec, unvalidated, revision, context);
         if self.level >= 2 {
-            group.keep_revision();
+            group.keep_revision(context);
+        }
+        if group.declared_again.is_some()
+            && let Some(tombstone) = self.take_tombstone(id)
+        {
+            (group.declared_again, group.destroyed) = (None, tombstone.destroyed);
         }
         context.emit(
             Some(id),
@@ -50,6 +56,10 @@ impl State {
         {
             let what = format!("to the template of revision {}", group.target);
             context.emit(Some(id), Kind::RolloutStarted, what);
+            if group.rollout.back {
+                let what = format!("revision {revision} returns to the stable template");
+                context.emit(Some(id), Kind::RolloutRollingBack, what);
+            }
         }
         self.revisions.insert(key, revision);
         self.groups.insert(id.clone(), Arc::new(group));

@@ -66,6 +66,9 @@ impl State {
         if it.order == Order::Drain && !is_spared {
             return Answer::Refused(Refusal::NotSpared { group: id.clone(), instance: instance.id.clone() });
         }
+        if let Some(refusal) = group.refuse_shrink(it.order, &slot) {
+            return Answer::Refused(refusal);
+        }
         let group = Arc::make_mut(group);
         // The slot goes, and with it whoever is to take it over.
         let holder = group.roster.get(&slot).and_then(|it| it.occupied()).map(|it| it.instance.clone());
@@ -125,8 +128,7 @@ impl State {
     pub(super) fn after_probes(&self, context: &mut Context<'_>, id: &GroupId, were_failing: bool) {
         match self.flavor_failing_elsewhere(id) {
             Some(flavor) if !were_failing => {
-                let what =
-                    format!("nobody is restarted or replaced for it: {}", Breaker::ProbesFail { flavor });
+                let what = format!("healing is suspended: {}", Breaker::ProbesFail { flavor });
                 context.emit(Some(id), Kind::BreakerOpened, what);
             }
             None if were_failing && self.groups.get(id).is_some_and(|it| it.roster.ready() > 0) => {
@@ -156,9 +158,20 @@ impl Order {
 }
 
 impl GroupState {
-    /// Declares a group without the member of this slot, as a revision of its own.
-    fn shrink(&mut self, context: &Context<'_>, slot: &Slot) {
+    /// `Allocation.Min` also holds for `instance destroy --shrink`. Repeating the order for a slot changes nothing.
+    fn refuse_shrink(&self, order: Order, slot: &Slot) -> Option<Refusal> {
+        let (Order::Shrink, Allocation::Size(size)) = (order, &self.spec.allocation) else { return None };
+        let holder = self.roster.get(slot)?.occupied()?;
+        let is_repeated = self.care.mark(&holder.instance).asked == Some(Asked::Shrink);
+        self.refuse_size(size.saturating_sub(1)).filter(|_| !is_repeated)
+    }
+
+    /// Removes the slot from the group: by a resize where that is possible, otherwise by a new revision.
+    fn shrink(&mut self, context: &mut Context<'_>, slot: &Slot) {
         let allocation = match (&self.spec.allocation, slot) {
+            (Allocation::Size(size), _) if context.level >= 3 => {
+                return self.resize(context, size.saturating_sub(1));
+            }
             (Allocation::Size(size), _) => Allocation::Size(size.saturating_sub(1)),
             (Allocation::LogicalIds(ids), Slot::Logical(gone)) => {
                 let left: Vec<_> = ids.iter().filter(|id| *id != gone).cloned().collect();
@@ -170,7 +183,7 @@ impl GroupState {
         let spec = GroupSpec { allocation, ..(*self.spec).clone() };
         let revision = Revision(self.revision.0 + 1);
         *self = GroupState::committed(Some(self), &spec, false, revision, context);
-        self.keep_revision();
+        self.keep_revision(context);
     }
 
     /// A successor that an operator asked for is gone, and the member that it was for is still there: it did not become
@@ -293,12 +306,12 @@ impl GroupState {
             return;
         }
         let [was_open, were_few] = before;
-        if were_few && self.breaker_now(&Bounds::default()).is_none() {
+        if were_few && self.breaker_now(&Bounds::at_level(context.level)).is_none() {
             self.care.calm_since = context.at;
         }
-        match self.breaker(&Bounds::default()) {
+        match self.breaker(&Bounds::at_level(context.level)) {
             Some(breaker) if !was_open => {
-                let what = format!("nobody is restarted or replaced for it: {breaker}");
+                let what = format!("healing is suspended: {breaker}");
                 context.emit(Some(id), Kind::BreakerOpened, what);
             }
             None if was_open => {

@@ -25,8 +25,11 @@ impl State {
             return denied(Denial::OtherTerm);
         }
         let Some(id) = report.key.as_group() else { return denied(Denial::GroupNotManaged) };
-        let mut bounds =
-            if report.claims.is_empty() { Bounds::default() } else { self.bounds(context.log.index, &id) };
+        let mut bounds = if report.claims.is_empty() {
+            Bounds::at_level(self.level)
+        } else {
+            self.bounds(context.log.index, &id)
+        };
         let was_failing = self.flavor_failing_elsewhere(&id);
         let Some(group) = self.groups.get_mut(&id) else {
             return denied(Denial::GroupNotManaged);
@@ -36,10 +39,13 @@ impl State {
             group.destroyed.forget(context.at);
         }
         let before = group.revision;
-        let was_tripped = [group.breaker(&Bounds::default()), group.breaker_now(&Bounds::default())];
-        let current = report.revision == group.revision || is_left_out(Protection::Admission);
+        let unbounded = Bounds::at_level(context.level);
+        let was_tripped = [group.breaker(&unbounded), group.breaker_now(&unbounded)];
+        let has_size = report.size.is_none_or(|size| size as usize == group.spec.allocation.count());
+        let current = report.revision == group.revision && has_size || is_left_out(Protection::Admission);
         let mut held = group.held_of(context, report.outcomes());
-        for fact in &report.facts {
+        // "Every member is ready" is not true of a group that has grown since.
+        for fact in report.facts.iter().filter(|it| has_size || !matches!(it, Fact::AllReplaced(_))) {
             group.learn(context, &id, fact, current, &mut held, &mut bounds);
         }
         let mut answers = Vec::with_capacity(report.claims.len());
@@ -68,7 +74,9 @@ impl State {
         }
         let emptied = report.facts.contains(&Fact::Emptied);
         if emptied && group.lifecycle == Lifecycle::Destroying && group.is_empty() {
+            let group = group.clone();
             self.groups.remove(&id);
+            self.add_tombstone(context, &group);
             context.emit(Some(&id), Kind::GroupDestroyed, "it has no instances left, and is removed");
         } else if emptied && group.lifecycle == Lifecycle::Releasing && group.intents.is_empty() {
             let left = format!("{} instances are left as they are", group.running());
@@ -126,12 +134,17 @@ impl GroupState {
                 self.unhealthy(context, id, slot, instance, *since);
             }
             Fact::Adopted(adoption) => {
-                if current && self.adopt(context, id, adoption, false) {
+                if current
+                    && (self.adopt_successor(context, id, adoption)
+                        || self.adopt(context, id, adoption, false))
+                {
                     bounds.instances = bounds.instances.saturating_sub(1);
                 }
             }
             Fact::MembersKnown => self.declared_again = None,
             Fact::OutOfSight => self.troubled = Some(context.at),
+            Fact::StopFirst(stop_first) => self.stop_first = *stop_first,
+            Fact::Unreachable(members) => self.care.unreachable = *members,
             Fact::AllReplaced(at) => self.all_replaced(context, id, *at),
             Fact::Rollout { to, finding } => self.found(context, id, *to, finding),
             // It counts after everything else has been applied: see `report`.
@@ -211,6 +224,9 @@ impl GroupState {
                     context.emit(Some(id), Kind::InstanceDestroyed, of_slot(&instance, slot.as_ref()));
                     self.given_up.remove(&instance);
                     self.vacate(context, slot.as_ref(), &instance);
+                    if let Some(slot) = slot.as_ref().filter(|_| reason.replaces()) {
+                        self.remember_vacated(context, slot, &instance);
+                    }
                     self.give_up_replacing(context, id, slot.as_ref(), reason);
                     let of_any = || InstanceRef::of_any_plugin(&instance.id);
                     let gone = if context.level < 2 { of_any() } else { instance };
@@ -279,6 +295,7 @@ impl GroupState {
                     terminating: None,
                 };
                 self.roster.settle(slot, open.id, Some(made));
+                self.vacated.remove(slot);
             }
             Err(message) => {
                 let what = Sentence::about(format!("slot {slot}: {message}"), Some(slot), None);
@@ -298,6 +315,15 @@ impl GroupState {
             self.changed = context.log.index;
             context.emit(Some(id), Kind::InstanceLost, of_slot(&lost.instance, Some(slot)));
             self.vacate(context, Some(slot), &lost.instance);
+            self.remember_vacated(context, slot, &lost.instance);
+        }
+    }
+
+    /// Records the last instance of a slot, if the slot is empty now and its next instance has to stay in the same place.
+    fn remember_vacated(&mut self, context: &Context<'_>, slot: &Slot, last: &InstanceRef) {
+        let stays = self.stop_first || slot.logical_id().is_some() && last.of_choice().is_some();
+        if context.level >= 3 && stays && self.roster.is_free(slot) && self.wants(slot) {
+            self.vacated.insert(slot.clone(), last.id.clone());
         }
     }
 
@@ -373,11 +399,50 @@ impl GroupState {
                 self.enter(context, phase, None);
             }
         }
+        self.vacated.remove(slot);
+        self.record_adopted(context, slot, instance, *template);
+        true
+    }
+
+    /// Whether an instance of the target can join the outdated member of `slot` as its successor.
+    pub fn has_room_for_successor(&self, slot: &Slot, level: u32) -> bool {
+        let member = self.roster.get(slot).filter(|it| it.incoming.is_none());
+        let is_outdated = |it: &Occupied| it.template != self.target && it.terminating.is_none();
+        level >= 3
+            && member.and_then(Member::occupied).is_some_and(is_outdated)
+            && self.roster.pairs() < self.disruption(&Bounds::at_level(level)).surge
+    }
+
+    /// Adopts a successor that was created after the backup from which the cluster was restored. False if it is none.
+    fn adopt_successor(&mut self, context: &mut Context<'_>, id: &GroupId, adoption: &Adoption) -> bool {
+        let Adoption { slot, instance, template } = adoption;
+        let instance = InstanceRef::new(self.plugin_of(*template), instance);
+        let is_known =
+            self.holds(&instance, context.level) || self.is_terminating_stray(&instance, context.level);
+        let acts = self.lifecycle == Lifecycle::Managed && self.paused.is_none();
+        if *template != self.target || is_known || !acts || !self.has_room_for_successor(slot, context.level)
+        {
+            return false;
+        }
+        self.changed = context.log.index;
+        context.emit(Some(id), Kind::InstanceAdopted, of_slot(&instance, Some(slot)));
+        self.record_adopted(context, slot, instance, *template);
+        true
+    }
+
+    /// Puts an adopted instance into its slot, behind the member that holds the slot if there is one.
+    fn record_adopted(
+        &mut self,
+        context: &Context<'_>,
+        slot: &Slot,
+        instance: InstanceRef,
+        template: Revision,
+    ) {
         let generation = self.roster.next_generation(slot);
         let adopted = Occupied {
             instance,
             generation,
-            template: *template,
+            template,
             since: context.at,
             recorded: context.log.index,
             health: Verdict::Booting,
@@ -385,9 +450,11 @@ impl GroupState {
         };
         self.roster.update(slot, |member| {
             member.generation = generation;
-            member.current = Some(Incarnation::Occupied(adopted));
+            match member.current {
+                None => member.current = Some(Incarnation::Occupied(adopted)),
+                Some(_) => member.incoming = Some(Box::new(Incarnation::Occupied(adopted))),
+            }
         });
-        true
     }
 
     fn vacate(&mut self, context: &Context<'_>, slot: Option<&Slot>, gone: &InstanceRef) {

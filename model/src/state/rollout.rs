@@ -5,6 +5,7 @@ use super::group::{GroupState, Lifecycle};
 use super::slot::{Member, Verdict};
 use crate::command::Steer;
 use crate::event::{Kind, Sentence};
+use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{Generation, GroupId, InstanceRef, IntentId, Revision, Slot};
 use crate::intent::{Intent, Task};
 use crate::report::Finding;
@@ -20,14 +21,21 @@ impl GroupState {
             Phase::Succeeded { at } if self.rollout.back => Phase::RolledBack { at },
             after => after,
         };
-        // Why it was taken back is still of interest.
+        // The cause of a rollback stays visible after it.
         let cause = self.rollout.cause.take().filter(|it| self.rollout.back && *it != Cause::MembersStay);
         self.enter(context, after, cause);
-        if context.level >= 2 {
+        let has_run =
+            self.roster.ready() > 0 || self.target_is_stable() || is_left_out(Protection::StableHasRun);
+        if context.level >= 3 && has_run {
+            self.rollout.stable_template = Some(at);
+        }
+        if context.level == 2 || context.level >= 3 && has_run {
             self.rollout.stable = Some(self.revision);
             if let Some(accepted) = self.revisions.get_mut(&self.revision) {
                 accepted.rolled_out = true;
             }
+        }
+        if context.level >= 2 {
             self.rollout.failed.clear();
             self.rollout.forgiven.clear();
             self.rollout.ready_at.clear();
@@ -50,14 +58,19 @@ impl GroupState {
             (Finding::Failed { slot, generation, message }, Phase::Running { .. } | Phase::Baking { .. }) => {
                 self.member_failed(context, id, slot, *generation, message);
             }
-            (Finding::NoProgress, Phase::Running { .. } | Phase::Baking { .. }) => {
+            (Finding::NoProgress { message }, Phase::Running { .. } | Phase::Baking { .. }) => {
+                self.set_detail(context, message);
                 match self.spec.updating.on_failure {
                     OnFailure::Pause => self.stop(context, id, Cause::NoProgress),
                     OnFailure::Continue => self.fail(context, id),
                     OnFailure::Rollback => self.roll_back(context, id, Cause::NoProgress),
                 }
             }
-            (Finding::NoProgress, Phase::RollingBack { .. }) => self.fail(context, id),
+            (Finding::NoProgress { message }, Phase::RollingBack { .. }) => {
+                self.set_detail(context, message);
+                self.fail(context, id);
+            }
+            (Finding::TemplateProven, Phase::Running { .. }) => self.rollout.proven = true,
             (Finding::CanariesHealthy, Phase::Running { to }) if !self.rollout.promoted => {
                 self.enter(context, Phase::Baking { to }, None);
                 let what = format!("the canaries of revision {to} are healthy, and are watched");
@@ -69,6 +82,9 @@ impl GroupState {
                 context.emit(Some(id), Kind::RolloutPromoted, what);
             }
             (Finding::OnlyStayingLeft, Phase::Running { .. } | Phase::RollingBack { .. }) => {
+                self.stop(context, id, Cause::MembersStay);
+            }
+            (Finding::OnlyStayingLeft, Phase::Baking { .. }) if context.level >= 3 => {
                 self.stop(context, id, Cause::MembersStay);
             }
             (Finding::MoreToReplace, Phase::Paused { .. }) if self.rollout.is_held_by_members() => {
@@ -140,8 +156,7 @@ impl GroupState {
 
     /// Declares the same template as one of its own, so that whoever has it is replaced by the rules of every rollout.
     fn restart(&mut self, context: &mut Context<'_>, id: &GroupId) {
-        let succeeded = matches!(self.phase, Phase::Succeeded { .. }).then_some(self.revision);
-        let stable = self.rollout.stable.or(succeeded);
+        let stable = self.stable_revision(context);
         let template = self.template().clone();
         let accepted = self.accepted();
         self.revisions.entry(self.revision).or_insert(accepted);
@@ -152,8 +167,8 @@ impl GroupState {
         // As a commit does: listings of before lack nothing that is to come, and a new count of instances begins.
         (self.list_from, self.paid_until) = (context.log.index, Timestamp(0));
         self.phase = Phase::Running { to: self.target };
-        self.rollout = Rollout { restart: true, ..Rollout::begun(context.at, stable) };
-        self.keep_revision();
+        self.rollout = Rollout { restart: true, stable, ..self.rollout.next(context.at) };
+        self.keep_revision(context);
         let what = format!("revision {} restarts every member: the template stays the same", self.revision);
         context.emit(Some(id), Kind::RolloutStarted, what);
     }
@@ -219,25 +234,35 @@ impl GroupState {
         let what = if message.is_empty() { what } else { what.because(message) };
         context.emit(Some(id), Kind::RolloutMemberFailed, what);
         let cause = Cause::Failures(failed as u32);
+        if failed < most || self.spec.updating.on_failure == OnFailure::Continue {
+            return;
+        }
+        self.set_detail(context, message);
         match self.spec.updating.on_failure {
-            _ if failed < most => {}
-            OnFailure::Continue => {}
-            OnFailure::Pause => self.stop(context, id, cause),
             OnFailure::Rollback => self.roll_back(context, id, cause),
+            OnFailure::Pause | OnFailure::Continue => self.stop(context, id, cause),
+        }
+    }
+
+    /// Stores what a plugin reported about the failure that is about to stop the rollout.
+    fn set_detail(&mut self, context: &Context<'_>, message: &str) {
+        if context.level >= 3 {
+            message.clone_into(&mut self.rollout.detail);
         }
     }
 
     fn stop(&mut self, context: &mut Context<'_>, id: &GroupId, cause: Cause) {
         let to = self.phase.target();
-        context.emit(Some(id), Kind::RolloutPaused, format!("to the template of revision {to}: {cause}"));
         self.enter(context, Phase::Paused { to }, Some(cause));
+        let what = format!("to the template of revision {to}: {}", self.rollout.explanation());
+        context.emit(Some(id), Kind::RolloutPaused, what);
     }
 
     fn fail(&mut self, context: &mut Context<'_>, id: &GroupId) {
         let to = self.phase.target();
-        let what = format!("to the template of revision {to}: {}", Cause::NoProgress);
-        context.emit(Some(id), Kind::RolloutFailed, what);
         self.enter(context, Phase::Failed { to }, Some(Cause::NoProgress));
+        let what = format!("to the template of revision {to}: {}", self.rollout.explanation());
+        context.emit(Some(id), Kind::RolloutFailed, what);
     }
 
     fn promote(&mut self, context: &Context<'_>, to: Revision) {
@@ -285,11 +310,15 @@ impl GroupState {
         let revision = Revision(self.revision.0 + 1);
         let mut after = GroupState::committed(Some(self), &spec, false, revision, context);
         after.keep_alike();
-        after.keep_revision();
+        after.keep_revision(context);
         after.phase = Phase::RollingBack { to: after.target };
+        let detail = if cause.is_failure() { self.rollout.detail.clone() } else { String::new() };
         after.rollout =
-            Rollout { cause: Some(cause.clone()), back: true, ..Rollout::begun(context.at, stable) };
-        let what = format!("revision {revision} has the template of before revision {from}: {cause}");
+            Rollout { cause: Some(cause), detail, back: true, stable, ..after.rollout.next(context.at) };
+        let what = format!(
+            "revision {revision} has the template of before revision {from}: {}",
+            after.rollout.explanation()
+        );
         context.emit(Some(id), Kind::RolloutRollingBack, what);
         *self = after;
     }
@@ -307,6 +336,9 @@ impl GroupState {
         if context.level >= 2 {
             self.rollout.since = context.at;
             self.rollout.progressed = context.at;
+            if !cause.as_ref().is_some_and(Cause::is_failure) {
+                self.rollout.detail.clear();
+            }
             self.rollout.cause = cause;
         }
     }

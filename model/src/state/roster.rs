@@ -8,7 +8,7 @@ use triomphe::Arc;
 
 use super::runs::Runs;
 use super::slot::{Incarnation, Member, Occupied};
-use crate::ids::{Generation, InstanceId, InstanceRef, IntentId, Revision, Slot};
+use crate::ids::{Generation, InstanceId, InstanceRef, IntentId, LogicalId, Revision, Slot};
 
 /// Named slots come after this one.
 const LAST_NUMBER: Slot = Slot::Ordinal(u32::MAX);
@@ -40,6 +40,12 @@ pub struct Roster {
     ready: usize,
     /// How many slots have nobody but who is not well any more.
     unhealthy: usize,
+    /// The position of each of the spec's logical IDs.
+    positions: Arc<BTreeMap<LogicalId, u32>>,
+    /// The spec's logical IDs whose slots are free.
+    vacant: OrdSet<Slot>,
+    /// The slots that are taken although the spec no longer has their logical IDs.
+    unwanted: OrdSet<Slot>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -47,6 +53,8 @@ struct OfTemplate {
     instances: usize,
     /// The numbered slots in which they are.
     slots: Runs,
+    /// The slots with logical IDs in which they are.
+    named: OrdSet<Slot>,
 }
 
 impl Roster {
@@ -74,7 +82,14 @@ impl Roster {
     /// The slots that are not free, in their order; all, or those behind one. The free numbers of a group that was large cost
     /// nothing.
     pub fn taken(&self, after: Option<&Slot>) -> impl DoubleEndedIterator<Item = (&Slot, &Member)> + use<'_> {
-        self.among(&self.taken, after)
+        let (least, last) = match after {
+            None => (Some(0), LAST_NUMBER),
+            Some(Slot::Ordinal(number)) => (number.checked_add(1), LAST_NUMBER),
+            Some(named @ Slot::Logical(_)) => (None, named.clone()),
+        };
+        let named = self.slots.range((Bound::Excluded(last), Bound::Unbounded));
+        let named = named.filter(|(_, member)| !member.is_free()).map(|(slot, member)| (slot, &**member));
+        self.numbered(&self.taken, least).chain(named)
     }
 
     /// The slots with an instance of this template, in their order.
@@ -82,26 +97,52 @@ impl Roster {
         &self,
         template: Revision,
     ) -> impl DoubleEndedIterator<Item = (&Slot, &Member)> {
-        let slots = self.templates.get(&template).into_iter().flat_map(|it| self.among(&it.slots, None));
-        slots.filter(move |(_, member)| member.instances().any(|it| it.template == template))
+        self.templates.get(&template).into_iter().flat_map(|it| {
+            let named = it.named.iter().filter_map(|slot| Some((slot, self.get(slot)?)));
+            self.numbered(&it.slots, Some(0)).chain(named)
+        })
     }
 
-    /// The slots of these numbers, and the named ones that are not free.
-    fn among<'a>(
+    /// The slots with these numbers, from `least` on.
+    fn numbered<'a>(
         &'a self,
         numbers: &'a Runs,
-        after: Option<&Slot>,
+        least: Option<u32>,
     ) -> impl DoubleEndedIterator<Item = (&'a Slot, &'a Member)> + use<'a> {
-        let (least, last) = match after {
-            None => (Some(0), LAST_NUMBER),
-            Some(Slot::Ordinal(number)) => (number.checked_add(1), LAST_NUMBER),
-            Some(named @ Slot::Logical(_)) => (None, named.clone()),
-        };
         let runs = least.into_iter().flat_map(|least| numbers.from(least));
-        let numbered =
-            runs.flat_map(|run| self.slots.range(Slot::Ordinal(*run.start())..=Slot::Ordinal(*run.end())));
-        let named = self.slots.range((Bound::Excluded(last), Bound::Unbounded));
-        numbered.chain(named.filter(|(_, member)| !member.is_free())).map(|(slot, member)| (slot, &**member))
+        runs.flat_map(|run| self.slots.range(Slot::Ordinal(*run.start())..=Slot::Ordinal(*run.end())))
+            .map(|(slot, member)| (slot, &**member))
+    }
+
+    /// Sets the logical IDs that the spec wants; none for a group with a size.
+    pub fn set_logical_ids(&mut self, ids: &[LogicalId]) {
+        self.positions = Arc::new(ids.iter().cloned().zip(0..).collect());
+        self.vacant = ids.iter().cloned().map(Slot::Logical).filter(|it| self.is_free(it)).collect();
+        let named = self.taken(Some(&LAST_NUMBER)).map(|(slot, _)| slot);
+        self.unwanted = named.filter(|it| self.position(it).is_none()).cloned().collect::<OrdSet<Slot>>();
+    }
+
+    /// The position of a slot among the spec's logical IDs.
+    pub fn position(&self, slot: &Slot) -> Option<u32> {
+        self.positions.get(slot.logical_id()?).copied()
+    }
+
+    /// The spec's logical IDs whose slots are free.
+    pub fn vacant(&self) -> &OrdSet<Slot> {
+        &self.vacant
+    }
+
+    /// The slots that are taken although the spec no longer has their logical IDs.
+    pub fn unwanted(&self) -> &OrdSet<Slot> {
+        &self.unwanted
+    }
+
+    /// The slots of the instances whose ids begin with `prefix`.
+    pub fn with_id_prefix(&self, prefix: String) -> impl Iterator<Item = &Slot> {
+        let first = InstanceRef::of_any_plugin(&InstanceId::new(&prefix));
+        let found =
+            self.holders.range(first..).take_while(move |(it, _)| it.id.as_str().starts_with(&prefix));
+        found.map(|(_, slot)| slot)
     }
 
     /// The numbered slots that are free, from the lowest.
@@ -215,6 +256,14 @@ impl Roster {
         match (slot, before.is_free(), now.is_free()) {
             (Slot::Ordinal(number), true, false) => self.taken.insert(*number),
             (Slot::Ordinal(number), false, true) => self.taken.remove(*number),
+            (Slot::Logical(_), true, false) if self.position(slot).is_some() => {
+                drop(self.vacant.remove(slot))
+            }
+            (Slot::Logical(_), true, false) => drop(self.unwanted.insert(slot.clone())),
+            (Slot::Logical(_), false, true) if self.position(slot).is_some() => {
+                drop(self.vacant.insert(slot.clone()))
+            }
+            (Slot::Logical(_), false, true) => drop(self.unwanted.remove(slot)),
             _ => {}
         }
         let is_settled = |it: &Member| it.is_free() || it.incoming.is_none() && it.is_ready();
@@ -229,7 +278,8 @@ impl Roster {
             match (slot, of(now, *template)) {
                 (Slot::Ordinal(number), 0) => known.slots.remove(*number),
                 (Slot::Ordinal(number), _) => known.slots.insert(*number),
-                (Slot::Logical(_), _) => {}
+                (Slot::Logical(_), 0) => drop(known.named.remove(slot)),
+                (Slot::Logical(_), _) => drop(known.named.insert(slot.clone())),
             }
         }
         for (template, known) in &mut self.templates {

@@ -21,6 +21,7 @@ fn spec(id: &str, allocation: Allocation) -> GroupSpec {
         allocation,
         template: Template { instance: part("simulator/compute"), flavor: part("vanilla") },
         updating: Updating::default(),
+        size_limits: Default::default(),
         majors: Default::default(),
         healing: Default::default(),
     }
@@ -90,7 +91,7 @@ fn commit(spec: GroupSpec, if_revision: Option<Revision>) -> Change {
 }
 
 fn provision(n: u32) -> Claim {
-    Claim::Provision { slot: Slot::Ordinal(n) }
+    Claim::provision(Slot::Ordinal(n))
 }
 
 fn destroy(n: u32, instance: &str) -> Claim {
@@ -477,7 +478,7 @@ fn a_cluster_that_begins_anew_keeps_everything_but_whom_it_cannot_know() {
             unvalidated: false,
         }],
     });
-    let claims = vec![Claim::Provision { slot: Slot::Ordinal(0) }];
+    let claims = vec![Claim::provision(Slot::Ordinal(0))];
     machine.apply(Change::Report(
         Report::new(ObjectKey::group(&"web".into()), Revision(1), Term(1)).with_claims(claims),
     ));

@@ -1,7 +1,5 @@
 //! The status of single slots.
 
-use std::collections::BTreeSet;
-
 use crate::ids::{Generation, InstanceId, Revision, Slot};
 use crate::observed::{Health, HealthSample, InstanceState, Observed, RunStatus};
 use crate::plan::Plan;
@@ -180,7 +178,12 @@ fn slot_status(
             let overdue = seen.is_some_and(|(_, plan)| plan.overdue.contains(&it.instance));
             let mark = group.care.mark(&it.instance);
             let drained = mark.drained.filter(|_| it.terminating.is_none());
+            let outage =
+                view.and_then(|view| view.zone_trouble(&it.instance.id)).filter(|_| it.terminating.is_none());
             let (state, since) = match state_of(it, not_running, sample) {
+                _ if outage.is_some() => {
+                    (SlotState::Unknown, outage.map_or(it.since, |(_, trouble)| trouble.since))
+                }
                 _ if drained.is_some() => (SlotState::Drained, drained.unwrap_or(it.since)),
                 _ if gone => (SlotState::Gone, it.since),
                 _ if overdue => (SlotState::Failed, it.since),
@@ -192,10 +195,11 @@ fn slot_status(
                 state,
                 template: it.template,
                 since: Some(since),
-                message: match (not_running, sample) {
-                    (Some(state), _) => state.to_string(),
-                    (None, Some(sample)) if !sample.message.is_empty() => sample.message.clone(),
-                    (None, _) => said_of(mark),
+                message: match (outage, not_running, sample) {
+                    (Some((zone, trouble)), ..) => format!("`{zone}` is unreachable: {}", trouble.message),
+                    (None, Some(state), _) => state.to_string(),
+                    (None, None, Some(sample)) if !sample.message.is_empty() => sample.message.clone(),
+                    (None, None, _) => said_of(mark),
                 },
                 ..base
             }
@@ -245,11 +249,8 @@ pub(super) fn unfilled(group: &GroupState) -> (Box<dyn Iterator<Item = Slot> + '
         _ if matches!(group.lifecycle, Lifecycle::Destroying | Lifecycle::Releasing) => {
             (Box::new(std::iter::empty()), 0)
         }
-        Allocation::LogicalIds(ids) => {
-            let slots: BTreeSet<Slot> =
-                ids.iter().cloned().map(Slot::Logical).filter(|it| group.roster.is_free(it)).collect();
-            let missing = slots.len();
-            (Box::new(slots.into_iter()), missing)
+        Allocation::LogicalIds(_) => {
+            (Box::new(group.roster.vacant().iter().cloned()), group.roster.vacant().len())
         }
         Allocation::Size(size) => {
             let missing = (*size as usize).saturating_sub(group.roster.present());
@@ -260,7 +261,7 @@ pub(super) fn unfilled(group: &GroupState) -> (Box<dyn Iterator<Item = Slot> + '
 
 fn pending(slot: Slot, group: &GroupState, observed: Option<&Observed>) -> SlotStatus {
     let failed = observed.and_then(|observed| observed.backoff.get(&slot));
-    let failed = failed.filter(|it| it.template == group.target);
+    let failed = failed.filter(|it| group.creates_from(it.template));
     SlotStatus {
         generation: group.roster.get(&slot).map_or(Generation(0), |member| member.generation),
         slot,

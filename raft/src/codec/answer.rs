@@ -10,6 +10,7 @@ use model::{Answer, GroupId, InstanceId, LogIndex, NodeId, Refusal, Revision};
 use super::Corrupt;
 use super::access::{bad_token, from_bad_token};
 use super::report::{from_intent_id, intent_id};
+use super::spec::{from_size_limits, size_limits};
 use crate::proto as pb;
 
 /// The kept form of an answer; none for admissions, which are never kept.
@@ -67,6 +68,11 @@ fn refusal(refusal: &Refusal) -> pb::Refusal {
             }),
             Refusal::BeingDestroyed { group } => Written::BeingDestroyed(group.to_string()),
             Refusal::OtherAllocation { group } => Written::OtherAllocation(group.to_string()),
+            Refusal::SizeOutOfRange { group, size, limits } => Written::SizeOutOfRange(pb::SizeOutOfRange {
+                group: group.to_string(),
+                size: *size,
+                limits: size_limits(*limits),
+            }),
             Refusal::NoManager { node } => Written::NoManager(node.0),
             Refusal::LastVoter => Written::LastVoter(pb::Blank {}),
             Refusal::Removed { node } => Written::Removed(node.0),
@@ -131,6 +137,11 @@ fn from_refusal(refusal: pb::Refusal) -> Result<Refusal, Corrupt> {
         },
         Written::BeingDestroyed(group) => Refusal::BeingDestroyed { group: group.into() },
         Written::OtherAllocation(group) => Refusal::OtherAllocation { group: group.into() },
+        Written::SizeOutOfRange(it) => Refusal::SizeOutOfRange {
+            group: it.group.into(),
+            size: it.size,
+            limits: from_size_limits(it.limits),
+        },
         Written::NoManager(node) => Refusal::NoManager { node: NodeId(node) },
         Written::LastVoter(_) => Refusal::LastVoter,
         Written::Removed(node) => Refusal::Removed { node: NodeId(node) },

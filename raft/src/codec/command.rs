@@ -71,6 +71,11 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
             Written::Commit(pb::Commit { items: items.iter().map(declaration).collect() })
         }
         Change::Object { key, verb } => object_verb(key, *verb, level),
+        Change::Resize { group, size, if_revision } => Written::Resize(pb::Resize {
+            group: group.to_string(),
+            size: *size,
+            if_revision: if_revision.map(|it| it.0),
+        }),
         Change::Report(it) if level < 2 => Written::Round(round(it)),
         Change::Report(it) => Written::Report(report(it)),
         Change::Lead { node } => Written::Lead(node.0),
@@ -195,6 +200,11 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
             let key = it.key.ok_or_else(|| Corrupt::missing("key"))?;
             from_object_verb(key, Verb::Rollout(steer))?
         }
+        Written::Resize(it) => Change::Resize {
+            group: it.group.into(),
+            size: it.size,
+            if_revision: it.if_revision.map(Revision),
+        },
         Written::Report(it) => Change::Report(from_report(it)?),
         Written::Lead(node) => Change::Lead { node: NodeId(node) },
         Written::Duplicate(node) => Change::Duplicate { node: NodeId(node) },

@@ -2,7 +2,7 @@
 
 use model::intent::Reason;
 use model::report::Finding;
-use model::report::{Adoption, Claim, Fact, Report};
+use model::report::{Adoption, Claim, Creation, Fact, Report};
 use model::{
     Generation, InstanceId, InstanceRef, IntentId, LogIndex, ObjectKey, Outcome, Revision, Slot, Term,
     Timestamp,
@@ -88,10 +88,16 @@ fn from_adoption(it: pb::Adoption) -> Result<Fact, Corrupt> {
 }
 
 fn claim(claim: &Claim) -> pb::Claim {
+    let Creation { stable, detour } = match claim {
+        Claim::Provision { creation, .. } | Claim::Replace { creation, .. } => *creation,
+        Claim::Destroy { .. } | Claim::Label { .. } => Creation::default(),
+    };
     pb::Claim {
+        stable,
+        detour,
         claim: Some(match claim {
-            Claim::Provision { slot: at } => pb::claim::Claim::Provision(slot(at)),
-            Claim::Replace { slot: at } => pb::claim::Claim::Replace(slot(at)),
+            Claim::Provision { slot: at, .. } => pb::claim::Claim::Provision(slot(at)),
+            Claim::Replace { slot: at, .. } => pb::claim::Claim::Replace(slot(at)),
             Claim::Destroy { instance, slot, template, reason } => {
                 pb::claim::Claim::Destroy(destruction(instance, slot.as_ref(), *template, *reason))
             }
@@ -101,9 +107,10 @@ fn claim(claim: &Claim) -> pb::Claim {
 }
 
 fn from_claim(read: pb::Claim) -> Result<Claim, Corrupt> {
+    let creation = Creation { stable: read.stable, detour: read.detour };
     Ok(match read.claim.ok_or_else(|| Corrupt::missing("claim"))? {
-        pb::claim::Claim::Provision(slot) => Claim::Provision { slot: from_slot(Some(slot))? },
-        pb::claim::Claim::Replace(slot) => Claim::Replace { slot: from_slot(Some(slot))? },
+        pb::claim::Claim::Provision(slot) => Claim::Provision { slot: from_slot(Some(slot))?, creation },
+        pb::claim::Claim::Replace(slot) => Claim::Replace { slot: from_slot(Some(slot))?, creation },
         pb::claim::Claim::Destroy(it) => {
             let (instance, slot, template, reason) = from_destruction(it)?;
             Claim::Destroy { instance, slot, template, reason }
@@ -154,6 +161,8 @@ fn fact(fact: &Fact) -> pb::Fact {
             Fact::Rollout { to, finding } => Written::Rollout(rollout(*to, finding)),
             Fact::MembersKnown => Written::MembersKnown(pb::Blank {}),
             Fact::OutOfSight => Written::OutOfSight(pb::Blank {}),
+            Fact::StopFirst(stop_first) => Written::StopFirst(*stop_first),
+            Fact::Unreachable(members) => Written::Unreachable(*members),
             Fact::Emptied => Written::Emptied(pb::Blank {}),
         }),
     }
@@ -203,6 +212,8 @@ fn from_fact(read: pb::Fact) -> Result<Fact, Corrupt> {
         Written::MembersKnown(_) => Fact::MembersKnown,
         Written::OutOfSight(_) => Fact::OutOfSight,
         Written::AllReplaced(at) => Fact::AllReplaced(Revision(at)),
+        Written::StopFirst(stop_first) => Fact::StopFirst(stop_first),
+        Written::Unreachable(members) => Fact::Unreachable(members),
         Written::Emptied(_) => Fact::Emptied,
     })
 }
@@ -216,15 +227,16 @@ fn rollout(to: Revision, finding: &Finding) -> pb::RolloutFinding {
     use pb::rollout_finding::Finding as Written;
     let written = match finding {
         Finding::Failed { slot, generation: of, .. } => Written::Failed(generation(slot, *of)),
-        Finding::NoProgress => Written::NoProgress(pb::Blank {}),
+        Finding::NoProgress { .. } => Written::NoProgress(pb::Blank {}),
+        Finding::TemplateProven => Written::TemplateProven(pb::Blank {}),
         Finding::CanariesHealthy => Written::CanariesHealthy(pb::Blank {}),
         Finding::CanariesProven => Written::CanariesProven(pb::Blank {}),
         Finding::OnlyStayingLeft => Written::OnlyStayingLeft(pb::Blank {}),
         Finding::MoreToReplace => Written::MoreToReplace(pb::Blank {}),
     };
     let message = match finding {
-        Finding::Failed { message, .. } => message.clone(),
-        Finding::NoProgress
+        Finding::Failed { message, .. } | Finding::NoProgress { message } => message.clone(),
+        Finding::TemplateProven
         | Finding::CanariesHealthy
         | Finding::CanariesProven
         | Finding::OnlyStayingLeft
@@ -240,7 +252,8 @@ fn from_rollout(read: pb::RolloutFinding) -> Result<Fact, Corrupt> {
             let (slot, generation) = from_generation(it)?;
             Finding::Failed { slot, generation, message: read.message }
         }
-        Written::NoProgress(_) => Finding::NoProgress,
+        Written::NoProgress(_) => Finding::NoProgress { message: read.message },
+        Written::TemplateProven(_) => Finding::TemplateProven,
         Written::CanariesHealthy(_) => Finding::CanariesHealthy,
         Written::CanariesProven(_) => Finding::CanariesProven,
         Written::OnlyStayingLeft(_) => Finding::OnlyStayingLeft,
@@ -262,6 +275,7 @@ pub(super) fn report(report: &Report) -> pb::Report {
         key: Some(key(&report.key)),
         term: report.term.0,
         revision: report.revision.0,
+        size: report.size,
         facts: report.facts.iter().map(fact).collect(),
         claims: report.claims.iter().map(claim).collect(),
         repeats: report.repeats.iter().copied().map(intent_id).collect(),
@@ -273,6 +287,7 @@ pub(super) fn from_report(read: pb::Report) -> Result<Report, Corrupt> {
         key: from_key(read.key)?,
         term: Term(read.term),
         revision: Revision(read.revision),
+        size: read.size,
         facts: read.facts.into_iter().map(from_fact).collect::<Result<_, _>>()?,
         claims: read.claims.into_iter().map(from_claim).collect::<Result<_, _>>()?,
         repeats: read.repeats.into_iter().map(|id| from_intent_id(Some(id))).collect::<Result<_, _>>()?,
@@ -309,8 +324,10 @@ pub(super) fn round(report: &Report) -> pb::Round {
             | Fact::Updated { .. }
             | Fact::Rollout { .. }
             | Fact::MembersKnown
+            | Fact::StopFirst(_)
+            | Fact::Unreachable(_)
             | Fact::OutOfSight => {
-                debug_assert!(false, "it is of level 2")
+                debug_assert!(false, "it needs level 2 or higher")
             }
         }
     }
@@ -338,6 +355,7 @@ pub(super) fn from_round(read: pb::Round) -> Result<Report, Corrupt> {
         key: ObjectKey::group(&read.group.into()),
         term: Term(read.term),
         revision: Revision(read.revision),
+        size: None,
         facts,
         claims: read.claims.into_iter().map(from_claim).collect::<Result<_, _>>()?,
         repeats: read.repeats.into_iter().map(|id| from_intent_id(Some(id))).collect::<Result<_, _>>()?,

@@ -1,6 +1,6 @@
 //! Specs and what they are made of, to protobuf and back.
 
-use model::spec::{Amount, Canary, Healing, HealthGate, Majors, OnFailure, Window, Windows};
+use model::spec::{Amount, Canary, Healing, HealthGate, Majors, OnFailure, SizeLimits, Window, Windows};
 use model::{Allocation, GroupSpec, LogicalId, Millis, ObjectKey, Opaque, Part, Spec, Template, Updating};
 
 use super::Corrupt;
@@ -78,7 +78,19 @@ pub(super) fn spec(spec: &GroupSpec) -> pb::GroupSpec {
         healing: healing(&spec.healing),
         instance_major: spec.majors.instance,
         flavor_major: spec.majors.flavor,
+        size_limits: size_limits(spec.size_limits),
     }
+}
+
+/// None without limits, as older programs write it.
+pub(super) fn size_limits(it: SizeLimits) -> Option<pb::SizeLimits> {
+    let SizeLimits { min, max, keeps_size } = it;
+    (it != SizeLimits::default()).then_some(pb::SizeLimits { min, max, keeps_size })
+}
+
+pub(super) fn from_size_limits(read: Option<pb::SizeLimits>) -> SizeLimits {
+    let pb::SizeLimits { min, max, keeps_size } = read.unwrap_or_default();
+    SizeLimits { min, max, keeps_size }
 }
 
 fn amount(it: Amount) -> pb::Amount {
@@ -183,6 +195,7 @@ pub(super) fn from_spec(spec: Option<pb::GroupSpec>) -> Result<GroupSpec, Corrup
                 Allocation::LogicalIds(ids.ids.into_iter().map(LogicalId::from).collect())
             }
         },
+        size_limits: from_size_limits(spec.size_limits),
         template: from_template(spec.template)?,
         majors: Majors { instance: spec.instance_major, flavor: spec.flavor_major },
         updating: {

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use model::access::Secret;
 use model::event::{Event, Kind, Subject};
 use model::ids::ObjectKind;
-use model::intent::{Intent, Task};
+use model::intent::{Intent, Placement, Task};
 use model::lineage::{Era, Lineages};
 use model::remediation::Care;
 use model::rollout::{Cause, Rollout};
 use model::secret::SecretName;
 use model::state::{
     Accepted, Answers, Incarnation, Lifecycle, Member, Occupied, Paused, Roster, StoredSecret,
-    TemplateRecord, Variable, Verdict,
+    TemplateRecord, Tombstone, Variable, Verdict,
 };
 use model::took::Took;
 use model::{
@@ -173,6 +173,7 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
         secrets: state.secrets.iter().map(|(name, it)| secret(name, it)).collect(),
         level: state.level,
         terraform: state.terraform.iter().map(terraform::state).collect(),
+        tombstones: state.tombstones.iter().map(tombstone).collect(),
         ..pb::State::default()
     };
     after.encode(written).expect("a vector grows");
@@ -224,6 +225,7 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
     state.tokens = read.tokens.into_iter().map(from_token).collect::<Result<_, Corrupt>>()?;
     state.secrets = read.secrets.into_iter().map(from_secret).collect();
     state.terraform = read.terraform.into_iter().map(terraform::from_state).collect();
+    state.tombstones = read.tombstones.into_iter().map(from_tombstone).collect();
     for it in read.variables {
         let variable = Variable { value: Arc::from(it.value), index: LogIndex(it.index) };
         state.variables.insert(it.key, variable);
@@ -234,6 +236,16 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
         state.answers.keep(id, answer);
     }
     Ok(state)
+}
+
+fn tombstone(it: &Tombstone) -> pb::Tombstone {
+    let destroyed = it.destroyed.iter().map(|(it, at)| destroyed(it, *at)).collect();
+    pb::Tombstone { group: it.group.to_string(), at: it.at.0, destroyed }
+}
+
+fn from_tombstone(it: pb::Tombstone) -> Tombstone {
+    let destroyed = it.destroyed.into_iter().map(from_destroyed).collect();
+    Tombstone { group: it.group.into(), at: Timestamp(it.at), destroyed }
 }
 
 fn secret(name: &SecretName, it: &StoredSecret) -> pb::StoredSecret {
@@ -314,6 +326,13 @@ fn write_group(group: &GroupState, level: u32, written: &mut Vec<u8>) {
         took_booting: group.took.booting.map(|it| it.0),
         took_ending: group.took.ending.map(|it| it.0),
         troubled: group.troubled.map(|it| it.0),
+        stop_first: group.stop_first,
+        vacated: group
+            .vacated
+            .iter()
+            .map(|(at, id)| pb::Vacated { slot: Some(slot(at)), instance: id.to_string() })
+            .collect(),
+        unreachable: group.care.unreachable,
         ..pb::Group::default()
     };
     after.encode(written).expect("a vector grows");
@@ -335,6 +354,10 @@ fn rollout(it: &Rollout) -> pb::Rollout {
         stable: it.stable.map(|it| it.0),
         back: it.back,
         restart: it.restart,
+        stable_template: it.stable_template.map(|it| it.0),
+        proven: it.proven,
+        growth: it.growth,
+        detail: it.detail.clone(),
         forgiven: it.forgiven.iter().map(|(slot, of)| generation(slot, *of)).collect(),
         ready_at: it
             .ready_at
@@ -362,6 +385,10 @@ fn from_rollout(read: Option<pb::Rollout>) -> Result<Rollout, Corrupt> {
         stable: read.stable.map(Revision),
         back: read.back,
         restart: read.restart,
+        stable_template: read.stable_template.map(Revision),
+        proven: read.proven,
+        growth: read.growth,
+        detail: read.detail,
         forgiven: read.forgiven.into_iter().map(from_generation).collect::<Result<_, Corrupt>>()?,
         ready_at: read.ready_at.into_iter().map(ready_at).collect::<Result<_, Corrupt>>()?,
     })
@@ -413,6 +440,7 @@ fn from_group(read: pb::Group) -> Result<GroupState, Corrupt> {
             remedies: read.remedies.into_iter().map(care::from_remedies).collect::<Result<_, Corrupt>>()?,
             preserved: read.preserved.into_iter().map(from_destroyed).collect(),
             calm_since: Timestamp(read.calm_since),
+            unreachable: read.unreachable,
         },
         took: Took {
             making: read.took_making.map(Millis),
@@ -420,6 +448,12 @@ fn from_group(read: pb::Group) -> Result<GroupState, Corrupt> {
             ending: read.took_ending.map(Millis),
         },
         troubled: read.troubled.map(Timestamp),
+        stop_first: read.stop_first,
+        vacated: read
+            .vacated
+            .into_iter()
+            .map(|it| Ok((from_slot(it.slot)?, InstanceId::from(it.instance))))
+            .collect::<Result<_, Corrupt>>()?,
     };
     for it in read.templates {
         let known = TemplateRecord { template: from_template(it.template)?, hash: it.hash };
@@ -430,6 +464,7 @@ fn from_group(read: pb::Group) -> Result<GroupState, Corrupt> {
     }
     let members = read.roster.into_iter().map(|it| from_member(it, &group));
     group.roster = members.collect::<Result<_, Corrupt>>()?;
+    group.roster.set_logical_ids(group.spec.allocation.logical_ids().unwrap_or_default());
     for it in read.intents {
         let intent = from_intent(it, &group)?;
         // `terminating_strays` says the same of them, without their plugins.
@@ -562,6 +597,8 @@ fn intent(intent: &Intent, level: u32) -> pb::Intent {
         admitted: intent.admitted.0,
         term: intent.term.0,
         since: intent.since.0,
+        detour: intent.placement.detour,
+        position: intent.placement.position,
     }
 }
 
@@ -590,5 +627,6 @@ fn from_intent(read: pb::Intent, group: &GroupState) -> Result<Intent, Corrupt> 
         admitted: LogIndex(read.admitted),
         term: Term(read.term),
         since: Timestamp(read.since),
+        placement: Placement { detour: read.detour, position: read.position },
     })
 }

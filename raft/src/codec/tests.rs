@@ -38,6 +38,7 @@ fn spec(id: &str, image: &str, allocation: Allocation) -> GroupSpec {
             skip_drain: true,
             ..Updating::default()
         },
+        size_limits: Default::default(),
         majors: Default::default(),
         healing: Default::default(),
     }
@@ -91,7 +92,7 @@ fn changes() -> Vec<Change> {
         Change::Join { manager: Manager { address: "10.0.0.2:7701".into(), ..manager(4) }, token: None },
         commit(spec("web", "v1", Allocation::Size(3)), Some(Revision(0))),
         commit(spec("pets", "v1", Allocation::LogicalIds(vec!["a".into(), "b".into()])), None),
-        Change::Report(web().with_claims((0..3).map(|n| Claim::Provision { slot: slot(n) }))),
+        Change::Report(web().with_claims((0..3).map(|n| Claim::provision(slot(n))))),
         Change::Report(
             web()
                 .with_facts([
@@ -129,7 +130,7 @@ fn changes() -> Vec<Change> {
         Change::Object { key: key("pets"), verb: Verb::Destroy },
         Change::Report(Report::new(key("pets"), Revision(0), Term(1)).with_facts([Fact::Emptied])),
         Change::Object { key: key("nosuch"), verb: Verb::Release },
-        Change::Report(of(2).with_claims((0..3).map(|n| Claim::Provision { slot: slot(n) }))),
+        Change::Report(of(2).with_claims((0..3).map(|n| Claim::provision(slot(n))))),
         Change::Report(
             of(2)
                 .with_facts([
@@ -266,6 +267,11 @@ fn every_command_comes_back_as_it_was_written() {
             assert_eq!(decode_command(&encode_command(&command, level)).as_ref(), Ok(&command), "{level}");
         }
     }
+    for (_, command) in log_of_level_3() {
+        for level in 3..=model::command::LEVEL {
+            assert_eq!(decode_command(&encode_command(&command, level)).as_ref(), Ok(&command), "{level}");
+        }
+    }
 }
 
 #[test]
@@ -299,7 +305,7 @@ fn a_snapshot_in_the_middle_changes_nothing() {
     group.rollout.forgiven.insert((Slot::Ordinal(1), model::Generation(2)));
     group.troubled = Some(model::Timestamp(7));
     assert_eq!(decode_state(&encode_state(&released)).as_ref(), Ok(&released));
-    for log in [log(), log_of_level_2()] {
+    for log in [log(), log_of_level_2(), log_of_level_3()] {
         let whole = replay(State::default(), &log);
         for cut in 0..=log.len() {
             let restored =
@@ -335,6 +341,8 @@ fn entries_votes_and_memberships_come_back_as_they_were_written() {
 }
 
 /// The frozen forms: what was written by any earlier program must be read for ever. Lines are added, never edited.
+///
+/// With `INFRAKIT_TEST_RECORD` set, missing lines are appended to the file of the newest level. Earlier levels are never written.
 #[test]
 fn golden_commands_are_still_read_and_written_alike() {
     let forms = [
@@ -343,10 +351,17 @@ fn golden_commands_are_still_read_and_written_alike() {
         (include_str!("golden_3.txt"), log_of_level_3(), 3),
     ];
     for (golden, log, level) in forms {
-        let lines: Vec<&str> = golden.lines().collect();
+        let mut lines: Vec<&str> = golden.lines().collect();
         let written: Vec<String> =
             log.iter().map(|(_, command)| hex(&encode_command(command, level).0)).collect();
         let added = &written[lines.len().min(written.len())..];
+        let is_recording =
+            level == model::command::LEVEL && std::env::var_os("INFRAKIT_TEST_RECORD").is_some();
+        if is_recording && !added.is_empty() && written[..lines.len()] == lines[..] {
+            lines.extend(added.iter().map(String::as_str));
+            let path = format!("{}/src/codec/golden_{level}.txt", env!("CARGO_MANIFEST_DIR"));
+            std::fs::write(path, lines.join("\n") + "\n").expect("the golden file is writable");
+        }
         assert_eq!(written, lines, "to add lines, append: {added:#?}");
         for (line, (_, command)) in lines.iter().zip(log) {
             assert_eq!(decode_command(&Encoded(unhex(line).into())), Ok(command));

@@ -230,6 +230,7 @@ pub(super) fn print_committed(reply: &pb::CommitReply, global: &Global) -> Resul
     for it in &reply.committed {
         let replaced = match it.replaced {
             _ if it.unchanged => "unchanged".to_owned(),
+            Some(before) if before == it.revision => format!("resized: {}", it.plan),
             Some(before) => format!("committed revision {}, replacing {before}: {}", it.revision, it.plan),
             None => format!("committed revision {}: {}", it.revision, it.plan),
         };

@@ -43,6 +43,24 @@ pub(super) async fn destroy(name: &str, ids: Vec<String>, yes: bool, global: &Gl
     Ok(0)
 }
 
+/// The strays of a group in a few words, such as `2 strays (i-1, i-2)`; none if it has none.
+pub(in crate::commands) fn summary(group: &pb::Group) -> Option<String> {
+    const MAX_NAMED: usize = 3;
+    let count = group.strays.len() as u64 + group.more_strays;
+    let named = group.strays.iter().take(MAX_NAMED).map(String::as_str);
+    let named: Vec<&str> = named.chain((count > MAX_NAMED as u64).then_some("…")).collect();
+    let noun = if count == 1 { "stray" } else { "strays" };
+    (count > 0).then(|| format!("{count} {noun} ({})", named.join(", ")))
+}
+
+/// What to do about the strays of a group.
+pub(in crate::commands) fn remedy(group: &pb::Group) -> String {
+    let name = &group.id;
+    format!(
+        "`infrakit group destroy-strays {name}` destroys strays, and `infrakit group adopt {name} ID` makes one a member"
+    )
+}
+
 /// The strays that this cluster made, as far as they are known.
 async fn own_strays(name: &str, global: &Global) -> Result<Vec<String>, Failure> {
     let group = client(global)?.call(async |c| c.groups().describe(briefly(name)).await).await?;

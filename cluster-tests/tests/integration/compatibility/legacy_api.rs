@@ -54,7 +54,7 @@ async fn a_client_of_0_2_0_manages_groups() {
     assert_eq!(reply(manager.plan(web(2)).await).planned[0].actions.len(), 2);
     assert_eq!(reply(manager.commit(web(2)).await).committed[0].revision, 1);
     let scale = old::ScaleRequest { group: "web".into(), size: 3, ..Default::default() };
-    assert_eq!(reply(manager.scale(scale).await).committed[0].revision, 2);
+    assert_eq!(reply(manager.scale(scale).await).committed[0].revision, 1, "a size is no revision");
     assert_eq!(reply(manager.inspect_group(named("web")).await).size, Some(3));
     cluster.settles("web", 3).await;
 

@@ -1,13 +1,14 @@
 //! What calls came to, and how long to back off from what failed.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use model::answer::Denial;
 use model::command::{Manager, Verb};
 use model::intent::Task;
 use model::limits::{HEALTH_EVERY, OUT_OF_SIGHT};
-use model::observed::{Backoff, HealthSample, Unsure};
+use model::observed::{Backoff, Flaps, HealthSample, Unsure};
 use model::report::{Claim, Fact};
 use model::state::{Lifecycle, Occupied};
 use model::{
@@ -38,7 +39,7 @@ impl<W: World> Reconciler<W> {
                     }
                     (Outcome::Done(_) | Outcome::Refused { .. } | Outcome::Unsure { .. }, _) => {}
                 }
-                self.on_outcome(id, outcome, group, now);
+                self.on_outcome(id, outcome, notes.lacks_capacity.load(Ordering::Relaxed), group, now);
             }
             Completion::Health(id, asked, Verdict { health, message, leads }) => {
                 self.asking.remove(&id);
@@ -55,7 +56,11 @@ impl<W: World> Reconciler<W> {
                     self.remarks.push(Fact::Updated { instance: id.clone(), template });
                 }
                 let known = self.observed.health.get(&id);
-                let sample = HealthSample::after(known, health, message, now);
+                let mut sample = HealthSample::after(known, health, message, now);
+                // Failed checks while a member boots are normal.
+                if group.occupied(&id).is_none_or(|it| !it.health.is_settled()) {
+                    sample.flaps = Flaps::default();
+                }
                 if self.was_out_of_sight(group, &id, known.unwrap_or(&sample), now) {
                     self.remarks.push(Fact::OutOfSight);
                 }
@@ -73,7 +78,8 @@ impl<W: World> Reconciler<W> {
                         tracing::warn!(group = %self.id, %message, "a change cannot be compared");
                         let failures = failed.as_ref().map_or(0, |it| it.failures) + 1;
                         let (since, until) = (failed.map_or(now, |it| it.since), now + pause_after(failures));
-                        let backoff = Backoff { since, failures, template: to, until, message };
+                        let backoff =
+                            Backoff { since, failures, capacity_refusals: 0, template: to, until, message };
                         self.observed.not_compared.insert((from, to), backoff);
                     }
                 }
@@ -211,7 +217,14 @@ impl<W: World> Reconciler<W> {
         });
     }
 
-    fn on_outcome(&mut self, id: IntentId, outcome: Outcome, group: &GroupState, now: Timestamp) {
+    fn on_outcome(
+        &mut self,
+        id: IntentId,
+        outcome: Outcome,
+        lacks_capacity: bool,
+        group: &GroupState,
+        now: Timestamp,
+    ) {
         let outcome = self.with_doubt(group, id, outcome, now);
         let task = group.intents.get(&id).map(|intent| intent.task.clone());
         match &outcome {
@@ -229,8 +242,9 @@ impl<W: World> Reconciler<W> {
                             None => self.hold_off(instance, group.target, now, message),
                         }
                     }
-                    Some(Task::Provision { slot, .. }) => {
-                        self.slot_failed(slot, group.target, now, message.clone())
+                    Some(Task::Provision { slot, template, .. }) => {
+                        self.hold_slot(slot, template, 1, now, message.clone()).capacity_refusals +=
+                            u32::from(lacks_capacity);
                     }
                     Some(Task::Label { instance, template }) => {
                         let instance = InstanceRef::new(group.plugin_of(template), &instance);
@@ -266,9 +280,9 @@ impl<W: World> Reconciler<W> {
         let Some(task) = task else { return };
         let instance = InstanceRef::new(group.plugin_of(task.template()), instance);
         match task {
-            Task::Provision { slot, .. } if group.roster.slot_of(&instance).is_some() => {
+            Task::Provision { slot, template, .. } if group.roster.slot_of(&instance).is_some() => {
                 let message = format!("its plugin answered with {instance}, which holds a slot already");
-                self.slot_failed(slot, group.target, now, message);
+                self.slot_failed(slot, template, now, message);
             }
             Task::Provision { slot, .. } | Task::Destroy { slot: Some(slot), .. } => {
                 self.observed.backoff.remove(&slot);
@@ -309,6 +323,7 @@ impl<W: World> Reconciler<W> {
         let backoff = Backoff {
             since: before.map_or(now, |before| before.since),
             failures: *failures,
+            capacity_refusals: 0,
             template,
             until: now + pause_after(*failures),
             message: message.to_owned(),
@@ -329,11 +344,10 @@ impl<W: World> Reconciler<W> {
         }
         let ended_at = self.doubts.get(&id).copied().unwrap_or(self.observed.leading_since);
         // One that was destroyed by an earlier attempt is shown no more, and a refusal does not say otherwise.
-        let view = self
-            .observed
-            .views
-            .get(plugin)
-            .filter(|view| of.is_none_or(|instance| view.seen.contains_key(&instance.id)));
+        let view =
+            self.observed.views.get(plugin).filter(|view| {
+                of.map_or(view.is_complete(), |instance| view.seen.contains_key(&instance.id))
+            });
         let looked_at = view
             .map_or(Timestamp(0), |view| view.taken_at - view.guarantees.lists_within.unwrap_or_default());
         outcome.given_doubt(intent.attempt, ended_at, looked_at)
@@ -347,18 +361,31 @@ impl<W: World> Reconciler<W> {
             return;
         }
         let message = format!("denied: {why}");
-        // Groups that were planned at one moment share what the cluster allows: that is no failure of the slot.
+        let template = match claim {
+            Claim::Provision { creation, .. } | Claim::Replace { creation, .. } if creation.stable => {
+                group.fallback()
+            }
+            _ => None,
+        };
+        let template = template.unwrap_or(group.target);
+        // Groups that were planned at the same time compete for the cluster's limits. Losing is not a failure of the slot.
         if let (
-            Denial::TooManyOpen | Denial::Ceiling | Denial::SlotTaken | Denial::EnoughMembers,
-            Claim::Provision { slot } | Claim::Replace { slot } | Claim::Destroy { slot: Some(slot), .. },
+            Denial::TooManyOpen
+            | Denial::Ceiling
+            | Denial::SlotTaken
+            | Denial::EnoughMembers
+            | Denial::TrialFull,
+            Claim::Provision { slot, .. }
+            | Claim::Replace { slot, .. }
+            | Claim::Destroy { slot: Some(slot), .. },
         ) = (&why, claim)
         {
-            self.hold_slot(slot.clone(), group.target, 0, now, message);
+            self.hold_slot(slot.clone(), template, 0, now, message);
             return;
         }
         match claim {
-            Claim::Provision { slot } | Claim::Replace { slot } => {
-                self.slot_failed(slot.clone(), group.target, now, message)
+            Claim::Provision { slot, .. } | Claim::Replace { slot, .. } => {
+                self.slot_failed(slot.clone(), template, now, message)
             }
             Claim::Destroy { slot: Some(slot), .. } => {
                 self.slot_failed(slot.clone(), group.target, now, message)
@@ -388,11 +415,21 @@ impl<W: World> Reconciler<W> {
     }
 
     /// The same, after as many more failures of this template.
-    fn hold_slot(&mut self, slot: Slot, template: Revision, more: u32, now: Timestamp, message: String) {
+    fn hold_slot(
+        &mut self,
+        slot: Slot,
+        template: Revision,
+        more: u32,
+        now: Timestamp,
+        message: String,
+    ) -> &mut Backoff {
         let before = self.observed.backoff.get(&slot).filter(|before| before.template == template);
         let (since, failures) = before.map_or((now, more), |before| (before.since, before.failures + more));
         let until = now + if more == 0 { FIRST_PAUSE } else { pause_after(failures) };
-        self.observed.backoff.insert(slot, Backoff { since, failures, template, until, message });
+        let capacity_refusals = before.map_or(0, |before| before.capacity_refusals);
+        let backoff = Backoff { since, failures, capacity_refusals, template, until, message };
+        self.observed.backoff.remove(&slot);
+        self.observed.backoff.entry(slot).or_insert(backoff)
     }
 
     /// For how long the end of the same instance was refused before.

@@ -103,7 +103,7 @@ impl<W: World> Reconciler<W> {
                 }
                 Some(completion) => {
                     self.on_completion(completion, group);
-                    return self.take_those_that_end_with_it(group, TOGETHER).await;
+                    return self.take_those_that_end_with_it(group).await;
                 }
                 None => return,
             }
@@ -111,8 +111,8 @@ impl<W: World> Reconciler<W> {
     }
 
     /// Calls that began together end nearly together: what follows from all of them is one entry in the log, and not two.
-    pub(super) async fn take_those_that_end_with_it(&mut self, group: &GroupState, within: Duration) {
-        let until = tokio::time::Instant::now() + within;
+    async fn take_those_that_end_with_it(&mut self, group: &GroupState) {
+        let until = tokio::time::Instant::now() + TOGETHER;
         while self.observed.in_flight.len() > self.outcomes.len() || !self.asking.is_empty() {
             match tokio::time::timeout_at(until, self.inbox.recv()).await {
                 Ok(Some(completion)) => self.on_completion(completion, group),

@@ -119,17 +119,18 @@ async fn who_gets_well_while_its_successor_boots_stays() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_probe_that_flaps_for_an_hour_replaces_nobody() {
-    let (world, manager) = impatient(3).await;
-    let before = deeds(&world);
-    let sick = holder(&manager, 1);
-    for _ in 0..3600 {
-        world.is(&sick, Health::Unhealthy);
-        pass(1).await;
-        world.is(&sick, Health::Healthy);
-        pass(1).await;
+async fn a_flapping_member_is_replaced_and_one_that_rarely_fails_a_check_is_not() {
+    for (healthy_seconds, is_replaced) in [(1, true), (30, false)] {
+        let (world, manager) = impatient(3).await;
+        let flapping = holder(&manager, 1);
+        for _ in 0..1800 / (healthy_seconds + 1) {
+            world.is(&flapping, Health::Unhealthy);
+            pass(1).await;
+            world.is(&flapping, Health::Healthy);
+            pass(healthy_seconds).await;
+        }
+        assert_eq!(holder(&manager, 1) != flapping, is_replaced, "healthy for {healthy_seconds} s at a time");
     }
-    assert_eq!(deeds(&world), before);
 }
 
 #[tokio::test(start_paused = true)]

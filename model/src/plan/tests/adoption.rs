@@ -69,6 +69,7 @@ fn a_label_that_was_refused_is_tried_again_after_a_pause() {
         Backoff {
             since: story.now,
             failures: 1,
+            capacity_refusals: 0,
             template: story.group().target,
             until,
             message: "read-only".into(),
@@ -182,6 +183,7 @@ fn strays_are_destroyed_when_an_operator_says_so_and_only_those() {
             Backoff {
                 since: story.now,
                 failures: 1,
+                capacity_refusals: 0,
                 template: story.group().target,
                 until: at,
                 message: message.clone(),

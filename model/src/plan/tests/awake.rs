@@ -57,7 +57,8 @@ fn befall(story: &mut Story, chance: Chance<'_>) {
         }
         5 => {
             let (since, until, template) = (story.now, story.now + Millis(5000), story.group().target);
-            let backoff = Backoff { since, failures: 2, template, until, message: String::new() };
+            let backoff =
+                Backoff { since, failures: 2, capacity_refusals: 0, template, until, message: String::new() };
             story.observed.backoff.insert(Slot::Ordinal(chance(12) as u32), backoff);
         }
         _ => {

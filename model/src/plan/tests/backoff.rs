@@ -11,6 +11,7 @@ fn another_template_does_not_wait_for_the_pause_of_the_one_that_it_replaces() {
     let backoff = |story: &Story, since: Timestamp| Backoff {
         since,
         failures: 9,
+        capacity_refusals: 0,
         template: story.group().target,
         until: story.now + Millis::seconds(30),
         message: "no such image".into(),
@@ -39,6 +40,7 @@ fn a_group_that_does_not_get_on_for_longer_than_its_pauses_is_stalled() {
         Backoff {
             since,
             failures: 2,
+            capacity_refusals: 0,
             template: story.group().target,
             until: since + Millis::seconds(90),
             message: "no such image".into(),
@@ -76,6 +78,7 @@ fn a_failed_slot_is_tried_again_after_its_pause_and_says_why() {
         Backoff {
             since: story.now,
             failures: 1,
+            capacity_refusals: 0,
             template: story.group().target,
             until,
             message: "quota".into(),

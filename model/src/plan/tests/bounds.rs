@@ -143,7 +143,7 @@ fn no_group_gets_past_the_ceiling() {
     assert!(story.plan().waits.contains(&Wait::Ceiling), "{:?}", story.plan().waits);
     assert!(story.plan().wake_at.is_some());
     // Nor does a leader that does not know it.
-    let claims = vec![Claim::Provision { slot: Slot::Ordinal(3) }];
+    let claims = vec![Claim::provision(Slot::Ordinal(3))];
     let answer = story
         .apply(Change::Report(Report::new(ObjectKey::group(&web()), Revision(1), TERM).with_claims(claims)));
     assert_eq!(answer, Answer::Admitted(vec![Admission::Denied(Denial::Ceiling)]));
@@ -209,7 +209,7 @@ fn a_provider_that_eats_what_it_is_given_is_not_fed_for_ever() {
     // A burst uses it up, and a leader that does not know it is refused.
     let mut story = Story::of(5).settles();
     for _ in 0..most {
-        let claims = vec![Claim::Provision { slot: Slot::Ordinal(0) }];
+        let claims = vec![Claim::provision(Slot::Ordinal(0))];
         let held = story.held_by(&Slot::Ordinal(0)).map(|it| it.instance.clone());
         let instance = held.unwrap_or_else(|| "x".into());
         let gone = [Fact::Gone { slot: Slot::Ordinal(0), instance }];
@@ -225,7 +225,7 @@ fn a_provider_that_eats_what_it_is_given_is_not_fed_for_ever() {
             ));
         }
     }
-    let claims = vec![Claim::Provision { slot: Slot::Ordinal(9) }];
+    let claims = vec![Claim::provision(Slot::Ordinal(9))];
     let gone = [Fact::Gone { slot: Slot::Ordinal(1), instance: "i002".into() }];
     let answer = story.apply(Change::Report(
         Report::new(ObjectKey::group(&web()), Revision(1), TERM).with_facts(gone).with_claims(claims),
@@ -414,6 +414,7 @@ fn the_end_of_a_stray_that_was_refused_is_asked_for_again_after_a_pause() {
         Backoff {
             since: story.now,
             failures: 1,
+            capacity_refusals: 0,
             template: story.group().target,
             until,
             message: "no".into(),
@@ -564,7 +565,7 @@ fn an_intent_that_was_open_in_a_backup_is_not_repeated_over_what_filled_its_slot
             let mut story = Story::new(spec("v1", allocation.clone()));
             story.apply(Change::Report(
                 Report::new(ObjectKey::group(&web()), Revision(1), TERM)
-                    .with_claims(vec![Claim::Provision { slot: slot.clone() }]),
+                    .with_claims(vec![Claim::provision(slot.clone())]),
             ));
             begin_anew(&mut story);
             if filled {

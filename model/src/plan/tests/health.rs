@@ -14,7 +14,7 @@ fn a_paused_group_is_left_alone_and_goes_on_when_it_is_resumed() {
         assert!(plan.actions.is_empty() && plan.adopt.is_empty(), "{plan:?}");
         assert!(matches!(plan.waits[0], Wait::Paused { .. }));
     }
-    let claims = [Claim::Provision { slot: Slot::Ordinal(3) }];
+    let claims = [Claim::provision(Slot::Ordinal(3))];
     let report = Report::new(key.clone(), story.group().revision, TERM).with_claims(claims);
     let answer = story.apply(Change::Report(report));
     assert_eq!(answer, Answer::Admitted(vec![Admission::Denied(Denial::Paused)]), "no leader gets past it");
@@ -31,7 +31,7 @@ fn a_member_that_falls_ill_is_not_called_ready_and_why_it_stays_is_said() {
     let instance = story.held_by(&Slot::Ordinal(1)).expect("it is held").instance.clone();
     let since = story.now;
     let answer = |story: &mut Story, health, streak| {
-        let sample = HealthSample { health, since, streak, message: "503".into(), ill_for: Millis(0) };
+        let sample = HealthSample { streak, ..HealthSample::after(None, health, "503".into(), since) };
         story.observed.health.insert(instance.clone(), sample);
         let report = story.report();
         story.apply(Change::Report(report));

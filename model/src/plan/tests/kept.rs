@@ -88,12 +88,25 @@ impl Trial {
         let is_over = match group.phase {
             Phase::Running { .. } | Phase::Baking { .. } | Phase::RollingBack { .. } => false,
             Phase::Succeeded { .. } | Phase::RolledBack { .. } => group.outdated().next().is_none(),
-            Phase::Paused { .. } | Phase::Failed { .. } => true,
+            // A replacement that has begun is finished.
+            Phase::Paused { .. } | Phase::Failed { .. } => group.roster.pairs() == 0,
+        };
+        // Members whose logical IDs were removed stay while too many others are unhealthy.
+        let stays_unhealthy = |it: &InstanceRef| {
+            self.story.provider.iter().any(|(id, _, health)| *id == it.id && *health == Health::Unhealthy)
+        };
+        let plan = || self.story.plan();
+        let is_blocked = || {
+            let is_settled = |it: &Occupied| it.is_ready() || stays_unhealthy(&it.instance);
+            group.roster.vacant().is_empty()
+                && group.roster.values().flat_map(Member::instances).all(is_settled)
+                && plan().actions.is_empty()
+                && plan().waits.iter().any(|it| matches!(it, Wait::Removal { .. }))
         };
         is_over
             && self.ends.is_empty()
             && group.intents.is_empty()
-            && group.present() == group.desired()
+            && (group.present() == group.desired() || is_blocked())
             && group.members().all(is_there)
     }
 }
@@ -128,23 +141,29 @@ fn any_allocation(named: bool, chance: &mut impl FnMut(u64) -> u64) -> Allocatio
     Allocation::LogicalIds(if names.is_empty() { vec!["a".into()] } else { names })
 }
 
-/// Who went of those that were there, and how many were made.
+/// Which of the earlier members are destroyed, and how many new ones remain. A member that is created from the stable template and
+/// replaced later does not count: how many there are depends on when the target is proven.
 type Deeds = (BTreeSet<InstanceId>, usize);
 
-fn foretold(forecast: &Forecast) -> Deeds {
+fn net_deeds(destroyed: Vec<Option<InstanceId>>, created: usize, before: &BTreeSet<InstanceId>) -> Deeds {
+    let earlier: BTreeSet<InstanceId> =
+        destroyed.iter().flatten().filter(|it| before.contains(*it)).cloned().collect();
+    let temporary = destroyed.len() - earlier.len();
+    (earlier, created - temporary)
+}
+
+fn foretold(forecast: &Forecast, before: &BTreeSet<InstanceId>) -> Deeds {
     let makes = |it: &&Step| matches!(it.verb, Deed::Create | Deed::Replace);
     let ends = |it: &&Step| matches!(it.verb, Deed::Destroy | Deed::Replace);
-    // What has no step is only done when somebody has helped.
+    // A step without a batch needs an operator.
     let steps = || forecast.steps.iter().filter(|it| it.batch.is_some());
-    let ended = steps().filter(ends).filter_map(|it| Some(it.instance.as_ref()?.id.clone()));
-    (ended.collect(), steps().filter(makes).count())
+    let ended = steps().filter(ends).map(|it| Some(it.instance.as_ref()?.id.clone()));
+    net_deeds(ended.collect(), steps().filter(makes).count(), before)
 }
 
 fn really_done(trial: &Trial, before: &BTreeSet<InstanceId>) -> Deeds {
     let of = |deed| trial.done.iter().filter(move |it| it.0 == deed);
-    let ended: BTreeSet<InstanceId> = of(Deed::Destroy).filter_map(|it| it.2.clone()).collect();
-    assert!(ended.is_subset(before), "whoever was made for this commit stays: {:?}", trial.done);
-    (ended, of(Deed::Create).count())
+    net_deeds(of(Deed::Destroy).map(|it| it.2.clone()).collect(), of(Deed::Create).count(), before)
 }
 
 fn any_spec(version: &str, named: bool, chance: &mut impl FnMut(u64) -> u64) -> GroupSpec {
@@ -201,7 +220,7 @@ fn what_is_done_is_what_was_planned() {
             }
             assert!(turn < 3000, "{told}\nit does not end: {:?}", trial.story.plan());
         }
-        let (planned_deeds, done) = (foretold(&planned), really_done(&trial, &before));
+        let (planned_deeds, done) = (foretold(&planned, &before), really_done(&trial, &before));
         assert_eq!(planned_deeds, done, "{told}\nplanned {:?}\ndone {:?}", planned.steps, trial.done);
         for step in &planned.steps {
             let is_made = trial.done.iter().any(|it| (it.0, &it.1) == (Deed::Create, &step.slot));

@@ -57,8 +57,15 @@ pub(super) fn after_a_crash(held: [Held; 3], size: u32) -> Story {
         let intent = IntentId { index: LogIndex(story.index), offset: n as u32 };
         let old_hash = group.template_of(template).hash.clone();
         let mut open = |task| {
-            let open =
-                Intent { id: intent, task, attempt: 1, admitted: LogIndex(story.index), term: TERM, since };
+            let open = Intent {
+                id: intent,
+                task,
+                attempt: 1,
+                admitted: LogIndex(story.index),
+                term: TERM,
+                since,
+                placement: Default::default(),
+            };
             group.intents.insert(intent, open);
         };
         let provision =
@@ -155,7 +162,7 @@ fn in_every_small_state_a_step_respects_the_slots_and_the_capacity() {
             );
             let sick_first = !held.contains(&Held::OldSick)
                 || plan.actions.iter().any(|action| match action {
-                    Action::Replace { slot: Slot::Ordinal(n) }
+                    Action::Replace { slot: Slot::Ordinal(n), .. }
                     | Action::Destroy { slot: Some(Slot::Ordinal(n)), .. } => {
                         held[*n as usize] == Held::OldSick
                     }
@@ -164,7 +171,7 @@ fn in_every_small_state_a_step_respects_the_slots_and_the_capacity() {
             assert!(sick_first, "{held:?}: the sick first, for they cost no availability");
         }
         for action in &plan.actions {
-            if let Action::Provision { slot: Slot::Ordinal(n) } = action {
+            if let Action::Provision { slot: Slot::Ordinal(n), .. } = action {
                 let free = held.get(*n as usize).is_none_or(|held| matches!(held, Held::Nobody | Held::Lost));
                 assert!(free, "{held:?} to {size}: slot {n} is taken");
             }

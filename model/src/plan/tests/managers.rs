@@ -75,7 +75,7 @@ fn the_machine_of_the_leader_goes_last() {
     story.observed.leader_on = Some(first);
     story.commit(managers("v2", Allocation::Size(3)));
     story.look();
-    let replaced = |it: &Action| matches!(it, Action::Replace { slot } if *slot == Slot::Ordinal(1));
+    let replaced = |it: &Action| matches!(it, Action::Replace { slot, .. } if *slot == Slot::Ordinal(1));
     assert!(story.plan().actions.iter().any(replaced), "{:?}", story.plan().actions);
 }
 

@@ -1,6 +1,7 @@
 //! Slots that are taken over, in the midst of everything else that may happen.
 
 use super::*;
+use crate::report::Finding;
 
 /// What the next plan claims is granted, and nothing of it has come true yet.
 fn grant(story: &mut Story) -> Vec<IntentId> {
@@ -118,7 +119,7 @@ fn one_that_falls_ill_before_it_takes_over_is_not_followed_by_a_claim_that_is_de
 fn no_leader_gets_two_of_one_name_or_more_than_one_too_many() {
     let mut story = Story::new(spec("v1", ids(&["a"]))).settles().wants("v2", ids(&["a"]));
     let report = |story: &Story| Report::new(ObjectKey::group(&web()), story.group().revision, TERM);
-    let twice = report(&story).with_claims([Claim::Replace { slot: Slot::Logical("a".into()) }]);
+    let twice = report(&story).with_claims([Claim::replace(Slot::Logical("a".into()))]);
     let denied = |why| Answer::Admitted(vec![Admission::Denied(why)]);
     assert_eq!(story.apply(Change::Report(twice)), denied(Denial::EnoughMembers));
     let mut story = Story::of(4).settles().wants("v2", Allocation::Size(4));
@@ -127,10 +128,12 @@ fn no_leader_gets_two_of_one_name_or_more_than_one_too_many() {
         let instance = story.held_by(&slot).expect("it is held").instance.clone();
         Fact::Gone { slot, instance }
     });
+    let proven = Fact::Rollout { to: story.group().target, finding: Finding::TemplateProven };
     let many = report(&story)
+        .with_facts([proven])
         .with_facts(lost.collect::<Vec<_>>())
-        .with_claims((2..4).map(|n| Claim::Replace { slot: Slot::Ordinal(n) }))
-        .with_claims((0..2).map(|n| Claim::Provision { slot: Slot::Ordinal(n) }));
+        .with_claims((2..4).map(|n| Claim::replace(Slot::Ordinal(n))))
+        .with_claims((0..2).map(|n| Claim::provision(Slot::Ordinal(n))));
     story.apply(Change::Report(many));
     assert_eq!(story.group().roster.incarnations(), 5);
 }
@@ -156,7 +159,7 @@ fn an_id_that_is_given_out_again_in_the_same_report_holds_no_second_slot() {
         template: Revision(1),
         reason: crate::intent::Reason::Terminate,
     };
-    let claims = report(&story).with_claims([destroy, Claim::Provision { slot: Slot::Ordinal(2) }]);
+    let claims = report(&story).with_claims([destroy, Claim::provision(Slot::Ordinal(2))]);
     let Answer::Admitted(answers) = story.apply(Change::Report(claims)) else { panic!("it is answered so") };
     let done = answers.iter().map(|answer| match answer {
         Admission::Granted(intent) => Fact::Outcome(*intent, Outcome::Done(held.id.clone())),
@@ -237,7 +240,7 @@ fn comes_to_rest(story: &mut Story, run: u32) {
         let report = story.report();
         if report.is_empty() {
             let group = story.group();
-            let done = group.phase == Phase::Succeeded { at: group.target };
+            let done = group.phase.is_complete();
             if done && group.running() == group.desired() && group.members().count() == group.desired() {
                 return;
             }
@@ -254,4 +257,17 @@ fn comes_to_rest(story: &mut Story, run: u32) {
         }
     }
     panic!("run {run} does not come to rest: {:?}\n{:?}", story.plan(), story.group().roster);
+}
+
+#[test]
+fn a_new_leader_does_not_report_the_instances_of_open_calls_as_not_ready() {
+    let mut story = Story::of(5);
+    grant(&mut story);
+    let summary = |story: &Story| {
+        crate::status::status(&web(), story.group(), Some((&story.observed, &story.plan())), story.now)
+            .summary
+    };
+    assert_eq!(summary(&story), "5/5 being confirmed");
+    calls(&mut story);
+    assert_eq!(summary(&story), "0/5 ready", "its own calls are known to be under way");
 }

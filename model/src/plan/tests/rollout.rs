@@ -1,9 +1,12 @@
 //! How a changed template comes true: start-first where there is room, stop-first for names and at the ceiling.
 
 mod checklist;
+mod data;
+mod evidence;
 mod failures;
 mod restart;
 mod rules;
+mod trial;
 
 use super::*;
 use crate::answer::Refusal;
@@ -452,6 +455,7 @@ fn a_slot_that_cannot_be_made_says_so_and_a_paused_rollout_asks_nobody_all_the_t
         until,
         since: story.now,
         failures: 3,
+        capacity_refusals: 0,
         template: story.group().target,
         message: "no such image".into(),
     };

@@ -85,7 +85,7 @@ pub(super) fn changes_of_level_2() -> Vec<Change> {
             authority: None,
         },
         commit(spec("web", "v1", Allocation::Size(2)), None),
-        Change::Report(of(1).with_claims((0..2).map(|n| Claim::Provision { slot: slot(n) }))),
+        Change::Report(of(1).with_claims((0..2).map(|n| Claim::provision(slot(n))))),
         Change::Report(
             of(1)
                 .with_facts((0..2).map(|n| done(at(model::LogIndex(3), n), &format!("i{n}"))))
@@ -98,20 +98,18 @@ pub(super) fn changes_of_level_2() -> Vec<Change> {
             since: Timestamp(1_700_000_000_003),
         }])),
         commit(spec("web", "v2", Allocation::Size(2)), None),
-        Change::Report(
-            of(2).with_claims([Claim::Replace { slot: slot(1) }, Claim::Replace { slot: slot(0) }]),
-        ),
+        Change::Report(of(2).with_claims([Claim::replace(slot(1)), Claim::replace(slot(0))])),
         Change::Report(of(2).with_facts([done(at(model::LogIndex(7), 0), "i2")]).with_claims([old.clone()])),
         Change::Report(
             of(2).with_facts([Fact::Ready { slot: slot(1), instance: any("i2") }]).with_claims([old]),
         ),
         Change::Object { key: key(), verb: Verb::Pause },
         Change::Report(
-            of(2).with_claims([Claim::Replace { slot: slot(0) }]).with_repeats([at(model::LogIndex(9), 0)]),
+            of(2).with_claims([Claim::replace(slot(0))]).with_repeats([at(model::LogIndex(9), 0)]),
         ),
         Change::Report(of(2).with_facts([done(at(model::LogIndex(9), 0), "i1")])),
         Change::Object { key: key(), verb: Verb::Resume },
-        Change::Report(of(2).with_claims([Claim::Replace { slot: slot(0) }])),
+        Change::Report(of(2).with_claims([Claim::replace(slot(0))])),
         commit(spec("api", "v1", Allocation::LogicalIds(vec!["a".into()])), None),
         Change::Object { key: ObjectKey::group(&"api".into()), verb: Verb::Release },
         Change::Object { key: key(), verb: Verb::Accept(Revision(2)) },
@@ -155,7 +153,7 @@ pub(super) fn changes_of_level_2() -> Vec<Change> {
         finding(Finding::CanariesHealthy),
         finding(Finding::CanariesProven),
         finding(Finding::Failed { slot: slot(0), generation: model::Generation(3), message: String::new() }),
-        finding(Finding::NoProgress),
+        finding(Finding::NoProgress { message: String::new() }),
         Change::Object { key: roll.clone(), verb: Verb::Rollout(Steer::Pause) },
         Change::Object { key: roll.clone(), verb: Verb::Rollout(Steer::Resume) },
         Change::Object { key: roll.clone(), verb: Verb::Rollout(Steer::Promote) },
@@ -163,7 +161,7 @@ pub(super) fn changes_of_level_2() -> Vec<Change> {
         Change::Object { key: roll.clone(), verb: Verb::Rollout(Steer::Pause) },
         // Of what is remembered of single members.
         commit(GroupSpec { healing: more_healing, ..spec("sick", "v1", Allocation::Size(3)) }, None),
-        Change::Report(of_sick().with_claims((0..3).map(|n| Claim::Provision { slot: slot(n) }))),
+        Change::Report(of_sick().with_claims((0..3).map(|n| Claim::provision(slot(n))))),
         Change::Report(
             of_sick()
                 .with_facts((0..3).map(|n| done(at(model::LogIndex(46), n), &format!("s{n}"))))
@@ -180,7 +178,7 @@ pub(super) fn changes_of_level_2() -> Vec<Change> {
             },
             Fact::Restarted { instance: of_compute("s1") },
         ])),
-        Change::Report(of_sick().with_claims([Claim::Replace { slot: slot(1) }])),
+        Change::Report(of_sick().with_claims([Claim::replace(slot(1))])),
         order("s0", Order::Protect),
         order("s0", Order::Unprotect),
         order("s0", Order::Ignore),
@@ -200,7 +198,7 @@ pub(super) fn changes_of_level_2() -> Vec<Change> {
         Change::Object { key: roll.clone(), verb: Verb::Rollout(Steer::Restart) },
         // Of members that get another template while they run, and of one without work.
         commit(park("{}"), None),
-        Change::Report(of_park(1).with_claims((0..2).map(|n| Claim::Provision { slot: slot(n) }))),
+        Change::Report(of_park(1).with_claims((0..2).map(|n| Claim::provision(slot(n))))),
         Change::Report(
             of_park(1)
                 .with_facts((0..2).map(|n| done(at(model::LogIndex(63), n), &format!("p{n}"))))

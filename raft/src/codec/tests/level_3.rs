@@ -1,16 +1,148 @@
 //! What feature level 3 can write.
 
+use model::answer::{Admission, Denial};
+use model::event::Kind;
+use model::intent::Placement;
+use model::report::Creation;
+use model::spec::SizeLimits;
+use model::{Answer, Refusal};
+
 use super::*;
 
-/// One of each change that feature level 3 introduced, after the entry that reaches the level.
+const LIMITS: SizeLimits = SizeLimits { min: Some(1), max: Some(5), keeps_size: false };
+
+/// One of each change that feature level 3 introduced, after the entry that reaches the level. Together they set every field
+/// that the level added to the state. Add new changes at the end: outcomes refer to their claims by log index.
 pub(super) fn changes_of_level_3() -> Vec<Change> {
     let founder = Manager { program: Program { version: "0.4.0".into(), level: 3 }, ..manager(1) };
-    vec![Change::Bootstrap {
-        cluster: "0123456789abcdef0123456789abcdef".into(),
-        lineage: 1,
-        manager: founder,
-        authority: None,
-    }]
+    let key = |name: &str| ObjectKey::group(&name.into());
+    let report = |name: &str, revision, size| Report {
+        size: Some(size),
+        ..Report::new(key(name), Revision(revision), Term(1))
+    };
+    let done = |index, offset, instance: &str| {
+        Fact::Outcome(IntentId { index: model::LogIndex(index), offset }, Outcome::Done(instance.into()))
+    };
+    let web = |image: &str, size, size_limits| GroupSpec {
+        size_limits,
+        ..spec("web", image, Allocation::Size(size))
+    };
+    let finding = |finding| Fact::Rollout { to: Revision(2), finding };
+    let detour = |detour| Creation { stable: false, detour };
+    let slot = Slot::Ordinal;
+    let logical = |id: &str| Slot::Logical(id.into());
+    vec![
+        Change::Bootstrap {
+            cluster: "0123456789abcdef0123456789abcdef".into(),
+            lineage: 1,
+            manager: founder,
+            authority: None,
+        },
+        // Entries 2 to 4: a group with size limits gets its stable template.
+        commit(web("v1", 2, LIMITS), None),
+        Change::Report(report("web", 1, 2).with_claims((0..2).map(|n| Claim::provision(slot(n))))),
+        Change::Report(
+            report("web", 1, 2)
+                .with_facts([done(3, 0, "i0"), done(3, 1, "i1")])
+                .with_facts(
+                    (0..2).map(|n| Fact::Ready { slot: slot(n), instance: of_compute(&format!("i{n}")) }),
+                )
+                .with_facts([Fact::AllReplaced(Revision(1))]),
+        ),
+        // Entries 5 and 6: one resize is accepted, and one is above the limit.
+        Change::Resize { group: "web".into(), size: 3, if_revision: Some(Revision(1)) },
+        Change::Resize { group: "web".into(), size: 9, if_revision: None },
+        // Entries 7 to 10: a new template and two more slots. The second claim exceeds the trial, so the third uses the stable
+        // template. The new template is then proven, and the rollout stalls.
+        commit(web("v2", 5, LIMITS), None),
+        Change::Report(report("web", 2, 5).with_claims([
+            Claim::provision(slot(2)),
+            Claim::provision(slot(3)),
+            Claim::Provision { slot: slot(3), creation: Creation { stable: true, detour: 0 } },
+        ])),
+        Change::Report(
+            report("web", 2, 5)
+                .with_facts([finding(Finding::TemplateProven)])
+                .with_claims([Claim::Replace { slot: slot(0), creation: detour(2) }]),
+        ),
+        Change::Report(report("web", 2, 5).with_facts([
+            Fact::Unreachable(1),
+            finding(Finding::NoProgress { message: "quota exceeded".into() }),
+        ])),
+        // Entry 11: a spec without `Size`. A limit of 0 differs from no limit.
+        commit(web("v2", 0, SizeLimits { min: Some(0), max: None, keeps_size: true }), None),
+        // Entries 12 to 14: a stop-first group loses one member, while the intent for the other member stays open.
+        commit(spec("pets", "v1", Allocation::LogicalIds(vec!["a".into(), "b".into()])), None),
+        Change::Report(report("pets", 1, 2).with_claims([
+            Claim::provision(logical("a")),
+            Claim::Provision { slot: logical("b"), creation: detour(1) },
+        ])),
+        Change::Report(report("pets", 1, 2).with_facts([
+            done(13, 0, "p0"),
+            Fact::StopFirst(true),
+            Fact::Gone { slot: logical("a"), instance: of_compute("p0") },
+        ])),
+        // Entries 15 to 20: a destroyed group leaves a tombstone.
+        commit(spec("temp", "v1", Allocation::Size(1)), None),
+        Change::Report(report("temp", 1, 1).with_claims([Claim::provision(slot(0))])),
+        // These facts have the default values of protobuf, and must be written all the same.
+        Change::Report(report("temp", 1, 1).with_facts([
+            done(16, 0, "t0"),
+            Fact::StopFirst(false),
+            Fact::Unreachable(0),
+        ])),
+        Change::Object { key: key("temp"), verb: Verb::Destroy },
+        Change::Report(report("temp", 1, 1).with_claims([Claim::Destroy {
+            instance: "t0".into(),
+            slot: Some(slot(0)),
+            template: Revision(1),
+            reason: Reason::Terminate,
+        }])),
+        Change::Report(report("temp", 1, 1).with_facts([done(19, 0, "t0"), Fact::Emptied])),
+    ]
+}
+
+/// The snapshot tests cover a field only if the samples set it.
+#[test]
+fn the_samples_set_every_state_field_of_level_3() {
+    let state = replay(State::default(), &log_of_level_3());
+
+    let web = state.group(&"web".into()).expect("the log declares it");
+    assert!(web.spec.size_limits.keeps_size && web.spec.allocation == Allocation::Size(5), "{web:?}");
+    let rollout = &web.rollout;
+    assert_eq!((rollout.stable_template, rollout.proven, rollout.growth), (Some(Revision(1)), true, 1));
+    assert_eq!((rollout.detail.as_str(), web.care.unreachable), ("quota exceeded", 1));
+    let intents: Vec<_> = web.intents.values().map(|it| (it.task.template(), it.placement.detour)).collect();
+    assert_eq!(intents, [(Revision(2), 0), (Revision(1), 0), (Revision(2), 2)]);
+
+    let pets = state.group(&"pets".into()).expect("the log declares it");
+    assert!(pets.stop_first && pets.vacated.len() == 1, "{pets:?}");
+    let placements: Vec<_> = pets.intents.values().map(|it| it.placement).collect();
+    assert_eq!(placements, [Placement { detour: 1, position: Some(1) }]);
+
+    let tombstones: Vec<_> =
+        state.tombstones.iter().map(|it| (it.group.as_str(), it.destroyed.iter().count())).collect();
+    assert_eq!(tombstones, [("temp", 1)]);
+}
+
+#[test]
+fn a_snapshot_preserves_the_answers_and_events_of_level_3() {
+    let (mut state, mut answers, mut events) = (State::default(), Vec::new(), Vec::new());
+    for (id, command) in log_of_level_3() {
+        let applied = state.apply(id, &command);
+        answers.push(applied.answer);
+        events.extend(applied.events);
+    }
+    // Admissions are not stored, so a denial has no serialization format.
+    let denied = Admission::Denied(Denial::TrialFull);
+    assert!(answers.iter().any(|it| matches!(it, Answer::Admitted(all) if all.contains(&denied))));
+
+    let snapshot = encode_snapshot(&state, &events);
+    let restored = decode_state(&snapshot).expect("the snapshot is readable");
+    let refused = Answer::Refused(Refusal::SizeOutOfRange { group: "web".into(), size: 9, limits: LIMITS });
+    assert!(restored.answers.iter().any(|(_, answer)| *answer == refused), "{:?}", restored.answers);
+    assert!(events.iter().any(|it| it.kind == Kind::GroupResized), "{events:?}");
+    assert_eq!(decode_events(&snapshot), Ok(events));
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use model::intent::Reason;
-use model::report::{Claim, Fact};
-use model::{Change, InstanceId, NodeId, Outcome, Slot};
+use model::report::{Claim, Fact, Finding};
+use model::{Change, InstanceId, NodeId, Outcome, Revision, Slot};
 
 use super::world::{Call, World};
 
@@ -51,10 +51,12 @@ impl World {
                 world.takes_effect(&call);
             }
             world.list();
+            // Without faults the target template works, so empty slots get it too.
+            let proven = Fact::Rollout { to: Revision(2), finding: Finding::TemplateProven };
             for slot in 0..2 {
                 if world.is_free(slot) {
-                    let claimed =
-                        world.report().with_claims([Claim::Provision { slot: Slot::Ordinal(slot) }]);
+                    let claim = Claim::provision(Slot::Ordinal(slot));
+                    let claimed = world.report().with_facts([proven.clone()]).with_claims([claim]);
                     world.write(Change::Report(claimed));
                 }
                 world.take_over(slot);

@@ -32,8 +32,8 @@ impl World {
                 let me = self.leader?;
                 self.keep(me, silent).then_some(())?;
             }
-            Act::Claim(slot) => self.claim(Claim::Provision { slot: Slot::Ordinal(slot) }),
-            Act::Replace(slot) => self.claim(Claim::Replace { slot: Slot::Ordinal(slot) }),
+            Act::Claim(slot) => self.claim(Claim::provision(Slot::Ordinal(slot))),
+            Act::Replace(slot) => self.claim(Claim::replace(Slot::Ordinal(slot))),
             Act::TakeOver(slot) => self.take_over(slot),
             Act::Doom(slot) => self.doom(slot)?,
             Act::Ready(slot, instance) => {

@@ -159,6 +159,7 @@ pub(crate) fn spec() -> GroupSpec {
         allocation: Allocation::Size(2),
         template: Template { instance: part("p"), flavor: part("f") },
         updating: Updating::default(),
+        size_limits: Default::default(),
         majors: Default::default(),
         healing: Default::default(),
     }
@@ -240,7 +241,7 @@ impl World {
         world.write(Change::Declare { items: vec![item] });
         let there = slots.map(|(id, slot)| (id.to_owned(), Instance { token: None, slot }));
         world.cloud = BTreeMap::from(there);
-        let second = world.report().with_claims([Claim::Replace { slot: Slot::Ordinal(1) }]);
+        let second = world.report().with_claims([Claim::replace(Slot::Ordinal(1))]);
         world.write(Change::Report(second));
         let intent = *world.open().keys().next().expect("there is room for it");
         let id = format!("i{intent}");

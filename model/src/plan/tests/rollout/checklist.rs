@@ -3,6 +3,7 @@
 use super::*;
 use crate::command::{Manager, Program};
 use crate::plan::tests::laws::{Held, after_a_crash};
+use crate::report::Finding;
 
 #[test]
 fn nobody_else_is_replaced_while_a_new_member_that_was_proven_is_ill() {
@@ -58,16 +59,20 @@ fn the_machine_of_a_manager_is_the_only_one_that_a_rollout_leaves() {
     assert!(story.provider.iter().any(|(id, ..)| id.as_str() == "i001"));
     let waits = |it: &Wait| matches!(it, Wait::Manager { manager, .. } if manager == "m1");
     assert!(story.plan().waits.iter().any(waits), "{:?}", story.plan().waits);
-    let claim = Claim::Replace { slot: Slot::Ordinal(0) };
+    let claim = Claim::replace(Slot::Ordinal(0));
     let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_claims([claim]);
     let answer = story.apply(Change::Report(report));
     assert_eq!(answer, Answer::Admitted(vec![Admission::Denied(Denial::HostsManager)]));
 }
 
 #[test]
-fn who_has_an_older_template_goes_first_when_a_group_gets_smaller() {
+fn scale_in_keeps_stable_members_until_the_target_is_proven() {
     let mut story = after_a_crash([Held::Old, Held::New, Held::Nobody], 1);
     story.look();
+    assert_eq!(story.told(), ["destroy i002: terminate"]);
+    let proven = Fact::Rollout { to: story.group().target, finding: Finding::TemplateProven };
+    let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_facts([proven]);
+    story.apply(Change::Report(report));
     assert_eq!(story.told(), ["destroy i001: terminate"], "though its slot is the lowest");
 }
 

@@ -108,7 +108,7 @@ fn what_is_taken_back_ends_though_the_old_one_of_a_pair_is_ill() {
     assert!(story.group().roster.values().any(serves), "{:?}", story.group());
     story.commit(spec("v1", Allocation::Size(2)));
     let end = story.ends(|id| id.as_str() == "i001");
-    assert_eq!(end, Phase::Succeeded { at: Revision(1) }, "{:?}", story.plan());
+    assert_eq!(end, Phase::RolledBack { at: Revision(1) }, "{:?}", story.plan());
     assert_eq!((story.of_image("v1"), story.of_image("v2")), (2, 0));
 }
 

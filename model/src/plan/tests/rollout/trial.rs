@@ -1,0 +1,111 @@
+//! The stable template serves healing and scaling until the target is proven, and returning to it is a rollback.
+
+use super::*;
+
+fn manual_canary() -> Updating {
+    Updating { canary: Some(Canary { count: 1, bake: Millis(0), manual: true }), ..Updating::default() }
+}
+
+fn with_a_canary() -> Story {
+    let mut story = Story::new(updated("v1", 4, manual_canary())).settles();
+    story.commit(updated("v2", 4, manual_canary()));
+    story.steps(6);
+    assert!(matches!(story.group().phase, Phase::Baking { .. }), "{:?}", story.group().phase);
+    story
+}
+
+#[test]
+fn healing_and_scaling_leave_one_canary() {
+    let mut story = with_a_canary();
+    story.provider.retain(|(id, ..)| id.as_str() != "i003");
+    story.resize(7);
+    story.steps(20);
+    assert_eq!((story.of_image("v1"), story.of_image("v2")), (6, 1));
+    story.resize(3);
+    story.steps(20);
+    assert!(story.of_image("v2") <= 1 && story.provider.len() == 3, "{:?}", story.provider);
+    story.steers(Steer::Promote);
+    story.settles().is_as_declared();
+}
+
+#[test]
+fn every_way_back_to_the_stable_template_is_a_rollback_without_a_promotion() {
+    let ways: [fn(&mut Story); 2] =
+        [|story| story.commit(updated("v1", 4, manual_canary())), |story| drop(story.steers(Steer::Abort))];
+    for go_back in ways {
+        let mut story = with_a_canary();
+        go_back(&mut story);
+        let story = story.settles();
+        assert!(matches!(story.group().phase, Phase::RolledBack { .. }), "{:?}", story.group().phase);
+        assert_eq!((story.of_image("v1"), story.of_image("v2"), story.made), (4, 0, 6));
+    }
+}
+
+/// Slot 0 has been refused for lack of capacity, and may be tried again.
+fn refused_by_quota(updating: Updating) -> Story {
+    let mut story = Story::new(updated("v1", 3, updating)).settles();
+    story.commit(updated("v2", 3, updating));
+    let (since, template) = (story.now, story.group().target);
+    let message = "quota exceeded".to_owned();
+    let backoff = Backoff { since, failures: 2, capacity_refusals: 2, template, until: since, message };
+    story.observed.backoff.insert(Slot::Ordinal(0), backoff);
+    story.look();
+    story
+}
+
+#[test]
+fn without_room_to_surge_a_rollout_uses_max_unavailable() {
+    let updating = Updating { max_surge: members(1), max_unavailable: members(1), ..Updating::default() };
+    assert_eq!(refused_by_quota(updating).told(), ["destroy i001: rolling_update"]);
+    assert_eq!(refused_by_quota(Updating::default()).told(), ["replace slot 0"]);
+}
+
+#[test]
+fn a_rollout_that_pauses_without_progress_names_the_refusal() {
+    let mut story = refused_by_quota(Updating::default());
+    story.now = story.now + PROGRESS_WITHIN;
+    story.step();
+    let rollout = &story.group().rollout;
+    assert_eq!((&rollout.cause, rollout.detail.as_str()), (&Some(Cause::NoProgress), "quota exceeded"));
+}
+
+#[test]
+fn a_successor_that_a_restored_cluster_does_not_know_is_adopted() {
+    let mut story = Story::of(2).settles().wants("v2", Allocation::Size(2));
+    let mut tags = tags_of(&story.group().template().hash, Some(&Slot::Ordinal(0)), None);
+    tags.insert(tags::INTENT.into(), LOST.into());
+    story.provider.push(("successor".into(), tags, Health::Healthy));
+    let story = story.settles();
+    story.is_as_declared();
+    assert_eq!(story.held_by(&Slot::Ordinal(0)).expect("it is held").instance.id.as_str(), "successor");
+    assert_eq!((story.provider.len(), story.made), (2, 3));
+}
+
+#[test]
+fn a_slot_that_waits_for_a_listing_keeps_its_place_in_the_trial() {
+    let updating = Updating { max_surge: members(0), max_unavailable: members(2), ..manual_canary() };
+    let mut story = Story::new(updated("v1", 4, updating)).settles();
+    story.commit(updated("v2", 4, updating));
+    assert_eq!(story.told(), ["destroy i001: rolling_update"]);
+    story.apply(Change::Report(story.report()));
+    story.perform(*story.group().intents.keys().next().expect("it was granted"));
+    assert!(story.told().is_empty(), "{:?}", story.told());
+}
+
+#[test]
+fn a_canary_does_not_replace_the_last_stable_member_after_a_scale_in() {
+    let mut story = with_a_canary();
+    story.resize(1);
+    story.steps(20);
+    assert_eq!((story.of_image("v1"), story.of_image("v2")), (1, 0));
+    story.steers(Steer::Promote);
+    story.settles().is_as_declared();
+}
+
+#[test]
+fn a_new_member_whose_logical_id_is_removed_does_not_block_the_trial() {
+    let mut story = Story::new(spec("v1", ids(&["a"]))).settles().wants("v2", ids(&["a", "b", "c", "d"]));
+    story.step();
+    story.provider.retain(|(id, ..)| id.as_str() != "i001");
+    story.wants("v2", ids(&["x", "y", "z"])).settles().is_as_declared();
+}

@@ -1,0 +1,70 @@
+//! Changes the size of a group outside its revision history.
+
+use std::sync::Arc;
+
+use super::State;
+use super::context::Context;
+use super::group::{GroupState, Lifecycle};
+use crate::answer::{Answer, Committed, Refusal};
+use crate::event::Kind;
+use crate::ids::{GroupId, Revision};
+use crate::spec::Allocation;
+
+impl State {
+    pub(super) fn resize(
+        &mut self,
+        context: &mut Context<'_>,
+        id: &GroupId,
+        size: u32,
+        if_revision: Option<Revision>,
+    ) -> Answer {
+        let Some(group) = self.groups.get(id) else {
+            return Answer::Refused(Refusal::NotFound { group: id.clone() });
+        };
+        let revision = group.revision;
+        if let Some(expected) = if_revision.filter(|it| *it != revision) {
+            return Answer::Refused(Refusal::Conflict { group: id.clone(), stored: revision, expected });
+        }
+        if let Some(refusal) = group.refuse_size(size) {
+            return Answer::Refused(refusal);
+        }
+        let unchanged = group.spec.allocation == Allocation::Size(size);
+        if !unchanged && let Some(group) = self.groups.get_mut(id) {
+            Arc::make_mut(group).resize(context, size);
+        }
+        Answer::Committed(vec![Committed {
+            group: id.clone(),
+            revision,
+            replaced: Some(revision),
+            unchanged,
+        }])
+    }
+}
+
+impl GroupState {
+    /// Why the group cannot get this size, if it cannot.
+    pub fn refuse_size(&self, size: u32) -> Option<Refusal> {
+        let (group, limits) = (self.spec.id.clone(), self.spec.size_limits);
+        match (self.lifecycle, &self.spec.allocation) {
+            (Lifecycle::Destroying, _) => Some(Refusal::BeingDestroyed { group }),
+            (Lifecycle::Releasing, _) => Some(Refusal::NotActedOn { group }),
+            (_, Allocation::LogicalIds(_)) => Some(Refusal::OtherAllocation { group }),
+            (_, Allocation::Size(_)) => {
+                (!limits.allows(size)).then_some(Refusal::SizeOutOfRange { group, size, limits })
+            }
+        }
+    }
+
+    pub(super) fn resize(&mut self, context: &mut Context<'_>, size: u32) {
+        let before = self.spec.allocation.count() as u32;
+        Arc::make_mut(&mut self.spec).allocation = Allocation::Size(size);
+        if size > before {
+            self.list_from = context.log.index;
+            // The added members are not a crash loop. What the group created before stays counted.
+            self.refund(size - before, context.said);
+        }
+        self.rollout.growth = self.rollout.growth.saturating_sub(before.saturating_sub(size));
+        self.roll_out_unproven_target(context);
+        context.emit(Some(&self.spec.id), Kind::GroupResized, format!("from {before} to {size} members"));
+    }
+}
