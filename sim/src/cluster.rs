@@ -16,6 +16,7 @@ use crate::cloud::Cloud;
 use crate::moment::Moment;
 use crate::net::{Net, answer};
 use crate::sight::Sight;
+use crate::truth;
 
 pub(crate) const CLUSTER: &str = "0123456789abcdef0123456789abcdef";
 
@@ -44,6 +45,8 @@ pub(crate) struct Cluster {
     nodes: Vec<Node>,
     pub(crate) net: Net,
     pub(crate) cloud: Arc<Mutex<Cloud>>,
+    /// The managers use these plugins instead of `cloud`, if there are any.
+    ground_truth: Option<truth::Plugins>,
     clock: Clock,
 }
 
@@ -60,7 +63,7 @@ fn address(node: usize) -> String {
 }
 
 impl Cluster {
-    pub(crate) async fn of(n: usize, dies_at: Option<Moment>) -> Self {
+    pub(crate) async fn of(n: usize, dies_at: Option<Moment>, ground_truth: Option<truth::Plugins>) -> Self {
         let new = |at| {
             let disk = MemoryDisk::default();
             if let Some(Moment::Disk { node, operation }) = dies_at
@@ -77,7 +80,8 @@ impl Cluster {
             cloud.dies_at = Some(moment);
         }
         let cloud = Arc::new(Mutex::new(cloud));
-        let mut cluster = Cluster { nodes, net, cloud, clock: Clock::simulated(Timestamp(1_000_000_000)) };
+        let mut cluster =
+            Cluster { nodes, net, cloud, ground_truth, clock: Clock::simulated(Timestamp(1_000_000_000)) };
         for node in 0..n {
             cluster.start(node).await;
         }
@@ -119,9 +123,14 @@ impl Cluster {
                 Err(error) => panic!("what is on the disk can be read: {error}"),
             }
         };
-        let sight = Sight::new(self.cloud.clone(), node);
-        let work =
-            tokio::spawn(reconcile_while_leading(replica.clone(), Arc::new(sight), self.wrong_clock()));
+        let clock = self.wrong_clock();
+        let work = match self.ground_truth.clone() {
+            Some(plugins) => tokio::spawn(reconcile_while_leading(replica.clone(), Arc::new(plugins), clock)),
+            None => {
+                let sight = Sight::new(self.cloud.clone(), node);
+                tokio::spawn(reconcile_while_leading(replica.clone(), Arc::new(sight), clock))
+            }
+        };
         let role = replica.watch_role();
         self.nodes[node].running = Some(Running { replica, role, work });
     }

@@ -17,6 +17,7 @@ mod register;
 mod rollout;
 mod sight;
 mod story;
+mod truth;
 
 pub use moment::Moment;
 pub use story::{Kind, Plan, Run, run};

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use model::failpoints::PROTECTIONS;
+use model::failpoints::{OF_ROLLOUTS, PROTECTIONS};
 use sim::{Kind, Moment, Plan, Run, run};
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::Targets;
@@ -58,6 +58,9 @@ struct Args {
     /// Members fall ill while leaders die: a few are replaced, many at once are not
     #[arg(long, conflicts_with_all = ["sweep", "without", "rollouts"])]
     healing: bool,
+    /// Random operator actions, broken versions and zone outages, checked against what really serves
+    #[arg(long, conflicts_with_all = ["sweep", "without", "rollouts", "healing"])]
+    ground_truth: bool,
     /// Faults in one run
     #[arg(long, default_value_t = 10)]
     faults: u32,
@@ -79,9 +82,10 @@ struct Args {
 fn main() -> ExitCode {
     let args = Args::parse();
     let size = if args.rollouts { 5 } else { Plan::default().size };
-    let story = match (args.rollouts, args.healing) {
-        (true, _) => Kind::Rollouts,
-        (_, true) => Kind::Healing,
+    let story = match (args.rollouts, args.healing, args.ground_truth) {
+        (true, _, _) => Kind::Rollouts,
+        (_, true, _) => Kind::Healing,
+        (_, _, true) => Kind::GroundTruth,
         _ => Kind::Everything,
     };
     let plan = Plan { faults: args.faults, story, size, ..Plan::default() };
@@ -164,6 +168,7 @@ fn tell_violations(seed: u64, plan: &Plan, violations: &[String]) {
         Kind::Everything => "",
         Kind::Rollouts => " --rollouts",
         Kind::Healing => " --healing",
+        Kind::GroundTruth => " --ground-truth",
     };
     for violation in violations {
         println!(
@@ -178,9 +183,10 @@ fn attack_the_harness(name: &str, plan: &Plan, first: u64, args: &Args) -> ExitC
         println!("this build cannot: build it with --features failpoints");
         return ExitCode::FAILURE;
     }
-    let chosen: Vec<_> = PROTECTIONS.iter().filter(|(known, _)| name == "each" || name == *known).collect();
+    let all = || PROTECTIONS.iter().chain(&OF_ROLLOUTS);
+    let chosen: Vec<_> = all().filter(|(known, _)| name == "each" || name == *known).collect();
     if chosen.is_empty() {
-        let known: Vec<&str> = PROTECTIONS.iter().map(|(known, _)| *known).collect();
+        let known: Vec<&str> = all().map(|(known, _)| *known).collect();
         println!("`{name}` is no protection; there are each, {}", known.join(", "));
         return ExitCode::FAILURE;
     }
@@ -191,8 +197,12 @@ fn attack_the_harness(name: &str, plan: &Plan, first: u64, args: &Args) -> ExitC
         for _ in 0..args.jobs {
             scope.spawn(|| {
                 while let Some((name, protection)) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    // Nobody falls ill in the others.
-                    let story = if *name == "breaker" { Kind::Healing } else { plan.story };
+                    let story = match *name {
+                        // No member becomes unhealthy in the default story.
+                        "breaker" => Kind::Healing,
+                        _ if OF_ROLLOUTS.iter().any(|(known, _)| known == name) => Kind::GroundTruth,
+                        _ => plan.story,
+                    };
                     if !is_noticed(name, &Plan { without: protection, story, ..*plan }, first, args.runs) {
                         unnoticed.fetch_add(1, Ordering::Relaxed);
                     }

@@ -24,6 +24,7 @@ use crate::judge::{self, Group};
 use crate::operator::Operator;
 use crate::panics;
 use crate::register::{self, Register};
+use crate::truth;
 
 /// What a run is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +35,8 @@ pub enum Kind {
     Rollouts,
     /// One group, whose members fall ill.
     Healing,
+    /// One group, checked against a provider that knows which members really serve.
+    GroundTruth,
 }
 
 /// How a run is made.
@@ -115,6 +118,7 @@ pub fn run(seed: u64, plan: &Plan) -> Run {
         Kind::Everything => runtime.block_on(story.run()),
         Kind::Rollouts => runtime.block_on(story.roll()),
         Kind::Healing => runtime.block_on(story.heal()),
+        Kind::GroundTruth => runtime.block_on(story.check_ground_truth()),
     }));
     let mut run = ended.unwrap_or_else(|_| Run { seed, ..Run::default() });
     runtime.shutdown_background();
@@ -184,8 +188,12 @@ impl Story {
     }
 
     pub(crate) fn tell(&self, what: impl std::fmt::Display) {
+        self.tell_at(Instant::now(), what);
+    }
+
+    pub(crate) fn tell_at(&self, at: Instant, what: impl std::fmt::Display) {
         if self.plan.loud {
-            self.say(Instant::now(), &what);
+            self.say(at, &what);
         }
     }
 
@@ -202,8 +210,12 @@ impl Story {
 
     /// The managers, and the first entry of their log.
     pub(crate) async fn found(&mut self) -> Cluster {
+        self.found_with(None).await
+    }
+
+    pub(crate) async fn found_with(&mut self, ground_truth: Option<truth::Plugins>) -> Cluster {
         self.began = Some(Instant::now());
-        let mut cluster = Cluster::of(self.plan.managers, self.plan.dies_at).await;
+        let mut cluster = Cluster::of(self.plan.managers, self.plan.dies_at, ground_truth).await;
         let found = Change::Bootstrap {
             cluster: ClusterId::new(CLUSTER),
             lineage: 1,
@@ -356,8 +368,16 @@ impl Story {
         self.propose(cluster, Change::Object { key: ObjectKey::group(group), verb: Verb::Release }).await;
     }
 
-    /// Proposes until it is answered, always under one request id. The dead come back meanwhile.
+    /// Submits a change that must be accepted.
     pub(crate) async fn propose(&mut self, cluster: &mut Cluster, change: Change) {
+        if let Some(Answer::Refused(refusal)) = self.submit(cluster, change).await {
+            // An operator's settlement may come too late, and then changes nothing.
+            assert!(matches!(refusal, Refusal::NotInDoubt { .. }), "{refusal:?}");
+        }
+    }
+
+    /// Proposes a change under one request id until it is answered. Killed managers are restarted if that takes long.
+    pub(crate) async fn submit(&mut self, cluster: &mut Cluster, change: Change) -> Option<Answer> {
         let command =
             Command { id: RequestId(raft::unique()), by: Actor("sim".into()), at: cluster.now(), change };
         let began = Instant::now();
@@ -365,15 +385,12 @@ impl Story {
             if let Some(replica) = cluster.leader().and_then(|leader| cluster.replica(leader)).cloned() {
                 let asked = tokio::time::timeout(Duration::from_secs(2), replica.propose(&command, None));
                 if let Ok(Ok(answer)) = asked.await {
-                    // An operator's word may come too late, and then changes nothing.
-                    let late = matches!(&answer, Answer::Refused(Refusal::NotInDoubt { .. }));
-                    assert!(late || !matches!(answer, Answer::Refused(_)), "{answer:?}");
-                    return;
+                    return Some(answer);
                 }
             }
             if began.elapsed() > Duration::from_secs(120) {
                 self.violations.push("nobody could agree on anything for two minutes".into());
-                return;
+                return None;
             }
             if began.elapsed() > Duration::from_secs(20) {
                 // Whoever keeps a majority from agreeing is mended first.

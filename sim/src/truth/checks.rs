@@ -1,0 +1,61 @@
+//! The guarantees that are checked against the ground truth, at every call to the provider.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use model::{InstanceId, Slot};
+use tokio::time::Instant;
+
+use super::limits::{GRACE, Limits};
+use super::provider::{Instance, Provider};
+
+/// How long the managers may take to notice that a new member serves.
+const READINESS_GRACE: Duration = Duration::from_secs(10);
+
+impl Provider {
+    /// Called when the managers first try to destroy an instance. That must not take the serving members below
+    /// `size − MaxUnavailable`.
+    pub(super) fn check_availability(&mut self, id: &InstanceId) {
+        let Some(at) = self.instances.iter().position(|it| it.id == *id && !it.is_doomed) else { return };
+        self.instances[at].is_doomed = true;
+        let victim = &self.instances[at];
+        let others = self.instances.iter().filter(|it| !it.is_doomed && self.serves(it, GRACE));
+        let serving: BTreeSet<&Slot> = others.map(|it| &it.slot).collect();
+        let (left, floor) = (serving.len(), self.limits.floor());
+        let is_loss = self.serves(victim, Duration::ZERO) && victim.booted_at.elapsed() > READINESS_GRACE;
+        if is_loss && !serving.contains(&victim.slot) && left < floor {
+            self.violate(format!("destroying {id} leaves {left} serving members where {floor} must serve"));
+        }
+    }
+
+    /// Called after an instance was created. An unproven version has no more members than the canary count plus the surge.
+    pub(super) fn check_unproven(&mut self, version: usize) {
+        let Limits { updating, trusted, .. } = &self.limits;
+        let bake = Duration::from_millis(updating.canary.map_or(0, |it| it.bake.0));
+        let has_baked = |it: &Instance| {
+            it.version == version && it.service(Instant::now()).is_some_and(|(from, to)| to - from >= bake)
+        };
+        let is_automatic = updating.canary.is_none_or(|it| !it.manual);
+        if trusted.contains(&version) || is_automatic && self.instances.iter().any(has_baked) {
+            return;
+        }
+        let canaries = updating.canary.map_or(0, |it| it.count as usize);
+        let most = (canaries + updating.disruption(self.limits.allocation()).surge).max(1);
+        let count = self.existing().filter(|it| it.version == version && !it.is_doomed).count();
+        if count > most {
+            self.violate(format!(
+                "the unproven version {version} has {count} members where {most} are allowed"
+            ));
+        }
+    }
+
+    /// Called after a disk was deleted. The operator must have removed its slot.
+    pub(super) fn check_disk_removal(&mut self, slot: &Slot) {
+        let limits = &mut self.limits;
+        match slot {
+            Slot::Logical(_) if limits.removed.contains(slot) => {}
+            Slot::Ordinal(_) if limits.removals_left > 0 => limits.removals_left -= 1,
+            _ => self.violate(format!("the disk of slot {slot} was deleted while the slot exists")),
+        }
+    }
+}
