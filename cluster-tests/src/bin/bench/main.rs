@@ -14,9 +14,12 @@ use spi::{Call, Instances};
 
 mod growth;
 mod health;
+mod linear;
 mod load;
 mod machines;
+mod retry;
 mod rollout;
+mod soak;
 mod socket;
 mod steady;
 mod table;
@@ -76,8 +79,15 @@ async fn main() {
     if wants("growth") || wants("replacing") {
         rows.push(rollout::large().await);
     }
+    if wants("linear") {
+        rows.extend(linear::run().await);
+    }
     if wants("steady") {
         rows.push(steady::run().await);
+    }
+    // The soak takes an hour, so it runs only when it is named.
+    if !all && wants("soak") {
+        rows.push(soak::run().await);
     }
     if wants("socket") {
         rows.extend(socket::run().await);
