@@ -18,16 +18,20 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 /// Seeds that noticed what few notice, when these were last tried. They run first; one that is out of date costs a run.
-const NOTICED_BY: [(&str, u64); 9] = [
-    ("vote-sync", 529),
-    ("admission", 524),
-    ("lease", 542),
-    ("late-tags", 621),
-    ("late-evidence", 541),
-    ("instance-ref", 537),
-    ("own-tags-first", 515),
-    ("went-back", 529),
-    ("no-restore", 508),
+const NOTICED_BY: [(&str, u64); 13] = [
+    ("barrier+admission", 626),
+    ("admission", 548),
+    ("lease", 507),
+    ("late-tags", 525),
+    ("late-evidence", 524),
+    ("returned", 531),
+    ("settling", 507),
+    ("refused-drain", 513),
+    ("own-tags-first", 530),
+    ("no-restore", 535),
+    ("listed-running", 513),
+    ("vanished-fails", 511),
+    ("stop-first", 519),
 ];
 
 /// A whole cluster in simulated time, attacked as a seed says
