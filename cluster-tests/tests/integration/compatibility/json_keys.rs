@@ -73,6 +73,10 @@ async fn unexpected_instance(deployment: &Deployment, json: &mut Recorder) {
     let reports =
         |name: &str, text: &str| json.cli.json(&format!("group describe {name}")).to_string().contains(text);
     until("the instance is reported", async || reports("odd", "UnknownIntent").then_some(())).await;
+    // The condition can appear one listing before the stray.
+    let has_strays =
+        || json.cli.json("group describe odd")["strays"].as_array().is_some_and(|it| !it.is_empty());
+    until("the instance is a stray", async || has_strays().then_some(())).await;
     until("the group waits", async || reports("stuck", "not accepted").then_some(())).await;
 }
 
