@@ -19,6 +19,7 @@ mod plugin_trouble;
 mod providers;
 mod recovery;
 mod rollouts;
+mod scaling;
 mod sealing;
 mod self_managing;
 mod source;

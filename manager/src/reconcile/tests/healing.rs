@@ -6,7 +6,7 @@ use model::command::{MemberOrder, Order};
 use model::event::Kind;
 use model::plan::Wait;
 use model::rollout::Phase;
-use model::spec::{Canary, OnFailure};
+use model::spec::{Amount, Canary, OnFailure};
 use model::{Answer, Change, GroupSpec, GroupState, Health, InstanceRef, Refusal, Revision};
 
 use super::*;
@@ -151,6 +151,19 @@ async fn when_many_are_ill_at_once_nobody_is_replaced_and_everybody_is_told() {
     manager.until_ready("web").await;
     assert_eq!(told(&manager, Kind::BreakerClosed), 1);
     assert_eq!(living(&world).len(), 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn max_unhealthy_of_100_percent_lets_healing_replace_every_member() {
+    let (world, manager) = impatient(4).await;
+    let mut spec = impatient_spec(4);
+    spec.healing.max_unhealthy = Some(Amount::Percent(100));
+    manager.commit(spec).await;
+    let before = living(&world);
+    before.iter().for_each(|it| world.is(it, Health::Unhealthy));
+    pass(300).await;
+    assert!(living(&world).is_disjoint(&before), "{:?}", waits(&manager));
+    assert_eq!(told(&manager, Kind::BreakerOpened), 0);
 }
 
 #[tokio::test(start_paused = true)]

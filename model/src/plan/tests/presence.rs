@@ -370,6 +370,18 @@ fn a_listing_that_began_during_an_attempt_does_not_settle_it() {
 }
 
 #[test]
+fn a_member_that_is_listed_as_failed_during_its_restart_has_not_failed() {
+    let mut story = Story::of(2).settles();
+    let (status, message) = (RunStatus::Failed, String::new());
+    let state = InstanceState { status, ended: true, exit_code: Some(137), since: None, message };
+    story.states.insert("i001".into(), state);
+    story.look();
+    assert_eq!(story.plan().failed.len(), 1);
+    story.observed.restarting = Some("i001".into());
+    assert!(story.plan().failed.is_empty());
+}
+
+#[test]
 fn a_member_that_does_not_run_is_not_ready_whatever_its_flavor_says() {
     for status in [RunStatus::Stopped, RunStatus::Paused, RunStatus::Failed] {
         let mut story = Story::of(2).settles();
