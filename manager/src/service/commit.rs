@@ -12,6 +12,9 @@ use super::Service;
 use crate::telemetry;
 use crate::world::{Rejection, World};
 
+/// Each validation under way takes a connection to its plugins, and thousands at a time cost more than linear processor time.
+const MAX_CONCURRENT_VALIDATIONS: usize = 128;
+
 impl Service {
     /// Validates the specs with their plugins: for each, why it waits for a missing plugin, if that is
     /// allowed. All objections are reported together.
@@ -20,7 +23,10 @@ impl Service {
         specs: &[&GroupSpec],
         allow_missing: bool,
     ) -> Result<Vec<Option<String>>, Error> {
-        let asked = join_all(specs.iter().map(|spec| self.world.validate(spec))).await;
+        let mut asked = Vec::with_capacity(specs.len());
+        for batch in specs.chunks(MAX_CONCURRENT_VALIDATIONS) {
+            asked.extend(join_all(batch.iter().map(|spec| self.world.validate(spec))).await);
+        }
         Self::verdict_of_plugins(specs, asked, allow_missing)
     }
 
