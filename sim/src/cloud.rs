@@ -30,6 +30,8 @@ pub(crate) struct Instance {
     pub(crate) tags: Tags,
     /// Where in the log the intent stands that made it.
     pub(crate) claim: IntentId,
+    /// It was created from the stable template during a rollout, so the rollout still has to replace it.
+    pub(crate) is_interim: bool,
     pub(crate) born: Instant,
     pub(crate) gone: Option<Instant>,
     /// From when its flavor calls it healthy.
@@ -184,6 +186,7 @@ impl Cloud {
             at: at.clone(),
             tags: work.tags.clone(),
             claim: work.intent.id,
+            is_interim: work.known.template != work.spec.template,
             born: Instant::now(),
             healthy_from: Instant::now() + Duration::from_millis(boots),
             gone: None,

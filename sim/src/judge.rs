@@ -207,7 +207,7 @@ fn of_group(cloud: &Cloud, state: &State, group: &Group) -> Vec<String> {
     }
     let destroyed = cloud.instances.iter().filter(ours).filter(|it| it.ended_by.is_some()).count();
     // One that came back may take its slot again from one that was never ready.
-    let may_go = |it: &&Instance| is_given_up(cloud, it) || was_hidden(cloud, it);
+    let may_go = |it: &&Instance| is_given_up(cloud, it) || was_hidden(cloud, it) || it.is_interim;
     let surplus = cloud.instances.iter().filter(ours).filter(may_go).count();
     if destroyed > group.may_destroy as usize + surplus {
         violations.push(format!(
