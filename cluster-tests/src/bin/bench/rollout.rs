@@ -77,7 +77,7 @@ async fn thousand() -> Row {
         let text = updated(1000, &format!("v{}", turn + 1), 50);
         times.push(rolled(&cluster, &text, 1000).await.as_secs_f64());
     }
-    row("rolling update of 1,000 members, surge 50", "≤ 15 s", format!("{:.2} s", median(&mut times)))
+    row("rolling update of 1,000 members, surge 50", "≤ 3 s", format!("{:.2} s", median(&mut times)))
 }
 
 /// What ten times as many members cost.

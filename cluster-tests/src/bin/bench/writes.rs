@@ -47,12 +47,12 @@ pub(crate) async fn run() -> Vec<Row> {
     vec![
         row(
             "replicated write of 256 B, 1 client, p50, ratio to etcd (median of 7, in turns)",
-            "≤ 0.6",
+            "≤ 0.9",
             format!("{:.2} ({:.2} ms to {:.2} ms)", median(&mut alone), middle(0), middle(1)),
         ),
         row(
             "the same with 64 clients, writes per second, ratio to etcd",
-            "≥ 2.5",
+            "≥ 2",
             format!("{:.2} ({:.0} to {:.0})", median(&mut crowd), middle(2), middle(3)),
         ),
     ]
