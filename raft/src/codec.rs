@@ -5,6 +5,7 @@ mod access;
 mod answer;
 mod care;
 mod command;
+mod group;
 mod report;
 mod roster;
 mod spec;
@@ -22,10 +23,10 @@ use crate::proto as pb;
 use crate::types::{Encoded, Entry, LogId, Membership, StoredMembership, Vote};
 
 pub(crate) use command::{decode_command, encode_command, from_manager, manager};
+pub(crate) use group::encode_group;
 pub(crate) use roster::message;
 pub(crate) use state::{
-    decode_events, decode_state, encode_group, encode_snapshot, encode_state, guess_of_state, write_events,
-    write_state,
+    decode_events, decode_state, encode_snapshot, encode_state, guess_of_state, write_events, write_state,
 };
 
 /// The newest version of the written forms that this program reads.

@@ -188,7 +188,7 @@ mod tests {
                     let mut written = Vec::new();
                     member(&mut written, 10, &slot, &it);
                     let group = pb::Group {
-                        roster: vec![super::super::state::member(&slot, &it)],
+                        roster: vec![super::super::group::member(&slot, &it)],
                         ..Default::default()
                     };
                     assert_eq!(written, group.encode_to_vec(), "{slot} {it:?}");
