@@ -96,12 +96,17 @@ impl Healing {
         self.boot_deadline.unwrap_or(BOOTS_WITHIN)
     }
 
-    /// How long a member may be of no use.
+    /// How long a member may be unhealthy: `UnhealthyFor` or its default.
     pub fn patience(&self) -> Millis {
         self.unhealthy_for.unwrap_or(UNHEALTHY_FOR)
     }
 
-    /// Whether members of such a group are replaced when they stay of no use.
+    /// How long a flapping member must stay healthy until its failures are forgotten.
+    pub fn flap_memory(&self) -> Millis {
+        self.patience().max(crate::limits::MIN_FLAP_MEMORY)
+    }
+
+    /// Whether members of such a group are replaced when they stay unhealthy.
     pub fn replaces(&self, allocation: &Allocation) -> bool {
         self.replace.unwrap_or(matches!(allocation, Allocation::Size(_)))
     }

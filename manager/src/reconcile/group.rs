@@ -11,7 +11,7 @@ use std::time::Duration;
 use model::answer::Admission;
 use model::failpoints::{Protection, is_left_out};
 use model::intent::{Reason, Task};
-use model::limits::{HEALTH_EVERY, LARGEST_BATCH, MIN_FLAP_MEMORY};
+use model::limits::{HEALTH_EVERY, LARGEST_BATCH};
 use model::observed::{HealthSample, Observed, Scope, View};
 use model::plan::Wait;
 use model::remediation::Asked;
@@ -278,10 +278,12 @@ impl<W: World> Reconciler<W> {
         for (plugin, view) in &mut self.observed.views {
             view.follow(plugin, &group.roster);
         }
-        // No samples are kept of healthy members at rest, so that a large group costs little, and none of members
-        // of unknown health, so that they are checked again in turn.
+        let Observed { unchecked, health, .. } = &mut self.observed;
+        unchecked.retain(|it| !health.contains_key(it));
+        // Samples of ready members are dropped, so that a large group costs little. A member of an abandoned template keeps the
+        // answer `Unknown`, because a rollout must not rely on that member.
         let made = self.unreported();
-        let flap_memory = group.spec.healing.patience().max(MIN_FLAP_MEMORY);
+        let flap_memory = group.spec.healing.flap_memory();
         let worth_keeping = |id: &InstanceRef, sample: &HealthSample| {
             group.occupied(id).map_or_else(
                 || made.contains(&id.id),
@@ -293,6 +295,7 @@ impl<W: World> Reconciler<W> {
                         || sample.has_recent_failures(flap_memory, now)
                         || is_watched(group, it)
                         || it.template != group.target && is_recent()
+                        || sample.health == Health::Unknown && !group.creates_from(it.template)
                 },
             )
         };

@@ -67,19 +67,21 @@ impl<'a> Planner<'a> {
             let (template, left) =
                 if for_trial > 0 { (self.group.target, &mut for_trial) } else { (usual, &mut unreserved) };
             *left -= 1;
-            if !self.can_provision(template) {
-                if template == usual {
-                    break;
-                }
-                self.awaiting_trial += 1;
-            } else if !self.is_backing_off_from(&slot, template) {
-                if !self.rate_allows() || !self.ceiling_allows() {
-                    break;
-                }
-                (self.rate, self.ceiling) = (self.rate - 1, self.ceiling - 1);
-                let creation = self.creation(&slot, template);
-                self.plan.actions.push(Action::Provision { slot, creation });
+            let can_provision = self.can_provision(template);
+            if !can_provision && template == usual {
+                break;
             }
+            if !can_provision || self.is_backing_off_from(&slot, template) {
+                // The slot keeps its place in the trial, so that the rollout does not empty another slot for it.
+                self.awaiting_trial += usize::from(template != usual);
+                continue;
+            }
+            if !self.rate_allows() || !self.ceiling_allows() {
+                break;
+            }
+            (self.rate, self.ceiling) = (self.rate - 1, self.ceiling - 1);
+            let creation = self.creation(&slot, template);
+            self.plan.actions.push(Action::Provision { slot, creation });
         }
     }
 
@@ -103,7 +105,9 @@ impl<'a> Planner<'a> {
         unnamed.sort_by_key(|it| {
             (self.stays(it.instance), self.observed.leader_on.as_ref() == Some(it.instance))
         });
-        let costs: Vec<usize> = unnamed.iter().map(|it| usize::from(serves(it))).collect();
+        let cost =
+            |it: &RunningMember<'_>| usize::from(self.may_serve(it) && !self.is_going_away(it.instance));
+        let costs: Vec<usize> = unnamed.iter().map(cost).collect();
         for (member, cost) in unnamed.iter().zip(costs) {
             if cost > spare {
                 self.plan.waits.push(Wait::Removal { slot: member.slot.clone() });

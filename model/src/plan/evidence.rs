@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::ids::{InstanceId, InstanceRef, PluginName};
+use crate::ids::{InstanceId, InstanceRef, OF_CHOICE, PluginName};
 use crate::limits::{LISTINGS_LAG, LONGEST_CALL, MANY, MOST_LOST, TAGS_OUT};
 use crate::observed::{Absence, FirstLook, Observed, Seen, View};
 use crate::plugin::PluginClass;
@@ -31,10 +31,15 @@ pub fn see(observed: &mut Observed, plugin: &PluginName, view: Arc<View>, group:
     if !view.is_complete() {
         observed.missing.retain(|it, _| it.plugin != *plugin || view.zone_trouble(&it.id).is_none());
     }
-    let is_back = |zone: &PluginName| !view.unreachable.contains_key(zone);
-    if observed.views.get(plugin).is_some_and(|before| before.unreachable.keys().any(is_back)) {
+    let zones_before = observed.views.get(plugin).into_iter().flat_map(|before| before.unreachable.keys());
+    for zone in zones_before.filter(|zone| !view.unreachable.contains_key(*zone)) {
         observed.outage_ended_at = view.taken_at;
+        let prefix = format!("{zone}{OF_CHOICE}");
+        let members = group.roster.with_id_prefix(prefix.clone()).filter_map(|slot| group.roster.get(slot));
+        let instances = members.flat_map(|it| it.instances()).map(|it| &it.instance);
+        observed.unchecked.extend(instances.filter(|it| it.id.as_str().starts_with(&prefix)).cloned());
     }
+    observed.unchecked.retain(|it| group.roster.slot_of(it).is_some());
     let last_seen = observed.views.get(plugin).map_or(view.taken_at, |before| before.taken_at);
     let before = observed.views.get(plugin).zip(observed.seen_with.insert(plugin.clone(), group.changed));
     let before = before.filter(|(view, _)| view.guarantees.listings_lag() > Millis(0));

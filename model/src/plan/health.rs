@@ -199,7 +199,9 @@ impl Planner<'_> {
 
     /// Whether the member's repeated failures add up to `UnhealthyFor`. For a canary or a monitored member, three are enough.
     pub(super) fn is_flapping(&self, member: &RunningMember<'_>) -> bool {
-        let Some(flaps) = self.sample_of(member).map(|it| it.flaps) else { return false };
+        let memory = self.group.spec.healing.flap_memory();
+        let recent = self.sample_of(member).filter(|it| it.has_recent_failures(memory, self.now));
+        let Some(flaps) = recent.map(|it| it.flaps) else { return false };
         let is_observed = || member.template == self.group.target && self.group.observes_new_members();
         flaps.episodes >= 2 && flaps.unhealthy_time >= self.group.spec.healing.patience()
             || flaps.episodes >= 3 && is_observed()

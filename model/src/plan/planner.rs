@@ -30,7 +30,7 @@ pub(super) struct RunningMember<'a> {
     pub(super) incoming: bool,
     /// Its slot has a health sample, an absence or a mark. Few slots do, and the planner skips those lookups for the others.
     pub(super) noted: bool,
-    /// Its zone cannot be listed. It does not count as serving, and is neither checked nor destroyed.
+    /// Its zone cannot be listed, or it has not been checked since. It does not count as serving, and is not destroyed.
     pub(super) unreachable: bool,
 }
 
@@ -86,7 +86,7 @@ pub(super) struct Planner<'a> {
     pub(super) replacing: usize,
     /// How many of those have an instance that is still being created.
     pub(super) creating: usize,
-    /// How many empty slots have a place in the trial of the target, and wait for a listing.
+    /// How many empty slots have a place in the trial of the target, and wait for a listing or a retry.
     pub(super) awaiting_trial: usize,
     /// How many of those are reserved for instances about which a newer listing has to decide.
     pub(super) undecided: usize,
@@ -226,6 +226,16 @@ impl<'a> Planner<'a> {
     /// Whether the member is ready, and no later observation casts doubt on that.
     pub(super) fn serves(&self, member: &RunningMember<'_>) -> bool {
         member.is_ready() && !member.unreachable && !self.is_unhealthy(member)
+    }
+
+    /// Whether destroying the member may reduce availability: it serves, or its latest answer shows that it is recovering.
+    pub(super) fn may_serve(&self, member: &RunningMember<'_>) -> bool {
+        member.health.is_settled() && !member.unreachable && !self.is_unhealthy(member)
+    }
+
+    /// Whether the flavor's latest answer about the member is `Unknown`.
+    pub(super) fn is_silent(&self, member: &RunningMember<'_>) -> bool {
+        self.sample_of(member).is_some_and(|it| it.health == Health::Unknown)
     }
 
     /// Plans again at `at` at the latest.

@@ -8,7 +8,7 @@ use crate::awake::{Awake, AwakeSlot};
 use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{InstanceRef, IntentId, PluginName, Revision, Slot};
 use crate::intent::Task;
-use crate::limits::MANY_GONE;
+use crate::limits::{HEALTH_EVERY, MANY_GONE};
 use crate::observed::View;
 use crate::spec::Healing;
 use crate::state::{Incarnation, Lifecycle, Verdict};
@@ -63,7 +63,9 @@ impl<'a> Planner<'a> {
                     *doubtful.entry(self.plugin_of(occupied.template)).or_default() += 1;
                     continue;
                 }
-                let unreachable = noted && self.observed.zone_trouble(&occupied.instance).is_some();
+                let unreachable = noted
+                    && (self.observed.zone_trouble(&occupied.instance).is_some()
+                        || self.check_after_outage(slot, &occupied.instance));
                 self.running.push(RunningMember {
                     incoming,
                     noted,
@@ -85,6 +87,18 @@ impl<'a> Planner<'a> {
         self.running = running;
         self.take_verdicts();
         self.report_troubles();
+    }
+
+    /// Whether the member's zone is back and its health has not been checked since. If so, a check is requested.
+    fn check_after_outage(&mut self, slot: &Slot, instance: &InstanceRef) -> bool {
+        if !self.observed.unchecked.contains(instance) || self.observed.health.contains_key(instance) {
+            return false;
+        }
+        self.wake(self.now + HEALTH_EVERY);
+        self.plan.ask.push((slot.clone(), instance.clone()));
+        let message = "it has not been checked since the outage of its zone".to_owned();
+        self.plan.waits.push(Wait::Health { slot: slot.clone(), instance: instance.id.clone(), message });
+        true
     }
 
     /// Adds a wait for each unreachable plugin, and for each unreachable zone that has members of this group.

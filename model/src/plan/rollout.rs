@@ -1,5 +1,6 @@
 //! Replaces outdated members within the limits of `Updating`.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::planner::{Planner, RunningMember};
@@ -37,6 +38,8 @@ pub(super) struct Census<'a> {
     at_risk: usize,
     /// How many slots have no serving member.
     unavailable: usize,
+    /// How many of the other slots rely on an outdated member whose health is unknown.
+    silent: usize,
     /// Whether every bake and monitor period has ended with evidence.
     pub(super) is_confirmed: bool,
 }
@@ -164,6 +167,8 @@ impl<'a> Planner<'a> {
         let mut old: Vec<&Slot> = outdated.iter().filter(|it| self.serves(it)).map(|it| it.slot).collect();
         old.dedup();
         old.retain(|it| passed_slots.binary_search(it).is_err());
+        let relies_on = |it: &&RunningMember<'_>| old.binary_search(&it.slot).is_ok() && self.serves(it);
+        let silent = outdated.iter().filter(relies_on).filter(|it| self.is_silent(it)).count();
         let leaving =
             self.group.care.marks.keys().chain(&self.observed.restarting).filter(|it| self.is_going_away(it));
         let leaving: BTreeSet<&Slot> = leaving.filter_map(|it| self.group.roster.slot_of(it)).collect();
@@ -193,6 +198,7 @@ impl<'a> Planner<'a> {
             unproven,
             at_risk: unproven + self.coming(),
             unavailable: self.group.desired().saturating_sub(serving),
+            silent,
             is_confirmed: self.observe_new_members(),
         }
     }
@@ -276,7 +282,9 @@ impl<'a> Planner<'a> {
         let going: BTreeSet<Slot> = self.plan.actions.iter().filter_map(Action::destroys_in).collect();
         for failed in census.failed.iter().filter(|it| is_active && it.incoming && !going.contains(it.slot)) {
             // A successor that has recovered takes its slot over after all.
-            if !failed.is_ready() && self.sample_of(failed).is_none_or(|it| it.health != Health::Healthy) {
+            let is_recovering = self.not_running(failed).is_none()
+                && self.sample_of(failed).is_some_and(|it| it.health == Health::Healthy);
+            if !failed.is_ready() && !is_recovering {
                 self.destroy(failed, Reason::RollingUpdate);
             }
         }
@@ -348,6 +356,10 @@ impl<'a> Planner<'a> {
         room = self.begin_updates(&mut candidates, room);
         let mut surge_left = surge.saturating_sub(self.surge_in_use());
         let mut unavailable_left = unavailable.saturating_sub(census.unavailable);
+        let mut silent = census.silent;
+        // During a trial, a slot is emptied only if the target can refill it. The stable template would be replaced again.
+        let mut refills =
+            if self.group.is_on_trial() { self.trial_room_for_empty_slots() } else { usize::MAX };
         let may_surge = self.observed.bounds.level >= 2 && self.group.spec.allocation.logical_ids().is_none();
         candidates
             .retain(|it| !it.incoming && !self.is_being_replaced(it.slot) && !self.is_left_to_healing(it));
@@ -361,9 +373,14 @@ impl<'a> Planner<'a> {
                 self.must_stay(old.instance);
                 break;
             }
-            let cost = usize::from(self.serves(&old) && !self.is_to_be_drained(old.instance));
+            let cost = usize::from(self.may_serve(&old) && !self.is_to_be_drained(old.instance));
+            // Members of unknown health may not serve, so no other member is destroyed in reliance on them.
+            let is_silent = self.is_silent(&old) && self.serves(&old);
+            let spare = if is_silent { unavailable_left } else { unavailable_left.saturating_sub(silent) };
             let is_plugin_up = !self.observed.troubles.contains_key(self.plugin_of(target));
-            let may_stop_first = unavailable > 0 && cost <= unavailable_left && is_plugin_up;
+            let has_own_place = self.is_retried_in_place(old.slot);
+            let may_stop_first =
+                unavailable > 0 && cost <= spare && is_plugin_up && (has_own_place || refills > 0);
             let has_surge = may_surge && surge_left > 0;
             if has_surge && self.ceiling > 0 && !(may_stop_first && self.cannot_surge(&old, target)) {
                 if !self.rate_allows() || !self.can_replace(target) {
@@ -377,9 +394,13 @@ impl<'a> Planner<'a> {
                 }
                 self.destroy(&old, Reason::RollingUpdate);
                 (unavailable_left, room) = (unavailable_left - cost, room - 1);
+                silent = silent.saturating_sub(usize::from(is_silent));
             } else if has_surge && !self.ceiling_allows() {
                 break;
+            } else {
+                continue;
             }
+            refills = refills.saturating_sub(usize::from(!has_own_place));
         }
     }
 
@@ -452,8 +473,10 @@ impl<'a> Planner<'a> {
                 self.group.rollout.failures_of(it.slot),
                 // Replacing an unhealthy member costs no availability.
                 !self.is_unhealthy(it),
-                // Members of an abandoned rollout go before stable ones.
+                !self.is_silent(it),
+                // Members of abandoned rollouts go before stable ones. The latest of those rollouts has proven the least.
                 Some(it.template) == self.group.rollout.stable_template,
+                self.group.rollout.stable_template.map(|_| Reverse(it.template)),
                 it.slot,
             )
         });

@@ -44,14 +44,16 @@ impl Planner<'_> {
         if !self.is_trial_running() {
             return 0;
         }
-        // A step that failed in an occupied slot is about to be repeated there, and keeps its place.
-        let is_retried = |(slot, backoff): &(&Slot, &Backoff)| {
-            let is_alone = |it: &Member| it.occupied().is_some() && it.incoming.is_none();
-            backoff.template == self.group.target
-                && self.now <= backoff.until + HEALTH_EVERY
-                && self.group.roster.get(slot).is_some_and(is_alone)
-        };
-        self.trial_room().saturating_sub(self.observed.backoff.iter().filter(is_retried).count())
+        let retried = self.observed.backoff.keys().filter(|slot| self.is_retried_in_place(slot));
+        self.trial_room().saturating_sub(retried.count())
+    }
+
+    /// Whether a step of the trial failed in this occupied slot and is about to be repeated there. The slot keeps its place.
+    pub(super) fn is_retried_in_place(&self, slot: &Slot) -> bool {
+        let is_due = |it: &Backoff| it.template == self.group.target && self.now <= it.until + HEALTH_EVERY;
+        let is_alone = |it: &Member| it.occupied().is_some() && it.incoming.is_none();
+        self.observed.backoff.get(slot).is_some_and(is_due)
+            && self.group.roster.get(slot).is_some_and(is_alone)
     }
 
     /// How many empty slots wait for the end of the trial. When one commit changes the template and adds members, creating those

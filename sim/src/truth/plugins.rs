@@ -28,7 +28,7 @@ fn refused(message: &str) -> Outcome {
 
 impl Plugins {
     pub(super) fn provider(&self) -> MutexGuard<'_, Provider> {
-        self.0.lock().expect("nobody panics while holding the provider")
+        self.0.lock().expect("the lock is not poisoned")
     }
 
     fn provision(&self, work: &Work, slot: &Slot) -> Outcome {

@@ -81,3 +81,23 @@ fn thousands_of_groups_are_asked_in_turn_unless_they_say_how_often() {
         assert_eq!(story.plan().wake_at, Some(story.now + Millis::seconds(seconds)), "{groups}");
     }
 }
+
+#[test]
+fn a_member_that_flapped_is_ready_again_when_it_has_stayed_healthy() {
+    let mut story = Story::of(2).settles();
+    let (slot, since) = (Slot::Ordinal(1), story.now);
+    let instance = story.held_by(&slot).expect("it is held").instance.clone();
+    let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM);
+    story.apply(Change::Report(report.with_facts([Fact::Unhealthy {
+        slot,
+        instance: instance.clone(),
+        since,
+    }])));
+    let flaps = crate::observed::Flaps { unhealthy_time: Millis::seconds(3600), episodes: 2 };
+    let sample =
+        HealthSample { streak: 9, flaps, ..HealthSample::after(None, Health::Healthy, String::new(), since) };
+    story.observed.health.insert(instance, sample);
+    assert_eq!(story.plan().ready.len(), 0);
+    story.now = since + story.group().spec.healing.flap_memory();
+    assert_eq!(story.plan().ready.len(), 1);
+}

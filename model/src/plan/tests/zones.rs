@@ -3,6 +3,7 @@
 use super::*;
 use crate::limits::{CAPACITY_REFUSALS, PROGRESS_WITHIN};
 use crate::observed::Backoff;
+use crate::spec::Amount;
 use crate::status::{SlotState, status};
 
 /// Three members in the zones `a`, `b` and `c`, after `a` has become unreachable.
@@ -86,4 +87,27 @@ fn a_new_leader_destroys_nothing_before_its_first_listing() {
     story.observed = Observed { bounds, awaited_listing: Some(plugin.clone()), ..Observed::default() };
     let plan = story.plan();
     assert!(plan.actions.is_empty() && plan.waits.contains(&Wait::Listing { plugin }), "{plan:?}");
+}
+
+#[test]
+fn a_member_whose_zone_is_back_counts_only_after_a_health_check() {
+    let mut story = with_zone_a_down();
+    let updating = Updating {
+        max_surge: Some(Amount::Members(0)),
+        max_unavailable: Some(Amount::Members(1)),
+        ..Updating::default()
+    };
+    story.commit(GroupSpec { updating, ..spec("v2", Allocation::Size(3)) });
+    story.steps(5);
+    let hash = &story.group().template_of(Revision(1)).hash;
+    story.provider.push(("a::1".into(), tags_of(hash, Some(&Slot::Ordinal(0)), None), Health::Unhealthy));
+    story.unreachable.clear();
+    story.look();
+    assert_eq!(story.told(), ["destroy a::1: rolling_update"]);
+    story.observed.health.clear();
+    let plan = story.plan();
+    assert!(
+        plan.actions.is_empty() && plan.ask.iter().any(|(slot, _)| *slot == Slot::Ordinal(0)),
+        "{plan:?}"
+    );
 }

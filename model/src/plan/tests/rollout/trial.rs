@@ -1,6 +1,7 @@
 //! The stable template serves healing and scaling until the target is proven, and returning to it is a rollback.
 
 use super::*;
+use crate::report::Finding;
 
 fn manual_canary() -> Updating {
     Updating { canary: Some(Canary { count: 1, bake: Millis(0), manual: true }), ..Updating::default() }
@@ -108,4 +109,61 @@ fn a_new_member_whose_logical_id_is_removed_does_not_block_the_trial() {
     story.step();
     story.provider.retain(|(id, ..)| id.as_str() != "i001");
     story.wants("v2", ids(&["x", "y", "z"])).settles().is_as_declared();
+}
+
+fn stop_first(unavailable: u32, updating: Updating) -> Updating {
+    Updating { max_surge: members(0), max_unavailable: members(unavailable), ..updating }
+}
+
+fn refuse(story: &mut Story, slot: u32) {
+    let (since, template) = (story.now, story.group().target);
+    let (until, message) = (since + Millis::seconds(60), "no".to_owned());
+    let backoff = Backoff { since, failures: 1, capacity_refusals: 0, template, until, message };
+    story.observed.backoff.insert(Slot::Ordinal(slot), backoff);
+    story.look();
+}
+
+#[test]
+fn no_further_slot_is_emptied_while_a_step_of_the_trial_is_backing_off() {
+    let updating = stop_first(2, Updating::default());
+    for is_emptied in [false, true] {
+        let mut story = Story::new(updated("v1", 4, updating)).settles();
+        story.commit(updated("v2", 4, updating));
+        if is_emptied {
+            story.step();
+            assert_eq!(story.provider.len(), 3);
+        }
+        refuse(&mut story, 0);
+        assert!(story.told().is_empty(), "{is_emptied}: {:?}", story.told());
+    }
+}
+
+#[test]
+fn a_rollout_does_not_rely_on_old_members_of_unknown_health() {
+    let updating = Updating { max_surge: members(1), max_unavailable: members(1), ..Updating::default() };
+    let mut story = Story::new(updated("v1", 4, updating)).settles();
+    story.commit(updated("v2", 4, updating));
+    let proven = Fact::Rollout { to: story.group().target, finding: Finding::TemplateProven };
+    let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM);
+    story.apply(Change::Report(report.with_facts([proven])));
+    story.look();
+    assert_eq!(story.told(), ["replace slot 0", "destroy i002: rolling_update"]);
+    story.provider[3].2 = Health::Unknown;
+    story.look();
+    assert_eq!(story.told(), ["replace slot 3"]);
+}
+
+#[test]
+fn a_failed_successor_that_does_not_run_is_destroyed_whatever_its_flavor_answers() {
+    let mut story = Story::of(2).settles().wants("v2", Allocation::Size(2));
+    let (status, message) = (crate::RunStatus::Failed, String::new());
+    story.states.insert(
+        "i003".into(),
+        InstanceState { status, ended: true, exit_code: Some(1), since: None, message },
+    );
+    story.steps(HEALTHY_WITHIN.0 as usize / 1000 + 5);
+    assert!(matches!(story.group().phase, Phase::Paused { .. }), "{:?}", story.group().phase);
+    story.steers(Steer::Resume);
+    story.look();
+    assert_eq!(story.told(), ["destroy i003: rolling_update"]);
 }
