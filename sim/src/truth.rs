@@ -164,10 +164,6 @@ impl Scenario {
                 self.revert(&group).await;
                 is_reverted = true;
             } else if is_stopped {
-                if has_failed {
-                    // A resumed rollout judges an unhealthy member again, so the operator lets healing replace it first.
-                    self.pass(Duration::from_secs(60)).await;
-                }
                 self.steer(Steer::Resume, "a resume").await;
             } else if needs_promotion && !is_reverted {
                 self.promote().await;

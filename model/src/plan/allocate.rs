@@ -93,7 +93,8 @@ impl<'a> Planner<'a> {
         }
         let serves = |it: &RunningMember<'_>| self.serves(it) && !self.is_going_away(it.instance);
         let counts = |it: &&RunningMember<'_>| {
-            serves(it) && (it.template != self.group.target || self.passes_gate(it))
+            serves(it)
+                && if it.template == self.group.target { self.passes_gate(it) } else { !self.is_silent(it) }
         };
         let serving = self.resting
             + self.running.iter().filter(counts).count()
@@ -148,7 +149,10 @@ impl<'a> Planner<'a> {
         }
         let preferred = self.group.fill_template();
         let value = |member: &RunningMember<'a>| {
-            let health = self.running_in(member.slot).map(|it| (!self.is_unhealthy(it), it.is_ready())).max();
+            let health = self
+                .running_in(member.slot)
+                .map(|it| (!self.is_unhealthy(it), it.is_ready(), !self.is_silent(it)))
+                .max();
             (
                 self.stays(member.instance),
                 self.observed.leader_on.as_ref() == Some(member.instance),

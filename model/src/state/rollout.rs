@@ -2,12 +2,13 @@
 
 use super::context::Context;
 use super::group::{GroupState, Lifecycle};
-use super::slot::{Member, Verdict};
+use super::slot::{Member, Occupied, Verdict};
 use crate::command::Steer;
 use crate::event::{Kind, Sentence};
 use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{Generation, GroupId, InstanceRef, IntentId, Revision, Slot};
 use crate::intent::{Intent, Task};
+use crate::remediation::Asked;
 use crate::report::Finding;
 use crate::rollout::{Cause, NoSteer, Phase, Rollout};
 use crate::spec::{GroupSpec, OnFailure};
@@ -114,7 +115,11 @@ impl GroupState {
             }
             (Steer::Pause, _) => Err(NoSteer::NotGoingOn),
             (Steer::Resume, Phase::Paused { .. } | Phase::Failed { .. }) => {
+                let failed = self.rollout.failed.clone();
                 self.resume(context, id);
+                if context.level >= 3 && !self.rollout.back {
+                    failed.into_iter().for_each(|(slot, generation)| self.retry(slot, generation));
+                }
                 Ok(())
             }
             (Steer::Resume, Phase::Running { .. } | Phase::Baking { .. } | Phase::RollingBack { .. }) => {
@@ -179,6 +184,20 @@ impl GroupState {
         self.enter(context, phase, None);
         self.forgive();
         context.emit(Some(id), Kind::RolloutResumed, format!("to the template of revision {to}"));
+    }
+
+    /// Orders the replacement of a failed member that holds its slot and is still unhealthy. Otherwise the member would stop the
+    /// rollout again, and an open circuit breaker may keep healing from replacing it.
+    fn retry(&mut self, slot: Slot, generation: Generation) {
+        let holder = self.roster.get(&slot).and_then(Member::occupied);
+        let is_unhealthy =
+            |it: &&Occupied| it.generation == generation && matches!(it.health, Verdict::Unhealthy { .. });
+        let Some(instance) = holder.filter(is_unhealthy).map(|it| it.instance.clone()) else { return };
+        let mark = self.care.mark(&instance);
+        if !mark.protected && !mark.is_left_alone() && mark.asked.is_none() && mark.updated.is_none() {
+            self.care.update(&instance, |it| it.asked = Some(Asked::Replace));
+            self.rollout.forgiven.insert((slot, generation));
+        }
     }
 
     /// A member is ready at the target's template for the first time.

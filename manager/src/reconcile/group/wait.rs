@@ -121,9 +121,10 @@ impl<W: World> Reconciler<W> {
         }
     }
 
-    /// Whether it is known already that this member is well, and nobody wants to know it better.
+    /// Whether the answer only confirms that a member is healthy, and no plan waits for it.
     fn is_no_news(&self, group: &GroupState, instance: &InstanceRef, verdict: &Verdict) -> bool {
         verdict.health == Health::Healthy
+            && !self.observed.unchecked.contains(instance)
             && verdict.leads == (self.observed.leading_member.as_ref() == Some(instance))
             && !self.observed.health.contains_key(instance)
             && group

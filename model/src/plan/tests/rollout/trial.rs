@@ -167,3 +167,36 @@ fn a_failed_successor_that_does_not_run_is_destroyed_whatever_its_flavor_answers
     story.look();
     assert_eq!(story.told(), ["destroy i003: rolling_update"]);
 }
+
+#[test]
+fn a_logical_id_is_not_removed_in_reliance_on_old_members_of_unknown_health() {
+    let mut story = Story::new(spec("v1", ids(&["a", "b", "c"]))).settles().wants("v2", ids(&["a", "b"]));
+    story.look();
+    let removes = |story: &Story| story.told().contains(&"destroy i003: terminate".to_owned());
+    assert!(removes(&story));
+    story.provider[..2].iter_mut().for_each(|it| it.2 = Health::Unknown);
+    story.look();
+    assert!(!removes(&story));
+}
+
+#[test]
+fn resume_replaces_a_failed_member_that_holds_its_slot_although_the_breaker_is_open() {
+    let updating = Updating { monitor: Millis::seconds(30), ..stop_first(1, Updating::default()) };
+    let mut story = Story::new(updated("v1", 3, updating)).settles();
+    story.commit(updated("v2", 3, updating));
+    story.steps(2);
+    let (slot, mut chance) = (Slot::Ordinal(0), seeded(1));
+    story.provider[..2].iter_mut().for_each(|it| it.2 = Health::Unhealthy);
+    story.steers(Steer::Pause);
+    (0..3).for_each(|_| story.pass(9, &mut chance));
+    story.steers(Steer::Resume);
+    story.provider.iter_mut().for_each(|it| it.2 = Health::Unhealthy);
+    story.pass(0, &mut chance);
+    story.pass(0, &mut chance);
+    assert_eq!(story.group().rollout.cause, Some(Cause::Failures(1)));
+    assert!(story.group().breaker(&story.observed.bounds).is_some());
+    let failed = story.held_by(&slot).expect("it is held").instance.id.clone();
+    story.steers(Steer::Resume);
+    (0..3).for_each(|_| story.pass(9, &mut chance));
+    assert!(story.provider.iter().all(|(id, ..)| *id != failed), "{:?}", story.plan());
+}
