@@ -104,7 +104,11 @@ impl<'a> Planner<'a> {
         let mut spare =
             if is_left_out(Protection::RenameInTurn) { usize::MAX } else { serving.saturating_sub(floor) };
         unnamed.sort_by_key(|it| {
-            (self.stays(it.instance), self.observed.leader_on.as_ref() == Some(it.instance))
+            (
+                self.stays(it.instance),
+                self.observed.leader_on.as_ref() == Some(it.instance),
+                !self.is_silent(it),
+            )
         });
         let cost =
             |it: &RunningMember<'_>| usize::from(self.may_serve(it) && !self.is_going_away(it.instance));

@@ -2,7 +2,7 @@
 
 use super::context::Context;
 use super::group::{GroupState, Lifecycle};
-use super::slot::{Member, Occupied, Verdict};
+use super::slot::{Member, Verdict};
 use crate::command::Steer;
 use crate::event::{Kind, Sentence};
 use crate::failpoints::{Protection, is_left_out};
@@ -186,13 +186,12 @@ impl GroupState {
         context.emit(Some(id), Kind::RolloutResumed, format!("to the template of revision {to}"));
     }
 
-    /// Orders the replacement of a failed member that holds its slot and is still unhealthy. Otherwise the member would stop the
+    /// Orders the replacement of a failed member that holds its slot and is still not ready. Otherwise the member would stop the
     /// rollout again, and an open circuit breaker may keep healing from replacing it.
     fn retry(&mut self, slot: Slot, generation: Generation) {
         let holder = self.roster.get(&slot).and_then(Member::occupied);
-        let is_unhealthy =
-            |it: &&Occupied| it.generation == generation && matches!(it.health, Verdict::Unhealthy { .. });
-        let Some(instance) = holder.filter(is_unhealthy).map(|it| it.instance.clone()) else { return };
+        let failed = holder.filter(|it| it.generation == generation && !it.is_ready());
+        let Some(instance) = failed.map(|it| it.instance.clone()) else { return };
         let mark = self.care.mark(&instance);
         if !mark.protected && !mark.is_left_alone() && mark.asked.is_none() && mark.updated.is_none() {
             self.care.update(&instance, |it| it.asked = Some(Asked::Replace));

@@ -200,3 +200,11 @@ fn resume_replaces_a_failed_member_that_holds_its_slot_although_the_breaker_is_o
     (0..3).for_each(|_| story.pass(9, &mut chance));
     assert!(story.provider.iter().all(|(id, ..)| *id != failed), "{:?}", story.plan());
 }
+
+#[test]
+fn of_the_renamed_members_one_of_unknown_health_goes_first() {
+    let mut story = Story::new(spec("v1", ids(&["a", "b"]))).settles().wants("v1", ids(&["x", "y"]));
+    story.provider[1].2 = Health::Unknown;
+    story.look();
+    assert_eq!(story.told()[0], "destroy i002: terminate");
+}
