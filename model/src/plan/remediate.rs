@@ -255,7 +255,7 @@ impl<'a> Planner<'a> {
             return;
         }
         let (may, template) = (self.group.disruption(&self.observed.bounds), self.group.fill_template());
-        let serves = member.is_ready() && !self.is_to_be_drained(member.instance);
+        let serves = (member.is_ready() || self.may_serve(member)) && !self.is_to_be_drained(member.instance);
         let going = self.plan.actions.iter().filter_map(Action::destroys_in).count();
         let may_stop_first = !serves || self.serving() + may.unavailable > self.group.desired() + going;
         if self.group.spec.allocation.logical_ids().is_none() && may.surge > 0 && self.ceiling > 0 {

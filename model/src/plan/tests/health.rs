@@ -101,3 +101,27 @@ fn a_member_that_flapped_is_ready_again_when_it_has_stayed_healthy() {
     story.now = since + story.group().spec.healing.flap_memory();
     assert_eq!(story.plan().ready.len(), 1);
 }
+
+#[test]
+fn a_recovering_member_is_replaced_only_when_the_group_can_spare_it() {
+    let mut story = Story::new(spec("v1", ids(&["a", "b"]))).settles();
+    let held = |story: &Story, name: &str| {
+        let slot = Slot::Logical(name.into());
+        (story.held_by(&slot).expect("it is held").instance.clone(), slot)
+    };
+    let (a, since) = (held(&story, "a").0, story.now);
+    let unhealthy = ["a", "b"].map(|it| held(&story, it)).map(|(instance, slot)| Fact::Unhealthy {
+        slot,
+        instance,
+        since,
+    });
+    let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM);
+    story.apply(Change::Report(report.with_facts(unhealthy)));
+    let group = story.state.groups.get_mut(&web()).expect("the group exists");
+    Arc::make_mut(group).care.update(&a, |it| it.asked = Some(crate::remediation::Asked::Replace));
+    story.look();
+    assert!(story.told().is_empty(), "{:?}", story.told());
+    story.provider[0].2 = Health::Unhealthy;
+    story.look();
+    assert_eq!(story.told().len(), 1);
+}
