@@ -40,6 +40,15 @@ pub(crate) fn place(text: &str, at: usize) -> (usize, usize) {
     (before.matches('\n').count() + 1, last.chars().count() + 1)
 }
 
+/// An error may quote a value of any size.
+fn shortened(why: String) -> String {
+    const MAX_CHARACTERS: usize = 1000;
+    match why.char_indices().nth(MAX_CHARACTERS) {
+        Some((end, _)) => format!("{}…", &why[..end]),
+        None => why,
+    }
+}
+
 /// An error whose place is the offset of a byte in the text.
 #[derive(Debug)]
 pub(crate) struct Fault {
@@ -59,7 +68,7 @@ impl Fault {
             url: url.to_owned(),
             line: Some(line),
             column: Some(column),
-            why: self.why,
+            why: shortened(self.why),
             remedy: self.remedy,
         }
     }

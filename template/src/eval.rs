@@ -8,6 +8,7 @@ use crate::functions;
 use crate::run::Run;
 use crate::tree::{Branch, Called, Command, Expr, Node, Pipe, Tree, What};
 use crate::value::Value;
+use crate::weight::PART;
 
 /// A value, or none at all: an absent key is another thing than a key with nothing, whose fields are an error.
 type Found = Option<Value>;
@@ -66,6 +67,7 @@ struct Walk<'t, 'r, 'a> {
 impl Walk<'_, '_, '_> {
     fn list(&mut self, nodes: &[Node], dot: &Found) -> Outcome<Flow> {
         for node in nodes {
+            self.run.handle(PART).map_err(halt(0))?;
             let flow = self.node(node, dot)?;
             if flow != Flow::Next {
                 return Ok(flow);
@@ -96,9 +98,11 @@ impl Walk<'_, '_, '_> {
     fn print(&mut self, at: usize, value: Found) -> Outcome<()> {
         match value {
             None => self.write(at, "<no value>"),
-            Some(Value::String(text)) => self.write(at, &text),
             Some(value) => {
-                let text = plain(&value).map_err(halt(at))?;
+                let mut text = plain(&value).map_err(halt(at))?;
+                if let Some(filter) = self.run.scope.output_filter {
+                    text = filter(&text);
+                }
                 self.write(at, &text)
             }
         }
@@ -134,6 +138,7 @@ impl Walk<'_, '_, '_> {
                 self.turns(branch, turns.map(|(index, item)| (count(index), item.clone())))?
             }
             Some(Value::Map(map)) if !map.is_empty() => {
+                self.run.handle(map.len() * PART).map_err(halt(at))?;
                 let turns = map.entries().into_iter();
                 self.turns(branch, turns.map(|(name, item)| (Value::String(name), item)))?
             }
@@ -171,6 +176,7 @@ impl Walk<'_, '_, '_> {
 
     fn template(&mut self, at: usize, name: &str, pipe: Option<&Pipe>, dot: &Found) -> Outcome<()> {
         let tree = self.tree;
+        self.run.handle(name.len()).and_then(|()| self.run.step()).map_err(halt(at))?;
         let Some(body) = tree.defined.get(name) else {
             return stop(
                 at,
@@ -200,6 +206,7 @@ impl Walk<'_, '_, '_> {
             value = self.command(command, dot, last)?.and_then(some);
         }
         for name in &pipe.variables {
+            self.charge_lookup(pipe.at, name)?;
             match self.variables.iter_mut().rev().find(|(known, _)| pipe.assigns && known == name) {
                 Some((_, held)) => held.clone_from(&value),
                 None => self.variables.push((name.clone(), value.clone())),
@@ -216,7 +223,7 @@ impl Walk<'_, '_, '_> {
             What::Function(name, called) => self.call(*at, name, *called, &command.arguments, dot, last),
             What::Field(names) => self.fields(*at, dot.clone(), names, has_arguments),
             What::Variable(name, names) if !names.is_empty() => {
-                let value = self.variable(name);
+                let value = self.variable(*at, name)?;
                 self.fields(*at, value, names, has_arguments)
             }
             What::Chain(inner, names) => {
@@ -232,12 +239,19 @@ impl Walk<'_, '_, '_> {
 
     /// The value of something that stands alone.
     fn expr(&mut self, expr: &Expr, dot: &Found) -> Outcome<Found> {
+        self.run.handle(PART).map_err(halt(expr.at))?;
         match &expr.what {
             What::Dot => Ok(dot.clone()),
-            What::Literal(value) => Ok(Some(value.clone())),
+            What::Literal(value) => match (value, self.run.scope.literal_filter) {
+                (Value::String(text), Some(filter)) => {
+                    self.run.handle(text.len()).map_err(halt(expr.at))?;
+                    Ok(Some(filter(text).into()))
+                }
+                _ => Ok(Some(value.clone())),
+            },
             What::Field(names) => self.fields(expr.at, dot.clone(), names, false),
             What::Variable(name, names) => {
-                let value = self.variable(name);
+                let value = self.variable(expr.at, name)?;
                 self.fields(expr.at, value, names, false)
             }
             What::Function(name, called) => self.call(expr.at, name, *called, &[], dot, None),
@@ -255,11 +269,22 @@ impl Walk<'_, '_, '_> {
     }
 
     /// Reading has made sure that it was declared.
-    fn variable(&self, name: &str) -> Found {
-        self.variables.iter().rev().find(|(known, _)| **known == *name).and_then(|(_, value)| value.clone())
+    fn variable(&mut self, at: usize, name: &str) -> Outcome<Found> {
+        self.charge_lookup(at, name)?;
+        Ok(self
+            .variables
+            .iter()
+            .rev()
+            .find(|(known, _)| **known == *name)
+            .and_then(|(_, value)| value.clone()))
     }
 
-    fn fields(&self, at: usize, value: Found, names: &[String], has_arguments: bool) -> Outcome<Found> {
+    fn charge_lookup(&mut self, at: usize, name: &str) -> Outcome<()> {
+        self.run.handle(self.variables.len() * (1 + name.len() / PART)).map_err(halt(at))
+    }
+
+    fn fields(&mut self, at: usize, value: Found, names: &[String], has_arguments: bool) -> Outcome<Found> {
+        self.run.handle(names.iter().map(String::len).sum()).map_err(halt(at))?;
         let mut value = value;
         for (index, name) in names.iter().enumerate() {
             value = match value {

@@ -74,3 +74,12 @@ pub(crate) fn sprint(values: &[Value]) -> Result<String, Failure> {
     }
     Ok(text)
 }
+
+/// A text as one word of a POSIX shell, in which nothing is expanded.
+///
+/// ```
+/// assert_eq!(template::shell_quote("it's $HOME"), r"'it'\''s $HOME'");
+/// ```
+pub fn shell_quote(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}

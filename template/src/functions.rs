@@ -52,6 +52,7 @@ pub(crate) fn unknown(name: &str, names: &BTreeSet<String>) -> (String, String) 
         _ => format!("there is no function `{name}`"),
     };
     let known = ALL.keys().copied().chain(names.iter().map(String::as_str)).chain(["and", "or"]);
+    let known = known.filter(|known| known.len().abs_diff(name.len()) <= name.len() / 3);
     let nearest = known.map(|known| (strsim::levenshtein(name, known), known)).min();
     let remedy = match nearest {
         Some((distance, known)) if distance <= name.len() / 3 && why.starts_with("there") => {

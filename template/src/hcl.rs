@@ -63,23 +63,25 @@ impl<'a> Reader<'a> {
             return Err(self.wrong("too many levels"));
         }
         let mut entries: BTreeMap<Arc<str>, Value> = BTreeMap::new();
+        let mut blocks: BTreeMap<Arc<str>, Vec<Value>> = BTreeMap::new();
         while !matches!(self.peek(), None | Some('}')) {
             let name: Arc<str> = self.name()?.into();
             if self.take('=') || self.take(':') {
                 let value = self.value()?;
+                blocks.remove(&name);
                 entries.insert(name, value);
             } else {
                 let block = self.block()?;
-                let mut blocks = match entries.remove(&name) {
-                    Some(Value::List(blocks)) => blocks.to_vec(),
+                let earlier = || match entries.get(&name) {
+                    Some(Value::List(list)) => list.to_vec(),
                     _ => Vec::new(),
                 };
-                blocks.push(block);
-                entries.insert(name, blocks.into());
+                blocks.entry(name.clone()).or_insert_with(earlier).push(block);
             }
             self.take(',');
         }
         self.depth -= 1;
+        entries.extend(blocks.into_iter().map(|(name, all)| (name, all.into())));
         Ok(Value::Map(crate::Map::new(entries)))
     }
 

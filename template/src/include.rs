@@ -5,11 +5,14 @@ use crate::rendered::Rendered;
 use crate::run::Run;
 use crate::tree::Tree;
 use crate::value::Value;
-use crate::weight::weigh;
+use crate::weight::{BUILT_PART, build_cost};
 use crate::{eval, parse, url};
 
 /// An included template takes as much of the stack as so many levels of others.
 const LEVELS_OF_INCLUDE: usize = 5;
+
+/// What one byte of an action costs to parse.
+const PARSE_COST: usize = 64;
 
 impl Run<'_> {
     pub(crate) fn whole(mut self, tree: &Tree) -> Result<Rendered, Error> {
@@ -33,16 +36,19 @@ impl Run<'_> {
             false => url::resolve(&self.url, path)?,
         };
         let shown = if path.starts_with(url::LITERAL) { "str://" } else { url.as_str() };
+        self.handle(parse::code_length(&text) * PARSE_COST + self.url.len())?;
         let tree = parse::parse(shown, &text, &self.names);
         let tree = tree.map_err(|fault| Failure::Inner(fault.within(shown, &text)))?;
         let context = match context {
             Some(context) => context,
             None if is_shared => self.context.clone(),
             None => {
-                weigh(&self.context)?;
+                self.handle(build_cost(&self.context)?)?;
                 self.context.apart()
             }
         };
+        let names = self.variables.keys().chain(self.defaults.keys()).filter(|_| !is_shared);
+        self.handle(names.map(|name| BUILT_PART + name.len()).sum())?;
         let before = (!is_shared).then(|| (self.variables.clone(), self.defaults.clone()));
         let outer_url = std::mem::replace(&mut self.url, url);
         let outer_context = std::mem::replace(&mut self.context, context.clone());

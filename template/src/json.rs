@@ -6,6 +6,7 @@ use serde::ser::{Serialize, SerializeMap, SerializeSeq, Serializer};
 
 use crate::error::Failure;
 use crate::format::json_float;
+use crate::run::check_length;
 use crate::value::Value;
 use crate::weight::weigh;
 
@@ -49,20 +50,20 @@ impl Writer<'_> {
             Value::List(list) => {
                 self.open('[');
                 for (index, item) in list.iter().enumerate() {
-                    self.next(index);
+                    self.next(index)?;
                     self.value(item)?;
                 }
-                self.close(']');
+                self.close(']')?;
             }
             Value::Map(map) => {
                 self.open('{');
                 for (index, (name, item)) in map.entries().iter().enumerate() {
-                    self.next(index);
+                    self.next(index)?;
                     self.text(name);
                     self.out.push_str(": ");
                     self.value(item)?;
                 }
-                self.close('}');
+                self.close('}')?;
             }
         }
         Ok(())
@@ -73,25 +74,26 @@ impl Writer<'_> {
         self.level += 1;
     }
 
-    fn close(&mut self, bracket: char) {
+    fn close(&mut self, bracket: char) -> Result<(), Failure> {
         self.level -= 1;
-        self.line();
+        self.line()?;
         self.out.push(bracket);
+        Ok(())
     }
 
-    fn next(&mut self, index: usize) {
+    fn next(&mut self, index: usize) -> Result<(), Failure> {
         if index > 0 {
             self.out.push(',');
         }
-        self.line();
+        self.line()
     }
 
-    fn line(&mut self) {
+    fn line(&mut self) -> Result<(), Failure> {
+        check_length(self.out.len() + self.prefix.len() + self.level * self.indent.len())?;
         self.out.push('\n');
         self.out.push_str(self.prefix);
-        for _ in 0..self.level {
-            self.out.push_str(self.indent);
-        }
+        self.out.push_str(&self.indent.repeat(self.level));
+        Ok(())
     }
 
     fn text(&mut self, text: &str) {

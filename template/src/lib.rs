@@ -43,6 +43,7 @@ use std::collections::BTreeSet;
 
 pub use call::Call;
 pub use error::Error;
+pub use format::shell_quote;
 pub use host::{Host, Nowhere, Wish};
 pub use parse::DEEPEST_BLOCK;
 pub use rendered::Rendered;

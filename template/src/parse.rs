@@ -11,9 +11,29 @@ use crate::tree::{Branch, Node, Pipe, Tree, What};
 /// Blocks may nest this deep, and `else if` may follow each other this often: reading is done by recursion.
 pub const DEEPEST_BLOCK: usize = 100;
 
+/// The actions of one template have at most this many bytes together. Parsed, they take about a hundred times as much.
+const MAX_CODE: usize = 1 << 20;
+
+/// How many bytes of a template are actions.
+pub(crate) fn code_length(text: &str) -> usize {
+    scan(text).map_or(0, |pieces| length_of(&pieces))
+}
+
+fn length_of(pieces: &[Piece<'_>]) -> usize {
+    let length = |piece: &Piece<'_>| match piece {
+        Piece::Action { inner, .. } => inner.len() + "{{}}".len(),
+        Piece::Text(_) => 1,
+    };
+    pieces.iter().map(length).sum()
+}
+
 pub(crate) fn parse(url: &str, text: &str, names: &BTreeSet<String>) -> Result<Tree, Fault> {
+    let pieces = scan(text)?;
+    if length_of(&pieces) > MAX_CODE {
+        return Err(Fault::new(0, "the actions of the template are larger than 1 MiB", "split the template"));
+    }
     let mut reader = Reader {
-        pieces: scan(text)?.into_iter(),
+        pieces: pieces.into_iter(),
         names,
         variables: vec!["$".into()],
         loops: 0,

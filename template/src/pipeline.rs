@@ -14,6 +14,9 @@ use crate::scan::is_blank;
 use crate::tree::{Called, Command, Expr, Pipe, What};
 use crate::value::Value;
 
+/// How many variables may be in scope. Each use of a variable searches all of them.
+const MAX_VARIABLES: usize = 1000;
+
 /// Where a pipeline stands.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Verb {
@@ -117,8 +120,8 @@ impl Reader<'_> {
     fn pipe(&mut self, pipe: theirs::PipeNode) -> Result<Pipe, Fault> {
         let at = self.place(pipe.pos);
         let declared: Vec<Arc<str>> = pipe.decl.iter().map(|name| name.as_str().into()).collect();
-        let commas = self.text.split('=').next().map_or(0, |before| before.matches(',').count());
-        if !declared.is_empty() && commas != declared.len() - 1 {
+        let commas = || self.text.split('=').next().map_or(0, |before| before.matches(',').count());
+        if !declared.is_empty() && commas() != declared.len() - 1 {
             return Err(Fault::new(at, "one comma must stand between two variables", "write `$i, $v := ..`"));
         }
         let mut commands = Vec::new();
@@ -132,6 +135,10 @@ impl Reader<'_> {
             }
         } else {
             self.variables.extend(declared.iter().cloned());
+            if self.variables.len() > MAX_VARIABLES {
+                let why = format!("more than {MAX_VARIABLES} variables are declared");
+                return Err(Fault::new(at, why, "assign with `=` instead of declaring with `:=`"));
+            }
         }
         Ok(Pipe { at, variables: declared, assigns: pipe.is_assign, commands })
     }

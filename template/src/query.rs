@@ -1,36 +1,113 @@
 //! JMESPath, for the function `q`.
 
-use jmespath::Variable;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use jmespath::functions::Function;
+use jmespath::{
+    Context, DEFAULT_RUNTIME, ErrorReason, JmespathError, Rcvar, Runtime, SearchResult, Variable,
+};
 
 use crate::error::Failure;
 use crate::json::Json;
+use crate::run::Run;
 use crate::value::Value;
-use crate::weight::{DEEPEST_VALUE, HEAVIEST_VALUE, weigh};
+use crate::weight::{DEEPEST_VALUE, HEAVIEST_VALUE, PART, measure};
 
 /// An expression has at most so many signs: it is read and answered by recursion.
 const MOST_SIGNS: usize = 200;
+
+/// What each `{` of an expression is charged for each part of the value: it builds a map.
+const MAP_COST: usize = 256;
+
 /// What an expression finds in a value.
-pub(crate) fn search(expression: &str, value: &Value) -> Result<Value, Failure> {
+pub(crate) fn search(run: &mut Run<'_>, expression: &str, value: &Value) -> Result<Value, Failure> {
     let signs = expression.chars().filter(|c| !c.is_alphanumeric() && !c.is_whitespace()).count();
     if signs > MOST_SIGNS {
         return Err(Failure::new("the expression is too long", "ask in several steps"));
     }
-    if weigh(value)? as f64 * growth(expression) > HEAVIEST_VALUE as f64 {
+    let (size, growth) = (measure([value])?, growth(expression));
+    if size.weight as f64 * growth > 2.0 * HEAVIEST_VALUE as f64 {
         return Err(Failure::new("the answer could be endless", "ask for less, or in several steps"));
     }
+    // The whole expression may be applied to every part.
+    let per_part = expression.len() + signs * PART + expression.matches('{').count() * MAP_COST;
+    run.handle((size.parts as f64 * growth * per_part as f64) as usize + SETUP_COST)?;
     let remedy = match expression.contains('`') {
         true => "a text is written in single quotes: 'a'",
         false => "",
     };
-    let wrong = |error: jmespath::JmespathError| {
+    let wrong = |error: JmespathError| {
         let told = error.to_string();
         Failure::new(told.lines().next().unwrap_or_default().trim(), remedy)
     };
-    let query = jmespath::compile(expression).map_err(wrong)?;
+    let used = Arc::new(AtomicUsize::new(0));
+    let runtime = metered_runtime(expression, &used);
+    let query = runtime.compile(expression).map_err(wrong)?;
     let data = Variable::from_serializable(Json(value)).map_err(wrong)?;
     let found = query.search(data).map_err(wrong)?;
+    run.handle(used.load(Ordering::Relaxed))?;
     let mut left = HEAVIEST_VALUE;
     from(&found, 0, &mut left)
+}
+
+/// What it costs to set up and compile a query.
+const SETUP_COST: usize = 1024;
+
+/// A runtime with the functions that the expression names, which add the size of their arguments to `used`.
+fn metered_runtime(expression: &str, used: &Arc<AtomicUsize>) -> Runtime {
+    let mut runtime = Runtime::new();
+    for name in expression.split(|c: char| !c.is_ascii_alphanumeric() && c != '_') {
+        if let Some(inner) = DEFAULT_RUNTIME.get_function(name) {
+            let metered = Metered { inner, joins: name == "join", used: used.clone() };
+            runtime.register_function(name, Box::new(metered));
+        }
+    }
+    runtime
+}
+
+/// A function of JMESPath that refuses to run when the functions of its query have handled too much.
+struct Metered {
+    inner: &'static dyn Function,
+    /// It repeats its first argument for every item of the second.
+    joins: bool,
+    used: Arc<AtomicUsize>,
+}
+
+impl Function for Metered {
+    fn evaluate(&self, arguments: &[Rcvar], context: &mut Context<'_>) -> SearchResult {
+        let repeated = match arguments {
+            [separator, items] if self.joins => separator
+                .as_string()
+                .map_or(0, String::len)
+                .saturating_mul(items.as_array().map_or(0, Vec::len)),
+            _ => 0,
+        };
+        if self.charge(repeated) && arguments.iter().all(|it| self.charge_for(it)) {
+            return self.inner.evaluate(arguments, context);
+        }
+        Err(JmespathError::from_ctx(context, ErrorReason::Parse("its functions handle too much data".into())))
+    }
+}
+
+impl Metered {
+    /// Whether the limit still holds with this much more.
+    fn charge(&self, weight: usize) -> bool {
+        let weight = weight.min(2 * HEAVIEST_VALUE + 1);
+        self.used.fetch_add(weight, Ordering::Relaxed) + weight <= 2 * HEAVIEST_VALUE
+    }
+
+    fn charge_for(&self, value: &Variable) -> bool {
+        self.charge(PART)
+            && match value {
+                Variable::String(text) => self.charge(text.len()),
+                Variable::Array(items) => items.iter().all(|it| self.charge_for(it)),
+                Variable::Object(entries) => {
+                    entries.iter().all(|(name, it)| self.charge(name.len()) && self.charge_for(it))
+                }
+                _ => true,
+            }
+    }
 }
 
 /// How often an expression can repeat a value: `[@, @] | [@, @]` does it four times.
@@ -50,7 +127,7 @@ fn growth(expression: &str) -> f64 {
 
 /// Whole numbers stay whole here.
 fn from(found: &Variable, depth: usize, left: &mut usize) -> Result<Value, Failure> {
-    let weight = if let Variable::String(text) = found { 1 + text.len() } else { 1 };
+    let weight = if let Variable::String(text) = found { PART + text.len() } else { PART };
     *left = left.checked_sub(weight).ok_or("the answer is too large")?;
     if depth > DEEPEST_VALUE {
         return Err("the answer is too deep".into());
@@ -71,6 +148,7 @@ fn from(found: &Variable, depth: usize, left: &mut usize) -> Result<Value, Failu
         Variable::Object(entries) => {
             let mut read = Vec::new();
             for (name, item) in entries {
+                *left = left.saturating_sub(name.len());
                 read.push((name.as_str(), from(item, depth + 1, left)?));
             }
             Value::map(read)

@@ -20,6 +20,9 @@ pub const MOST_HANDLED: usize = 128 << 20;
 /// is done by recursion, and must do with the 2 MB of a thread's stack.
 pub const DEEPEST_CALL: usize = 150;
 
+/// A rendering reads at most this many files and URLs.
+const MAX_FETCHES: usize = 10_000;
+
 pub(crate) struct Run<'a> {
     pub(crate) host: &'a dyn Host,
     pub(crate) scope: &'a Scope,
@@ -94,6 +97,12 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Charges for a text that a function is about to build.
+    pub(crate) fn produce(&mut self, bytes: usize) -> Result<(), Failure> {
+        self.handle(bytes)?;
+        check_length(bytes)
+    }
+
     pub(crate) fn enter(&mut self) -> Result<(), Failure> {
         self.enter_by(1)
     }
@@ -131,6 +140,7 @@ impl<'a> Run<'a> {
             return Ok(text.to_owned());
         }
         let url = url::resolve(&self.url, path)?;
+        self.handle(MOST_HANDLED / MAX_FETCHES)?;
         let text = self.host.fetch(&url, headers);
         let text = text.map_err(|why| Failure::new(format!("{url} cannot be read: {why}"), ""))?;
         self.handle(text.len())?;
@@ -141,4 +151,12 @@ impl<'a> Run<'a> {
 
 fn endless(why: String) -> Failure {
     Failure::new(format!("the rendering was stopped: {why}"), "look for a loop, or an `include` of itself")
+}
+
+/// Refuses a text that is longer than a rendering may write.
+pub(crate) fn check_length(bytes: usize) -> Result<(), Failure> {
+    match bytes > LARGEST_TEXT {
+        true => Err(Failure::new(format!("the result is larger than {} MB", LARGEST_TEXT >> 20), "")),
+        false => Ok(()),
+    }
 }

@@ -31,6 +31,8 @@ pub struct Scope {
     pub(crate) variables: BTreeMap<String, Value>,
     pub(crate) context: Value,
     pub(crate) pass: Pass,
+    pub(crate) literal_filter: Option<fn(&str) -> String>,
+    pub(crate) output_filter: Option<fn(&str) -> String>,
 }
 
 impl Scope {
@@ -78,6 +80,21 @@ impl Scope {
     #[must_use]
     pub fn pass(mut self, pass: Pass) -> Self {
         self.pass = pass;
+        self
+    }
+
+    /// Passes every string literal through `filter` after it has been parsed. A value that the filter inserts is never read as
+    /// template syntax.
+    #[must_use]
+    pub fn filter_literals(mut self, filter: fn(&str) -> String) -> Self {
+        self.literal_filter = Some(filter);
+        self
+    }
+
+    /// Passes what each action prints through `filter`, for example to escape it.
+    #[must_use]
+    pub fn filter_output(mut self, filter: fn(&str) -> String) -> Self {
+        self.output_filter = Some(filter);
         self
     }
 

@@ -238,7 +238,7 @@ impl Map {
 
 impl PartialEq for Map {
     fn eq(&self, other: &Self) -> bool {
-        self.is(other) || self.entries() == other.entries()
+        self.is(other) || self.len() == other.len() && self.entries() == other.entries()
     }
 }
 

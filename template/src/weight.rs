@@ -5,33 +5,42 @@ use crate::value::{Map, Value};
 
 /// No value may nest deeper than this where all of it is walked: walking is done by recursion.
 pub const DEEPEST_VALUE: usize = 100;
-/// No value may be heavier than this where all of it is walked: a part counts 1, and each byte of text 1. A list
+/// No value may be heavier than this where all of it is walked: a part counts 16, and each byte of text 1. A list
 /// that holds another one many times over is small in memory and endless to print.
 pub const HEAVIEST_VALUE: usize = 16 << 20;
 
+/// The weight of one part of a value. Visiting a part takes about as long as copying this many bytes.
+pub(crate) const PART: usize = 16;
+
+/// What a function is charged for each part that it builds. A small map takes several hundred bytes.
+pub(crate) const BUILT_PART: usize = 128;
+
 impl Map {
-    /// Puts a value into this map and all its copies, unless the map would then hold itself.
-    pub(crate) fn set(&self, name: &str, value: Value) -> Result<(), Failure> {
-        if holds(&value, self, &mut Scale::default())? {
+    /// Puts a value into this map and all its copies, unless the map would then hold itself. Returns the work of that check.
+    pub(crate) fn set(&self, name: &str, value: Value) -> Result<usize, Failure> {
+        let mut scale = Scale::default();
+        if holds(&value, self, &mut scale)? {
             return Err(Failure::new("a map cannot hold itself", "set a copy: `pick` or `omit` make one"));
         }
         self.put(name, value);
-        Ok(())
+        Ok(scale.parts * PART)
     }
 }
 
 /// Counts what is walked.
 #[derive(Default)]
-struct Scale {
+pub(crate) struct Scale {
     depth: usize,
-    weight: usize,
+    pub(crate) weight: usize,
+    pub(crate) parts: usize,
 }
 
 impl Scale {
     fn put(&mut self, value: &Value) -> Result<(), Failure> {
+        self.parts += 1;
         self.weight += match value {
-            Value::String(text) => 1 + text.len(),
-            _ => 1,
+            Value::String(text) => PART + text.len(),
+            _ => PART,
         };
         if self.depth > DEEPEST_VALUE {
             return Err(format!("a value nests deeper than {DEEPEST_VALUE} levels").into());
@@ -60,9 +69,19 @@ impl Scale {
 
 /// The weight of a value; an error if it is too deep or too heavy to be walked whole.
 pub(crate) fn weigh(value: &Value) -> Result<usize, Failure> {
+    measure([value]).map(|it| it.weight)
+}
+
+/// The size of several values together, which have the same limits as one value.
+pub(crate) fn measure<'a>(values: impl IntoIterator<Item = &'a Value>) -> Result<Scale, Failure> {
     let mut scale = Scale::default();
-    scale.weigh(value)?;
-    Ok(scale.weight)
+    values.into_iter().try_for_each(|value| scale.weigh(value))?;
+    Ok(scale)
+}
+
+/// What it costs to build a value from nothing.
+pub(crate) fn build_cost(value: &Value) -> Result<usize, Failure> {
+    measure([value]).map(|it| it.weight + it.parts * BUILT_PART)
 }
 
 fn holds(value: &Value, wanted: &Map, scale: &mut Scale) -> Result<bool, Failure> {

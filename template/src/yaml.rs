@@ -9,9 +9,10 @@ use std::sync::Arc;
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
 
 use crate::error::Failure;
+use crate::run::MOST_HANDLED;
 use crate::value::Map;
 use crate::value::Value;
-use crate::weight::{DEEPEST_VALUE, weigh};
+use crate::weight::{BUILT_PART, DEEPEST_VALUE, PART, build_cost};
 
 pub(crate) use write::write;
 
@@ -23,6 +24,7 @@ pub(crate) fn read(text: &str) -> Result<Value, Failure> {
         line: 0,
         open_end: (!text.ends_with('\n')).then(|| text.chars().count()),
         is_last: false,
+        merged: 0,
     };
     loop {
         match reader.next()? {
@@ -31,7 +33,9 @@ pub(crate) fn read(text: &str) -> Result<Value, Failure> {
             event => {
                 let value = reader.node(event, 0)?;
                 // Its aliases share their maps until here.
-                weigh(&value)?;
+                if build_cost(&value)? > MOST_HANDLED / 2 {
+                    return Err("the YAML has too many values".into());
+                }
                 return Ok(value.apart());
             }
         }
@@ -47,6 +51,8 @@ struct Reader<'a> {
     open_end: Option<usize>,
     /// Whether the event reaches to that end.
     is_last: bool,
+    /// The weight of the entries that merges have copied.
+    merged: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -137,7 +143,7 @@ impl<'a> Reader<'a> {
     }
 
     /// What `<<` adds. Of several maps, the first that has a name gives its value.
-    fn merged(&self, value: Value) -> Result<BTreeMap<Arc<str>, Value>, Failure> {
+    fn merged(&mut self, value: Value) -> Result<BTreeMap<Arc<str>, Value>, Failure> {
         let maps = match value {
             Value::List(list) => list.to_vec(),
             value => vec![value],
@@ -147,7 +153,12 @@ impl<'a> Reader<'a> {
             let Value::Map(map) = map else {
                 return Err(self.wrong("`<<` takes a map or a list of maps", "quote it if it is a name"));
             };
-            merged.extend(map.entries());
+            let entries = map.entries();
+            self.merged += PART + entries.keys().map(|name| BUILT_PART + name.len()).sum::<usize>();
+            if self.merged > MOST_HANDLED / 2 {
+                return Err(self.wrong("the merges copy too many entries", ""));
+            }
+            merged.extend(entries);
         }
         Ok(merged)
     }

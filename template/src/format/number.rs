@@ -1,10 +1,18 @@
 //! Numbers with a fraction, as Go writes them.
 
+/// No float has more decimal digits than this. Rust's formatter panics at a precision above 65,535.
+const MAX_DIGITS: usize = 1100;
+
+/// The zeros that a precision asks for beyond [`MAX_DIGITS`].
+fn padding(precision: Option<usize>) -> String {
+    "0".repeat(precision.unwrap_or(0).saturating_sub(MAX_DIGITS))
+}
+
 /// The sign, the digits without zeros at the end, and the place of the point after the first digit.
 fn digits(value: f64, precision: Option<usize>) -> (bool, String, i32) {
     let text = match precision {
         None => format!("{:e}", value.abs()),
-        Some(precision) => format!("{:.*e}", precision, value.abs()),
+        Some(precision) => format!("{:.*e}", precision.min(MAX_DIGITS), value.abs()),
     };
     let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     (value.is_sign_negative(), mantissa.replace('.', ""), exponent.parse().unwrap_or(0))
@@ -21,11 +29,11 @@ pub(crate) fn float(value: f64, verb: char, precision: Option<usize>) -> String 
     match verb {
         'e' => {
             let (negative, digits, exponent) = digits(value, precision);
-            with_exponent(negative, &digits, exponent)
+            with_exponent(negative, &(digits + &padding(precision)), exponent)
         }
         'f' => match precision {
             None => format!("{value}"),
-            Some(precision) => format!("{value:.precision$}"),
+            Some(digits) => format!("{value:.*}{}", digits.min(MAX_DIGITS), padding(precision)),
         },
         _ => {
             let precision = precision.map(|it| it.max(1));

@@ -3,6 +3,7 @@
 use crate::error::Failure;
 use crate::format::number::{binary, float, hexadecimal};
 use crate::format::quote::quoted;
+use crate::run::{LARGEST_TEXT, check_length};
 use crate::value::Value;
 
 /// A width or a precision is at most this, as in Go.
@@ -28,6 +29,7 @@ pub(crate) fn printf(format: &str, values: &[Value]) -> Result<String, Failure> 
     let mut chars = format.chars().peekable();
     let mut next = 0;
     while let Some(c) = chars.next() {
+        check_length(out.len())?;
         if c != '%' {
             out.push(c);
             continue;
@@ -97,6 +99,7 @@ pub(crate) fn printf(format: &str, values: &[Value]) -> Result<String, Failure> 
         }
         out.push(')');
     }
+    check_length(out.len())?;
     Ok(out)
 }
 
@@ -136,6 +139,10 @@ impl Marks {
     fn value(self, value: &Value, verb: char, out: &mut String) {
         if self.source {
             return self.source(value, out);
+        }
+        // A width applies to every item of a list. `printf` reports the error.
+        if out.len() > LARGEST_TEXT {
+            return;
         }
         match value {
             Value::Nil => self.misfit(value, verb, out),
@@ -218,13 +225,16 @@ impl Marks {
 
     fn bytes(self, text: &str, verb: char, out: &mut String) {
         let most = self.precision.unwrap_or(usize::MAX);
-        let bytes: Vec<String> = text.bytes().take(most).map(|byte| format!("{byte:02x}")).collect();
-        let mut shown = match (self.space, self.sharp) {
-            (true, true) => bytes.iter().map(|byte| format!("0x{byte}")).collect::<Vec<_>>().join(" "),
-            (true, false) => bytes.join(" "),
-            (false, true) if !bytes.is_empty() => format!("0x{}", bytes.concat()),
-            (false, _) => bytes.concat(),
-        };
+        let mut shown = String::new();
+        for (index, byte) in text.bytes().take(most.min(LARGEST_TEXT / 2 + 1)).enumerate() {
+            if self.space && index > 0 {
+                shown.push(' ');
+            }
+            if self.sharp && (self.space || index == 0) {
+                shown.push_str("0x");
+            }
+            data_encoding::HEXLOWER.encode_append(&[byte], &mut shown);
+        }
         if verb == 'X' {
             shown.make_ascii_uppercase();
         }
@@ -306,6 +316,9 @@ impl Marks {
 
     /// A value as it would be written in Go (`%#v`).
     fn source(self, value: &Value, out: &mut String) {
+        if out.len() > LARGEST_TEXT {
+            return;
+        }
         match value {
             Value::Nil => out.push_str("<nil>"),
             Value::String(text) => self.pad(&quoted(text, '"', false), out),

@@ -5,7 +5,7 @@ use std::fmt;
 use crate::error::Failure;
 use crate::run::Run;
 use crate::value::{List, Map, Value};
-use crate::weight::weigh;
+use crate::weight::{build_cost, measure};
 
 /// A function: its names, how many arguments it takes, and what it does.
 pub(crate) struct Builtin {
@@ -54,8 +54,9 @@ pub(crate) fn call(builtin: &Builtin, run: &mut Run<'_>, values: &[Value]) -> An
         };
         return Err(format!("takes {wanted} arguments, found {given}").into());
     }
-    for value in values.iter().filter(|_| !builtin.is_light) {
-        run.handle(weigh(value)?)?;
+    // A function does work in proportion to its arguments and its result. One that can do more charges for that beforehand.
+    if !builtin.is_light {
+        run.handle(measure(values)?.weight)?;
     }
     let answer = (builtin.answer)(run, &Arguments(values))?;
     run.handle(size(&answer))?;
@@ -68,7 +69,7 @@ pub(crate) fn call_of_scope(name: &str, run: &mut Run<'_>, values: &[Value], is_
         return Err("the scope of this rendering does not have it".into());
     };
     let answer = function(values, is_piped)?;
-    run.handle(weigh(&answer)?)?;
+    run.handle(build_cost(&answer)?)?;
     // What the template does to a map must not be seen by the next one.
     Ok(answer.apart())
 }

@@ -9,6 +9,10 @@ use crate::value::Value;
 
 const LOCAL: &str = "Local";
 const DAY: &str = "2006-01-02";
+const MAX_LAYOUT: usize = 1024;
+const LAYOUT_COST: usize = 64;
+/// What the lookup of a time zone is charged, which may read a file.
+const ZONE_COST: usize = 4096;
 
 pub(super) const ALL: &[Builtin] = &[
     function(&["now"], (0, 0), |run, _| now(run).map(Value::Time)),
@@ -24,15 +28,18 @@ pub(super) const ALL: &[Builtin] = &[
     }),
 ];
 
-fn now(run: &Run<'_>) -> Result<Moment, Failure> {
+fn now(run: &mut Run<'_>) -> Result<Moment, Failure> {
     let now = run.host.now();
     moment(run, now.as_secs().try_into().unwrap_or(i64::MAX), now.subsec_nanos(), LOCAL)
 }
 
-fn moment(run: &Run<'_>, seconds: i64, nanoseconds: u32, zone: &str) -> Result<Moment, Failure> {
+fn moment(run: &mut Run<'_>, seconds: i64, nanoseconds: u32, zone: &str) -> Result<Moment, Failure> {
     let found = match zone {
         "" | "UTC" => Some(Zone::utc()),
-        zone => run.host.zone(zone, seconds),
+        zone => {
+            run.handle(ZONE_COST)?;
+            run.host.zone(zone, seconds)
+        }
     };
     let found = found.ok_or_else(|| Failure::new(format!("there is no time zone `{zone}`"), "use `UTC`"))?;
     Ok(Moment::new(seconds, nanoseconds, found))
@@ -40,7 +47,12 @@ fn moment(run: &Run<'_>, seconds: i64, nanoseconds: u32, zone: &str) -> Result<M
 
 /// A time, or seconds since the beginning of 1970, by a layout. What is neither is taken for the present, as Sprig
 /// does it.
-fn by(run: &Run<'_>, layout: &str, date: &Value, zone: &str) -> Answer {
+fn by(run: &mut Run<'_>, layout: &str, date: &Value, zone: &str) -> Answer {
+    if layout.len() > MAX_LAYOUT {
+        return Err(format!("the layout is longer than {MAX_LAYOUT} bytes").into());
+    }
+    // Every character is compared with every part of a layout.
+    run.handle(layout.len() * LAYOUT_COST)?;
     let (seconds, nanoseconds) = match date {
         Value::Time(date) => (date.seconds, date.nanoseconds),
         Value::Int(seconds) => (*seconds, 0),

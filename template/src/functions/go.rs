@@ -6,7 +6,11 @@ use std::fmt::Write as _;
 use super::builtin::{ANY, Answer, Arguments, Builtin, function, light};
 use crate::error::Failure;
 use crate::format::{is_printed, printf, sprint};
+use crate::run::Run;
 use crate::value::Value;
+
+/// An escaped byte takes at most this many bytes.
+const ESCAPE_GROWTH: usize = 6;
 
 pub(super) const ALL: &[Builtin] = &[
     function(&["print"], (0, ANY), |_, a| Ok(sprint(a.all())?.into())),
@@ -43,13 +47,13 @@ pub(super) const ALL: &[Builtin] = &[
     function(&["le"], (2, 2), |_, a| Ok(Value::Bool(is_at_most(a)?))),
     function(&["gt"], (2, 2), |_, a| Ok(Value::Bool(!is_at_most(a)?))),
     function(&["ge"], (2, 2), |_, a| Ok(Value::Bool(order(a)? != Some(Ordering::Less)))),
-    function(&["html"], (0, ANY), |_, a| Ok(html(&joined(a.all())?).into())),
-    function(&["js"], (0, ANY), |_, a| Ok(js(&joined(a.all())?).into())),
-    function(&["urlquery"], (0, ANY), |_, a| Ok(urlquery(&joined(a.all())?).into())),
+    function(&["html"], (0, ANY), |run, a| Ok(html(&joined(run, a.all())?).into())),
+    function(&["js"], (0, ANY), |run, a| Ok(js(&joined(run, a.all())?).into())),
+    function(&["urlquery"], (0, ANY), |run, a| Ok(urlquery(&joined(run, a.all())?).into())),
     function(&["call"], (1, ANY), |_, _| Err("no value of a template is a function".into())),
 ];
 
-fn index(_: &mut crate::run::Run<'_>, a: &Arguments<'_>) -> Answer {
+fn index(run: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
     let mut value = a.value(0).clone();
     if value == Value::Nil {
         return Err("takes a list, a map or text, found nothing".into());
@@ -65,7 +69,10 @@ fn index(_: &mut crate::run::Run<'_>, a: &Arguments<'_>) -> Answer {
                 byte.map(|byte| Value::Int(i64::from(*byte))).ok_or_else(|| beyond(*at, text.len()))?
             }
             // As in Go, an absent key gives nothing, also in the last pass.
-            (Value::Map(map), Value::String(name)) => map.get(name).unwrap_or_default(),
+            (Value::Map(map), Value::String(name)) => {
+                run.handle(name.len())?;
+                map.get(name).unwrap_or_default()
+            }
             (value, key) => return Err(format!("{} has no place {}", value.kind(), key.kind()).into()),
         };
     }
@@ -76,7 +83,7 @@ fn beyond(at: i64, length: usize) -> Failure {
     format!("there is no place {at}: the length is {length}").into()
 }
 
-fn slice(_: &mut crate::run::Run<'_>, a: &Arguments<'_>) -> Answer {
+fn slice(_: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
     let length = match a.value(0) {
         Value::String(_) if a.len() == 4 => return Err("text takes at most two places".into()),
         Value::String(text) => text.len(),
@@ -146,12 +153,14 @@ fn is_at_most(a: &Arguments<'_>) -> Result<bool, Failure> {
 }
 
 /// What the functions that escape take: like `print`, but nothing is `<no value>`.
-fn joined(values: &[Value]) -> Result<String, Failure> {
+fn joined(run: &mut Run<'_>, values: &[Value]) -> Result<String, Failure> {
     let shown = values.iter().map(|value| match value {
         Value::Nil => "<no value>".into(),
         value => value.clone(),
     });
-    sprint(&shown.collect::<Vec<_>>())
+    let text = sprint(&shown.collect::<Vec<_>>())?;
+    run.handle(text.len() * ESCAPE_GROWTH)?;
+    Ok(text)
 }
 
 fn html(text: &str) -> String {
@@ -186,13 +195,14 @@ fn js(text: &str) -> String {
 fn urlquery(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
-        let _ = match byte {
-            b' ' => write!(out, "+"),
-            byte if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) => {
-                write!(out, "{}", char::from(byte))
+        match byte {
+            b' ' => out.push('+'),
+            byte if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) => out.push(char::from(byte)),
+            byte => {
+                out.push('%');
+                data_encoding::HEXUPPER.encode_append(&[byte], &mut out);
             }
-            byte => write!(out, "%{byte:02X}"),
-        };
+        }
     }
     out
 }

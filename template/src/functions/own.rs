@@ -8,7 +8,7 @@ use crate::run::Run;
 use crate::scope::Pass;
 use crate::time::duration;
 use crate::value::Value;
-use crate::weight::weigh;
+use crate::weight::{PART, build_cost};
 
 pub(super) const ALL: &[Builtin] = &[
     function(&["include"], (1, ANY), |run, a| {
@@ -109,7 +109,7 @@ fn metadata(run: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
     match run.host.metadata(path, wish)? {
         _ if is_write => Ok("".into()),
         Some(value) => {
-            run.handle(weigh(&value)?)?;
+            run.handle(build_cost(&value)?)?;
             Ok(value.apart())
         }
         None if a.len() == 4 && a.truth(3)? => {
@@ -145,10 +145,16 @@ fn extra(a: &Arguments<'_>) -> Result<Extra, Failure> {
 fn expanded(run: &mut Run<'_>, text: &str) -> Answer {
     let mut out = String::new();
     let mut rest = text;
+    // No `${` after the last `}` is closed, so the search for its end is skipped.
+    let unclosed = text.len() - text.rfind('}').map_or(0, |at| at + 1);
     while let Some(at) = rest.find('$') {
         out.push_str(&rest[..at]);
         let after = &rest[at + 1..];
-        let (name, left) = match after.strip_prefix('{').and_then(|after| after.split_once('}')) {
+        let (name, left) = match after
+            .strip_prefix('{')
+            .filter(|it| it.len() > unclosed)
+            .and_then(|it| it.split_once('}'))
+        {
             Some(found) => found,
             None => {
                 let end = after.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
@@ -159,7 +165,7 @@ fn expanded(run: &mut Run<'_>, text: &str) -> Answer {
             out.push('$');
         }
         let value = run.host.env(name).unwrap_or_default();
-        run.handle(value.len())?;
+        run.handle(PART + value.len())?;
         out.push_str(&value);
         rest = left;
     }

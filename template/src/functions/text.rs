@@ -1,13 +1,16 @@
 //! Text: the functions of Sprig 2.10.
 
+use std::collections::BTreeSet;
+
 use data_encoding::{BASE32, BASE64};
 use sha2::{Digest, Sha256};
 
 use super::builtin::{ANY, Answer, Arguments, Builtin, function};
 use crate::error::Failure;
-use crate::format::{plain, quoted};
+use crate::format::{plain, quoted, shell_quote};
 use crate::run::Run;
 use crate::value::Value;
+use crate::weight::measure;
 
 pub(super) const ALL: &[Builtin] = &[
     function(&["trim"], (1, 1), |_, a| Ok(a.text(0)?.trim().into())),
@@ -25,8 +28,9 @@ pub(super) const ALL: &[Builtin] = &[
         Ok(a.text(0)?.split_whitespace().filter_map(|word| word.chars().next()).collect::<String>().into())
     }),
     function(&["trimAll", "trimall"], (2, 2), |_, a| {
-        let set = a.text(0)?;
-        Ok(a.text(1)?.trim_matches(|c| set.contains(c)).into())
+        let mut set = BTreeSet::new();
+        set.extend(a.text(0)?.chars());
+        Ok(a.text(1)?.trim_matches(|c| set.contains(&c)).into())
     }),
     function(&["trimPrefix"], (2, 2), |_, a| {
         let text = a.text(1)?;
@@ -41,12 +45,12 @@ pub(super) const ALL: &[Builtin] = &[
     function(&["hasSuffix"], (2, 2), |_, a| Ok(a.text(1)?.ends_with(a.text(0)?).into())),
     function(&["replace"], (3, 3), |run, a| {
         let (old, new, text) = (a.text(0)?, a.text(1)?, a.text(2)?);
-        run.handle(text.matches(old).count().saturating_mul(new.len()))?;
+        run.produce(text.matches(old).count().saturating_mul(new.len()))?;
         Ok(text.replace(old, new).into())
     }),
     function(&["repeat"], (2, 2), |run, a| {
         let count = usize::try_from(a.whole(0)?).map_err(|_| "cannot repeat less than 0 times")?;
-        run.handle(count.saturating_mul(a.text(1)?.len()))?;
+        run.produce(count.saturating_mul(a.text(1)?.len()))?;
         Ok(a.text(1)?.repeat(count).into())
     }),
     function(&["substr"], (3, 3), |_, a| {
@@ -72,13 +76,18 @@ pub(super) const ALL: &[Builtin] = &[
     }),
     function(&["indent"], (2, 2), |run, a| {
         let spaces = usize::try_from(a.whole(0)?).map_err(|_| "cannot indent by less than 0")?;
-        run.handle(spaces.saturating_mul(a.text(1)?.matches('\n').count() + 1))?;
+        run.produce(spaces.saturating_mul(a.text(1)?.matches('\n').count() + 1))?;
         let pad = " ".repeat(spaces);
         Ok(format!("{pad}{}", a.text(1)?.replace('\n', &format!("\n{pad}"))).into())
     }),
     function(&["plural"], (3, 3), |_, a| Ok(a.text(usize::from(a.whole(2)? != 1))?.into())),
-    function(&["quote"], (0, ANY), |_, a| each(a, |value| Ok(quoted(&plain(value)?, '"', false)))),
+    function(&["quote"], (0, ANY), |run, a| {
+        // A control character becomes four.
+        run.handle(4 * measure(a.all())?.weight)?;
+        each(a, |value| Ok(quoted(&plain(value)?, '"', false)))
+    }),
     function(&["squote"], (0, ANY), |_, a| each(a, |value| Ok(format!("'{}'", plain(value)?)))),
+    function(&["shellquote"], (1, ANY), |_, a| each(a, shell_words)),
     function(&["cat"], (0, ANY), |_, a| each(a, plain)),
     function(&["toString"], (1, 1), |_, a| Ok(plain(a.value(0))?.into())),
     function(&["split"], (2, 2), |run, a| {
@@ -119,6 +128,18 @@ fn boundary(text: &str, at: usize) -> usize {
 fn each(a: &Arguments<'_>, show: impl Fn(&Value) -> Result<String, Failure>) -> Answer {
     let shown: Result<Vec<String>, Failure> = a.all().iter().map(show).collect();
     Ok(shown?.join(" ").into())
+}
+
+/// A value as one word of a POSIX shell, or a list as one word for each item.
+fn shell_words(value: &Value) -> Result<String, Failure> {
+    match value {
+        Value::List(list) => Ok(list.iter().map(shell_words).collect::<Result<Vec<_>, _>>()?.join(" ")),
+        Value::Nil => Err(Failure::new("the value is missing", "give it a default")),
+        Value::String(text) if text.contains('\0') => {
+            Err("a shell word cannot contain a NUL character".into())
+        }
+        value => Ok(shell_quote(&plain(value)?)),
+    }
 }
 
 /// An empty separator parts the characters.
@@ -179,7 +200,7 @@ fn abbreviated(text: &str, left: i64, width: i64) -> String {
 /// Breaks a text at its blanks, so that its lines have at most so many bytes; and within words, if so wished.
 fn wrap(run: &mut Run<'_>, width: i64, with: &str, cuts_words: bool, text: &str) -> Answer {
     let width = usize::try_from(width).unwrap_or(1).max(1);
-    run.handle((text.len() / width + 1).saturating_mul(with.len()))?;
+    run.produce((text.len() / width + 1).saturating_mul(with.len()))?;
     let mut out = String::new();
     let mut rest = text;
     while rest.len() > width {
@@ -188,17 +209,14 @@ fn wrap(run: &mut Run<'_>, width: i64, with: &str, cuts_words: bool, text: &str)
             continue;
         }
         let end = boundary(rest, width + 1);
-        let (line, after) = match (rest[..end].rfind(' '), rest[boundary(rest, width)..].find(' ')) {
-            (Some(blank), _) => (&rest[..blank], &rest[blank + 1..]),
-            (None, _) if cuts_words => {
-                let first = rest.chars().next().map_or(1, char::len_utf8);
-                rest.split_at(boundary(rest, width).max(first))
-            }
-            (None, Some(blank)) => {
-                let blank = boundary(rest, width) + blank;
-                (&rest[..blank], &rest[blank + 1..])
-            }
-            (None, None) => break,
+        let cut = boundary(rest, width);
+        let (line, after) = match rest[..end].rfind(' ') {
+            Some(blank) => (&rest[..blank], &rest[blank + 1..]),
+            None if cuts_words => rest.split_at(cut.max(rest.chars().next().map_or(1, char::len_utf8))),
+            None => match rest[cut..].find(' ') {
+                Some(blank) => (&rest[..cut + blank], &rest[cut + blank + 1..]),
+                None => break,
+            },
         };
         out.push_str(line);
         out.push_str(with);
@@ -219,7 +237,7 @@ fn decoded(bytes: Result<Vec<u8>, data_encoding::DecodeError>, base: &str) -> An
 /// So many characters of a set, each as likely as the other.
 fn random(run: &mut Run<'_>, a: &Arguments<'_>, is_in: fn(&u8) -> bool) -> Answer {
     let count = usize::try_from(a.whole(0)?).unwrap_or(0);
-    run.handle(count)?;
+    run.produce(count)?;
     let set: Vec<u8> = (0..128).filter(is_in).collect();
     // Bytes beyond the last whole set would make its first characters likelier.
     let fair = 256 / set.len() * set.len();

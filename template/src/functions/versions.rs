@@ -17,7 +17,11 @@ pub(super) const ALL: &[Builtin] = &[
             ("Metadata", build.into()),
         ]))
     }),
-    function(&["semverCompare"], (2, 2), |_, a| Ok(fits(a.text(0)?, &Version::read(a.text(1)?)?)?.into())),
+    function(&["semverCompare"], (2, 2), |run, a| {
+        // Every constraint is compared with the version.
+        run.handle(a.text(0)?.len().saturating_mul(a.text(1)?.len() + 16))?;
+        Ok(fits(a.text(0)?, &Version::read(a.text(1)?)?)?.into())
+    }),
 ];
 
 #[derive(Debug)]

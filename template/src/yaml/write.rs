@@ -3,11 +3,13 @@
 
 use crate::error::Failure;
 use crate::format::{float, json_float, plain};
+use crate::run::check_length;
 use crate::value::Value;
 use crate::weight::weigh;
 
 pub(crate) fn write(value: &Value) -> Result<String, Failure> {
     weigh(value)?;
+    check_length(indentation(value, 0))?;
     let mut out = String::new();
     match value {
         Value::List(list) if !list.is_empty() => block(value, 0, &mut out)?,
@@ -18,6 +20,17 @@ pub(crate) fn write(value: &Value) -> Result<String, Failure> {
         }
     }
     Ok(out)
+}
+
+/// How many bytes the indentation of a value takes at most.
+fn indentation(value: &Value, level: usize) -> usize {
+    let within = match value {
+        Value::String(text) => 2 * level * text.matches('\n').count(),
+        Value::List(list) => list.iter().map(|it| indentation(it, level + 1)).sum(),
+        Value::Map(map) => map.entries().values().map(|it| indentation(it, level + 1)).sum(),
+        _ => 0,
+    };
+    2 * level + within
 }
 
 /// The lines of a list or a map that is not empty. The first line stands where the text is.

@@ -2,4 +2,5 @@
 
 mod go;
 mod infrakit;
+mod limits;
 mod stories;
