@@ -13,7 +13,7 @@ mod tree;
 mod version;
 mod yaml;
 
-use crate::problem::{Place, Problem, Problems};
+use crate::problem::{MAX_PROBLEMS, Place, Problem, Problems, bounded};
 use crate::spec::GroupSpec;
 
 pub use group::nearest;
@@ -55,6 +55,9 @@ pub fn read(file: &str, bytes: &[u8], yaml: Yaml) -> Result<Draft, Problems> {
     let mut specs = Vec::new();
     for tree in &trees {
         group::decode(tree, &mut notes, &mut specs);
+        if notes.problems.len() > MAX_PROBLEMS {
+            break;
+        }
     }
     if specs.is_empty() && notes.problems.is_empty() {
         notes.problems.push(whole("the file has no group", "declare one with `kind: group`"));
@@ -101,12 +104,12 @@ pub fn options(file: &str, bytes: &[u8]) -> Result<Vec<Setting>, Problems> {
         [tree] => options::decode(tree),
         _ => return document(file, bytes, Yaml::Unsaid).map(|_| Vec::new()),
     };
-    read.map_err(|list| Problems { file: file.to_owned(), list })
+    read.map_err(|list| Problems { file: file.to_owned(), list: bounded(list) })
 }
 
 /// The warnings, if there is no problem.
 fn finish(file: &str, mut notes: group::Notes) -> Result<Problems, Problems> {
-    let named = |list| Problems { file: file.to_owned(), list };
+    let named = |list| Problems { file: file.to_owned(), list: bounded(list) };
     if notes.problems.is_empty() {
         return Ok(named(notes.warnings));
     }
@@ -130,7 +133,7 @@ fn documents(file: &str, bytes: &[u8], yaml: Yaml) -> Result<Vec<tree::Tree>, Pr
     let refuse = |problem| Problems { file: file.to_owned(), list: vec![problem] };
     if bytes.len() > LARGEST_FILE {
         return Err(refuse(whole(
-            format!("the file has {} bytes; at most {LARGEST_FILE} are accepted", bytes.len()),
+            format!("the file has too many bytes; at most {LARGEST_FILE} are accepted"),
             "split it into several files",
         )));
     }

@@ -324,6 +324,7 @@ impl PluginName {
 
     /// Reads `lookup[/type][@major]`, as a spec names a plugin: its name, and the major version that it must have.
     pub fn with_major(text: &str) -> Result<(Self, Option<u32>), BadName> {
+        Self::check_length(text)?;
         let Some((name, version)) = text.rsplit_once('@') else { return Ok((Self::check(text)?, None)) };
         let major = Some(version).filter(|it| it.bytes().all(|byte| byte.is_ascii_digit()));
         match major.and_then(|it| it.parse().ok()) {
@@ -340,8 +341,23 @@ impl PluginName {
         major.map_or_else(|| self.to_string(), |major| format!("{self}@{major}"))
     }
 
+    /// The longest name in bytes: a file name, and as much again for the type.
+    pub const MAX_LENGTH: usize = 512;
+
+    fn check_length(text: &str) -> Result<(), BadName> {
+        match text.len() > Self::MAX_LENGTH {
+            true => Err(BadName(format!(
+                "a plugin name has at most {} bytes, not {}",
+                Self::MAX_LENGTH,
+                text.len()
+            ))),
+            false => Ok(()),
+        }
+    }
+
     /// Accepts `lookup[/type]` without quotes, blanks or control characters.
     pub fn check(text: &str) -> Result<Self, BadName> {
+        Self::check_length(text)?;
         let name = Self::new(text);
         let lookup = name.lookup();
         if lookup.is_empty() || lookup == "." || lookup == ".." {

@@ -2,6 +2,28 @@
 
 use std::fmt;
 
+/// How many problems of one input are reported.
+pub const MAX_PROBLEMS: usize = 100;
+
+/// The beginning of a text that may quote input of any length.
+pub fn excerpt(text: &str) -> String {
+    const MAX_BYTES: usize = 500;
+    match (0..=MAX_BYTES).rev().find(|at| text.is_char_boundary(*at)).filter(|_| text.len() > MAX_BYTES) {
+        Some(end) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+/// Cuts a list to [`MAX_PROBLEMS`], with a last entry that says so.
+pub fn bounded(mut problems: Vec<Problem>) -> Vec<Problem> {
+    if problems.len() > MAX_PROBLEMS {
+        problems.truncate(MAX_PROBLEMS);
+        let (what, remedy) = (format!("only the first {MAX_PROBLEMS} are shown"), String::new());
+        problems.push(Problem { place: None, path: String::new(), what, remedy });
+    }
+    problems
+}
+
 /// A problem of an input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {

@@ -8,7 +8,7 @@ use super::tree::{Key, Node, Tree, Value};
 use crate::ids::{GroupId, LogicalId, PluginName};
 use crate::joining;
 use crate::part::{Opaque, Part};
-use crate::problem::{Place, Problem};
+use crate::problem::{MAX_PROBLEMS, Place, Problem, excerpt};
 use crate::spec::{Allocation, GroupSpec, Healing, Majors, SizeLimits, SpecError, Template, Updating};
 use crate::time::Millis;
 
@@ -31,11 +31,15 @@ impl Notes {
         what: impl Into<String>,
         remedy: impl Into<String>,
     ) {
-        self.problems.push(note(place, path, what, remedy));
+        if self.problems.len() <= MAX_PROBLEMS {
+            self.problems.push(note(place, path, what, remedy));
+        }
     }
 
     fn warn(&mut self, place: Place, path: &str, what: impl Into<String>, remedy: impl Into<String>) {
-        self.warnings.push(note(place, path, what, remedy));
+        if self.warnings.len() <= MAX_PROBLEMS {
+            self.warnings.push(note(place, path, what, remedy));
+        }
     }
 
     /// Tells what readers do not agree on within properties: they are taken as InfraKit took them. What would be filled in
@@ -108,7 +112,12 @@ impl Notes {
 }
 
 fn note(place: Place, path: &str, what: impl Into<String>, remedy: impl Into<String>) -> Problem {
-    Problem { place: Some(place), path: path.to_owned(), what: what.into(), remedy: remedy.into() }
+    Problem {
+        place: Some(place),
+        path: excerpt(path),
+        what: excerpt(&what.into()),
+        remedy: excerpt(&remedy.into()),
+    }
 }
 
 /// Adds the groups of one document to `specs`.
@@ -520,6 +529,9 @@ impl<'a> Reader<'a> {
                         *name
                     }
                     None => {
+                        if self.notes.problems.len() > MAX_PROBLEMS {
+                            continue;
+                        }
                         let remedy = match nearest(&key.name, known) {
                             Some(name) => format!("did you mean `{name}`?"),
                             None => format!("known fields: {}", known.join(", ")),
@@ -547,6 +559,8 @@ pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     let word = word.to_ascii_lowercase();
     known
         .iter()
+        // The comparison takes the product of both lengths.
+        .filter(|name| name.len().abs_diff(word.len()) <= 1 + name.len() / 4)
         .map(|name| (strsim::damerau_levenshtein(&word, &name.to_ascii_lowercase()), *name))
         .filter(|(distance, name)| *distance <= 1 + name.len() / 4)
         .min()
@@ -554,5 +568,6 @@ pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
 }
 
 pub(super) fn join(path: &str, field: &str) -> String {
-    if path.is_empty() { field.to_owned() } else { format!("{path}.{field}") }
+    // The path of every value below is built from this one, so a long key must not be repeated in full.
+    if path.is_empty() { excerpt(field) } else { excerpt(&format!("{path}.{}", excerpt(field))) }
 }

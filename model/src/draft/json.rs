@@ -61,21 +61,41 @@ fn from_json(value: ast::Value<'_>, lines: &Lines<'_>) -> Node {
     Node { place: lines.place(range.start), value, range: range.start..range.end, remark: None }
 }
 
-/// Where the lines of a text begin.
+/// Finds the line and column of offsets.
 struct Lines<'a> {
     text: &'a str,
     starts: Vec<usize>,
+    /// The number of characters before each block of [`BLOCK`] bytes. A file may be one line of megabytes.
+    characters: Vec<usize>,
+}
+
+const BLOCK: usize = 256;
+
+fn count_characters(bytes: &[u8]) -> usize {
+    // Every character has one byte that is not a continuation byte.
+    bytes.iter().filter(|byte| **byte & 0xc0 != 0x80).count()
 }
 
 impl<'a> Lines<'a> {
     fn of(text: &'a str) -> Self {
         let starts = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1)).collect();
-        Self { text, starts }
+        let mut characters = vec![0];
+        for block in text.as_bytes().chunks(BLOCK) {
+            characters.push(characters[characters.len() - 1] + count_characters(block));
+        }
+        Self { text, starts, characters }
+    }
+
+    fn characters_before(&self, offset: usize) -> usize {
+        self.characters[offset / BLOCK]
+            + count_characters(&self.text.as_bytes()[offset / BLOCK * BLOCK..offset])
     }
 
     fn place(&self, offset: usize) -> Place {
         let line = self.starts.partition_point(|start| *start <= offset);
-        let start = self.starts[line - 1];
-        Place { line, column: self.text[start..offset].chars().count() + 1 }
+        Place {
+            line,
+            column: self.characters_before(offset) - self.characters_before(self.starts[line - 1]) + 1,
+        }
     }
 }

@@ -1,3 +1,4 @@
+mod limits;
 mod schema;
 mod yaml;
 
@@ -279,7 +280,7 @@ fn what_is_no_spec_gets_one_clear_sentence() {
     let rubbish = read("f", &[0x7f, b'E', b'L', b'F', 0xff, 0xfe], Yaml::Unsaid).expect_err("rubbish");
     assert_eq!(rubbish.to_string(), "f: not valid UTF-8 at byte 5; give a JSON or YAML file");
     let large = read("f", &vec![b'x'; 10 << 20], Yaml::Unsaid).expect_err("too large");
-    assert!(large.to_string().contains("10485760 bytes; at most 4194304 are accepted"), "{large}");
+    assert!(large.to_string().contains("at most 4194304 are accepted"), "{large}");
     for deep in ["[".repeat(100_000), "- ".repeat(50_000), "{\"a\":".repeat(50_000)] {
         assert!(read("f", deep.as_bytes(), Yaml::Unsaid).is_err());
     }

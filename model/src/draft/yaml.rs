@@ -25,7 +25,12 @@ pub(super) fn parse(text: &str, yaml: Yaml) -> Result<(Vec<Tree>, bool), Problem
         parser: Parser::new_from_str(text),
         said: yaml,
         version: yaml,
-        anchors: Vec::new(),
+        directives: text
+            .lines()
+            .zip(1..)
+            .filter_map(|(line, at)| Some((at, line.strip_prefix("%YAML")?)))
+            .collect(),
+        anchors: BTreeMap::new(),
         earlier: 0,
         nodes: 0,
         bare_key: false,
@@ -42,8 +47,7 @@ pub(super) fn parse(text: &str, yaml: Yaml) -> Result<(Vec<Tree>, bool), Problem
             Event::DocumentStart(_) => {
                 // YAML 1.2.2 (3.2.2.2) ends an anchor with its document. saphyr-parser 0.3.3 enforces that in `Parser::load`,
                 // but `next_event` resolves an alias to the anchor of an earlier document, so those ids are dropped here.
-                let last = reader.anchors.iter().map(|anchor| anchor.id).max();
-                reader.earlier = last.unwrap_or(reader.earlier);
+                reader.earlier = reader.anchors.last_key_value().map_or(reader.earlier, |(id, _)| *id);
                 reader.anchors.clear();
                 reader.version = reader.version_from(end, span.end.line())?;
             }
@@ -65,7 +69,9 @@ struct Reader<'a> {
     said: Yaml,
     /// What holds for this document.
     version: Yaml,
-    anchors: Vec<Anchor>,
+    /// What follows each `%YAML`, by its line.
+    directives: BTreeMap<usize, &'a str>,
+    anchors: BTreeMap<usize, Anchor>,
     /// The last anchor of the documents before: they are numbered through the file.
     earlier: usize,
     nodes: usize,
@@ -77,7 +83,6 @@ struct Reader<'a> {
 
 /// A value that aliases may name.
 struct Anchor {
-    id: usize,
     node: Node,
     /// What a copy of it counts, and how deep it is.
     cost: usize,
@@ -88,6 +93,8 @@ struct Anchor {
 #[derive(Default)]
 struct Entries {
     list: Vec<(Key, Node)>,
+    /// The keys that are written out, as opposed to merged.
+    written: BTreeSet<String>,
     /// Where the entries are that were merged.
     merged: BTreeMap<String, usize>,
     /// The place of a merge.
@@ -96,6 +103,7 @@ struct Entries {
 
 impl Entries {
     fn push(&mut self, key: Key, node: Node) {
+        self.written.insert(key.taken().to_owned());
         match self.merged.remove(key.taken()) {
             // A key takes precedence over what was merged before it.
             Some(at) => self.list[at] = (key, node),
@@ -119,13 +127,10 @@ impl Entries {
                 return Err(problem(place, what, "merge maps, or quote the key"));
             }
         };
-        let names = self.list.iter().map(|(key, _)| key.taken());
-        let before: BTreeSet<String> =
-            names.filter(|name| !self.merged.contains_key(*name)).map(str::to_owned).collect();
         let mut own = BTreeSet::new();
         for (key, node) in maps.into_iter().flatten() {
             let name = key.taken();
-            if before.contains(name) {
+            if self.written.contains(name) {
                 // InfraKit's reader took the later one, every other reader the one that is written out.
                 let what = format!("`{name}` stands before a `<<` that has it too: readers differ");
                 return Err(problem(place, what, "put `<<` first"));
@@ -183,9 +188,9 @@ impl<'a> Reader<'a> {
 
     /// The version of the document whose directives and start are in these lines.
     fn version_from(&self, after: usize, to: usize) -> Result<Yaml, Problem> {
-        for (at, line) in self.text.lines().enumerate().take(to).skip(after.saturating_sub(1)) {
-            let Some(version) = line.strip_prefix("%YAML") else { continue };
-            let place = Place { line: at + 1, column: 1 };
+        if let Some((line, version)) = self.directives.range(after..).next().filter(|(line, _)| **line <= to)
+        {
+            let place = Place { line: *line, column: 1 };
             let declared = match version.split('#').next().unwrap_or_default().trim() {
                 "1.1" => Yaml::V1_1,
                 "1.2" => Yaml::V1_2,
@@ -242,15 +247,14 @@ impl<'a> Reader<'a> {
             }
             Event::Alias(id) if id <= self.earlier => return Err(self.no_anchor(place)),
             Event::Alias(id) => {
-                let known = self.anchors.iter().rposition(|anchor| anchor.id == id);
-                let known = known
-                    .ok_or_else(|| problem(place, "an alias refers to itself", "write the value out"))?;
-                let Anchor { cost, height, .. } = self.anchors[known];
+                let Some(&Anchor { cost, height, .. }) = self.anchors.get(&id) else {
+                    return Err(problem(place, "an alias refers to itself", "write the value out"));
+                };
                 self.counted(place, cost)?;
                 if depth + height > DEEPEST {
                     return Err(too_deep(place));
                 }
-                return Ok(Node { place, ..self.anchors[known].node.clone() });
+                return Ok(Node { place, ..self.anchors[&id].node.clone() });
             }
             other => return Err(problem(place, format!("not valid YAML: unexpected {other:?}"), "")),
         };
@@ -258,7 +262,7 @@ impl<'a> Reader<'a> {
         if anchor > 0 {
             let (cost, height) = cost_and_height(node.taken());
             self.counted(place, cost)?;
-            self.anchors.push(Anchor { id: anchor, node: node.clone(), cost, height });
+            self.anchors.insert(anchor, Anchor { node: node.clone(), cost, height });
         }
         Ok(node)
     }
@@ -316,7 +320,7 @@ impl<'a> Reader<'a> {
     ) -> Result<(Value, Option<Remark>), Problem> {
         let Readings { newer, older, is_told } = scalar::scalar(text, style, tag);
         // An absent value is no literal.
-        if style == ScalarStyle::Plain && !text.is_empty() {
+        if style == ScalarStyle::Plain && !text.is_empty() && !self.odd_literal {
             self.odd_literal |= serde_json::from_str::<serde_json::Value>(text).is_err();
         }
         let refuse = |what| problem(place, what, "quote it, or write it out");

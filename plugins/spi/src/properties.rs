@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use model::draft::nearest;
+use model::problem::{MAX_PROBLEMS, excerpt};
 use model::{Opaque, Problem};
 use serde::de::value::StringDeserializer;
 use serde::de::{
@@ -79,7 +80,10 @@ impl Notes<'_> {
     }
 
     fn problem(&self, path: String, what: String, remedy: String) {
-        self.problems.borrow_mut().push(Problem { place: None, path, what, remedy });
+        let mut problems = self.problems.borrow_mut();
+        if problems.len() <= MAX_PROBLEMS {
+            problems.push(Problem { place: None, path: excerpt(&path), what: excerpt(&what), remedy });
+        }
     }
 
     fn unknown(&self, path: &str, field: &str, known: &[&str]) {
@@ -93,7 +97,8 @@ impl Notes<'_> {
 }
 
 fn join(path: &str, field: &str) -> String {
-    if path.is_empty() { field.to_owned() } else { format!("{path}.{field}") }
+    // The path of every value below is built from this one, so a long key must not be repeated in full.
+    if path.is_empty() { excerpt(field) } else { excerpt(&format!("{path}.{}", excerpt(field))) }
 }
 
 struct Strict<'a> {
