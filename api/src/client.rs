@@ -352,7 +352,9 @@ pub async fn reach(address: &str, tls: Option<Arc<ClientConfig>>) -> io::Result<
         return Ok(Box::new(tls::has_spoken(UnixStream::connect(address).await?).await?));
     }
     let mut absent = None;
-    if let Some(socket) = local::socket_of(address) {
+    // Credentials identify the cluster, and an address in another namespace does not.
+    let elsewhere = || local::socket_in_other_namespace(address).filter(|_| tls.is_none());
+    if let Some(socket) = local::socket_of(address).or_else(elsewhere) {
         match UnixStream::connect(socket).await {
             Ok(stream) => return Ok(Box::new(tls::has_spoken(stream).await?)),
             Err(error) => absent = Some(error),

@@ -2,6 +2,8 @@
 //! authenticates the cluster before the secret is sent to it, as in SwarmKit.
 
 use std::fmt;
+use std::fs::File;
+use std::io::Read;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -63,7 +65,7 @@ impl TokenFrom {
             TokenFrom::Text(text) => text.expose().trim_ascii() == FIRST.as_bytes(),
             TokenFrom::File(path) if path.as_os_str() == "-" => false,
             TokenFrom::File(path) => {
-                std::fs::read(path).is_ok_and(|text| text.trim_ascii() == FIRST.as_bytes())
+                File::open(path).and_then(read_text).is_ok_and(|text| text.trim() == FIRST)
             }
         }
     }
@@ -74,14 +76,19 @@ impl TokenFrom {
             TokenFrom::Text(text) => String::from_utf8_lossy(text.expose()).into_owned(),
             TokenFrom::File(path) => {
                 let read = match path.to_str() {
-                    Some("-") => std::io::read_to_string(std::io::stdin()),
-                    _ => std::fs::read_to_string(path),
+                    Some("-") => read_text(std::io::stdin()),
+                    _ => File::open(path).and_then(read_text),
                 };
                 read.map_err(|error| format!("{} cannot be read: {error}", path.display()))?
             }
         };
         if text.trim().is_empty() { Ok(None) } else { text.parse().map(Some) }
     }
+}
+
+/// Reads the beginning of a file. A token has about 100 bytes, so what is cut is refused as invalid.
+fn read_text(file: impl Read) -> std::io::Result<String> {
+    std::io::read_to_string(file.take(64 << 10))
 }
 
 /// The id of the token with this secret: its SHA-256.

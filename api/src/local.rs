@@ -2,6 +2,7 @@
 //! socket authenticates the user.
 
 use std::io;
+use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -24,16 +25,52 @@ fn owns(path: &str, user: u32) -> bool {
     std::fs::symlink_metadata(path).is_ok_and(|it| it.is_dir() && it.uid() == user)
 }
 
-/// The socket of this user's manager that listens on `address`, if one is published.
-pub fn socket_of(address: &str) -> Option<PathBuf> {
+/// The network namespace of this process. An address is unique only within one.
+fn namespace() -> u64 {
+    std::fs::metadata("/proc/self/ns/net").map_or(0, |it| it.ino())
+}
+
+/// The runtime directory, unless it belongs to another user.
+fn trusted_dir() -> Option<PathBuf> {
     let dir = runtime_dir();
-    // A directory of another user is not trusted.
     let metadata = std::fs::symlink_metadata(&dir).ok()?;
-    if !metadata.is_dir() || metadata.uid() != rustix::process::geteuid().as_raw() {
-        return None;
+    (metadata.is_dir() && metadata.uid() == rustix::process::geteuid().as_raw()).then_some(dir)
+}
+
+/// The socket of this user's manager that listens on `address` in this network namespace, if one is published.
+pub fn socket_of(address: &str) -> Option<PathBuf> {
+    socket_in(&trusted_dir()?, address, namespace())
+}
+
+fn socket_in(dir: &Path, address: &str, namespace: u64) -> Option<PathBuf> {
+    let (own, shared) = (dir.join(file_in(address, namespace)), dir.join(file(address)));
+    if own.is_symlink() {
+        return Some(own);
     }
-    let path = dir.join(file(address));
-    std::fs::symlink_metadata(&path).is_ok().then_some(path)
+    // A manager before 0.4.0 publishes only the name without a namespace.
+    let target = std::fs::read_link(&shared).ok()?;
+    names_of(dir, address).all(|it| std::fs::read_link(it).is_ok_and(|it| it != target)).then_some(shared)
+}
+
+/// The socket of the only manager on this machine that listens on `address` in another network namespace, as in a test bed.
+/// A loopback address never leads to another namespace.
+pub(crate) fn socket_in_other_namespace(address: &str) -> Option<PathBuf> {
+    only_socket(&trusted_dir()?, address)
+}
+
+fn only_socket(dir: &Path, address: &str) -> Option<PathBuf> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host.trim_matches(['[', ']']));
+    let is_local =
+        host.parse().map_or(host == "localhost", |it: IpAddr| it.is_loopback() || it.is_unspecified());
+    let mut live = names_of(dir, address).filter(|it| !is_local && !is_deserted(it));
+    live.next().filter(|_| live.next().is_none())
+}
+
+/// The names of `address` in all network namespaces.
+fn names_of(dir: &Path, address: &str) -> impl Iterator<Item = PathBuf> + use<> {
+    let prefix = file(address).replace(".sock", "@");
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.filter(move |it| it.file_name().to_string_lossy().starts_with(&prefix)).map(|it| it.path())
 }
 
 /// Publishes the socket of the manager that listens on `address`.
@@ -44,12 +81,18 @@ pub fn publish(address: &str, socket: &Path) -> io::Result<()> {
         return Err(io::Error::other(format!("{} belongs to another user", dir.display())));
     }
     sweep(&dir);
-    let path = dir.join(file(address));
-    match std::fs::remove_file(&path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    std::os::unix::fs::symlink(std::path::absolute(socket)?, path)
+    publish_in(&dir, address, namespace(), &std::path::absolute(socket)?)
+}
+
+fn publish_in(dir: &Path, address: &str, namespace: u64, socket: &Path) -> io::Result<()> {
+    let link = |path: &Path| match std::fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => std::os::unix::fs::symlink(socket, path),
+    };
+    link(&dir.join(file_in(address, namespace)))?;
+    // For clients before 0.4.0. A manager in another namespace keeps this name while it runs.
+    let shared = dir.join(file(address));
+    if is_deserted(&shared) { link(&shared) } else { Ok(()) }
 }
 
 /// Removes the names of managers that were killed: nobody listens there any more.
@@ -82,15 +125,51 @@ fn is_deserted(path: &Path) -> bool {
     matches!(tried, Err(rustix::io::Errno::CONNREFUSED | rustix::io::Errno::NOENT))
 }
 
-/// Withdraws it, if it still points to this socket.
+/// Withdraws the names that still point to this socket.
 pub fn withdraw(address: &str, socket: &Path) {
-    let path = runtime_dir().join(file(address));
-    if std::fs::read_link(&path).is_ok_and(|leads| std::path::absolute(socket).is_ok_and(|it| it == leads)) {
-        // If it cannot be removed, clients find that nothing listens there.
-        let _ = std::fs::remove_file(path);
+    for path in [file(address), file_in(address, namespace())].map(|it| runtime_dir().join(it)) {
+        if std::fs::read_link(&path)
+            .is_ok_and(|leads| std::path::absolute(socket).is_ok_and(|it| it == leads))
+        {
+            // If it cannot be removed, clients find that nothing listens there.
+            let _ = std::fs::remove_file(path);
+        }
     }
 }
 
 fn file(address: &str) -> String {
     format!("{}.sock", address.replace('/', "_"))
+}
+
+fn file_in(address: &str, namespace: u64) -> String {
+    file(&format!("{address}@{namespace:x}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[test]
+    fn an_address_leads_to_the_manager_in_the_callers_network_namespace() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let dir = dir.path();
+        let start = |address: &str, namespace: u64| {
+            let socket = dir.join(format!("m{namespace}"));
+            let listener = UnixListener::bind(&socket).expect("a socket");
+            publish_in(dir, address, namespace, &socket).expect("it is published");
+            (socket, listener)
+        };
+        let target = |name: Option<PathBuf>| name.map(|it| std::fs::read_link(it).expect("a link"));
+        let (first, second) = (start("127.0.0.1:7701", 1), start("127.0.0.1:7701", 2));
+        assert_eq!(target(socket_in(dir, "127.0.0.1:7701", 1)), Some(first.0));
+        assert_eq!(target(socket_in(dir, "127.0.0.1:7701", 2)), Some(second.0));
+        assert_eq!((socket_in(dir, "127.0.0.1:7701", 3), only_socket(dir, "127.0.0.1:7701")), (None, None));
+
+        let third = start("10.0.0.1:7701", 4);
+        assert_eq!(target(only_socket(dir, "10.0.0.1:7701")), Some(third.0));
+        let _fourth = start("10.0.0.1:7701", 5);
+        assert_eq!(only_socket(dir, "10.0.0.1:7701"), None, "it is ambiguous");
+    }
 }

@@ -1,9 +1,10 @@
-//! The world of the reconciler, through the plugins in a directory.
+//! The world of the reconciler, through the plugins in a directory. Every text of a plugin is redacted before it leaves this module.
 
 mod call;
 mod joining;
 mod listing;
 mod pace;
+mod redact;
 mod resolve;
 mod tend;
 
@@ -17,7 +18,6 @@ use model::GroupId;
 use model::intent::Task;
 use model::observed::Items;
 use model::plugin::Guarantees;
-use model::secret::redacted;
 use model::state::TemplateRecord;
 use model::{ClusterId, Description, GroupSpec, Health, InstanceId, Outcome, Part, PluginName, Template};
 use raft::Published;
@@ -30,6 +30,7 @@ use crate::telemetry;
 use crate::world::{Listed, Rejection, Told, Upkeep, Work, World};
 use listing::Lister;
 use pace::Pace;
+use redact::{RedactedListing, Redaction};
 
 /// Plugins found in a directory.
 pub(crate) struct Plugins {
@@ -39,6 +40,7 @@ pub(crate) struct Plugins {
     /// The latest listings.
     listers: Mutex<BTreeMap<PluginName, Lister>>,
     secrets: watch::Receiver<Published>,
+    redaction: Redaction,
     metrics: Metrics,
 }
 
@@ -64,16 +66,17 @@ impl Plugins {
             streams: Mutex::default(),
             listers: Mutex::default(),
             secrets,
+            redaction: Redaction::default(),
             metrics,
         }
     }
 
     fn known(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, PluginSession>> {
-        self.known.lock().expect("nobody panics while holding the plugins")
+        self.known.lock().expect("the lock is not poisoned")
     }
 
     fn listers(&self) -> std::sync::MutexGuard<'_, BTreeMap<PluginName, Lister>> {
-        self.listers.lock().expect("nobody panics while holding the listings")
+        self.listers.lock().expect("the lock is not poisoned")
     }
 
     /// Frees the memory of the latest listings.
@@ -89,7 +92,7 @@ impl Plugins {
             Some(known) => (known.client, known.pace, known.checks),
             None => (found.client(), Arc::default(), Arc::default()),
         };
-        let hello = Arc::new(client.hello_as(call).await?);
+        let hello = Arc::new(client.hello_as(call).await.map_err(|it| self.redact_error(it))?);
         let known = PluginSession { found, client, hello, pace, checks };
         self.known().insert(name.lookup().to_owned(), known.clone());
         Ok(known)
@@ -122,12 +125,8 @@ impl Plugins {
         plugin: &PluginName,
         instance: &InstanceId,
     ) -> Result<(), spi::Error> {
-        self.able(plugin, interface::INSTANCE, interface::START)
-            .await?
-            .client
-            .instances(plugin.subtype())
-            .start(instance)
-            .await
+        let known = self.able(plugin, interface::INSTANCE, interface::START).await?;
+        known.client.instances(plugin.subtype()).start(instance).await.map_err(|it| self.redact_error(it))
     }
 
     /// The instances with the tag of a group, as their plugin lists them now.
@@ -138,7 +137,8 @@ impl Plugins {
     ) -> Result<Items, spi::Error> {
         let instances = self.plugin(plugin, interface::INSTANCE).await?.client.instances(plugin.subtype());
         let tags = model::tags::Tags::from([(model::tags::GROUP.to_owned(), group.to_string())]);
-        Ok(Description::listed(instances.describe(&tags, true).await?))
+        let listed = instances.describe(&tags, true).await.map_err(|it| self.redact_error(it))?;
+        Ok(RedactedListing::default().update(Description::listed(listed), self.redactor()))
     }
 
     /// Whether this flavor can move the work of a member away and back.
@@ -150,14 +150,10 @@ impl Plugins {
     pub(crate) async fn sources(&self, spec: &GroupSpec) -> Result<Vec<spi::Source>, spi::Error> {
         let flavor = &spec.template.flavor;
         let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
-        let resolved = self.resolve(flavor)?;
         let plugin = known.client.flavors(flavor.plugin.subtype());
-        let sources = plugin.sources(&resolved.part.properties, &spec.allocation).await;
-        let mut sources = sources.map_err(|error| resolved.clean(error))?;
-        for it in &mut sources {
-            it.url = redacted(&it.url, &resolved.held);
-        }
-        Ok(sources)
+        let sources = plugin.sources(&self.encoded_properties(flavor)?, &spec.allocation).await;
+        let sources = sources.map_err(|it| self.redact_error(it))?.into_iter();
+        Ok(sources.map(|it| spi::Source { url: self.redact(&it.url), ..it }).collect())
     }
 
     /// The plugin, if it has this extension of an interface.
@@ -174,7 +170,8 @@ impl Plugins {
         Err(spi::Error::new(Class::InvalidSpec, known.hello.lacks(extension, plugin.subtype())))
     }
 
-    async fn list_now(&self, plugin: &PluginName, lease: &Lease) -> Result<Listed, String> {
+    /// Lists a plugin without counting the call in the metrics, whose labels would grow with every name that a plan asks for.
+    pub(crate) async fn list_now(&self, plugin: &PluginName, lease: &Lease) -> Result<Listed, String> {
         let leads = Call { epoch: Some(lease.epoch()), ..Call::default() };
         let known = self.greet(plugin, &leads).await.map_err(|error| error.message)?;
         if !known.hello.serves(interface::INSTANCE, plugin.subtype()) {
@@ -182,9 +179,10 @@ impl Plugins {
         }
         let mut lister = self.listers().get(plugin).cloned().unwrap_or_default();
         let listed = lister.list(&known.client, &known.hello, plugin.subtype()).await;
+        let listed = listed.map(|(items, zones)| (lister.redacted.update(items, self.redactor()), zones));
         self.listers().insert(plugin.clone(), lister);
-        let (items, unreachable) = listed.map_err(|error| error.message)?;
-        let items = self.without_secrets(items);
+        let (items, mut unreachable) = listed.map_err(|error| self.redact(&error.message))?;
+        unreachable.values_mut().for_each(|why| *why = self.redact(why));
         let guarantees = Guarantees {
             class: known.hello.class(),
             lists_within: known.hello.lists_within(),
@@ -200,11 +198,9 @@ impl Plugins {
             let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
             self.has_major(&flavor.plugin, spec.majors.flavor).await?;
             let plugin = known.client.flavors(flavor.plugin.subtype());
-            let resolved = self.resolve(flavor)?;
-            let valid = plugin.validate(&resolved.part.properties, &spec.allocation).await;
-            valid.map_err(|error| resolved.clean(error))
+            plugin.validate(&self.encoded_properties(flavor)?, &spec.allocation).await
         };
-        validate.await.err().map(|error| rejection(flavor, true, error))
+        validate.await.err().map(|error| rejection(flavor, true, self.redact_error(error)))
     }
 }
 
@@ -234,12 +230,12 @@ impl World for Plugins {
 
     fn forget(&self, plugin: &PluginName) {
         self.listers().remove(plugin);
-        self.streams.lock().expect("nobody panics while holding the streams").remove(plugin);
+        self.streams.lock().expect("the lock is not poisoned").remove(plugin);
     }
 
     async fn next_event(&self, plugin: &PluginName) -> Result<Told, String> {
         let events = {
-            let mut streams = self.streams.lock().expect("nobody panics while holding the streams");
+            let mut streams = self.streams.lock().expect("the lock is not poisoned");
             streams.entry(plugin.clone()).or_default().clone()
         };
         let mut events = events.lock().await;
@@ -250,7 +246,7 @@ impl World for Plugins {
             }
             let topic =
                 if plugin.subtype().is_empty() { String::new() } else { format!("{}/", plugin.subtype()) };
-            let stream = known.client.events(&topic).await.map_err(|error| error.message)?;
+            let stream = known.client.events(&topic).await.map_err(|error| self.redact(&error.message))?;
             *events = Some(Box::pin(stream));
             // Events before the subscription are covered by another listing.
             return Ok(Told::Changed);
@@ -279,6 +275,7 @@ impl World for Plugins {
             }
             Task::Label { instance, .. } => ("Label", self.label(work, instance, &attempt).await),
         };
+        let outcome = self.redact_outcome(outcome);
         telemetry::settled(&attempt, &outcome);
         let plugin = &work.known.template.instance.plugin;
         self.metrics.called(plugin, method, metrics::result(&outcome));
@@ -308,41 +305,32 @@ impl World for Plugins {
             Upkeep::Update => ("Update", by_flavor, self.update(known, instance, lease).await),
         };
         self.metrics.called(&part.plugin, method, if done.is_ok() { "done" } else { "failed" });
-        done.map_err(|error| format!("{}: {}", part.plugin, self.clean(part, error)))
+        done.map_err(|error| format!("{}: {}", part.plugin, self.redact(&error.message)))
     }
 
     async fn can_update(&self, from: &Part, to: &Part) -> Result<bool, String> {
         let ask = async {
             let known = self.plugin(&to.plugin, interface::FLAVOR).await?;
-            let (from, to) = (self.resolve(from)?, self.resolve(to)?);
-            let plugin = known.client.flavors(to.part.plugin.subtype());
-            match plugin.can_update(&from.part.properties, &to.part.properties).await {
+            let plugin = known.client.flavors(to.plugin.subtype());
+            match plugin.can_update(&self.properties(from)?, &self.properties(to)?).await {
                 // What it accepted before it was upgraded, it may not know any more.
                 Err(error) if error.class == Class::InvalidSpec => Ok(false),
-                can => can.map_err(|error| from.clean(to.clean(error))),
+                can => can,
             }
         };
-        ask.await.map_err(|error| format!("{}: {error}", to.plugin))
+        ask.await.map_err(|error| format!("{}: {}", to.plugin, self.redact(&error.message)))
     }
 
     async fn health(&self, flavor: &Part, instance: &Description) -> spi::Verdict {
         let ask = async {
             let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
             let _turn = known.checks.turn().await;
-            let resolved = self.resolve(flavor)?;
-            let plugin = known.client.flavors(flavor.plugin.subtype());
-            let verdict = plugin.healthy(&resolved.part.properties, instance).await;
-            let verdict = verdict.map_err(|error| resolved.clean(error))?;
-            Ok::<_, spi::Error>(spi::Verdict {
-                message: redacted(&verdict.message, &resolved.held),
-                ..verdict
-            })
+            known.client.flavors(flavor.plugin.subtype()).healthy(&self.properties(flavor)?, instance).await
         };
-        match ask.await {
-            Ok(verdict) => verdict,
-            // Unknown is not unhealthy.
-            Err(error) => spi::Verdict::new(Health::Unknown, format!("{}: {error}", flavor.plugin)),
-        }
+        // Unknown is not unhealthy.
+        let unknown = |error| spi::Verdict::new(Health::Unknown, format!("{}: {error}", flavor.plugin));
+        let verdict = ask.await.unwrap_or_else(unknown);
+        spi::Verdict { message: self.redact(&verdict.message), ..verdict }
     }
 
     async fn validate(&self, spec: &GroupSpec) -> Vec<Rejection> {
@@ -356,14 +344,16 @@ impl World for Plugins {
                 self.plugin(&instance.plugin, interface::INSTANCE).await?
             };
             self.has_major(&instance.plugin, spec.majors.instance).await?;
-            let resolved = self.resolve(instance)?;
-            let plugin = known.client.instances(instance.plugin.subtype());
-            plugin.validate(&resolved.part.properties).await.map_err(|error| resolved.clean(error))
+            known
+                .client
+                .instances(instance.plugin.subtype())
+                .validate(&self.encoded_properties(instance)?)
+                .await
         };
         let (by_instance, by_flavor) = tokio::join!(by_instance, self.validate_flavor(spec));
         by_instance
             .err()
-            .map(|error| rejection(instance, false, error))
+            .map(|error| rejection(instance, false, self.redact_error(error)))
             .into_iter()
             .chain(by_flavor)
             .collect()

@@ -172,6 +172,28 @@ pub struct Token {
     pub instance: Option<InstanceId>,
     /// Only for the manager on the instance that has this seat. Since feature level 2.
     pub seat: Option<Seat>,
+    /// Since feature level 3.
+    pub login_rules: LoginRules,
+    /// The latest logins, oldest first. Since feature level 3.
+    pub logins: Vec<Login>,
+}
+
+/// What the creator of a token has decided about the logins with it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct LoginRules {
+    /// The user name of every login, whatever name the user asks for.
+    pub name: Option<String>,
+    /// How long a login is valid, if that is less than [`LONGEST_LOGIN`].
+    pub lifetime: Option<Millis>,
+}
+
+/// One login with a token.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Login {
+    pub name: String,
+    /// The digest of the user's key.
+    pub key: String,
+    pub at: Timestamp,
 }
 
 /// An instance of a group as it is known before it has an id: there is never another one with this generation in its slot.
@@ -241,7 +263,8 @@ impl Token {
         if self.used.as_deref().is_some_and(|used| used != who) {
             return Err(BadToken::Used);
         }
-        if self.expires.is_some_and(|end| now >= end) && self.used.is_none() {
+        let login_has_ended = self.single_login().is_some_and(|it| now >= it.at + self.login_lifetime());
+        if self.expires.is_some_and(|end| now >= end) && self.used.is_none() || login_has_ended {
             return Err(BadToken::Expired);
         }
         if let (Newcomer::Manager { instance, .. }, Some(bound)) = (whom, &self.instance)
@@ -250,6 +273,16 @@ impl Token {
             return Err(BadToken::OtherInstance);
         }
         Ok(())
+    }
+
+    /// How long a login with this token is valid.
+    pub fn login_lifetime(&self) -> Millis {
+        self.login_rules.lifetime.unwrap_or(LONGEST_LOGIN)
+    }
+
+    /// The login that a single-use token was used for. Repeating that login does not extend it.
+    pub fn single_login(&self) -> Option<&Login> {
+        self.logins.first().filter(|_| self.once)
     }
 
     /// Whether no credentials issued with it can be valid any longer.
@@ -298,6 +331,8 @@ mod tests {
             used: None,
             instance: None,
             seat: None,
+            login_rules: LoginRules::default(),
+            logins: Vec::new(),
         }
     }
 

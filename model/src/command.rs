@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::access::{Authority, Newcomer, Role, Seat, Secret, TokenId};
+use crate::access::{Authority, LoginRules, Newcomer, Role, Seat, Secret, TokenId};
 use crate::ids::{
     ClusterId, GroupId, InstanceId, InstanceRef, IntentId, LogIndex, NodeId, PluginName, RequestId, Revision,
     Slot,
@@ -247,6 +247,7 @@ impl Change {
             | Change::RemoveVariable { .. }
             | Change::ChangeVariables { .. }
             | Change::Terraform { .. } => 2,
+            Change::CreateToken(new) if new.login_rules != LoginRules::default() => 3,
             Change::CreateToken(new) if new.seat.is_some() => 2,
             Change::Bootstrap { .. }
             | Change::Join { .. }
@@ -277,6 +278,7 @@ pub struct NewToken {
     pub seat: Option<Seat>,
     /// The token that is revoked when this one is created.
     pub replaces: Option<TokenId>,
+    pub login_rules: LoginRules,
 }
 
 /// The role of a manager in its cluster.

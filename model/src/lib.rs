@@ -29,6 +29,7 @@ pub mod plan;
 pub mod plugin;
 pub mod problem;
 pub mod quorum;
+pub mod redaction;
 pub mod remediation;
 pub mod report;
 pub mod rollout;

@@ -91,6 +91,15 @@ pub const ANSWERS_KEPT: usize = 4096;
 /// The maximal number of secrets.
 pub const MOST_SECRETS: usize = 1000;
 
+/// How many earlier values of one secret are stored for redaction.
+pub const MAX_FORMER_VALUES: usize = 32;
+
+/// How long after it was given a secret an instance may be recorded. It is the default timeout of a Terraform run.
+pub const MAX_CREATION_TIME: Millis = Millis::seconds(3600);
+
+/// How many logins of one token are listed.
+pub const MAX_LOGINS: usize = 100;
+
 /// The maximal number of tokens.
 pub const MOST_TOKENS: usize = 1000;
 

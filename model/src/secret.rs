@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::access::Secret;
 use crate::part::{Opaque, Part};
+use crate::redaction;
 
 /// The prefix of a reference.
 pub const SCHEME: &str = "secret://";
@@ -80,12 +81,21 @@ pub fn filled<'a>(
     part: &Part,
     value: impl Fn(&SecretName) -> Option<&'a Secret>,
 ) -> Result<(Part, Vec<(SecretName, Secret)>), Missing> {
+    filled_as(part, value, str::to_owned)
+}
+
+/// The same, with each value written by `encode`.
+pub fn filled_as<'a>(
+    part: &Part,
+    value: impl Fn(&SecretName) -> Option<&'a Secret>,
+    encode: fn(&str) -> String,
+) -> Result<(Part, Vec<(SecretName, Secret)>), Missing> {
     let text = part.properties.as_json();
     let (mut whole, mut from, mut held) = (String::new(), 0, Vec::new());
     for (at, to, name) in references(text) {
         let secret = value(&name).ok_or_else(|| Missing(name.clone()))?;
         whole.push_str(&text[from..at]);
-        whole.push_str(&escaped(&String::from_utf8_lossy(secret.expose())));
+        whole.push_str(&escaped(&encode(&String::from_utf8_lossy(secret.expose()))));
         from = to;
         held.push((name, secret.clone()));
     }
@@ -96,8 +106,8 @@ pub fn filled<'a>(
     Ok((Part { plugin: part.plugin.clone(), properties: Opaque::from_json(whole) }, held))
 }
 
-/// As it stands within a JSON string (RFC 8259 §7).
-fn escaped(text: &str) -> String {
+/// A text as it is written within a JSON string (RFC 8259 §7).
+pub fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
@@ -110,71 +120,13 @@ fn escaped(text: &str) -> String {
     escaped
 }
 
-/// The shortest line of a secret that is redacted by itself: a shorter one may occur anywhere by chance.
-const TELLING: usize = 8;
-
-/// A text with these secrets redacted: the message of a plugin may contain them, in the notation of some
-/// program.
+/// A text with these secrets redacted. For many texts, build a [`Redactor`] once.
 pub fn redacted(text: &str, held: &[(SecretName, Secret)]) -> String {
-    if text.is_empty() || held.is_empty() {
-        return text.to_owned();
-    }
     Redactor::of(held.iter().map(|(name, secret)| (name, secret))).redacted(text)
 }
 
-/// Does what [`redacted`] does to many texts, and works out the notations of the secrets once.
-pub struct Redactor<'a> {
-    forms: Vec<(String, &'a SecretName)>,
-}
-
-impl<'a> Redactor<'a> {
-    pub fn of(held: impl Iterator<Item = (&'a SecretName, &'a Secret)>) -> Self {
-        let mut forms: Vec<(String, &SecretName)> = Vec::new();
-        for (name, secret) in held {
-            let value = String::from_utf8_lossy(secret.expose()).into_owned();
-            let lines: Vec<String> = value
-                .lines()
-                .map(str::trim)
-                .filter(|line| line.len() >= TELLING)
-                .map(str::to_owned)
-                .collect();
-            for plain in std::iter::once(value).chain(lines) {
-                let json = serde_json::to_string(&plain).unwrap_or_default();
-                let debug = format!("{plain:?}");
-                let within = |quoted: &str| quoted.trim_matches('"').to_owned();
-                forms
-                    .extend([escaped(&plain), within(&json), within(&debug), plain].map(|form| (form, name)));
-            }
-        }
-        // A part of one must not take what the whole would be known by.
-        forms.sort_by_key(|(form, _)| std::cmp::Reverse(form.len()));
-        Self { forms }
-    }
-
-    pub fn redacted(&self, text: &str) -> String {
-        let mut text = text.to_owned();
-        for (form, name) in self.forms.iter().filter(|(form, _)| !form.is_empty()) {
-            if text.contains(form.as_str()) {
-                text = text.replace(form.as_str(), &format!("[secret {name}]"));
-            }
-        }
-        without_cut_secret(text, &self.forms)
-    }
-}
-
-/// A long message is cut where it arrives (decision 48), perhaps within a secret.
-fn without_cut_secret(mut text: String, forms: &[(String, &SecretName)]) -> String {
-    let Some(kept) = text.strip_suffix('…') else { return text };
-    let begun =
-        |form: &str| form.char_indices().map(|(at, _)| at).rev().find(|at| kept.ends_with(&form[..*at]));
-    let longest = forms.iter().filter_map(|(form, name)| Some((begun(form)?, name))).max_by_key(|it| it.0);
-    if let Some((length, name)) = longest.filter(|(length, _)| *length > 0) {
-        let end = kept.len() - length;
-        text.truncate(end);
-        text.push_str(&format!("[secret {name}]…"));
-    }
-    text
-}
+/// The name that [`redaction::Redactor`] had in 0.3.0.
+pub type Redactor<'a> = redaction::Redactor;
 
 #[cfg(test)]
 mod tests {

@@ -53,7 +53,7 @@ pub use destroyed::Tombstone;
 pub use group::{Accepted, GroupState, Lifecycle, Paused, Recorded, TemplateRecord};
 pub use groups::Groups;
 pub use invariants::Broken;
-pub use records::{StoredSecret, Variable};
+pub use records::{FormerSecret, StoredSecret, Variable};
 pub use roster::Roster;
 pub use settings::{RESERVED, setting_defaults};
 pub use slot::{Incarnation, Member, Occupied, Verdict};

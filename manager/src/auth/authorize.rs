@@ -1,14 +1,15 @@
 //! Whether a caller may make a call, and as whom: a function of the state, the certificate and the path.
 
+use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use api::{Code, Error, Subject, proto as pb};
-use model::secret::SCHEME;
+use api::{Code, Error, Subject};
+use model::access::{Token, TokenId};
 use model::{LogIndex, Role, State};
 use raft::PeerIdentity;
 use tonic::codegen::http;
 
-use super::authenticate::{Caller, PeerCertificate};
+use super::authenticate::{Caller, PeerCertificate, own_user};
 
 /// Headers of a forwarded call: the name and the role of the caller.
 const ASKED_BY: &str = "infrakit-asked-by";
@@ -33,16 +34,16 @@ impl Principal {
     }
 }
 
-/// A viewer may not plan specs with secrets: planning passes them to plugins.
-pub(crate) fn may_name_secrets(role: Role, request: &pb::CommitRequest) -> Result<(), Error> {
-    let specs = request.items.iter().filter_map(|item| item.spec.as_ref());
-    let parts = specs.flat_map(|spec| spec.instance.iter().chain(&spec.flavor));
-    if role >= Role::Operator || parts.into_iter().all(|part| !part.properties.contains(SCHEME)) {
-        return Ok(());
+/// How events name a user who has logged in with `token`. A user chooses the name unless the token has one. A chosen name that
+/// belongs to a local user or to a named token gets the token's id appended, so that it cannot pass for that user.
+pub(crate) fn audit_name(state: &State, token: &TokenId, name: &str) -> String {
+    static OWN_USER: LazyLock<String> = LazyLock::new(own_user);
+    let has_name = |it: &Token| it.login_rules.name.as_deref() == Some(name);
+    let is_reserved = || name == "root" || name == *OWN_USER || state.tokens.values().any(has_name);
+    match state.tokens.get(token).is_some_and(has_name) || !is_reserved() {
+        true => format!("user:{name}"),
+        false => format!("user:{name}/{}", token.short()),
     }
-    Err(Error::new(Code::Forbidden, "a plan with secrets requires the role operator")
-        .cause(format!("the caller has the role {role}, and a plan passes the secrets to plugins"))
-        .remedy("log in with a token of that role; nothing was changed"))
 }
 
 /// The caller of a forwarded call, as the forwarding manager reports it.
@@ -95,7 +96,9 @@ pub(super) fn admit(
     let principal = match caller {
         Caller::Local { user } => Principal { name: format!("user:{user}"), role: Role::Admin },
         Caller::Certified(PeerCertificate { subject, .. }) => match subject {
-            Subject::Person { name, role, .. } => Principal { name: format!("user:{name}"), role: *role },
+            Subject::Person { name, role, token, .. } => {
+                Principal { name: audit_name(state, token, name), role: *role }
+            }
             Subject::Manager { node, .. } if !state.managers.contains_key(node) => {
                 // Whoever it passes a call on for is to ask another one.
                 let what = format!("manager {node} is not a member of the cluster");
@@ -187,7 +190,6 @@ pub(super) fn is_known(state: &State, trusted: &[Vec<u8>], shown: &PeerCertifica
 
 #[cfg(test)]
 mod tests {
-    use model::access::{Token, TokenId};
     use model::command::Manager;
     use model::{ClusterId, NodeId, Timestamp};
 
@@ -219,6 +221,8 @@ mod tests {
             used: None,
             instance: None,
             seat: None,
+            login_rules: Default::default(),
+            logins: Vec::new(),
         };
         state.tokens.insert(TokenId::new("t"), token);
         state

@@ -121,6 +121,7 @@ async fn a_stranger_needs_a_token_and_one_that_guesses_writes_nothing() {
         instance: None,
         seat: None,
         replaces: None,
+        login_rules: Default::default(),
     });
     assert_eq!(door.manager.propose(change).await, Answer::Done);
     let joined = door.members.join(application("two", Some(secret)), PeerIdentity::Unknown).await;
@@ -163,6 +164,7 @@ async fn a_machine_that_is_ready_before_its_plugin_answers_may_ask_again() {
         instance: None,
         seat: Some(Seat { group: "web".into(), slot: slot(0), generation }),
         replaces: None,
+        login_rules: Default::default(),
     });
     assert_eq!(door.manager.propose(change).await, Answer::Done);
     let asked = door.members.join(application("two", Some("for its manager")), PeerIdentity::Unknown);

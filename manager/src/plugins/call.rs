@@ -8,7 +8,6 @@ use model::{Allocation, Description, InstanceId, Outcome, Part, Slot, tags};
 use opentelemetry::Context;
 use spi::{Call, Class, Flavors, Index, InstanceSpec, Instances, Placement, interface};
 
-use super::resolve::ResolvedPart;
 use super::{PluginSession, Plugins};
 use crate::telemetry;
 use crate::world::Work;
@@ -26,25 +25,19 @@ fn unsure(part: &Part, error: &spi::Error) -> Outcome {
 impl Plugins {
     pub(super) async fn provision(&self, work: &Work, slot: &Slot, attempt: &Context) -> Outcome {
         match self.prepare(work, slot, attempt).await {
-            Ok((spec, resolved)) => self.create(work, spec, &resolved, attempt).await,
+            Ok(spec) => self.create(work, spec, attempt).await,
             // Until the instance plugin is called, any error means that nothing was created.
             Err(refused) => refused,
         }
     }
 
-    /// The spec of an instance as the flavor prepares it, and the part of the instance plugin with the secrets
-    /// that are in it.
-    async fn prepare(
-        &self,
-        work: &Work,
-        slot: &Slot,
-        attempt: &Context,
-    ) -> Result<(InstanceSpec, ResolvedPart), Outcome> {
+    /// The spec of an instance as the flavor prepares it, with its secrets and its join token.
+    async fn prepare(&self, work: &Work, slot: &Slot, attempt: &Context) -> Result<InstanceSpec, Outcome> {
         let template = &work.known.template;
         let by_flavor = |error: spi::Error| refused(&template.flavor, &error);
         self.have_majors(work).await?;
         let flavor = self.plugin(&template.flavor.plugin, interface::FLAVOR).await.map_err(by_flavor)?;
-        let for_flavor = self.resolve(&template.flavor).map_err(by_flavor)?;
+        let for_flavor = self.encoded_properties(&template.flavor).map_err(by_flavor)?;
         let base = InstanceSpec {
             // Secrets of the instance plugin are filled in after the flavor has prepared the spec.
             properties: template.instance.properties.clone(),
@@ -65,19 +58,14 @@ impl Plugins {
             let _turn = flavor.pace.turn().await;
             let flavor = flavor.client.flavors(template.flavor.plugin.subtype());
             let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Prepare");
-            span.ended(flavor.prepare(&for_flavor.part.properties, base, allocation, &index).await)
+            span.ended(flavor.prepare(&for_flavor, base, allocation, &index).await)
         };
-        let mut spec = prepared.map_err(|error| by_flavor(for_flavor.clean(error)))?;
+        let mut spec = prepared.map_err(by_flavor)?;
         // A flavor may change the properties of the instance: the references in them are the same.
         let prepared = Part { properties: spec.properties.clone(), ..template.instance.clone() };
-        let mut for_instance =
-            self.resolve(&prepared).map_err(|error| refused(&template.instance, &error))?;
-        spec.properties = for_instance.part.properties.clone();
-        // Secrets of the flavor may be in the script that it prepared.
-        for_instance.held.extend(for_flavor.held);
-        self.let_join(work, &mut spec, &mut for_instance)
-            .await
-            .map_err(|error| refused(&template.instance, &error))?;
+        let by_instance = |error: spi::Error| refused(&template.instance, &error);
+        spec.properties = self.encoded_properties(&prepared).map_err(by_instance)?;
+        self.let_join(work, &mut spec).await.map_err(by_instance)?;
         // A flavor that drops our tags must not make us lose the instance.
         spec.tags.extend(work.tags.clone());
         // Attachments are exclusive unless the flavor says otherwise. Members with logical IDs are replaced stop-first anyway.
@@ -85,7 +73,7 @@ impl Plugins {
             spec.tags.entry(tags::EXCLUSIVE.to_owned()).or_insert_with(|| "true".to_owned());
         }
         let _ = work.notes.prepared.set(spec.tags.clone());
-        Ok((spec, for_instance))
+        Ok(spec)
     }
 
     /// Refuses the work while a plugin has another major version than the spec requires.
@@ -105,13 +93,7 @@ impl Plugins {
         Ok(())
     }
 
-    async fn create(
-        &self,
-        work: &Work,
-        mut spec: InstanceSpec,
-        resolved: &ResolvedPart,
-        attempt: &Context,
-    ) -> Outcome {
+    async fn create(&self, work: &Work, mut spec: InstanceSpec, attempt: &Context) -> Outcome {
         let part = &work.known.template.instance;
         let instances = match self.plugin(&part.plugin, interface::INSTANCE).await {
             Ok(known) => known,
@@ -138,9 +120,9 @@ impl Plugins {
                     self.metrics.was_throttled(&part.plugin);
                     instances.pace.slower();
                 }
-                refused(part, &resolved.clean(error))
+                refused(part, &error)
             }
-            Err(error) => unsure(part, &resolved.clean(error)),
+            Err(error) => unsure(part, &error),
         }
     }
 
@@ -168,6 +150,7 @@ impl Plugins {
                         _ => retried(&template.flavor, &error),
                     };
                 }
+                let error = self.redact_error(error);
                 tracing::warn!(group = %work.group, %instance, %error, "destroyed without a drain, which was refused for too long");
                 let why = format!("{}: {error}", template.flavor.plugin);
                 let _ = work.notes.not_drained.set(why);
@@ -184,7 +167,7 @@ impl Plugins {
         call.traceparent = span.traceparent().filter(|_| instances.hello.has_fence());
         let reason = if work.is_replaced { Reason::RollingUpdate } else { Reason::Terminate };
         let destroyed = span.ended(plugin.destroy(instance, reason.as_str(), &call).await);
-        match destroyed.map_err(|error| self.clean(&template.instance, error)) {
+        match destroyed {
             Ok(()) => Outcome::Done(instance.clone()),
             Err(error) if error.class.is_refusal() => retried(&template.instance, &error),
             Err(error) => unsure(&template.instance, &error),
@@ -206,7 +189,7 @@ impl Plugins {
         match span.ended(plugin.label(instance, &work.tags, &call).await) {
             Ok(()) => Outcome::Done(instance.clone()),
             // Labelling is idempotent, so an unknown outcome is simply retried.
-            Err(error) => refused(part, &self.clean(part, error)),
+            Err(error) => refused(part, &error),
         }
     }
 

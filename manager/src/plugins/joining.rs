@@ -1,17 +1,15 @@
 //! What an instance that a manager runs on needs to join the cluster: filled in last, so that no flavor sees it.
 
 use api::{Fingerprint, JoinToken};
-use model::access::{Role, Seat, Secret};
+use model::access::{Role, Seat};
 use model::command::NewToken;
 use model::intent::Task;
 use model::joining::{self, Joining};
-use model::secret::SecretName;
 use model::{Actor, Answer, Change, Command, Millis, Opaque, RequestId, State};
 use rustls::pki_types::CertificateDer;
 use spi::{Class, Error, InstanceSpec};
 
 use super::Plugins;
-use super::resolve::ResolvedPart;
 use crate::world::Work;
 
 /// How long after it was made a manager may join: a machine that takes longer to boot has failed.
@@ -19,12 +17,7 @@ const JOINS_WITHIN: Millis = Millis::seconds(3600);
 
 impl Plugins {
     /// Fills in the references of [`joining`], with a token for the manager on this instance and nobody else.
-    pub(super) async fn let_join(
-        &self,
-        work: &Work,
-        spec: &mut InstanceSpec,
-        resolved: &mut ResolvedPart,
-    ) -> Result<(), Error> {
+    pub(super) async fn let_join(&self, work: &Work, spec: &mut InstanceSpec) -> Result<(), Error> {
         if !joining::is_in(&spec.init) && !joining::is_in(spec.properties.as_json()) {
             return Ok(());
         }
@@ -33,7 +26,6 @@ impl Plugins {
         let mut joining = Joining { token: String::new(), managers: managers.join(",") };
         if joining::asks_for_token(&spec.init) || joining::asks_for_token(spec.properties.as_json()) {
             joining.token = self.token_for(work, &state).await?.expose();
-            resolved.held.push((SecretName::new("join-token"), Secret::new(joining.token.as_bytes())));
         }
         spec.init = joining.fill(&spec.init).into_owned();
         spec.properties = Opaque::from_json(&*joining.fill(spec.properties.as_json()));
@@ -61,6 +53,7 @@ impl Plugins {
             instance: None,
             seat: Some(seat),
             replaces: None,
+            login_rules: Default::default(),
         };
         let (by, at) = (Actor("leader".into()), state.time);
         let command = Command { id: RequestId(raft::unique()), by, at, change: Change::CreateToken(new) };

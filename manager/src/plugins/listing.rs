@@ -8,6 +8,8 @@ use model::{InstanceId, PluginName};
 use spi::{Class, Client, Error, Follower, Hello, interface};
 use tokio::time::Instant;
 
+use super::redact::RedactedListing;
+
 /// How often a plugin that sends changes is listed in full, because it may miss a change and would never send it.
 const FULL_LISTING_INTERVAL: Duration = Duration::from_secs(60);
 /// How much each instance adds to that interval, so that full listings take a constant share of the processor.
@@ -17,6 +19,7 @@ const INTERVAL_PER_INSTANCE: Duration = Duration::from_millis(10);
 #[derive(Clone)]
 pub(super) struct Lister {
     follower: Follower,
+    pub(super) redacted: RedactedListing,
     /// When a full listing last confirmed the changes.
     verified_at: Instant,
     /// The instances about which the last full listing and the changes disagreed.
@@ -25,7 +28,12 @@ pub(super) struct Lister {
 
 impl Default for Lister {
     fn default() -> Self {
-        Self { follower: Follower::default(), verified_at: Instant::now(), disputed: BTreeSet::new() }
+        Self {
+            follower: Follower::default(),
+            redacted: RedactedListing::default(),
+            verified_at: Instant::now(),
+            disputed: BTreeSet::new(),
+        }
     }
 }
 

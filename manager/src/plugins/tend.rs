@@ -47,10 +47,7 @@ impl Plugins {
         let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
         let _turn = known.pace.turn().await;
         lease.held().await;
-        let resolved = self.resolve(flavor)?;
-        let drained =
-            known.client.flavors(flavor.plugin.subtype()).drain(&resolved.part.properties, seen).await;
-        drained.map_err(|error| resolved.clean(error))
+        known.client.flavors(flavor.plugin.subtype()).drain(&self.properties(flavor)?, seen).await
     }
 
     /// The work of a member that stays moves away, or comes back.
@@ -64,13 +61,11 @@ impl Plugins {
         let known = self.able(&flavor.plugin, interface::FLAVOR, interface::MAINTENANCE).await?;
         let _turn = known.pace.turn().await;
         lease.held().await;
-        let resolved = self.resolve(flavor)?;
-        let (plugin, properties) = (known.client.flavors(flavor.plugin.subtype()), &resolved.part.properties);
-        let done = match begins {
+        let (plugin, properties) = (known.client.flavors(flavor.plugin.subtype()), &self.properties(flavor)?);
+        match begins {
             true => plugin.enter_maintenance(properties, instance).await,
             false => plugin.leave_maintenance(properties, instance).await,
-        };
-        done.map_err(|error| resolved.clean(error))
+        }
     }
 
     /// The flavor brings it to the template, and it gets the fingerprint as its tag.
@@ -82,13 +77,11 @@ impl Plugins {
     ) -> Result<(), spi::Error> {
         let (flavor, part) = (&known.template.flavor, &known.template.instance);
         let plugin = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
-        let resolved = self.resolve(flavor)?;
         {
             let _turn = plugin.pace.turn().await;
             lease.held().await;
             let flavors = plugin.client.flavors(flavor.plugin.subtype());
-            let updated = flavors.update(&resolved.part.properties, instance).await;
-            updated.map_err(|error| resolved.clean(error))?;
+            flavors.update(&self.properties(flavor)?, instance).await?;
         }
         // By it the instance is known again when nothing else of the group is.
         let labels = Tags::from([(tags::CONFIG_HASH.to_owned(), known.hash.clone())]);
@@ -98,6 +91,7 @@ impl Plugins {
         let plugin = instances.client.instances(part.plugin.subtype());
         if let Err(error) = plugin.label(&instance.id, &labels, &call).await {
             // Some plugins have no labels. The roster knows the template all the same.
+            let error = self.redact_error(error);
             tracing::warn!(instance = %instance.id, %error, "an updated instance keeps the fingerprint of before");
         }
         Ok(())

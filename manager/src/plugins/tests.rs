@@ -129,7 +129,7 @@ async fn staged() -> Stage {
     };
     let mut state = (*manager.state()).clone();
     let value = Secret::new(PASSWORD.as_bytes());
-    let stored = StoredSecret { value, at: Timestamp(1), by: "test".into() };
+    let stored = StoredSecret { value, at: Timestamp(1), by: "test".into(), former: Vec::new() };
     state.secrets.insert(SecretName::new("db"), stored);
     let (secrets, watch) = watch::channel(Published { state: Arc::new(state), index: model::LogIndex(1) });
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -404,7 +404,7 @@ async fn what_a_listing_says_of_a_failure_is_told_without_secrets() {
         properties: None,
         state: Some(failed),
     };
-    let listed = stage.plugins.without_secrets(Description::listed([item]));
+    let listed = RedactedListing::default().update(Description::listed([item]), stage.plugins.redactor());
     let said =
         listed.values().filter_map(|it| it.state.as_ref()).map(ToString::to_string).collect::<String>();
     assert!(said.contains("Init exited with 1") && !said.contains(PASSWORD), "{said}");

@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use api::proto::access_server::Access;
 use api::{BadCertificate, Code, Error, Fingerprint, Subject, proto as pb};
-use model::access::{LONGEST_LOGIN, Newcomer, Rotation, Token, TokenId};
+use model::access::{LONGEST_LOGIN, Login, LoginRules, Newcomer, Rotation, Token, TokenId};
 use model::command::NewToken;
+use model::problem::excerpt;
 use model::{Actor, Change, Millis, Refusal, RequestId, Role, State};
 use rustls::pki_types::CertificateDer;
 use tonic::{Request, Response};
 
 use super::answers::{is_done, refused};
 use super::{Answered, Service, principal};
+use crate::auth::audit_name;
 use crate::ca;
 
 /// The longest name of a user.
@@ -62,12 +64,24 @@ impl Service {
             self.propose(id, by, change).await?;
         }
         let known = state.authorities.as_ref().ok_or_else(not_bootstrapped)?;
-        Ok(pb::CreateTokenReply { authority: known.signing.certificate.to_vec() })
+        Ok(pb::CreateTokenReply { authority: known.signing.certificate.to_vec(), knows_login_rules: true })
     }
 
     pub(super) async fn tokens(&self) -> Result<pb::TokenList, Error> {
         let state = self.read().await?.state;
+        let now = self.clock.now();
+        let logins = |id: &TokenId, token: &Token| {
+            let record = |it: &Login| pb::LoginRecord {
+                user: audit_name(&state, id, &it.name),
+                created_ms: it.at.0,
+                expires_ms: (it.at + token.login_lifetime()).0,
+            };
+            token.logins.iter().map(record).filter(|it| it.expires_ms > now.0).collect()
+        };
         let token = |(id, it): (&TokenId, &Token)| pb::Token {
+            name: it.login_rules.name.clone().unwrap_or_default(),
+            login_lifetime_ms: it.login_lifetime().0,
+            logins: logins(id, it),
             id: id.short().to_owned(),
             role: it.role.to_string(),
             created_ms: it.created.0,
@@ -95,18 +109,15 @@ impl Service {
     }
 
     pub(super) async fn log_in(&self, request: pb::LoginRequest) -> Result<pb::LoginReply, Error> {
-        let name = request.name;
-        let fits = |c: char| c.is_ascii_alphanumeric() || "-_.@".contains(c);
-        if name.is_empty() || name.len() > LONGEST_NAME || !name.chars().all(fits) {
-            return Err(Error::new(Code::Invalid, format!("`{name}` is not a valid name"))
-                .remedy("use at most 64 letters, digits and - _ . @"));
-        }
         let token = api::token_id(&request.secret);
+        let before = self.replica.published().state;
+        let fixed = before.tokens.get(&token).and_then(|it| it.login_rules.name.clone());
+        let name = checked_name(fixed.unwrap_or(request.name))?;
         // An invalid token causes no write.
         let key = api::key_digest(&request.csr).map_err(unreadable)?;
-        let known = self.replica.published().state.admits(&token, &Newcomer::Person { key: &key });
+        let known = before.admits(&token, &Newcomer::Person { key: &key });
         known.map_err(|why| refused(&Refusal::Token(why)))?;
-        let by = Actor(format!("user:{name}"));
+        let by = Actor(audit_name(&before, &token, &name));
         // An unauthenticated caller cannot choose the request id: it must not get the reply to another
         // request.
         let id = RequestId(raft::unique());
@@ -114,13 +125,16 @@ impl Service {
         let raft::Published { state, index } = self.read().await?;
         let known = state.authorities.as_ref().ok_or_else(not_bootstrapped)?;
         let gone = || Error::new(Code::Forbidden, "the token was just revoked");
-        let role = state.tokens.get(&token).ok_or_else(gone)?.role;
+        let used = state.tokens.get(&token).ok_or_else(gone)?;
+        let elapsed = used.single_login().map_or(0, |it| state.time.since(it.at).0);
+        let (role, lasts) =
+            (used.role, Duration::from_millis(used.login_lifetime().0.saturating_sub(elapsed)));
         let cluster = self.replica.identity().cluster.clone();
-        let subject = Subject::Person { cluster, name, role, token, since: (state.lineages.now, index) };
-        let lasts = Duration::from_millis(LONGEST_LOGIN.0);
+        let subject =
+            Subject::Person { cluster, name: name.clone(), role, token, since: (state.lineages.now, index) };
         let certificate = ca::sign(&known.signing, &request.csr, &subject, lasts).map_err(unreadable)?;
         let trusted = known.trusted().map(|it| it.to_vec()).collect();
-        Ok(pb::LoginReply { certificate, trusted, role: role.to_string() })
+        Ok(pb::LoginReply { certificate, trusted, role: role.to_string(), name })
     }
 
     pub(super) async fn rotate_now(
@@ -154,6 +168,15 @@ impl Service {
             trusted: known.trusted().map(|it| it.to_vec()).collect(),
         })
     }
+}
+
+fn checked_name(name: String) -> Result<String, Error> {
+    let fits = |c: char| c.is_ascii_alphanumeric() || "-_.@".contains(c);
+    if name.is_empty() || name.len() > LONGEST_NAME || !name.chars().all(fits) {
+        return Err(Error::new(Code::Invalid, format!("`{}` is not a valid name", excerpt(&name)))
+            .remedy("use at most 64 letters, digits and - _ . @"));
+    }
+    Ok(name)
 }
 
 fn unreadable(error: BadCertificate) -> Error {
@@ -201,6 +224,7 @@ fn new_token(state: &State, request: pb::CreateTokenRequest) -> Result<NewToken,
             instance: token.instance.clone(),
             seat: token.seat.clone(),
             replaces: Some(old.clone()),
+            login_rules: token.login_rules.clone(),
         });
     }
     let role: Role = request.role.parse().map_err(invalid)?;
@@ -209,6 +233,16 @@ fn new_token(state: &State, request: pb::CreateTokenRequest) -> Result<NewToken,
     }
     if request.instance.is_some() && role != Role::Manager {
         return Err(invalid("only a token for managers can be restricted to an instance".into()));
+    }
+    let login_rules = LoginRules {
+        name: Some(request.name).filter(|it| !it.is_empty()).map(checked_name).transpose()?,
+        lifetime: request.login_lifetime_ms.map(Millis),
+    };
+    if role == Role::Manager && login_rules != LoginRules::default() {
+        return Err(invalid("a token for managers has no name and no logins".into()));
+    }
+    if login_rules.lifetime.is_some_and(|it| it < Millis::seconds(1) || it > LONGEST_LOGIN) {
+        return Err(invalid("the lifetime of a login must be between 1s and 2160h (90 days)".into()));
     }
     let instance = request.instance.map(Into::into);
     Ok(NewToken {
@@ -219,5 +253,6 @@ fn new_token(state: &State, request: pb::CreateTokenRequest) -> Result<NewToken,
         instance,
         seat: None,
         replaces: None,
+        login_rules,
     })
 }

@@ -6,6 +6,7 @@ use api::{Code, Error, proto as pb};
 use futures_util::future::join_all;
 use model::answer::Committed;
 use model::command::Declaration;
+use model::problem::MAX_PROBLEMS;
 use model::{Actor, Answer, Change, GroupSpec, GroupState, PluginName, Problem, RequestId, Revision};
 
 use super::Service;
@@ -61,6 +62,8 @@ impl Service {
             objections.extend(problems.into_iter().map(of_property));
             said.get_or_insert(message);
         }
+        // They travel in a header of the response, which has a limited size.
+        objections.truncate(MAX_PROBLEMS);
         let Some(first) = objections.first() else {
             return Ok(waits.into_iter().map(|why| (!why.is_empty()).then(|| why.join("; "))).collect());
         };
@@ -89,6 +92,14 @@ impl Service {
         asked: Vec<pb::CommitItem>,
         allow_missing: bool,
     ) -> Result<(Vec<Declaration>, Vec<Option<String>>), Error> {
+        let items = self.declarations(asked)?;
+        let specs: Vec<&GroupSpec> = items.iter().filter_map(|item| item.spec.as_group()).collect();
+        let waits = self.accept(&specs, allow_missing).await?;
+        Ok((items, waits))
+    }
+
+    /// The commits of a request, checked without their plugins.
+    pub(super) fn declarations(&self, asked: Vec<pb::CommitItem>) -> Result<Vec<Declaration>, Error> {
         let state = self.replica.published().state;
         let (mut items, mut names) = (Vec::new(), BTreeSet::new());
         for item in asked {
@@ -102,9 +113,7 @@ impl Service {
             let if_revision = item.if_revision.map(Revision);
             items.push(Declaration { spec: spec.into(), if_revision, unvalidated: false });
         }
-        let specs: Vec<&GroupSpec> = items.iter().filter_map(|item| item.spec.as_group()).collect();
-        let waits = self.accept(&specs, allow_missing).await?;
-        Ok((items, waits))
+        Ok(items)
     }
 
     pub(super) async fn commit_now(

@@ -38,7 +38,7 @@ impl Service {
         let plugin = &spec.template.instance.plugin;
         let began = self.clock.now();
         // Without a reply, the plan is made without observations.
-        if let Ok(look) = self.world.list(plugin, &lease).await {
+        if let Ok(look) = self.world.list_now(plugin, &lease).await {
             let guarantees = state.guarantees(plugin, look.guarantees);
             let mut listing =
                 ListingHistory::default().showed(look.items, guarantees, began, published.index);
@@ -61,12 +61,14 @@ impl Service {
             .map_or_else(|refused| refused, |copy| summary_of(&published.state, &copy, item))
     }
 
-    /// What a commit would do: the same state machine and the same planner, on a copy.
+    /// What a commit would do: the same state machine and the same planner, on a copy. Unless it `asks_plugins`, it assumes that
+    /// no member is updated in place.
     pub(super) async fn forecast(
         &self,
         published: &Published,
         item: &Declaration,
         observed: Observed,
+        asks_plugins: bool,
     ) -> pb::Planned {
         let Spec::Group(spec) = &item.spec;
         let (id, state) = (&spec.id, &published.state);
@@ -81,13 +83,14 @@ impl Service {
             truncated: false,
             promoted_after: 0,
             takes_ms: None,
+            not_validated: String::new(),
         };
         let copy = match self.committed(published, item) {
             Ok(copy) => copy,
             Err(refused) => return pb::Planned { summary: refused, refused: true, ..planned },
         };
         planned.summary = summary_of(state, &copy, item);
-        let in_place = self.in_place(&copy, id).await;
+        let in_place = if asks_plugins { self.in_place(&copy, id).await } else { BTreeMap::new() };
         let observed = Observed { in_place, ..observed };
         let (index, now, group) = (next(published), self.clock.now(), id.clone());
         // It may take as long as a heartbeat.

@@ -23,7 +23,6 @@ use tonic::{Request, Response, Status};
 use super::answers::{is_done, no_group};
 use super::pages::{self, Pages};
 use super::{Answered, Service, principal, role};
-use crate::auth::may_name_secrets;
 use crate::leadership::leads;
 
 /// The shortest time between two messages of a watched group.
@@ -46,15 +45,23 @@ impl Groups for Service {
     }
 
     async fn plan(&self, request: Request<pb::CommitRequest>) -> Answered<pb::PlanReply> {
-        let role = role(&request);
+        // Plugins evaluate what they validate: templates, URLs, Terraform's functions. A viewer's spec never reaches them.
+        let asks_plugins = role(&request) >= model::Role::Operator;
         let request = request.into_inner();
-        may_name_secrets(role, &request)?;
         let published = self.read().await?;
-        let (items, _) = self.commits(request.items, request.allow_missing_plugins).await?;
+        let (items, not_validated) = match asks_plugins {
+            true => self.commits(request.items, request.allow_missing_plugins).await?,
+            false => {
+                let items = self.declarations(request.items)?;
+                let why = vec![Some("that requires the role operator".to_owned()); items.len()];
+                (items, why)
+            }
+        };
         let mut planned = Vec::new();
-        for item in &items {
+        for (item, why) in items.iter().zip(not_validated) {
             let observed = self.seen(&published, item).await?;
-            planned.push(self.forecast(&published, item, observed).await);
+            let forecast = self.forecast(&published, item, observed, asks_plugins).await;
+            planned.push(pb::Planned { not_validated: why.unwrap_or_default(), ..forecast });
         }
         let of = self.replica.identity();
         Ok(Response::new(pb::PlanReply { planned, cluster: of.cluster.to_string(), lineage: of.lineage }))

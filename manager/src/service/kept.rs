@@ -71,7 +71,7 @@ impl Service {
             }));
         }
         let observed = self.seen(published, item).await?;
-        let now = self.forecast(published, item, observed).await;
+        let now = self.forecast(published, item, observed, true).await;
         if now.refused {
             return Err(changed(now.summary));
         }

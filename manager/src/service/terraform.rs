@@ -24,6 +24,9 @@ use crate::auth::Principal;
 pub(super) const TOO_LARGE: &str =
     "a state has at most 1 MiB when it is compressed; divide it into several: nothing was changed";
 
+/// The largest description of a lock, in bytes. Terraform sends about 300.
+const MAX_LOCK: usize = 4 << 10;
+
 fn name(text: &str) -> Result<StateName, Error> {
     StateName::check(text).map_err(|why| {
         let what = why.replace("for a secret", "for a Terraform state");
@@ -86,6 +89,9 @@ impl TerraformStates for Service {
     async fn unlock(&self, request: Request<pb::UnlockTerraformStateRequest>) -> Answered<pb::Done> {
         let by = principal(&request);
         let request = request.into_inner();
+        if request.id.len() > MAX_LOCK {
+            return Err(Error::new(Code::Invalid, "the id of a lock has at most 4 KiB").into());
+        }
         let (id, step) = (api::request_id(&request.request_id)?, Step::Unlock { id: request.id });
         self.has_terraform_state(id, &request.name).await?;
         self.propose(id, &by, Change::Terraform { name: name(&request.name)?, step }).await?;
@@ -100,6 +106,11 @@ impl TerraformStates for Service {
         self.propose(id, &by, Change::Terraform { name: name(&request.name)?, step }).await?;
         Ok(Response::new(pb::Done {}))
     }
+}
+
+fn is_json_object(body: &[u8]) -> bool {
+    body.trim_ascii_start().starts_with(b"{")
+        && serde_json::from_slice::<&serde_json::value::RawValue>(body).is_ok()
 }
 
 /// The id in what Terraform says of a lock.
@@ -159,6 +170,9 @@ impl Service {
         let lock = form_urlencoded::parse(query.as_bytes())
             .find(|(key, _)| key == "ID")
             .map(|(_, id)| id.into_owned());
+        if query.len() > MAX_LOCK {
+            return Ok(said(StatusCode::URI_TOO_LONG, "a lock has at most 4 KiB; nothing was changed"));
+        }
         let step = match head.method.as_str() {
             "GET" => {
                 let found = self.terraform_state(&name, 0).await?;
@@ -167,10 +181,23 @@ impl Service {
                     None => Ok(said(StatusCode::NOT_FOUND, "")),
                 };
             }
+            // One that Terraform cannot read would replace the last usable state.
+            "POST" | "PUT" if !is_json_object(body) => {
+                return Ok(said(
+                    StatusCode::BAD_REQUEST,
+                    "a state must be a JSON object; nothing was changed",
+                ));
+            }
             "POST" | "PUT" => match packed(body) {
                 Ok(content) if content.expose().len() <= LARGEST => Step::Write { lock, content },
                 _ => return Ok(said(StatusCode::PAYLOAD_TOO_LARGE, TOO_LARGE)),
             },
+            "LOCK" | "UNLOCK" if body.len() > MAX_LOCK => {
+                return Ok(said(
+                    StatusCode::PAYLOAD_TOO_LARGE,
+                    "a lock has at most 4 KiB; nothing was changed",
+                ));
+            }
             "DELETE" => Step::Remove { lock },
             "LOCK" | "UNLOCK" => match id_in(body) {
                 Some(id) if head.method.as_str() == "UNLOCK" => Step::Unlock { id },

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use super::State;
 use super::context::Context;
 use super::slot::{Incarnation, Occupied};
-use crate::access::{Authorities, Authority, BadToken, Newcomer, Rotation, Seat, Token, TokenId};
+use crate::access::{Authorities, Authority, BadToken, Login, Newcomer, Rotation, Seat, Token, TokenId};
 use crate::answer::{Answer, Refusal};
 use crate::command::NewToken;
 use crate::event::Kind;
 use crate::ids::{InstanceRef, IntentId, LogIndex};
 use crate::intent::Task;
-use crate::limits::MOST_TOKENS;
+use crate::limits::{MAX_LOGINS, MOST_TOKENS};
 
 impl State {
     /// Whether this user may log in with a token, or this manager join, by the state of this replica.
@@ -61,6 +61,12 @@ impl State {
         match self.admits(id, &whom) {
             Ok(()) => {
                 self.use_up(id, &whom);
+                if context.level >= 3 {
+                    self.record_login(
+                        id,
+                        Login { name: name.to_owned(), key: key.to_owned(), at: self.time },
+                    );
+                }
                 let role = self.tokens[id].role;
                 context.emit(
                     None,
@@ -71,6 +77,16 @@ impl State {
             }
             Err(why) => Answer::Refused(Refusal::Token(why)),
         }
+    }
+
+    fn record_login(&mut self, id: &TokenId, login: Login) {
+        let Some(token) = self.tokens.get_mut(id).filter(|it| it.single_login().is_none()) else { return };
+        let lifetime = token.login_lifetime();
+        token.logins.retain(|it| it.key != login.key && login.at < it.at + lifetime);
+        if token.logins.len() >= MAX_LOGINS {
+            token.logins.remove(0);
+        }
+        token.logins.push(login);
     }
 
     pub(super) fn create_token(&mut self, context: &mut Context<'_>, new: &NewToken) -> Answer {
@@ -99,6 +115,8 @@ impl State {
             used: None,
             instance: new.instance.clone(),
             seat: new.seat.clone(),
+            login_rules: new.login_rules.clone(),
+            logins: Vec::new(),
         };
         let message = match &new.replaces {
             Some(old) => format!(

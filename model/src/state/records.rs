@@ -20,4 +20,14 @@ pub struct StoredSecret {
     pub value: Secret,
     pub at: Timestamp,
     pub by: String,
+    /// Earlier values that a member may still have, oldest first. They are stored only for redaction. Since feature level 3.
+    pub former: Vec<FormerSecret>,
+}
+
+/// A value that a secret had from one time until another.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FormerSecret {
+    pub value: Secret,
+    pub from: Timestamp,
+    pub until: Timestamp,
 }

@@ -7,9 +7,10 @@ use crate::access::Secret;
 use crate::answer::{Answer, Refusal};
 use crate::command::Declaration;
 use crate::event::Kind;
-use crate::limits::MOST_SECRETS;
+use crate::limits::{MAX_CREATION_TIME, MAX_FORMER_VALUES, MOST_SECRETS};
 use crate::secret::{SecretName, named_in};
-use crate::state::StoredSecret;
+use crate::state::{FormerSecret, GroupState, Member, StoredSecret};
+use crate::time::Timestamp;
 
 impl State {
     pub(super) fn set_secret(
@@ -22,27 +23,46 @@ impl State {
         if !known && self.secrets.len() >= MOST_SECRETS {
             return Answer::Refused(Refusal::TooManySecrets { most: MOST_SECRETS });
         }
-        let stored = StoredSecret { value: value.clone(), at: context.at, by: context.by.to_string() };
+        let former =
+            if context.level >= 3 { self.former_values(name, value, context.at) } else { Vec::new() };
+        let stored =
+            StoredSecret { value: value.clone(), at: context.at, by: context.by.to_string(), former };
         self.secrets.insert(name.clone(), stored);
         let what = if known { "has another value" } else { "is set" };
         context.emit(None, Kind::SecretSet, format!("secret `{name}` {what}"));
         Answer::Done
     }
 
+    /// The values of a secret that members may still have when it is set to `new`.
+    fn former_values(&self, name: &SecretName, new: &Secret, now: Timestamp) -> Vec<FormerSecret> {
+        let Some(stored) = self.secrets.get(name) else { return Vec::new() };
+        let mut former = stored.former.clone();
+        if stored.value != *new {
+            former.push(FormerSecret { value: stored.value.clone(), from: stored.at, until: now });
+        }
+        let mut created: Vec<Timestamp> = Vec::new();
+        for group in self.groups.values().filter(|it| it.refers_to(name)) {
+            created.extend(group.roster.values().flat_map(Member::instances).map(|it| it.since));
+            created.extend(group.intents.values().map(|it| it.since));
+            // The age of a preserved instance is not recorded.
+            created.extend(group.care.preserved.keys().map(|_| Timestamp(0)));
+        }
+        // An older member may have been given any later value, by an update in place.
+        former.retain(|it| created.iter().any(|at| *at <= it.until + MAX_CREATION_TIME));
+        if former.len() > MAX_FORMER_VALUES {
+            let is_unused = |it: &FormerSecret| {
+                created.iter().all(|at| !(it.from..=it.until + MAX_CREATION_TIME).contains(at))
+            };
+            former.remove(former.iter().position(is_unused).unwrap_or(0));
+        }
+        former
+    }
+
     pub(super) fn remove_secret(&mut self, context: &mut Context<'_>, name: &SecretName) -> Answer {
         if !self.secrets.contains_key(name) {
             return Answer::Refused(Refusal::NoSecret { name: name.clone() });
         }
-        // Also by a template of which members are left: it is needed to drain them.
-        let refers = self.groups.iter().find(|(_, group)| {
-            // And by what a rollout may go back to.
-            let stable = group.rollout.stable.filter(|_| !group.phase.is_over());
-            let back = stable.and_then(|at| group.revisions.get(&at)).map(|it| &it.spec.template);
-            let mut templates = group.templates.values().map(|known| &known.template).chain(back);
-            templates.any(|it| {
-                [&it.instance, &it.flavor].iter().any(|part| named_in(&part.properties).contains(name))
-            })
-        });
+        let refers = self.groups.iter().find(|(_, group)| group.refers_to(name));
         if let Some((group, _)) = refers {
             return Answer::Refused(Refusal::SecretInUse { name: name.clone(), group: group.clone() });
         }
@@ -62,5 +82,16 @@ impl State {
         let named = [&template.instance, &template.flavor].map(|part| named_in(&part.properties));
         let missing = named.into_iter().flatten().find(|name| !self.secrets.contains_key(name));
         missing.map(|name| Refusal::NoSecret { name })
+    }
+}
+
+impl GroupState {
+    /// Whether a template that has members, or that a rollout may return to, references the secret.
+    fn refers_to(&self, name: &SecretName) -> bool {
+        let stable = self.rollout.stable.filter(|_| !self.phase.is_over());
+        let back = stable.and_then(|at| self.revisions.get(&at)).map(|it| &it.spec.template);
+        let mut templates = self.templates.values().map(|known| &known.template).chain(back);
+        templates
+            .any(|it| [&it.instance, &it.flavor].iter().any(|part| named_in(&part.properties).contains(name)))
     }
 }

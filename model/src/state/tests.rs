@@ -392,6 +392,7 @@ fn a_token_that_serves_once_lets_one_in_and_whoever_is_refused_uses_nothing_up()
         instance: None,
         seat: None,
         replaces: None,
+        login_rules: Default::default(),
     };
     assert_eq!(machine.apply(Change::CreateToken(token(true))), Answer::Done);
     let join = |manager| Change::Join { manager, token: Some(once.clone()) };
@@ -467,6 +468,7 @@ fn a_cluster_that_begins_anew_keeps_everything_but_whom_it_cannot_know() {
             instance: None,
             seat: None,
             replaces: None,
+            login_rules: Default::default(),
         })
     };
     machine.apply(token(true, "once"));

@@ -90,7 +90,7 @@ impl Directory {
         let (name, address, endpoint) = if kind.is_socket() {
             (file, path.display().to_string(), Endpoint::Unix(path))
         } else if kind.is_file() && path.extension().is_some_and(|extension| extension == "listen") {
-            let address = std::fs::read_to_string(&path).ok()?;
+            let address = String::from_utf8(crate::file::read_limited(&path, 4096).ok()?).ok()?;
             let name = file.split(".listen").next()?.to_owned();
             let endpoint = endpoint_of(&address)?;
             (name, address, endpoint)

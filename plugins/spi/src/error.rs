@@ -4,6 +4,9 @@ use std::fmt;
 
 use model::Problem;
 
+/// What the message of an error contains when the work continues in the plugin, and a repeated call will join it.
+pub const STILL_RUNNING: &str = "is still running";
+
 /// The error of a plugin call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -43,6 +46,7 @@ impl Error {
 
     /// [`Class::InvalidSpec`], for everything that is wrong with the properties of the plugin `whose`.
     pub fn in_properties(whose: &str, problems: Vec<Problem>) -> Self {
+        let problems = model::problem::bounded(problems);
         let all: Vec<String> = problems.iter().map(Problem::to_string).collect();
         Self { problems, ..Self::invalid(format!("{whose}: {}", all.join("; "))) }
     }

@@ -78,16 +78,18 @@ pub async fn send(
     tokio::time::timeout(timeout, exchange)
         .await
         .unwrap_or_else(|_| Err(format!("no response within {timeout:?}")))
+        .map(|(response, _)| response)
 }
 
-async fn exchange(
+/// Returns the response, and its `Location` header.
+pub(crate) async fn exchange(
     method: &str,
     url: &str,
     headers: &[(String, String)],
     body: Vec<u8>,
     trust: Trust,
     most: usize,
-) -> Result<Response, String> {
+) -> Result<(Response, Option<String>), String> {
     let uri: Uri = url.parse().map_err(|error| format!("not a URL: {error}"))?;
     if !is_url(url) || uri.host().is_none() {
         return Err("not an http:// or https:// URL".to_owned());
@@ -107,6 +109,7 @@ async fn exchange(
     let trust = if url.starts_with("http://") { Trust::Anybody } else { trust };
     let response = client(trust)?.request(request).await.map_err(|error| causes(&error))?;
     let status = response.status().as_u16();
+    let location = response.headers().get("location").and_then(|it| it.to_str().ok()).map(str::to_owned);
     let body = match most {
         0 => Vec::new(),
         most => {
@@ -114,7 +117,7 @@ async fn exchange(
             body.map_err(|error| format!("the body cannot be read: {error}"))?.to_bytes().to_vec()
         }
     };
-    Ok(Response { status, body })
+    Ok((Response { status, body }, location))
 }
 
 /// An error with its causes: hyper's own sentence says only what it was about to do.

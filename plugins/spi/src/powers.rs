@@ -38,6 +38,9 @@ pub const ZONES: &str = "Zones/0.1.0";
 /// instance's own ID, so that the size of a request does not grow with the group.
 pub const OWN_LOGICAL_ID: &str = "OwnLogicalID/0.1.0";
 
+/// An extension of instance and flavor plugins: they take the secrets in their properties [encoded](crate::secrets).
+pub const ENCODED_SECRETS: &str = "EncodedSecrets/0.1.0";
+
 /// Prefix of an object of `Fence/0.1.0` in Hello with the listing lag of the plugin.
 const LISTS_WITHIN: &str = "lists-within=";
 /// The object of a plugin whose listings never prove that an instance was not created: class D.
@@ -78,6 +81,7 @@ pub(crate) struct Powers {
     pub(crate) tells_sources: bool,
     pub(crate) has_zones: bool,
     pub(crate) needs_own_id_only: bool,
+    pub(crate) takes_encoded_secrets: bool,
 }
 
 impl Powers {
@@ -93,6 +97,7 @@ impl Powers {
             SOURCES => self.tells_sources,
             ZONES => self.has_zones,
             OWN_LOGICAL_ID => self.needs_own_id_only,
+            ENCODED_SECRETS => self.takes_encoded_secrets,
             _ => false,
         }
     }
@@ -121,6 +126,7 @@ impl Powers {
             (SOURCES, flavors),
             (ZONES, instances),
             (OWN_LOGICAL_ID, flavors),
+            (ENCODED_SECRETS, &[instances, flavors].concat()),
         ];
         for (extension, of) in all {
             if self.has(extension) {

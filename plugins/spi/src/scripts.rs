@@ -1,11 +1,12 @@
 //! Scripts and templates from elsewhere: files and URLs, as far as the operator of a plugin allows them.
 
 mod metadata;
+mod place;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use data_encoding::HEXLOWER;
 use jiff::tz::TimeZone;
@@ -16,14 +17,21 @@ use tokio::runtime::Handle;
 
 use crate::directory::Directory;
 use crate::error::Error;
-use crate::http::{self, Trust};
+use crate::file::read_limited;
+use crate::http::{self, Response, Trust};
 use crate::interface::flavor::Source;
+use crate::secrets;
 
 /// The largest script that is read, in bytes.
 pub const LARGEST_SCRIPT: usize = 1 << 20;
 
 /// How long a server may take to give one.
 const LONGEST_FETCH: Duration = Duration::from_secs(10);
+
+const MAX_REDIRECTS: usize = 5;
+
+/// After this time, a plugin's rendering may read nothing more. Its caller has given up long before.
+const RENDER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where scripts may come from. By default from nowhere: anybody who commits a group could read the files of the machine
 /// on which a plugin runs, and what its network answers.
@@ -59,41 +67,69 @@ impl Scripts {
         if let Some(text) = url.strip_prefix("str://") {
             return Ok(text.to_owned());
         }
-        let is_url = http::is_url(url);
+        let bytes = match http::is_url(url) {
+            true => {
+                let download = tokio::time::timeout(LONGEST_FETCH, self.download(url, headers)).await;
+                download
+                    .map_err(|_| Error::internal(format!("{url}: no response within {LONGEST_FETCH:?}")))??
+            }
+            false => self.read_file(url)?,
+        };
+        String::from_utf8(bytes).map_err(|_| Error::invalid(format!("{url}: not UTF-8 text")))
+    }
+
+    /// Fails unless one of the allowed places `contains` what is at `url`.
+    fn check(&self, url: &str, contains: impl Fn(&str) -> bool) -> Result<(), Error> {
+        match self {
+            Scripts::Below(places, remedy) if !places.iter().any(|it| contains(it)) => {
+                Err(Error::invalid(format!("{url}: it is not allowed; {remedy}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn read_file(&self, url: &str) -> Result<Vec<u8>, Error> {
         let not_read = |why: &dyn std::fmt::Display| Error::invalid(format!("{url}: {why}"));
-        // Resolved first, so that neither `..` nor a link leads out of an allowed directory.
-        let path = match is_url {
-            true => PathBuf::new(),
-            false => std::fs::canonicalize(path_of(url)).map_err(|error| not_read(&error))?,
-        };
-        let is_below = |place: &String| match is_url {
-            true => http::is_url(place) && is_below(url, place),
-            false => std::fs::canonicalize(path_of(place)).is_ok_and(|place| path.starts_with(place)),
-        };
-        if let Scripts::Below(places, remedy) = self
-            && !places.iter().any(is_below)
-        {
-            return Err(not_read(&format!("it is not allowed; {remedy}")));
+        // Resolved first, so that neither `..` nor a link leads out of an allowed directory. A missing file is judged by its
+        // nearest directory, so that the error does not reveal which files exist elsewhere.
+        let path = std::path::absolute(path_of(url)).map_err(|error| not_read(&error))?;
+        let nearest = path.ancestors().find_map(|it| it.canonicalize().ok()).unwrap_or_default();
+        self.check(url, |place| path_of(place).canonicalize().is_ok_and(|place| nearest.starts_with(place)))?;
+        // Opening a pipe waits for a writer.
+        let metadata = std::fs::metadata(&path).map_err(|error| not_read(&error))?;
+        if !metadata.is_file() && *self != Scripts::Anywhere {
+            return Err(not_read(&"it is not a regular file"));
         }
-        if !is_url {
-            let read = std::fs::metadata(&path).and_then(|file| match file.len() {
-                0..=LARGEST => std::fs::read_to_string(&path).map(Some),
-                _ => Ok(None),
-            });
-            let text = read.map_err(|error| not_read(&error))?;
-            return text.ok_or_else(|| not_read(&"it is larger than 1 MiB"));
+        let bytes = read_limited(&path, LARGEST_SCRIPT).map_err(|error| not_read(&error))?;
+        if bytes.len() > LARGEST_SCRIPT { Err(not_read(&"it is larger than 1 MiB")) } else { Ok(bytes) }
+    }
+
+    /// Follows redirects, each of which must be allowed too.
+    async fn download(&self, url: &str, mut headers: &[(String, String)]) -> Result<Vec<u8>, Error> {
+        let mut url = url.to_owned();
+        for _ in 0..=MAX_REDIRECTS {
+            self.check(&url, |place| place::contains(place, &url))?;
+            let failed = |why: String| Error::internal(format!("{url}: {why}"));
+            let exchange = http::exchange("GET", &url, headers, Vec::new(), Trust::System, LARGEST_SCRIPT);
+            let next = match exchange.await.map_err(failed)? {
+                (Response { status: 200, body }, _) => return Ok(body),
+                (Response { status: 301..=303 | 307 | 308, .. }, Some(location)) => {
+                    place::redirect(&url, &location).map_err(failed)?
+                }
+                (Response { status, .. }, _) => return Err(failed(format!("status {status}"))),
+            };
+            // Headers may hold credentials for the first server.
+            if place::origin(&next) != place::origin(&url) {
+                headers = &[];
+            }
+            url = next;
         }
-        let response = http::get_with(url, headers, Trust::System, LARGEST_SCRIPT, LONGEST_FETCH).await;
-        let failed = |why: String| Error::internal(format!("{url}: {why}"));
-        let response = response.map_err(failed)?;
-        if response.status != 200 {
-            return Err(failed(format!("status {}", response.status)));
-        }
-        String::from_utf8(response.body).map_err(|_| failed("not UTF-8 text".to_owned()))
+        Err(Error::internal(format!("{url}: more than {MAX_REDIRECTS} redirects")))
     }
 
     /// The text at a URL, rendered as a template. What it includes has to be allowed as well.
     pub async fn render(&self, url: &str, scope: Scope) -> Result<Rendered, Error> {
+        let url = &located(url);
         let text = self.fetch(url).await?;
         self.render_text(url, text, scope).await
     }
@@ -105,6 +141,7 @@ impl Scripts {
 
     /// The template at a URL and all that it reads, in the order in which it does.
     pub async fn sources(&self, url: &str, scope: Scope) -> Result<Vec<Source>, Error> {
+        let url = &located(url);
         let text = self.fetch(url).await?;
         let read: Read = Arc::new(Mutex::new(vec![source(url, &text)]));
         self.render_noting(url, text, scope, Arc::clone(&read)).await?;
@@ -125,7 +162,11 @@ impl Scripts {
         let outside = self.noting(read);
         let url = if url.contains("://") { url.to_owned() } else { format!("file://{}", absolute(url)) };
         let rendering = tokio::task::spawn_blocking(move || {
-            Template::parse(&url, &text, &scope.names())?.render(&scope, &outside)
+            let has_secrets = secrets::is_in(&text);
+            let scope = if has_secrets { scope.filter_literals(secrets::decode) } else { scope };
+            let rendered = Template::parse(&url, &text, &scope.names())?.render(&scope, &outside)?;
+            let text = if has_secrets { secrets::decode(&rendered.text) } else { rendered.text };
+            Ok::<_, template::Error>(Rendered { text, ..rendered })
         });
         let rendered =
             rendering.await.map_err(|_| Error::internal("a template broke its renderer (a bug)"))?;
@@ -139,11 +180,14 @@ impl Scripts {
     }
 
     fn noting(&self, read: Read) -> Outside {
-        Outside { scripts: self.clone(), runtime: Handle::current(), read }
+        Outside { scripts: self.clone(), runtime: Handle::current(), read, began: Instant::now() }
     }
 }
 
-const LARGEST: u64 = LARGEST_SCRIPT as u64;
+/// A URL with its secrets decoded, unless it is the template itself.
+fn located(url: &str) -> String {
+    if url.starts_with("str://") { url.to_owned() } else { secrets::decode(url) }
+}
 
 fn path_of(url: &str) -> PathBuf {
     let path = url.strip_prefix("file://").unwrap_or(url);
@@ -152,15 +196,6 @@ fn path_of(url: &str) -> PathBuf {
 
 fn absolute(path: &str) -> String {
     std::path::absolute(path).map_or_else(|_| path.to_owned(), |path| path.display().to_string())
-}
-
-/// Whether a URL is that of the place or of something in it: `http://a/x` has nothing of `http://a/xy`, nor of
-/// `http://a/x/../y`.
-fn is_below(url: &str, place: &str) -> bool {
-    let Some(rest) = url.strip_prefix(place) else { return false };
-    let within = rest.is_empty() || place.ends_with('/') || rest.starts_with(['/', '?']);
-    let leaves = rest.split(['/', '?', '#', '\\']).any(|part| matches!(part, ".." | "%2e%2e" | "%2E%2E"));
-    within && !leaves
 }
 
 /// What was read.
@@ -176,10 +211,14 @@ struct Outside {
     scripts: Scripts,
     runtime: Handle,
     read: Read,
+    began: Instant,
 }
 
 impl Host for Outside {
     fn fetch(&self, url: &str, headers: &[(String, String)]) -> Result<String, String> {
+        if self.scripts != Scripts::Anywhere && self.began.elapsed() > RENDER_TIMEOUT {
+            return Err(format!("the rendering has taken more than {RENDER_TIMEOUT:?}"));
+        }
         // Templates are rendered on threads that may wait.
         let text = self.runtime.block_on(self.scripts.fetch_with(url, headers));
         let text = text.map_err(|error| error.message)?;
@@ -227,19 +266,42 @@ impl Host for Outside {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_place_has_what_is_below_it_and_nothing_beside() {
-        for (url, place, is_in) in [
-            ("https://a/x/init.sh", "https://a/x", true),
-            ("https://a/x", "https://a/x", true),
-            ("https://a/x?v=1", "https://a/x", true),
-            ("https://a/xy", "https://a/x", false),
-            ("https://a/x/../y", "https://a/x", false),
-            ("https://a/x/%2e%2e/y", "https://a/x/", false),
-            ("https://a.evil/x", "https://a", false),
-        ] {
-            assert_eq!(is_below(url, place), is_in, "{url} below {place}");
-        }
+    /// A server that answers `/allowed/to/PATH` with a redirect to `/PATH`, and any other path with that path.
+    async fn redirecting_server() -> String {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = format!("http://{}", listener.local_addr().expect("an address"));
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut request = [0; 1024];
+                let length = stream.read(&mut request).await.expect("a request");
+                let request = String::from_utf8_lossy(&request[..length]);
+                let path = request.split(' ').nth(1).expect("a path");
+                let response = match path.strip_prefix("/allowed/to") {
+                    Some(next) => format!("HTTP/1.1 302 Found\r\nLocation: {next}\r\n\r\n"),
+                    None => format!("HTTP/1.1 200 OK\r\n\r\n{path}"),
+                };
+                stream.write_all(response.as_bytes()).await.expect("a response");
+            }
+        });
+        url
+    }
+
+    #[tokio::test]
+    async fn a_redirect_is_followed_only_within_the_allowed_places() {
+        let url = redirecting_server().await;
+        let scripts = Scripts::below(&format!("{url}/allowed"));
+        assert_eq!(scripts.fetch(&format!("{url}/allowed/to/allowed/a")).await.as_deref(), Ok("/allowed/a"));
+        let error = scripts.fetch(&format!("{url}/allowed/to/other")).await.expect_err("it leaves");
+        assert!(error.message.contains("/other: it is not allowed"), "{error}");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_encoded_secret_is_inserted_after_parsing() {
+        let value = "a'\"{{ add 1 2 }}";
+        let url = format!("str://{0} {{{{ shellquote \"{0}\" }}}}", secrets::encode(value));
+        let rendered = Scripts::default().render(&url, Scope::default()).await.expect("it is rendered");
+        assert_eq!(rendered.text, format!("{value} {}", template::shell_quote(value)));
     }
 
     #[tokio::test(flavor = "multi_thread")]
@@ -264,7 +326,9 @@ mod tests {
         assert_eq!(shown, [("good", 49), ("part", 18)]);
         // As `sha256sum` says.
         assert_eq!(sources[1].sha256, "a1a29739d8e26057467add2bc2b3abdbd2ba6365a5d2621bd3b773f4d687ee06");
-        for refused in [bad, secret, dir.path().join("link").display().to_string()] {
+        for refused in
+            [bad, format!("{secret}-missing"), secret, dir.path().join("link").display().to_string()]
+        {
             let error = scripts.render(&refused, scope()).await.expect_err(&refused);
             assert!(error.message.contains("is not allowed"), "{error}");
         }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use model::access::{Authorities, Authority, BadToken, Role, Rotation, Seat, Secret, Token, TokenId};
+use model::access::{
+    Authorities, Authority, BadToken, Login, LoginRules, Role, Rotation, Seat, Secret, Token, TokenId,
+};
 use model::command::NewToken;
 use model::{Generation, GroupId, InstanceId, LogIndex, Millis, Timestamp};
 
@@ -90,6 +92,8 @@ pub(super) fn new_token(it: &NewToken) -> pb::CreateToken {
         instance: it.instance.as_ref().map(InstanceId::to_string),
         replaces: it.replaces.as_ref().map(|id| id.as_str().to_owned()),
         seat: it.seat.as_ref().map(seat),
+        login_name: it.login_rules.name.clone(),
+        login_lifetime_ms: it.login_rules.lifetime.map(|span| span.0),
     }
 }
 
@@ -102,6 +106,7 @@ pub(super) fn from_new_token(it: pb::CreateToken) -> Result<NewToken, Corrupt> {
         instance: it.instance.map(InstanceId::from),
         replaces: it.replaces.map(TokenId::new),
         seat: it.seat.map(from_seat).transpose()?,
+        login_rules: LoginRules { name: it.login_name, lifetime: it.login_lifetime_ms.map(Millis) },
     })
 }
 
@@ -126,8 +131,15 @@ pub(super) fn token(id: &TokenId, it: &Token) -> pb::Token {
         expires: it.expires.map(|at| at.0),
         once: it.once,
         used: it.used.clone(),
+        logins: it
+            .logins
+            .iter()
+            .map(|it| pb::StoredLogin { name: it.name.clone(), key: it.key.clone(), at: it.at.0 })
+            .collect(),
         instance: it.instance.as_ref().map(InstanceId::to_string),
         seat: it.seat.as_ref().map(seat),
+        login_name: it.login_rules.name.clone(),
+        login_lifetime_ms: it.login_rules.lifetime.map(|span| span.0),
     }
 }
 
@@ -139,8 +151,14 @@ pub(super) fn from_token(it: pb::Token) -> Result<(TokenId, Token), Corrupt> {
         expires: it.expires.map(Timestamp),
         once: it.once,
         used: it.used,
+        logins: it
+            .logins
+            .into_iter()
+            .map(|it| Login { name: it.name, key: it.key, at: Timestamp(it.at) })
+            .collect(),
         instance: it.instance.map(InstanceId::from),
         seat: it.seat.map(from_seat).transpose()?,
+        login_rules: LoginRules { name: it.login_name, lifetime: it.login_lifetime_ms.map(Millis) },
     };
     Ok((TokenId::new(it.id), token))
 }

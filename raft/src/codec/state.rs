@@ -7,7 +7,7 @@ use model::event::{Event, Kind, Subject};
 use model::ids::ObjectKind;
 use model::lineage::{Era, Lineages};
 use model::secret::SecretName;
-use model::state::{Answers, StoredSecret, Tombstone, Variable};
+use model::state::{Answers, FormerSecret, StoredSecret, Tombstone, Variable};
 use model::{ClusterId, GroupId, InstanceId, LogIndex, NodeId, ObjectKey, Revision, State, Timestamp};
 use prost::Message;
 
@@ -221,7 +221,13 @@ fn from_tombstone(it: pb::Tombstone) -> Tombstone {
 }
 
 fn secret(name: &SecretName, it: &StoredSecret) -> pb::StoredSecret {
+    let former = |it: &FormerSecret| pb::FormerSecret {
+        value: it.value.expose().to_vec().into(),
+        from: it.from.0,
+        until: it.until.0,
+    };
     pb::StoredSecret {
+        former: it.former.iter().map(former).collect(),
         name: name.as_str().to_owned(),
         value: it.value.expose().to_vec().into(),
         at: it.at.0,
@@ -231,5 +237,11 @@ fn secret(name: &SecretName, it: &StoredSecret) -> pb::StoredSecret {
 
 fn from_secret(it: pb::StoredSecret) -> (SecretName, StoredSecret) {
     let value = Secret::new(&it.value[..]);
-    (SecretName::new(it.name), StoredSecret { value, at: Timestamp(it.at), by: it.by })
+    let former = |it: pb::FormerSecret| FormerSecret {
+        value: Secret::new(&it.value[..]),
+        from: Timestamp(it.from),
+        until: Timestamp(it.until),
+    };
+    let former = it.former.into_iter().map(former).collect();
+    (SecretName::new(it.name), StoredSecret { value, at: Timestamp(it.at), by: it.by, former })
 }

@@ -210,7 +210,16 @@ fn login(token: &str, name: &str, key: &str) -> Change {
 
 fn new_token(id: &str, role: Role) -> NewToken {
     let (lasts, once) = (Some(Millis(60_000)), true);
-    NewToken { id: TokenId::new(id), role, lasts, once, instance: None, seat: None, replaces: None }
+    NewToken {
+        id: TokenId::new(id),
+        role,
+        lasts,
+        once,
+        instance: None,
+        seat: None,
+        replaces: None,
+        login_rules: Default::default(),
+    }
 }
 
 fn rotate(n: u8) -> Change {

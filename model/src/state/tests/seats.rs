@@ -34,6 +34,7 @@ fn the_token_of_a_member_lets_in_the_manager_on_it_and_tells_where_it_runs() {
             instance: None,
             seat: Some(seat.clone()),
             replaces: None,
+            login_rules: Default::default(),
         }));
         assert_eq!(answer, Answer::Done);
     }

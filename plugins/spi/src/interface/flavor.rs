@@ -224,6 +224,7 @@ impl Client {
 #[async_trait]
 impl Flavors for Remote {
     async fn validate(&self, properties: &Opaque, allocation: &Allocation) -> Result<(), Error> {
+        let properties = &self.with_secrets(properties).await?;
         let params = ValidateFlavor {
             r#type: self.subtype.clone(),
             properties: any(properties),
@@ -240,6 +241,7 @@ impl Flavors for Remote {
         allocation: &Allocation,
         index: &Index,
     ) -> Result<InstanceSpec, Error> {
+        let properties = &self.with_secrets(properties).await?;
         let params = Prepare {
             r#type: self.subtype.clone(),
             properties: any(properties),
@@ -300,6 +302,7 @@ impl Flavors for Remote {
         if !self.client.hello().await?.serves(SOURCES, &self.subtype) {
             return Ok(Vec::new());
         }
+        let properties = &self.with_secrets(properties).await?;
         let params = ValidateFlavor {
             r#type: self.subtype.clone(),
             properties: any(properties),

@@ -286,6 +286,7 @@ impl Client {
 #[async_trait]
 impl Instances for Remote {
     async fn validate(&self, properties: &Opaque) -> Result<(), Error> {
+        let properties = &self.with_secrets(properties).await?;
         let params = ValidateInstance { r#type: self.subtype.clone(), properties: any(properties) };
         let reply: Result<Typed, _> = self.client.call("Instance.Validate", &params, &Call::default()).await;
         // `OK: false` counts as success, as in every client of InfraKit.
@@ -293,6 +294,7 @@ impl Instances for Remote {
     }
 
     async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
+        let spec = &InstanceSpec { properties: self.with_secrets(&spec.properties).await?, ..spec.clone() };
         let params = Provision { r#type: self.subtype.clone(), spec: spec.into() };
         let reply: Provisioned = self
             .client

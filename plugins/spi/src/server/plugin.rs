@@ -168,6 +168,13 @@ impl Plugin {
         self
     }
 
+    /// The plugin takes the secrets in its properties [encoded](crate::secrets), and inserts them itself (`EncodedSecrets/0.1.0`).
+    #[must_use]
+    pub fn taking_encoded_secrets(mut self) -> Self {
+        self.powers.takes_encoded_secrets = true;
+        self
+    }
+
     /// The flavor prepares an instance without the logical IDs of the other members (`OwnLogicalID/0.1.0`).
     #[must_use]
     pub fn needing_own_id_only(mut self) -> Self {

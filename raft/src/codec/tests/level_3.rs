@@ -1,9 +1,11 @@
 //! What feature level 3 can write.
 
+use model::access::{LoginRules, Secret};
 use model::answer::{Admission, Denial};
 use model::event::Kind;
 use model::intent::Placement;
 use model::report::Creation;
+use model::secret::SecretName;
 use model::spec::SizeLimits;
 use model::{Answer, Refusal};
 
@@ -30,6 +32,8 @@ pub(super) fn changes_of_level_3() -> Vec<Change> {
     let finding = |finding| Fact::Rollout { to: Revision(2), finding };
     let detour = |detour| Creation { stable: false, detour };
     let slot = Slot::Ordinal;
+    let secret =
+        |value: &str| Change::SetSecret { name: SecretName::new("db"), value: Secret::new(value.as_bytes()) };
     let logical = |id: &str| Slot::Logical(id.into());
     vec![
         Change::Bootstrap {
@@ -99,6 +103,17 @@ pub(super) fn changes_of_level_3() -> Vec<Change> {
             reason: Reason::Terminate,
         }])),
         Change::Report(report("temp", 1, 1).with_facts([done(19, 0, "t0"), Fact::Emptied])),
+        // Entries 21 and 22: a token with login rules, and a login with it.
+        Change::CreateToken(NewToken {
+            login_rules: LoginRules { name: Some("ann".into()), lifetime: Some(Millis(9)) },
+            ..new_token("aa", Role::Viewer)
+        }),
+        Change::Login { token: TokenId::new("aa"), name: "ann".into(), key: "k".into() },
+        // Entries 23 to 26: a secret changes while an instance is being created with it.
+        secret("first"),
+        commit(spec("db", "secret://db", Allocation::Size(1)), None),
+        Change::Report(report("db", 1, 1).with_claims([Claim::provision(slot(0))])),
+        secret("second"),
     ]
 }
 
@@ -123,6 +138,10 @@ fn the_samples_set_every_state_field_of_level_3() {
     let tombstones: Vec<_> =
         state.tombstones.iter().map(|it| (it.group.as_str(), it.destroyed.iter().count())).collect();
     assert_eq!(tombstones, [("temp", 1)]);
+
+    let token = &state.tokens[&TokenId::new("aa")];
+    assert_eq!((token.login_lifetime(), token.logins.len()), (Millis(9), 1));
+    assert_eq!(state.secrets[&SecretName::new("db")].former[0].value.expose(), b"first");
 }
 
 #[test]
