@@ -302,10 +302,12 @@ pub(crate) fn start_logging(global: &Global) -> Result<(), Failure> {
         .parse()
         .map_err(|error| Failure::usage(format!("--log-level: {error}")))?;
     let colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(colour);
+    let lines = tracing_subscriber::fmt::layer().with_ansi(colour);
     let lines = match global.log_format {
-        LogFormat::Text => lines.with_target(false).boxed(),
-        LogFormat::Json => lines.json().boxed(),
+        LogFormat::Text => {
+            lines.with_writer(std::io::stderr).with_target(false).fmt_fields(kit::logging::fields()).boxed()
+        }
+        LogFormat::Json => lines.with_writer(|| kit::logging::EscapedStderr).json().boxed(),
     };
     tracing_subscriber::registry().with(lines.with_filter(filter)).init();
     Ok(())

@@ -7,7 +7,6 @@ mod commands;
 mod compatibility;
 mod complete;
 mod contexts;
-mod escape;
 mod examples;
 mod files;
 mod global;

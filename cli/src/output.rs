@@ -3,9 +3,9 @@
 use std::io::{IsTerminal, Write};
 
 use comfy_table::{ContentArrangement, Table, presets};
+use kit::escape;
 use serde_json::{Value, json};
 
-use crate::escape;
 use crate::global::{API_VERSION, Format};
 use crate::report::Failure;
 use crate::yaml;

@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 
 use api::proto as pb;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-
-use crate::escape;
+use kit::escape;
 
 /// In a log, a cause is told when it is new, and then at most this often.
 const AT_MOST_EVERY: Duration = Duration::from_secs(10);

@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use api::Code;
+use kit::escape;
 
-use crate::escape;
 use crate::global::{API_VERSION, Format};
 
 /// A failure as it is printed.

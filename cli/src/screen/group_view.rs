@@ -2,6 +2,7 @@
 
 mod slots;
 
+use kit::escape;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::Color;
@@ -11,7 +12,6 @@ use ratatui::widgets::{Paragraph, Sparkline};
 use super::group::{GroupScreen, Mode, Sample};
 use super::look::{Look, bold, colour_of, coloured};
 use crate::commands::group::waits_in_order;
-use crate::escape;
 use crate::output::span;
 
 /// What the keys do; it fits 60 columns.

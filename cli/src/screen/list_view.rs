@@ -1,5 +1,6 @@
 //! How the screen of all groups looks.
 
+use kit::escape;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout};
 use ratatui::style::{Color, Modifier, Style};
@@ -9,7 +10,6 @@ use ratatui::widgets::{Cell, Row, Table, TableState};
 use super::list::ListScreen;
 use super::look::{Look, colour_of, coloured};
 use crate::commands::group::waits_in_order;
-use crate::escape;
 
 const KEYS: &str = "up, down: choose  enter: watch the group  q: leave";
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use api::{Client, Code, proto as pb};
 use clap::Args;
+use kit::escape;
 use model::Revision;
 use model::draft;
 use serde_json::{Value, json};
@@ -13,7 +14,6 @@ use similar::{ChangeTag, TextDiff};
 
 use super::request::about;
 use crate::commands::client;
-use crate::escape;
 use crate::files::{self, Reading};
 use crate::global::Global;
 use crate::output;

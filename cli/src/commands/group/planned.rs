@@ -1,9 +1,9 @@
 //! What groups will do, as `group plan` shows it: every action, or those of a large group by their steps.
 
 use api::proto as pb;
+use kit::escape;
 use serde_json::{Value, json};
 
-use crate::escape;
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::Failure;

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use api::{Client, Code, proto as pb};
+use kit::escape;
 use serde_json::{Value, json};
 use tokio_stream::StreamExt;
 
 use super::request::about;
 use crate::commands::client;
-use crate::escape;
 use crate::global::{Format, Global};
 use crate::output::{self, ago, from_now, rfc3339};
 use crate::report::Failure;

@@ -3,12 +3,12 @@
 use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, PoisonError};
 
+use kit::escape;
 use playbook::{Caller, Kind, Question};
 use template::Value;
 use tokio::runtime::Handle;
 
 use crate::commands::secret::typed;
-use crate::escape;
 use crate::report::{self, Failure};
 
 /// What every script may see of the environment: where things are, and nothing secret.

@@ -1,9 +1,9 @@
 //! The chain as lines: when, for how long, and what.
 
 use comfy_table::{ContentArrangement, Table, presets};
+use kit::escape;
 
 use super::chain::{Kind, Link};
-use crate::escape;
 use crate::output::span;
 
 const DAY: u64 = 24 * 3600 * 1000;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cargo_metadata::{DependencyKind, MetadataCommand};
 
-/// Who may import whom. `spi` and `model` are all that a plugin sees.
+/// Who may import whom. A plugin sees nothing of the managers.
 const ARROWS: &[(&str, &[&str])] = &[
     ("infrakit-model", &[]),
     ("infrakit-template", &[]),
@@ -12,7 +12,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("infrakit-raft", &["infrakit-model"]),
     ("base2histogram", &[]),
     ("infrakit-spi", &["infrakit-model", "infrakit-template"]),
-    (PLUGIN, &["infrakit-model", "infrakit-template", "infrakit-spi"]),
+    ("infrakit-kit", &["infrakit-spi"]),
+    (PLUGIN, &["infrakit-model", "infrakit-template", "infrakit-spi", "infrakit-kit"]),
     ("infrakit-builtin", &["infrakit-spi", PLUGIN]),
     ("infrakit-api", &["infrakit-model"]),
     ("infrakit-manager", &["infrakit-model", "infrakit-raft", "infrakit-spi", "infrakit-api"]),
@@ -24,6 +25,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-playbook",
             "infrakit-raft",
             "infrakit-spi",
+            "infrakit-kit",
             "infrakit-api",
             "infrakit-manager",
             "infrakit-builtin",

@@ -1,10 +1,7 @@
 //! Combines several flavors into one: each prepares its own copy, and the additions are merged.
 //!
-//! The result has the base `Init` once, followed by the additions in order (a MIME archive where a script meets a
-//! cloud-config); later tags win; attachments are
-//! collected (flavors-cli §A.2, without its defect of repeating the base).
-
-mod boot;
+//! The result has the base `Init` once, followed by the additions in order (see [`kit::boot`]). Later tags win, and
+//! attachments are collected.
 
 use std::sync::Arc;
 
@@ -33,6 +30,7 @@ pub fn plugin(directory: Directory) -> Plugin {
         .updating()
         .maintaining()
         .telling_sources()
+        .taking_encoded_secrets()
 }
 
 struct Combo {
@@ -105,7 +103,7 @@ impl Combo {
             .into_iter()
             .enumerate()
             .map(|(at, child)| {
-                let (name, major) = PluginName::with_major(&child.plugin)
+                let (name, major) = PluginName::with_major(&spi::secrets::decode(&child.plugin))
                     .map_err(|why| Error::invalid(format!("combo: {why}")))?;
                 let client = self.directory.find(&name)?.client();
                 let flavor = client.flavors(name.subtype());
@@ -168,18 +166,17 @@ impl Flavors for Combo {
         index: &Index,
     ) -> Result<InstanceSpec, Error> {
         let mut whole = spec.clone();
+        // The base could not be taken out of an archive that a child has put it in.
+        let without_init = InstanceSpec { init: String::new(), ..spec.clone() };
         let mut added_by = Vec::new();
         for child in self.children(properties)? {
             child.has_major().await.map_err(of_child(&child.name))?;
             let part = child
                 .flavor
-                .prepare(&child.properties, spec.clone(), allocation, index)
+                .prepare(&child.properties, without_init.clone(), allocation, index)
                 .await
                 .map_err(of_child(&child.name))?;
-            // Only the additions of the child: everything else is from the base.
-            let added = part.init.strip_prefix(&spec.init).unwrap_or(&part.init);
-            let added = if spec.init.is_empty() { added } else { added.strip_prefix('\n').unwrap_or(added) };
-            added_by.push((child.name.to_string(), added.to_owned()));
+            added_by.push((child.name.to_string(), part.init));
             whole.tags.extend(part.tags.into_iter().filter(|(key, value)| spec.tags.get(key) != Some(value)));
             whole
                 .attachments
@@ -188,7 +185,7 @@ impl Flavors for Combo {
         let base = std::iter::once(("the base", spec.init.as_str()));
         let added = added_by.iter().map(|(name, text)| (name.as_str(), text.as_str()));
         let parts: Vec<(&str, &str)> = base.chain(added).collect();
-        whole.init = boot::join(&parts).map_err(|why| Error::invalid(format!("combo: {why}")))?;
+        whole.init = kit::boot::join(&parts).map_err(|why| Error::invalid(format!("combo: {why}")))?;
         Ok(whole)
     }
 

@@ -1,18 +1,20 @@
-//! Texts from outside, such as ids and messages of plugins, so that they cannot control the terminal.
+//! Escapes text from outside, such as IDs and messages of plugins, so that it cannot control a terminal or forge a line.
 
-/// A text on one line: without line breaks, control characters, and characters that change the direction of
-/// others.
-pub(crate) fn line(text: &str) -> String {
-    escape(text, |c| {
-        let breaks_or_turns = matches!(c, '\u{2028}' | '\u{2029}' | '\u{200e}' | '\u{200f}');
-        let turns = matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        c.is_control() || breaks_or_turns || turns
-    })
+/// A text on one line: without line breaks, control characters, and characters that change the direction of text.
+pub fn line(text: &str) -> String {
+    escape(text, is_unsafe)
 }
 
-/// A text of several lines, without other control characters.
-pub(crate) fn lines(text: &str) -> String {
-    escape(text, |c| c.is_control() && c != '\n')
+/// The same for a text that may have several lines.
+pub fn lines(text: &str) -> String {
+    escape(text, |c| is_unsafe(c) && c != '\n')
+}
+
+fn is_unsafe(c: char) -> bool {
+    let breaks_line = matches!(c, '\u{2028}' | '\u{2029}');
+    let sets_direction =
+        matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    c.is_control() || breaks_line || sets_direction
 }
 
 /// The escapes are those of JSON, so that JSON stays JSON.
@@ -46,7 +48,7 @@ mod tests {
         ] {
             assert_eq!(line(text), shown);
         }
-        assert_eq!(lines("a\n\u{1b}b"), "a\n\\u001bb");
+        assert_eq!(lines("a\n\u{1b}b\u{202e}"), "a\n\\u001bb\\u202e");
     }
 
     #[test]

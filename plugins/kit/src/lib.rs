@@ -1,0 +1,20 @@
+//! What plugins share, so that each contains only what is particular to its provider.
+//!
+//! Unlike `spi`, this crate is internal: its interface may change with any release.
+
+#![warn(missing_docs)]
+
+pub mod boot;
+pub mod escape;
+pub mod logging;
+pub mod operations;
+pub mod process;
+pub mod state;
+
+use std::process::ExitCode;
+
+/// The whole `main` of a plugin that is a program of its own.
+pub fn main(kind: &spi::Kind) -> ExitCode {
+    logging::start();
+    spi::run(kind)
+}
