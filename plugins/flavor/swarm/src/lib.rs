@@ -88,4 +88,5 @@ pub fn plugin(config: Config) -> Plugin {
         .updating()
         .maintaining()
         .telling_sources()
+        .taking_encoded_secrets()
 }

@@ -69,7 +69,8 @@ impl Properties {
         let written = if properties.is_null() {
             Written::default()
         } else {
-            spi::properties::read_opaque::<Written>("swarm properties", properties)?
+            let properties = spi::secrets::decode_except(properties, "InitScriptTemplateURL");
+            spi::properties::read_opaque::<Written>("swarm properties", &properties)?
         };
         let mut wrong = Vec::new();
         let join = written.join_ip.as_deref().unwrap_or_default();

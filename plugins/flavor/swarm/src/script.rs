@@ -2,6 +2,9 @@
 
 use std::net::IpAddr;
 
+use kit::boot;
+use template::shell_quote;
+
 use crate::engine::Node;
 use crate::token::JoinToken;
 
@@ -59,7 +62,7 @@ pub(crate) fn built_in(machine: &Machine<'_>) -> String {
         ("LABELS", &labels.join("\n")),
     ];
     let values: Vec<String> =
-        values.iter().map(|(name, value)| format!("{name}={}", quoted(value))).collect();
+        values.iter().map(|(name, value)| format!("{name}={}", shell_quote(value))).collect();
     let script = SCRIPT.replace("@MERGE@", MERGE.trim_end()).replace("@VALUES@", &values.join("\n"));
     format!("#!/bin/sh\n{script}")
 }
@@ -85,35 +88,16 @@ pub(crate) fn managers_to_join(declared: IpAddr, own: Option<IpAddr>, nodes: &[N
     all
 }
 
-/// A text that a shell takes as it is.
-fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
-/// What cloud-init would not take for a script: it must not stand behind one.
-const OTHERS: [&str; 8] = [
-    "#cloud-config",
-    "#cloud-boothook",
-    "#include",
-    "#part-handler",
-    "## template: jinja",
-    "content-type:",
-    "mime-version:",
-    "{",
-];
-
-/// The script with that of the group's author after it. One for another interpreter runs as a file of its own.
+/// The script with that of the group's author after it. One for another interpreter runs as a file of its own, so that
+/// a machine without cloud-init can run both. Boot data of other kinds is joined as MIME.
 pub(crate) fn followed_by(script: &str, own: &str) -> Result<String, String> {
     let own = own.trim_start();
     if own.is_empty() {
         return Ok(script.to_owned());
     }
     let first = own.lines().next().unwrap_or_default().trim_end();
-    if let Some(kind) = OTHERS.iter().find(|kind| first.to_ascii_lowercase().starts_with(*kind)) {
-        return Err(format!(
-            "Init begins with `{kind}` and cannot stand behind a script; write it as a script with `#!`, \
-             or let the flavor `combo` join the two"
-        ));
+    if !boot::format(script).is_script() || !boot::format(own).is_script() {
+        return boot::join(&[("the Swarm flavor", script), ("Init", own)]).map_err(|why| why.to_string());
     }
     let before = script.lines().next().unwrap_or_default().trim_end();
     let mut whole = script.trim_end().to_owned();
@@ -128,7 +112,7 @@ pub(crate) fn followed_by(script: &str, own: &str) -> Result<String, String> {
         ));
     }
     let (interpreter, argument) = match first[2..].trim().split_once(char::is_whitespace) {
-        Some((interpreter, argument)) => (interpreter, format!(" {}", quoted(argument.trim()))),
+        Some((interpreter, argument)) => (interpreter, format!(" {}", shell_quote(argument.trim()))),
         None => (first[2..].trim(), String::new()),
     };
     let mut ends = (0..).map(|n| format!("infrakit-end-{n}"));
@@ -139,7 +123,7 @@ pub(crate) fn followed_by(script: &str, own: &str) -> Result<String, String> {
          cat >\"$infrakit_own\" <<'{end}'\n{own}{newline}{end}\n\
          {}{argument} \"$infrakit_own\"\n\
          infrakit_status=$?\nrm -f \"$infrakit_own\"\n[ \"$infrakit_status\" = 0 ] || exit \"$infrakit_status\"\n",
-        quoted(interpreter)
+        shell_quote(interpreter)
     ));
     Ok(whole)
 }

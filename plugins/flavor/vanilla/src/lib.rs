@@ -45,6 +45,7 @@ pub fn plugin(config: Config) -> Plugin {
         .updating()
         .telling_sources()
         .needing_own_id_only()
+        .taking_encoded_secrets()
 }
 
 /// The options of the plugin: what its operator allows.
@@ -129,7 +130,8 @@ fn read(properties: &Opaque) -> Result<Properties, Error> {
     if properties.is_null() {
         return Ok(Properties::default());
     }
-    let read: Properties = spi::properties::read_opaque("vanilla properties", properties)?;
+    let properties = spi::secrets::decode_except(properties, "InitScriptTemplateURL");
+    let read: Properties = spi::properties::read_opaque("vanilla properties", &properties)?;
     if read.init.is_some() && read.script.is_some() {
         return Err(Error::invalid("vanilla: Init and InitScriptTemplateURL exclude each other"));
     }
@@ -207,11 +209,8 @@ impl Flavors for Vanilla {
         };
         // A `#!` must stay the first two bytes, so nothing ever comes before it.
         let script = without_blanks_before(script);
-        spec.init = match (spec.init.is_empty(), script.is_empty()) {
-            (_, true) => spec.init,
-            (true, false) => script,
-            (false, false) => format!("{}\n{script}", spec.init),
-        };
+        let joined = kit::boot::join(&[("the base", &spec.init), ("Init", &script)]);
+        spec.init = joined.map_err(|why| Error::invalid(format!("vanilla: {why}")))?;
         spec.tags.extend(read.tags.unwrap_or_default());
         let attachments = read.attachments.unwrap_or_default().into_iter();
         spec.attachments.extend(attachments.map(|it| Attachment { id: it.id, kind: it.kind }));

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use kit::process::{RunError, Runner};
 use model::{Description, Health, InstanceId};
 use spi::Verdict;
 use spi::http::{self, Trust};
 use tokio::net::TcpStream;
+use tokio::process::Command;
 
 /// A probe. Its texts may contain `{ID}`, `{LogicalID}` and `{IP}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +66,7 @@ impl Probe {
                 Probe::Command(command) => {
                     let words =
                         command.iter().map(|word| fill(word, instance)).collect::<Result<Vec<_>, _>>()?;
-                    run(&words).await
+                    run(&words, timeout).await
                 }
             }
         };
@@ -74,29 +76,37 @@ impl Probe {
     }
 }
 
-async fn run(words: &[String]) -> Result<(), String> {
-    let mut command = tokio::process::Command::new(&words[0]);
-    // A command that exceeds the timeout is killed.
-    let output = command.args(&words[1..]).kill_on_drop(true).output().await;
-    let output = output.map_err(|error| format!("{}: {error}", words[0]))?;
+async fn run(words: &[String], timeout: Duration) -> Result<(), String> {
+    let output = Runner::new(timeout).run(Command::new(&words[0]).args(&words[1..])).await;
+    let output = output.map_err(|error| match error {
+        RunError::TimedOut { .. } => format!("no response within {timeout:?}"),
+        error => format!("{}: {error}", words[0]),
+    })?;
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(format!("{}: {}: {}", words[0], output.status, said.lines().next().unwrap_or_default()))
+    Err(format!("{}: {}: {}", words[0], output.status, output.stderr.lines().next().unwrap_or_default()))
 }
 
+/// Replaces the placeholders in one pass, so that a value is never searched for placeholders.
 fn fill(text: &str, instance: &Description) -> Result<String, String> {
-    let logical_id = instance.logical_id.as_ref().map(|id| id.to_string());
-    let mut text = text.replace("{ID}", instance.id.as_str());
-    for (name, value) in [("{LogicalID}", logical_id), ("{IP}", address_of(instance))] {
-        if text.contains(name) {
-            let value =
-                value.ok_or_else(|| format!("the instance has no {}", name.trim_matches(['{', '}'])))?;
-            text = text.replace(name, &value);
-        }
+    let mut pieces = text.split('{');
+    let mut filled = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let (name, rest) = piece.split_once('}').unwrap_or_default();
+        let value = match name {
+            "ID" => Some(instance.id.to_string()),
+            "LogicalID" => instance.logical_id.as_ref().map(ToString::to_string),
+            "IP" => address_of(instance),
+            _ => {
+                filled.extend(["{", piece]);
+                continue;
+            }
+        };
+        filled.push_str(&value.ok_or_else(|| format!("the instance has no {name}"))?);
+        filled.push_str(rest);
     }
-    Ok(text)
+    Ok(filled)
 }
 
 /// The address of an instance: `IPAddress` anywhere in its properties, else a logical id that is an address.

@@ -42,16 +42,10 @@ pub(crate) fn of(machine: &Machine<'_>) -> String {
     format!("#!/bin/sh\n{}", SCRIPT.replace("@VALUES@\n", &lines))
 }
 
-/// The script with the lines after it that the machine is to run anyway.
+/// The script, followed by the boot data that the machine was to get anyway.
 pub(crate) fn followed_by(script: &str, own: &str) -> Result<String, Error> {
-    let own = own.trim_start();
-    if own.starts_with('#') && !own.starts_with("#!/bin/sh\n") {
-        let first = own.lines().next().unwrap_or_default();
-        return Err(Error::invalid(format!(
-            "zookeeper: Init begins with `{first}` and cannot stand behind a shell script; let the flavor `combo` join the two"
-        )));
-    }
-    Ok(format!("{script}{own}"))
+    kit::boot::join(&[("the ZooKeeper flavor", script), ("Init", own)])
+        .map_err(|why| Error::invalid(format!("zookeeper: {why}")))
 }
 
 #[cfg(test)]

@@ -82,6 +82,7 @@ pub fn plugin(
         .starting()
         .restarting()
         .with_zones()
+        .taking_encoded_secrets()
         .promising(behind.clone());
     for (rule, all) in rules {
         let selector = Selector {

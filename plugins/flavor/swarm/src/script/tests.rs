@@ -131,9 +131,10 @@ fn a_script_of_the_author_runs_afterwards_with_its_own_interpreter() {
     }
     let failing = followed_by(ours, "#!/bin/bash\nexit 3").expect("it is a script");
     assert!(!run(&["sh"], &failing).0, "its failure is told");
-    for own in ["#cloud-config\na: 1", "Content-Type: multipart/mixed", "{\"ignition\":{}}", "#include x"] {
-        assert!(followed_by(ours, own).expect_err(own).contains("combo"), "{own}");
+    for own in ["#cloud-config\na: 1", "Content-Type: multipart/mixed", "#include x"] {
+        assert_eq!(boot::format(&followed_by(ours, own).expect(own)), boot::Format::Archive, "{own}");
     }
+    assert!(followed_by(ours, "{\"ignition\":{}}").expect_err("JSON").contains("must stand alone"));
     assert!(followed_by("#!/usr/bin/python3\n", "#!/bin/sh\necho").is_err());
 }
 
