@@ -45,16 +45,21 @@
 //! For `provision`, `label`, `destroy`, `start` and `restart`, whatever is not said to be undone may have been done. A plugin that is
 //! killed, and not stopped, cannot end its programs.
 //!
-//! What it says on its standard error is the reason, and is logged.
+//! Its standard error is the reason of a failure, and is logged at the level `debug`.
+//!
+//! With a `deadline` above 15 s, a run continues after its caller has given up, and a repeated call joins it. `describe` and
+//! `healthy` are never joined, because their answers must be newer than the call.
 
 mod convert;
 mod program;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use kit::operations::{self, Operations};
 use model::tags::Tags;
 use model::{Allocation, Description, Health, InstanceId, Millis, Opaque};
 use spi::{
@@ -72,7 +77,7 @@ pub const KIND: Kind = Kind {
         KindOption { key: "program", summary: "the program; required", variable: None },
         KindOption {
             key: "deadline",
-            summary: "how long one call may take, until the program is killed [default: 15s]",
+            summary: "how long one run may take before the program is killed; `describe` and `healthy` have at most 15s [default: 15s]",
             variable: None,
         },
         KindOption {
@@ -116,9 +121,9 @@ async fn plugin(program: Program) -> Result<Plugin, NotMade> {
     let ended = program.run(&["interfaces"], "", &Call::default()).await;
     let said = ended.and_then(|it| it.done("it says no interfaces", Class::Internal));
     let said = said.map_err(|error| NotMade::Failed(format!("`{program} interfaces`: {error}")))?;
-    let exec = Arc::new(Exec { program });
+    let exec = Arc::new(Exec::new(program, said.split_whitespace().any(|it| it == "tokens")));
     let mut plugin = Plugin::default();
-    let (mut serves, mut tokens, mut late) = (false, false, false);
+    let (mut serves, mut late) = (false, false);
     for word in said.split_whitespace() {
         plugin = match word {
             "instance" => plugin.with_instances("", exec.clone()),
@@ -142,10 +147,9 @@ async fn plugin(program: Program) -> Result<Plugin, NotMade> {
             }
         };
         serves |= matches!(word, "instance" | "flavor");
-        tokens |= word == "tokens";
         late |= word.starts_with("lists-within=") && word != "lists-within=never";
     }
-    if late && !tokens {
+    if late && !exec.knows_tokens {
         return Err(NotMade::Failed(format!(
             "`{} interfaces` says lists-within without tokens: what is not listed yet would be made twice; say \
              lists-within=never, or look for the token",
@@ -162,12 +166,45 @@ async fn plugin(program: Program) -> Result<Plugin, NotMade> {
 }
 
 struct Exec {
-    program: Program,
+    program: Arc<Program>,
+    knows_tokens: bool,
+    provisions: Operations<Ended>,
+    validations: Operations<Ended>,
+    others: Operations<Ended>,
+    /// Numbers the provisions without a token, which must not join each other.
+    untokened: AtomicU64,
 }
 
 impl Exec {
+    fn new(program: Program, knows_tokens: bool) -> Self {
+        let (provisions, others, untokened) = Default::default();
+        let validations = Operations::reusing_results();
+        Self { program: Arc::new(program), knows_tokens, provisions, validations, others, untokened }
+    }
+
     async fn call(&self, words: &[&str], input: &str, call: &Call) -> Result<Ended, Error> {
-        self.program.run(words, input, call).await
+        let what = format!("`{}`", words.join(" "));
+        let (operations, key) = match words {
+            _ if !self.program.outlives_calls() => return self.program.run(words, input, call).await,
+            [_, "describe" | "healthy", ..] => return self.program.run(words, input, call).await,
+            [_, "provision", ""] => {
+                (&self.provisions, self.untokened.fetch_add(1, Ordering::Relaxed).to_string())
+            }
+            [_, "provision", _] => (&self.provisions, what.clone()),
+            [_, "validate"] => (&self.validations, format!("{what}{input}")),
+            // The description in their input changes from call to call.
+            [_, "drain" | "enter-maintenance" | "leave-maintenance", _] => (&self.others, what.clone()),
+            _ => (&self.others, format!("{what}{input}")),
+        };
+        let (program, input, until) =
+            (Arc::clone(&self.program), input.to_owned(), operations::deadline(call));
+        let (words, call): (Vec<String>, _) =
+            (words.iter().map(|it| (*it).to_owned()).collect(), call.clone());
+        let work = async move {
+            let words: Vec<&str> = words.iter().map(String::as_str).collect();
+            program.run(&words, &input, &call).await
+        };
+        operations.run(&key, &what, until, work).await
     }
 }
 
@@ -253,6 +290,12 @@ impl Instances for Exec {
     }
 
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
+        // Without tokens, the managers take a listing after a call's deadline as proof that the call created nothing.
+        if !self.knows_tokens && self.provisions.has_unattended() {
+            let why = "a provision has outlasted its call, so a listing may be incomplete; a program that declares \
+                       `tokens` is listed meanwhile";
+            return Err(Error::new(Class::Unavailable, why));
+        }
         let asked = serde_json::to_string(tags).map_err(Error::internal)?;
         let ended = self.call(&["instance", "describe"], &asked, &Call::default()).await?;
         let mut all = convert::descriptions(&ended.done("it lists nothing", Class::Internal)?)?;

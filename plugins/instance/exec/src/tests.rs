@@ -48,7 +48,7 @@ fn has_ended(pid: &str) -> Option<()> {
 }
 
 fn exec(path: PathBuf, deadline: Duration) -> Exec {
-    Exec { program: Program::new(path, deadline, 4) }
+    Exec::new(Program::new(path, deadline, 4), false)
 }
 
 fn saying(dir: &TempDir, text: &str) -> Exec {
@@ -357,4 +357,22 @@ async fn a_program_that_can_brings_a_change_to_what_runs() {
     flavor.update(&number(2), &about).await.expect("it is done");
     let told = std::fs::read_to_string(dir.path().join("i-1")).expect("it was told");
     assert!(told.contains("\"Properties\":2"), "{told}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_deadline_lets_a_provision_outlive_its_call_and_run_once() {
+    let dir = TempDir::new().expect("a directory");
+    let text = "cd \"$(dirname \"$0\")\"; [ $2 = provision ] || exit 0\n\
+                echo $INFRAKIT_DEADLINE >>begun; until [ -e done ]; do sleep 0.05; done; echo i-1";
+    let exec = exec(script(dir.path(), "program", &format!("#!/bin/sh\n{text}\n")), Duration::from_secs(120));
+    let call = |not_after| Call { token: Some("t".into()), not_after, ..Call::default() };
+    let short = call(Some(spi::since_boot() + Duration::from_secs(2)));
+    let error = exec.provision(&spec(&[]), &short).await.expect_err("it takes longer");
+    assert!(error.class == Class::Unsure && error.message.contains(spi::STILL_RUNNING), "{error}");
+    let listing = exec.describe(&Tags::new(), false).await;
+    assert_eq!(listing.expect_err("it would prove that nothing was created").class, Class::Unavailable);
+    std::fs::write(dir.path().join("done"), "").expect("a file");
+    assert_eq!(exec.provision(&spec(&[]), &call(None)).await, Ok("i-1".into()));
+    assert_eq!(std::fs::read_to_string(dir.path().join("begun")).expect("it ran"), "120\n");
+    assert_eq!(exec.describe(&Tags::new(), false).await, Ok(vec![]));
 }
