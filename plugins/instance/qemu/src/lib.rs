@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use kit::state;
 use model::tags::Tags;
 use model::{Description, InstanceId, InstanceState, Opaque, RunStatus};
 use serde_json::json;
@@ -87,21 +88,19 @@ impl Drop for Turn<'_> {
 
 impl Machines {
     fn open(home: PathBuf, qemu: Qemu) -> Result<Self, Error> {
-        std::fs::create_dir_all(&home).map_err(|error| machine::failed(&home, error))?;
-        // Processes are known by the whole paths of their files.
-        let home = home.canonicalize().map_err(|error| machine::failed(&home, error))?;
+        let home = state::open(&home)?;
         let lock = home.join("lock");
-        let lock = File::create(&lock).map_err(|error| machine::failed(&lock, error))?;
+        let lock = File::create(&lock).map_err(|error| state::failed(&lock, error))?;
         // What somebody was killed with, unless somebody is at it.
         if lock.try_lock().is_ok() {
             for dir in [home.clone(), home.join("disks")] {
                 for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-                    if entry.file_name().to_string_lossy().starts_with(machine::PART) {
-                        machine::remove(&entry.path())?;
+                    if entry.file_name().to_string_lossy().starts_with(state::PARTIAL) {
+                        state::remove(&entry.path())?;
                     }
                 }
             }
-            lock.unlock().map_err(|error| machine::failed(&home, error))?;
+            lock.unlock().map_err(|error| state::failed(&home, error))?;
         }
         Ok(Self { home, qemu, changing: Mutex::new(lock) })
     }
@@ -112,7 +111,7 @@ impl Machines {
             match file.try_lock() {
                 Ok(()) => return Ok(Turn(file)),
                 Err(TryLockError::WouldBlock) => tokio::time::sleep(LOOKS_EVERY).await,
-                Err(TryLockError::Error(error)) => return Err(machine::failed(&self.home, error)),
+                Err(TryLockError::Error(error)) => return Err(state::failed(&self.home, error)),
             }
         }
     }
@@ -131,14 +130,11 @@ impl Machines {
 
     fn all(&self) -> Result<Vec<Found>, Error> {
         let mut all = Vec::new();
-        for entry in std::fs::read_dir(&self.home).map_err(|error| machine::failed(&self.home, error))? {
-            let name = entry.map_err(|error| machine::failed(&self.home, error))?.file_name();
-            let id = InstanceId::new(name.to_string_lossy());
+        for id in state::names(&self.home)?.into_iter().map(InstanceId::new) {
             if let Some(found) = self.find(&id).transpose() {
                 all.push((id, found));
             }
         }
-        all.sort_by(|a, b| a.0.cmp(&b.0));
         Ok(all)
     }
 }
@@ -164,7 +160,7 @@ impl Instances for Machines {
                 let disk = made.disk(&self.home)?;
                 made.forget().map_err(Error::unsure)?;
                 if has_new_disk && disk.exists() {
-                    std::fs::remove_file(&disk).map_err(|error| machine::failed(&disk, error))?;
+                    std::fs::remove_file(&disk).map_err(|error| state::failed(&disk, error))?;
                 }
                 Err(error)
             }
@@ -188,7 +184,7 @@ impl Instances for Machines {
         let Some(machine) = self.find(instance)? else {
             // Whoever destroyed it may have been killed before its end.
             let left = instance.as_str().replace('/', "");
-            return machine::remove(&self.home.join(format!("{}{left}", machine::PART)));
+            return state::remove(&self.home.join(format!("{}{left}", state::PARTIAL)));
         };
         machine.stop().await?;
         machine.forget().map_err(Error::unsure)

@@ -11,20 +11,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::ErrorKind;
 use std::net::TcpListener;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 
+use kit::boot;
+use kit::process::{RunError, Runner};
+use kit::state::{self, failed};
 use model::{InstanceId, LogicalId, RunStatus};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use spi::{Class, Error, InstanceSpec};
 use tokio::process::Command;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::properties::{self, Properties};
 use crate::qmp;
@@ -38,8 +38,6 @@ const ENDS_WITHIN: Duration = Duration::from_secs(5);
 /// How long a guest may take to shut down: callers wait for 15 s.
 const SHUTS_DOWN_WITHIN: Duration = Duration::from_secs(10);
 const LOOKS_EVERY: Duration = Duration::from_millis(10);
-/// What the name of something begins with that is not whole yet, or not any more. No name of a machine or disk does.
-pub(crate) const PART: &str = ".part-";
 
 /// How QEMU is run.
 pub(crate) struct Qemu {
@@ -64,10 +62,6 @@ pub(crate) struct Machine {
     pub(crate) ports: BTreeMap<u16, u16>,
 }
 
-pub(crate) fn failed(path: &Path, error: impl std::fmt::Display) -> Error {
-    Error::internal(format!("{}: {error}", path.display()))
-}
-
 /// In an option of QEMU, a comma ends a value.
 fn quoted(path: &Path) -> String {
     path.display().to_string().replace(',', ",,")
@@ -77,10 +71,7 @@ impl Machine {
     /// Reads the machine in a directory; none if there is no such machine.
     pub(crate) fn read(id: &InstanceId, dir: PathBuf) -> Result<Option<Self>, Error> {
         let path = dir.join("machine.json");
-        let text = match fs::read_to_string(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            text => text.map_err(|error| failed(&path, error))?,
-        };
+        let Some(text) = state::read(&path)? else { return Ok(None) };
         let kept: Kept = serde_json::from_str(&text).map_err(|error| failed(&path, error))?;
         let spec = spi::instance_spec_from_json(kept.spec.get()).map_err(|error| failed(&path, error))?;
         Ok(Some(Self { id: id.clone(), dir, spec, ports: kept.ports }))
@@ -95,15 +86,15 @@ impl Machine {
         properties: &Properties,
         taken: &BTreeSet<u16>,
     ) -> Result<(Self, bool), Error> {
-        let (dir, part) = (home.join(id.as_str()), home.join(format!("{PART}{id}")));
-        remove(&part)?;
-        let whole = |path: &Path| fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
-        whole(&part.join("seed")).map_err(|error| failed(&part, error))?;
+        let dir = home.join(id.as_str());
+        let part = state::partial(&dir);
+        state::remove(&part)?;
+        state::open(&part.join("seed"))?;
         let name = spec.logical_id.as_ref().map_or(id.as_str(), LogicalId::as_str);
         for (file, text) in [
-            ("seed/user-data", spec.init.clone()),
+            ("seed/user-data", boot::user_data(&spec.init)),
             ("seed/config", spec.init.clone()),
-            ("seed/meta-data", format!("instance-id: {id}\nlocal-hostname: {name}\n")),
+            ("seed/meta-data", boot::meta_data(id.as_str(), name)),
         ] {
             fs::write(part.join(file), text).map_err(|error| failed(&part.join(file), error))?;
         }
@@ -113,8 +104,7 @@ impl Machine {
         let disk = made.disk(home)?;
         let is_there = disk.try_exists().map_err(|error| failed(&disk, error))?;
         if !is_there {
-            let parent = disk.parent().expect("it is in a directory");
-            whole(parent).map_err(|error| failed(parent, error))?;
+            state::open(disk.parent().expect("it is in a directory"))?;
             make_disk(&disk, properties).await?;
         }
         fs::rename(&part, &dir).map_err(|error| failed(&dir, error))?;
@@ -126,8 +116,7 @@ impl Machine {
         let spec = RawValue::from_string(spi::instance_spec_to_json(&self.spec)).map_err(Error::internal)?;
         let kept =
             serde_json::to_string(&Kept { spec, ports: self.ports.clone() }).map_err(Error::internal)?;
-        let path = self.dir.join("machine.json");
-        spi::replace_file(&path, &kept).map_err(|error| failed(&path, error))
+        state::write(&self.dir.join("machine.json"), &kept)
     }
 
     /// The file of its disk, whether it has one or not.
@@ -166,19 +155,16 @@ impl Machine {
         command
             .args(self.words(&properties, &self.disk(home)?, &qemu.accel))
             // A socket has a short path.
-            .current_dir(&self.dir)
-            .stdin(Stdio::null());
-        // It returns when the machine runs, which is then nobody's child. Whoever waits no longer lets it go on.
-        let ended = timeout(STARTS_WITHIN, command.output()).await;
-        let ended = ended.map_err(|_| Error::unsure(format!("qemu: {} has not started yet", self.id)))?;
+            .current_dir(&self.dir);
+        // The command returns when the guest runs, as a daemon.
+        let ended = Runner::new(STARTS_WITHIN).detached().run(&mut command).await;
         let ended = ended.map_err(|error| {
-            Error::new(Class::Unavailable, format!("qemu: `{}`: {error}", qemu.program.display()))
+            Error::new(error.class(), format!("qemu: {}: `{}` {error}", self.id, qemu.program.display()))
         })?;
         if ended.status.success() || self.process().is_some() {
             return Ok(());
         }
-        let why = String::from_utf8_lossy(&ended.stderr).trim().to_owned();
-        Err(Error::new(Class::Exhausted, format!("qemu: {why}")))
+        Err(Error::new(Class::Exhausted, format!("qemu: {}", ended.stderr)))
     }
 
     fn words(&self, properties: &Properties, disk: &Path, accel: &str) -> Vec<String> {
@@ -200,26 +186,25 @@ impl Machine {
         let mut add = |name: &str, value: String| words.extend([name.to_owned(), value]);
         add("-name", self.id.to_string());
         add("-pidfile", self.dir.join("pid").display().to_string());
+        // The first disk is `vda`, where images expect their root.
+        if disk.exists() {
+            add("-drive", format!("if=none,id=disk,format=qcow2,file={}", quoted(disk)));
+            // A kernel comes first.
+            add("-device", format!("virtio-blk-{bus},drive=disk,bootindex=1"));
+        }
         // cloud-init finds the seed disk by its label. The path must be absolute: QEMU 7.2 opens the files of a vvfat disk on
         // first read, after `-daemonize` has changed to `/`. With a relative path the guest sees empty files and no error.
         let seed = quoted(&self.dir.join("seed"));
         let driver = format!("file.driver=vvfat,file.dir={seed},file.label=cidata");
         add("-drive", format!("if=none,id=seed,format=raw,read-only=on,{driver}"));
         add("-device", format!("virtio-blk-{bus},drive=seed"));
-        if disk.exists() {
-            add("-drive", format!("if=none,id=disk,format=qcow2,file={}", quoted(disk)));
-            // A kernel comes first.
-            add("-device", format!("virtio-blk-{bus},drive=disk,bootindex=1"));
-        }
         if let Some(iso) = &properties.iso {
             add("-drive", format!("if=none,id=iso,format=raw,read-only=on,file={}", quoted(iso)));
             add("-device", format!("virtio-scsi-{bus}"));
             add("-device", "scsi-cd,drive=iso,bootindex=2".to_owned());
         }
-        if let Some(uuid) = &properties.uuid {
-            add("-uuid", uuid.clone());
-        }
         let hash = blake3::hash(self.id.as_str().as_bytes());
+        add("-uuid", properties.uuid.clone().unwrap_or_else(|| uuid(&hash.to_hex())));
         let [a, b, c, ..] = hash.as_bytes();
         if properties.vsock {
             // The first three have other meanings.
@@ -291,20 +276,14 @@ impl Machine {
 
     /// Removes what was made with it, at once. The disk of a logical id stays.
     pub(crate) fn forget(&self) -> Result<(), Error> {
-        let gone = self.dir.with_file_name(format!("{PART}{}", self.id));
-        remove(&gone)?;
-        fs::rename(&self.dir, &gone).map_err(|error| failed(&self.dir, error))?;
-        remove(&gone)
+        state::remove_atomically(&self.dir)
     }
 }
 
-/// Removes a directory or a file, if it is there.
-pub(crate) fn remove(path: &Path) -> Result<(), Error> {
-    let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
-    match removed {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(failed(path, error)),
-        Ok(()) | Err(_) => Ok(()),
-    }
+/// A UUID of version 8 from a hash, so that a machine has the same one after every start. Without one, all guests have the
+/// nil UUID, from which systemd and Kubernetes derive the identity of a node.
+fn uuid(hex: &str) -> String {
+    format!("{}-{}-8{}-a{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..32])
 }
 
 /// Free ports of this host for those of a machine.
@@ -334,8 +313,7 @@ async fn make_disk(disk: &Path, properties: &Properties) -> Result<(), Error> {
         format: String,
         virtual_size: u64,
     }
-    let part =
-        disk.with_file_name(format!("{PART}{}", disk.file_name().unwrap_or_default().to_string_lossy()));
+    let part = state::partial(disk);
     let size = properties.disk_size.map(|it| it.to_string());
     let (part_name, size_name) = (part.display().to_string(), size.as_deref());
     match (&properties.image, size_name) {
@@ -360,13 +338,36 @@ async fn make_disk(disk: &Path, properties: &Properties) -> Result<(), Error> {
 
 /// What `qemu-img` says.
 async fn image(words: &[&str]) -> Result<Vec<u8>, Error> {
-    let asked = Command::new("qemu-img").args(words).stdin(Stdio::null()).kill_on_drop(true).output();
-    let ended = timeout(DISK_WITHIN, asked).await;
-    let ended = ended.map_err(|_| Error::new(Class::Exhausted, "qemu-img: it takes too long"))?;
-    let ended = ended.map_err(|error| Error::new(Class::Unavailable, format!("qemu-img: {error}")))?;
+    let ended =
+        Runner::new(DISK_WITHIN).run(Command::new("qemu-img").args(words)).await.map_err(|error| {
+            let class =
+                if matches!(error, RunError::NotStarted(_)) { Class::Unavailable } else { Class::Exhausted };
+            Error::new(class, format!("qemu-img {error}"))
+        })?;
     if ended.status.success() {
         return Ok(ended.stdout);
     }
-    let why = String::from_utf8_lossy(&ended.stderr).trim().to_owned();
-    Err(Error::new(Class::Exhausted, format!("qemu: {why}")))
+    Err(Error::new(Class::Exhausted, format!("qemu: {}", ended.stderr)))
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Opaque;
+
+    use super::*;
+
+    #[test]
+    fn the_root_disk_comes_first_and_every_machine_has_its_own_uuid() {
+        let spec = spi::instance_spec_from_json("{}").expect("a spec");
+        let properties = properties::read(&Opaque::from_json(r#"{"image": "/dev/null"}"#)).expect("valid");
+        let words = |id: &str| {
+            let machine =
+                Machine { id: id.into(), dir: "/m".into(), spec: spec.clone(), ports: BTreeMap::new() };
+            machine.words(&properties, Path::new("/dev/null"), "tcg")
+        };
+        let disks: Vec<String> = words("a").into_iter().filter(|it| it.starts_with("virtio-blk")).collect();
+        assert_eq!(disks, ["virtio-blk-pci,drive=disk,bootindex=1", "virtio-blk-pci,drive=seed"]);
+        let uuid = |id| words(id).into_iter().skip_while(|it| it != "-uuid").nth(1).expect("a UUID");
+        assert!(uuid("a") == uuid("a") && uuid("a") != uuid("b") && properties::is_uuid(&uuid("a")));
+    }
 }

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    spi::run(&qemu::KIND)
+    kit::main(&qemu::KIND)
 }

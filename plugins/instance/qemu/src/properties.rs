@@ -46,7 +46,7 @@ pub(crate) struct Written {
     /// An image that it has as a CD.
     #[serde(default)]
     iso: Option<PathBuf>,
-    /// Its own id, as the machine sees it; random by default.
+    /// The UUID that the guest sees; by default, one derived from the instance ID.
     #[serde(default)]
     uuid: Option<String>,
     /// Whether programs of the host reach it by a socket without a network. It needs `/dev/vhost-vsock`.
@@ -154,6 +154,22 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
     if !written.ports.is_empty() && written.bridge.is_some() {
         problem("ports", "a machine at a bridge has its own address".to_owned(), "remove them, or `bridge`");
     }
+    // The name becomes part of an option of QEMU, and of the command line of its bridge helper.
+    let is_interface = |name: &str| {
+        (1..16).contains(&name.len())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.@+".contains(c))
+    };
+    if let Some(bridge) = written.bridge.as_ref().filter(|it| !is_interface(it)) {
+        let remedy = "write up to 15 letters, digits and `-_.@+`, as `ip link` shows it";
+        problem("bridge", format!("`{bridge}` is not the name of a network interface"), remedy);
+    }
+    if let Some(uuid) = written.uuid.as_ref().filter(|it| !is_uuid(it)) {
+        problem(
+            "uuid",
+            format!("`{uuid}` is not a UUID"),
+            "write one as `uuidgen` prints it, or leave it out",
+        );
+    }
     if !problems.is_empty() {
         return Err(Error::in_properties("qemu", problems));
     }
@@ -174,6 +190,11 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
     })
 }
 
+pub(crate) fn is_uuid(text: &str) -> bool {
+    text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+        && text.chars().all(|c| c == '-' || c.is_ascii_hexdigit())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -192,6 +213,8 @@ mod tests {
             (r#"{"image": "/dev/null", "ports": [0]}"#, "ports: no port is 0"),
             (r#"{"image": "/dev", "disk_size": 99999999999999}"#, "are too many"),
             (r#"{"image": "/dev/null", "ports": [22], "bridge": "br0"}"#, "has its own address"),
+            (r#"{"image": "/dev/null", "bridge": "b,helper=/x"}"#, "not the name of a network interface"),
+            (r#"{"image": "/dev/null", "uuid": "1,a"}"#, "uuid: `1,a` is not a UUID"),
         ] {
             let error = read(&Opaque::from_json(properties)).expect_err(properties);
             assert!(error.message.contains(said), "{properties}: {error}");
