@@ -85,10 +85,18 @@ fn child<'a>(element: &'a mut Element, name: &str) -> &'a mut Element {
     element.get_mut_child(name).expect("it is there")
 }
 
+/// Where a volume is on the host. libvirt's AppArmor helper grants access to paths, and skips disks of `type='volume'`.
+pub(crate) enum VolumePath {
+    File(String),
+    Block(String),
+}
+
 /// A volume as a disk of a machine.
 pub(crate) struct Drive<'a> {
     pub(crate) pool: &'a str,
     pub(crate) volume: &'a str,
+    /// Its file or block device, if it has one on the host.
+    pub(crate) path: Option<VolumePath>,
     /// How it is formatted, where it is written to; otherwise it is a CD.
     pub(crate) format: Option<&'a str>,
 }
@@ -119,7 +127,12 @@ pub(crate) fn complete(
         let mut names = ('a'..='z').map(|it| format!("{prefix}{it}"));
         let target = names.find(|it| !taken.contains(it)).unwrap_or_else(|| format!("{prefix}aa"));
         let mut disk = Element::new("disk");
-        disk.attributes.extend([("type", "volume"), ("device", device)].map(|(k, v)| (k.into(), v.into())));
+        let (kind, source) = match &drive.path {
+            Some(VolumePath::File(path)) => ("file", vec![("file", path.as_str())]),
+            Some(VolumePath::Block(path)) => ("block", vec![("dev", path.as_str())]),
+            None => ("volume", vec![("pool", drive.pool), ("volume", drive.volume)]),
+        };
+        disk.attributes.extend([("type", kind), ("device", device)].map(|(k, v)| (k.into(), v.into())));
         let part = |name: &str, attributes: &[(&str, &str)]| {
             let mut made = Element::new(name);
             made.attributes.extend(attributes.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())));
@@ -127,7 +140,7 @@ pub(crate) fn complete(
         };
         disk.children = vec![
             part("driver", &[("name", "qemu"), ("type", drive.format.unwrap_or("raw"))]),
-            part("source", &[("pool", drive.pool), ("volume", drive.volume)]),
+            part("source", &source),
             part("target", &[("dev", &target), ("bus", bus)]),
         ];
         if drive.format.is_none() {

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, Once};
 use std::time::Duration;
 
+use kit::operations::CALL_TIMEOUT;
 use spi::{Class, Error};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
@@ -13,8 +14,6 @@ use virt::event;
 /// Who does not answer for three times five seconds is gone.
 const ASKS_EVERY: (i32, u32) = (5, 3);
 
-/// How long a call waits for libvirt: callers wait for 15 s.
-const PATIENCE: Duration = Duration::from_secs(12);
 /// How many calls of one host are under way at most, those that nobody waits for any more included.
 const MOST_AT_ONCE: usize = 64;
 
@@ -51,7 +50,7 @@ impl Host {
             drop(place);
             let _ = answer.send(done);
         });
-        let answered = timeout(PATIENCE, answered).await.map_err(|_| Error::unsure(silent()))?;
+        let answered = timeout(CALL_TIMEOUT, answered).await.map_err(|_| Error::unsure(silent()))?;
         answered.map_err(Error::unsure)?
     }
 

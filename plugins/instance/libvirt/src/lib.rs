@@ -26,7 +26,7 @@ use virt::stream::Stream;
 use virt_sys as sys;
 use xmltree::{Element, XMLNode};
 
-use domain::{Drive, Kept, MISSPELLED, OURS};
+use domain::{Drive, Kept, MISSPELLED, OURS, VolumePath};
 use host::{Host, told};
 use properties::{Disk, Properties, Written};
 
@@ -132,6 +132,16 @@ fn remove(pool: &StoragePool, volume: &str) -> Result<(), Error> {
         Err(error) if error.code() == ErrorNumber::NoStorageVolume => Ok(()),
         found => found.and_then(|it| it.delete(0).map(drop)).map_err(told),
     }
+}
+
+/// None for a volume on the network, such as one of Ceph.
+fn path_of(pool: &StoragePool, volume: &str) -> Result<Option<VolumePath>, Error> {
+    let volume = StorageVol::lookup_by_name(pool, volume).map_err(told)?;
+    Ok(match volume.get_info().map_err(told)?.kind {
+        sys::VIR_STORAGE_VOL_FILE => Some(VolumePath::File(volume.get_path().map_err(told)?)),
+        sys::VIR_STORAGE_VOL_BLOCK => Some(VolumePath::Block(volume.get_path().map_err(told)?)),
+        _ => None,
+    })
 }
 
 fn seed_of(id: &InstanceId) -> String {
@@ -253,9 +263,14 @@ fn prepare(
             kept.volumes.push((disk.pool.clone(), own.clone()));
         }
         if !stays || !is_there {
-            new.push((pool, own.clone()));
+            new.push((pool.clone(), own.clone()));
         }
-        drives.push(Drive { pool: &disk.pool, volume: &own, format: Some("qcow2") });
+        drives.push(Drive {
+            pool: &disk.pool,
+            volume: &own,
+            path: path_of(&pool, &own)?,
+            format: Some("qcow2"),
+        });
     }
     if !spec.init.is_empty() {
         let pool = pool(host, &seeds)?;
@@ -264,7 +279,7 @@ fn prepare(
         new.push((pool.clone(), seed.clone()));
         write_seed(host, &pool, &seed, &image)?;
         kept.volumes.push((seeds.clone(), seed.clone()));
-        drives.push(Drive { pool: &seeds, volume: &seed, format: None });
+        drives.push(Drive { pool: &seeds, volume: &seed, path: path_of(&pool, &seed)?, format: None });
     }
     domain::complete(&mut domain, id, &kept, logical_id, &drives)?;
     domain::written(&domain)

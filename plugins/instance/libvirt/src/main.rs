@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    spi::run(&libvirt::KIND)
+    kit::main(&libvirt::KIND)
 }

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use hadris_iso::read::PathSeparator;
 use hadris_iso::write::options::{CreationFeatures, IsoFormatOptions};
 use hadris_iso::write::{File, InputFiles, IsoImageWriter};
+use kit::boot;
 use model::InstanceId;
 use spi::Error;
 
 /// An ISO image: `user-data` and `meta-data` for cloud-init, and `config`, as Docker's InfraKit had it.
 pub(crate) fn image(id: &InstanceId, host_name: &str, init: &str) -> Result<Vec<u8>, Error> {
-    let about = format!("instance-id: {id}\nlocal-hostname: {host_name}\n");
-    let files = [("config", init), ("meta-data", &about), ("user-data", init)];
+    let (meta_data, user_data) = (boot::meta_data(id.as_str(), host_name), boot::user_data(init));
+    let files = [("config", init), ("meta-data", &meta_data), ("user-data", &user_data)];
     let file = |(name, text): (&str, &str)| File::File {
         name: Arc::new(name.to_owned()),
         contents: text.as_bytes().to_vec(),

@@ -119,6 +119,8 @@ async fn a_machine_outlives_its_end_and_keeps_its_labels() {
     );
     let host = Connect::open(Some(&lab.uri())).expect("it is there");
     let domain = Domain::lookup_by_name(&host, id.as_str()).expect("it is there");
+    let xml = domain.get_xml_desc(0).expect("its XML");
+    assert_eq!(xml.matches("<disk type='file'").count(), 2, "AppArmor grants access only to paths: {xml}");
     // As the controllers of Docker's InfraKit wrote it.
     let old =
         format!("<infrakit xmlns='{MISSPELLED}'><tag><key>colour</key><value>red</value></tag></infrakit>");
