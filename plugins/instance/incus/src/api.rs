@@ -1,6 +1,6 @@
 //! The API of Incus: JSON over HTTP, on a unix socket. What takes long is an operation, which goes on whoever waits for it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,7 +22,8 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 const WAITS_FOR: Duration = Duration::from_secs(3);
 
 pub(crate) struct Incus {
-    pub(crate) socket: PathBuf,
+    /// Where its socket may be: at least one path.
+    pub(crate) sockets: Vec<PathBuf>,
     pub(crate) project: String,
 }
 
@@ -60,6 +61,11 @@ const ENDED: u16 = 200;
 const SUCCEEDED: u16 = 200;
 
 impl Incus {
+    /// Looked up for every connection, because Incus may start after the plugin.
+    pub(crate) fn socket(&self) -> &Path {
+        self.sockets.iter().find(|it| it.exists()).or(self.sockets.last()).expect("there is at least one")
+    }
+
     pub(crate) fn at(&self, path: &str) -> String {
         let join = if path.contains('?') { '&' } else { '?' };
         format!("/1.0/{path}{join}project={}", utf8_percent_encode(&self.project, NON_ALPHANUMERIC))
@@ -89,9 +95,9 @@ impl Incus {
     ) -> Result<Answer, Error> {
         let changes = method != Method::GET;
         let away = |error: &dyn std::fmt::Display| {
-            Error::new(Class::Unavailable, format!("incus: {}: {error}", self.socket.display()))
+            Error::new(Class::Unavailable, format!("incus: {}: {error}", self.socket().display()))
         };
-        let stream = UnixStream::connect(&self.socket).await.map_err(|error| away(&error))?;
+        let stream = UnixStream::connect(self.socket()).await.map_err(|error| away(&error))?;
         let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|error| away(&error))?;
         let connection = tokio::spawn(connection);
         let mut request = Request::builder().method(method).uri(path).header(HOST, "incus");
@@ -152,14 +158,58 @@ impl Incus {
             let told = timeout_at(until, self.call(Method::GET, &path, None, None)).await.ok()?;
             let operation = match told {
                 Ok(told) => serde_json::from_value::<Operation>(told.said).ok()?,
-                // It is forgotten some seconds after its end, or with the server.
-                Err(_) => return None,
+                Err(error) => return failure(&error).map(Err),
             };
             match operation.status_code {
                 SUCCEEDED => return Some(Ok(())),
                 code if code > ENDED => return Some(Err(operation.err)),
                 _ => {}
             }
+        }
+    }
+}
+
+/// Why an operation has failed, if an error of `/wait` says so. Incus up to 6.0.4 and LXD return the operation's own error.
+fn failure(error: &Error) -> Option<String> {
+    let why = error.message.strip_prefix("incus: ").unwrap_or(&error.message);
+    // These are about the wait: an operation is forgotten some seconds after its end, or with the server.
+    let is_about_the_wait = ["Operation not found", "context deadline exceeded", "context canceled"]
+        .iter()
+        .any(|it| why.eq_ignore_ascii_case(it));
+    (error.class != Class::Unavailable && !is_about_the_wait).then(|| why.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::UnixListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_error_of_wait_is_the_failure_of_the_operation_unless_it_is_about_the_wait() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let sockets = vec![dir.path().join("missing"), dir.path().join("socket"), dir.path().join("last")];
+        let listener = UnixListener::bind(&sockets[1]).expect("a socket");
+        let incus = Incus { sockets, project: "default".into() };
+        for (code, error, is_failure) in [
+            (500, "Failed creating instance: no space", true),
+            (404, "Image not found", true),
+            (404, "Operation not found", false),
+            (503, "Shutting down", false),
+        ] {
+            let serve = async {
+                let (mut stream, _) = listener.accept().await.expect("a connection");
+                assert_ne!(stream.read(&mut [0; 1024]).await.expect("a request"), 0);
+                let body = serde_json::json!({"type": "error", "error": error, "error_code": code});
+                stream
+                    .write_all(format!("HTTP/1.1 {code} x\r\n\r\n{body}").as_bytes())
+                    .await
+                    .expect("a reply");
+            };
+            let asked = Answer { said: Value::Null, operation: "/1.0/operations/1".into(), etag: None };
+            let (done, ()) = tokio::join!(incus.done(asked, Instant::now() + ANSWERS_WITHIN), serve);
+            assert_eq!(done, is_failure.then(|| Err(error.to_owned())), "{error}");
         }
     }
 }

@@ -29,7 +29,7 @@ pub(crate) async fn publish(incus: Weak<Incus>, events: Events) {
 async fn follow(incus: &Incus, events: &Events) -> Result<(), Error> {
     let url = format!("ws://incus{}", incus.at("events?type=lifecycle"));
     let (mut stream, _) =
-        tokio_tungstenite::client_async(url, UnixStream::connect(&incus.socket).await?).await?;
+        tokio_tungstenite::client_async(url, UnixStream::connect(incus.socket()).await?).await?;
     // Anything may have happened while nobody listened.
     events.publish(event("changed", ""));
     while let Some(message) = stream.next().await {

@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use hyper::Method;
+use kit::boot;
+use kit::operations::{self, CALL_TIMEOUT};
 use model::tags::Tags;
 use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -34,7 +36,7 @@ pub const KIND: Kind = Kind {
     options: &[
         KindOption {
             key: "socket",
-            summary: "the socket of Incus [default: /var/lib/incus/unix.socket]",
+            summary: "the socket of Incus [default: /run/incus/unix.socket if it exists, else /var/lib/incus/unix.socket]",
             variable: Some("INCUS_SOCKET"),
         },
         KindOption {
@@ -49,9 +51,15 @@ pub const KIND: Kind = Kind {
 
 fn make(setup: &Setup) -> Plugin {
     let option = |key: &str, default: &str| setup.options.get(key).map_or(default, String::as_str).to_owned();
-    let socket = PathBuf::from(option("socket", "/var/lib/incus/unix.socket"));
-    plugin(Arc::new(Incus { socket, project: option("project", "default") }))
+    let sockets = match setup.options.get("socket") {
+        Some(socket) => vec![socket.into()],
+        None => DEFAULT_SOCKETS.map(PathBuf::from).into(),
+    };
+    plugin(Arc::new(Incus { sockets, project: option("project", "default") }))
 }
+
+/// Fedora and openSUSE have the first, Debian has the second.
+const DEFAULT_SOCKETS: [&str; 2] = ["/run/incus/unix.socket", "/var/lib/incus/unix.socket"];
 
 fn plugin(incus: Arc<Incus>) -> Plugin {
     let events = Events::new(events::TOPICS);
@@ -68,10 +76,6 @@ struct Containers {
     incus: Arc<Incus>,
 }
 
-/// How long a call waits for Incus: callers wait for 15 s.
-const PATIENCE: Duration = Duration::from_secs(12);
-/// What remains of the caller's time for the reply.
-const REPLY: Duration = Duration::from_secs(1);
 const LOOKS_EVERY: Duration = Duration::from_millis(200);
 /// Where cloud-init looks for a boot script.
 const USER_DATA: &str = "cloud-init.user-data";
@@ -117,8 +121,9 @@ impl Listed {
             || self.last_used_at.starts_with("00"))
     }
 
+    /// `Ready` is a running guest that has reported the end of its boot.
     fn is_running(&self) -> bool {
-        self.status == "Running"
+        matches!(self.status.as_str(), "Running" | "Ready")
     }
 }
 
@@ -241,7 +246,7 @@ impl Instances for Containers {
     }
 
     async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
-        let (until, id) = (call.until(PATIENCE, REPLY), spec.name(call));
+        let (until, id) = (operations::deadline(call), spec.name(call));
         loop {
             if self.find(&id).await?.is_some() {
                 return self.begin(&id, until).await;
@@ -259,10 +264,11 @@ impl Instances for Containers {
         if let Some(address) = spec.logical_id.as_ref().and_then(|it| it.as_str().parse().ok()) {
             self.address(&mut written, address).await?;
         }
-        if !spec.init.is_empty() && written.config.insert(USER_DATA.to_owned(), spec.init.clone()).is_some() {
-            let why =
-                format!("incus: config.{USER_DATA}: the flavor has a boot script, too; keep one of them");
-            return Err(Error::invalid(why));
+        if !spec.init.is_empty() {
+            let own = written.config.get(USER_DATA).map_or("", String::as_str);
+            let joined = boot::join(&[(USER_DATA, own), ("the flavor", &spec.init)]);
+            let joined = joined.map_err(|why| Error::invalid(format!("incus: {why}")))?;
+            written.config.insert(USER_DATA.to_owned(), boot::user_data(&joined));
         }
         let mut tags = spec.tags.clone();
         if let Some(token) = spec.token(call) {
@@ -304,7 +310,7 @@ impl Instances for Containers {
     }
 
     async fn destroy(&self, instance: &InstanceId, _: &str, call: &Call) -> Result<(), Error> {
-        let until = call.until(PATIENCE, REPLY);
+        let until = operations::deadline(call);
         let Some((found, _)) = self.find(instance).await? else {
             return match self.incus.is_busy(instance.as_str()).await? {
                 true => Err(Error::unsure(format!("incus: {instance} is still being made"))),
@@ -324,13 +330,13 @@ impl Instances for Containers {
             return Ok(());
         }
         let action = if found.status == "Frozen" { "unfreeze" } else { "start" };
-        self.order(instance, action, Instant::now() + PATIENCE).await
+        self.order(instance, action, Instant::now() + CALL_TIMEOUT).await
     }
 
     async fn restart(&self, instance: &InstanceId) -> Result<(), Error> {
         let (found, _) = self.known(instance).await?;
         let action = if found.is_running() { "restart" } else { "start" };
-        self.order(instance, action, Instant::now() + PATIENCE).await
+        self.order(instance, action, Instant::now() + CALL_TIMEOUT).await
     }
 
     async fn describe(&self, wanted: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
@@ -350,7 +356,7 @@ fn describe(listed: Listed, properties: bool) -> Option<Description> {
     };
     let status = match listed.status.as_str() {
         _ if why.is_some() => RunStatus::Unknown,
-        "Running" | "Ready" => RunStatus::Running,
+        _ if listed.is_running() => RunStatus::Running,
         "Frozen" | "Freezing" => RunStatus::Paused,
         "Error" => RunStatus::Failed,
         "Stopped" if listed.was_started() => RunStatus::Stopped,

@@ -8,7 +8,7 @@ use super::*;
 
 fn containers() -> Containers {
     let socket = std::env::var_os("INFRAKIT_TEST_INCUS").expect("INFRAKIT_TEST_INCUS names the socket");
-    Containers { incus: Arc::new(Incus { socket: socket.into(), project: "default".to_owned() }) }
+    Containers { incus: Arc::new(Incus { sockets: vec![socket.into()], project: "default".to_owned() }) }
 }
 
 fn properties() -> Opaque {
@@ -39,7 +39,7 @@ async fn an_instance_has_its_address_and_script_and_can_be_stopped_and_started()
         logical_id: Some("10.77.0.9".into()),
         attachments: vec![],
     };
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + CALL_TIMEOUT;
     let id = containers.provision(&spec, &Call::default()).await.expect("it is made");
     let (found, _) = containers.known(&id).await.expect("it is there");
     assert_eq!(found.config.expect("it is told")[USER_DATA], spec.init);
@@ -79,8 +79,11 @@ async fn what_happens_to_an_instance_behind_the_plugin_is_published() {
     behind.destroy(&id, "terminate", &Call::default()).await.expect("it is destroyed");
     let mut told = Vec::new();
     while told.last().is_none_or(|it| it != "lost") {
-        let event =
-            tokio::time::timeout(PATIENCE, events.next()).await.ok().flatten().expect("its end is published");
+        let event = tokio::time::timeout(CALL_TIMEOUT, events.next())
+            .await
+            .ok()
+            .flatten()
+            .expect("its end is published");
         told.extend((event.id == id.as_str()).then_some(event.topic));
     }
     assert!(told.iter().any(|it| it == "changed"), "it was started and stopped: {told:?}");
