@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
 
 use bollard::auth::DockerCredentials;
+use kit::process::{RunError, Runner};
 use serde::Deserialize;
-use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
 
 /// Docker's own registry, as its configuration names it.
 const DOCKERS_OWN: &str = "https://index.docker.io/v1/";
@@ -116,27 +116,14 @@ fn read(entry: Entry, server: &str) -> Option<DockerCredentials> {
 /// Runs a helper, `docker-credential-NAME get`. One that knows nothing about the registry fails too, so a failure means
 /// asking without credentials, and is told only if that is refused.
 async fn ask(program: &str, server: &str) -> Found {
-    let run = async {
-        let mut child = tokio::process::Command::new(program)
-            .arg("get")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()?;
-        if let Some(mut stdin) = child.stdin.take() {
-            // One that knows a single registry need not read which.
-            let _ = stdin.write_all(server.as_bytes()).await;
+    let output = match Runner::new(HELPER).input(server).run(Command::new(program).arg("get")).await {
+        Ok(output) if output.status.success() => output.stdout,
+        Ok(output) => return Found::none_because(format!("`{program} get` gave none: {}", output.status)),
+        // Its standard error may contain the credentials.
+        Err(RunError::TimedOut { .. }) => {
+            return Found::none_because(format!("`{program} get` did not end within {HELPER:?}"));
         }
-        child.wait_with_output().await
-    };
-    let output = match tokio::time::timeout(HELPER, run).await {
-        Ok(Ok(output)) if output.status.success() => output.stdout,
-        Ok(Ok(output)) => {
-            return Found::none_because(format!("`{program} get` gave none: {}", output.status));
-        }
-        Ok(Err(error)) => return Found::none_because(format!("`{program} get` cannot be run: {error}")),
-        Err(_) => return Found::none_because(format!("`{program} get` did not end within {HELPER:?}")),
+        Err(error) => return Found::none_because(format!("`{program} get` {error}")),
     };
     let Ok(helped) = serde_json::from_slice::<Helped>(&output) else {
         return Found::none_because(format!("`{program} get` answered in no known form"));

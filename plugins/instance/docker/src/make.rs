@@ -79,6 +79,7 @@ fn body_of(
     tags: Tags,
 ) -> Result<(ContainerCreateBody, Vec<Network>), Error> {
     let Properties { config: mut body, host_config: mut host, networks, .. } = properties;
+    kit::boot::require_script(&spec.init).map_err(|why| Error::invalid(format!("docker: {why}")))?;
     if !spec.init.is_empty() && host.readonly_rootfs == Some(true) {
         return Err(Error::invalid(
             "docker: Init is written into the container, so that HostConfig.ReadonlyRootfs leaves no place \

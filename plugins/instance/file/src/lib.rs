@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
+use kit::state::{self, failed};
 use model::tags::{self, Tags};
 use model::{Description, InstanceId, InstanceState, Opaque, RunStatus};
 use spi::{Call, Error, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema, Setup};
@@ -30,13 +31,12 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         let why = "the file plugin requires a directory; give --set dir=DIRECTORY or set INFRAKIT_INSTANCE_FILE_DIR";
         NotMade::Options(why.into())
     })?;
-    plugin(dir).map_err(|error| NotMade::Failed(format!("{dir}: {error}")))
+    plugin(dir).map_err(|error| NotMade::Failed(error.to_string()))
 }
 
 /// The plugin, with its files in `dir`.
 pub fn plugin(dir: impl Into<PathBuf>) -> std::io::Result<Plugin> {
-    let dir = dir.into();
-    std::fs::create_dir_all(&dir)?;
+    let dir = state::open(&dir.into()).map_err(std::io::Error::other)?;
     let files = Files { dir, making: Mutex::new(()) };
     Ok(Plugin::default().with_instances("", Arc::new(files)).knowing_tokens())
 }
@@ -68,7 +68,7 @@ impl Files {
     }
 
     fn write(&self, path: &Path, spec: &InstanceSpec) -> Result<(), Error> {
-        spi::replace_file(path, &spi::instance_spec_to_json(spec)).map_err(|error| failed(path, error))
+        state::write(path, &spi::instance_spec_to_json(spec))
     }
 
     fn all(&self) -> Result<Vec<Kept>, Error> {
@@ -88,10 +88,6 @@ impl Files {
         all.sort_by(|a, b| a.0.cmp(&b.0));
         Ok(all)
     }
-}
-
-fn failed(path: &Path, error: impl std::fmt::Display) -> Error {
-    Error::internal(format!("{}: {error}", path.display()))
 }
 
 #[async_trait]

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use kit::operations::{self, CALL_TIMEOUT};
 use model::tags::{self, Tags};
 use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, Problem, RunStatus};
 use spi::{Call, Class, Error, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema, Setup};
@@ -72,10 +73,6 @@ pub const KIND: Kind = Kind {
 const REFRESH: Duration = Duration::from_secs(30);
 /// How long a run may take, unless it is said.
 const TIMEOUT: Duration = Duration::from_secs(3600);
-/// How long a call waits for Terraform: callers wait for 15 s.
-const PATIENCE: Duration = Duration::from_secs(12);
-/// What remains of the caller's time for the reply.
-const REPLY: Duration = Duration::from_secs(1);
 
 async fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     let options = &setup.options;
@@ -149,7 +146,7 @@ impl Instances for Machines {
     }
 
     async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
-        let (workshop, until) = (&self.workshop, call.until(PATIENCE, REPLY));
+        let (workshop, until) = (&self.workshop, operations::deadline(call));
         let id = spec.name(call);
         let state = match workshop.state(until).await {
             Err(error) if workshop.directory.find(&id)?.is_some() => return Err(Error::unsure(error)),
@@ -207,7 +204,7 @@ impl Instances for Machines {
     }
 
     async fn destroy(&self, instance: &InstanceId, reason: &str, call: &Call) -> Result<(), Error> {
-        let (workshop, until) = (&self.workshop, call.until(PATIENCE, REPLY));
+        let (workshop, until) = (&self.workshop, operations::deadline(call));
         {
             let _changing = workshop.changing.lock().await;
             if workshop.directory.find(instance)?.is_none() {
@@ -225,7 +222,7 @@ impl Instances for Machines {
     }
 
     async fn describe(&self, wanted: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
-        let state = self.workshop.state(Instant::now() + PATIENCE).await?;
+        let state = self.workshop.state(Instant::now() + CALL_TIMEOUT).await?;
         let known = self.workshop.directory.known()?;
         // Whoever is listed counts as made: what Terraform is still making is not, nor what may not be there.
         let is_made = |it: &Entry| known.contains(it.id.as_str()) || it.configuration.is_err();

@@ -238,7 +238,7 @@ async fn nothing_is_done_to_a_machine_that_nobody_has_asked_for() {
     version(2);
     let new = made(&machines, "t-2", &properties).await.expect("it is made");
     machines.label(&old, &Tags::from([("a".into(), "b".into())]), &Call::default()).await.expect("a label");
-    assert!(machines.workshop.done(Instant::now() + PATIENCE).await);
+    assert!(machines.workshop.done(Instant::now() + CALL_TIMEOUT).await);
     assert!(bed.world().contains(&before[0]), "it is the same one");
     // Lost files are no wish, either.
     std::fs::remove_file(bed.terraform().join(format!("{new}.tf.json"))).expect("it was there");
@@ -260,7 +260,7 @@ async fn a_machine_that_somebody_else_removed_is_not_listed_any_more() {
     assert_eq!(value(&listed, "input")["tags"]["infrakit.intent"], "t-1");
     assert!(value(&listed, "input").get("user_data").is_none(), "boot scripts have tokens");
     bed.run(&["state", "rm", &format!("terraform_data.{id}")]);
-    assert!(machines.workshop.done(Instant::now() + PATIENCE).await);
+    assert!(machines.workshop.done(Instant::now() + CALL_TIMEOUT).await);
     assert!(all(&machines).await.is_empty());
     assert!(bed.terraform().join(format!("{id}.tf.json.gone")).exists());
 }
@@ -343,7 +343,7 @@ async fn machines_of_somebody_else_are_taken_over_whole_or_not_at_all() {
     }
     import(&whole(1)).await.expect("it is taken over");
     import(&format!("{}{}", whole(1), whole(2))).await.expect("the first one stays as it is");
-    machines.workshop.done(Instant::now() + PATIENCE).await;
+    machines.workshop.done(Instant::now() + CALL_TIMEOUT).await;
     let all = machines.describe(&Tags::from([(tags::GROUP.to_owned(), "web".to_owned())]), false).await;
     let all = all.expect("a listing");
     assert_eq!(all.len(), 2, "{all:?}");
@@ -353,7 +353,7 @@ async fn machines_of_somebody_else_are_taken_over_whole_or_not_at_all() {
     );
     machines.destroy(&all[0].id, "terminate", &Call::default()).await.expect("it is one of ours");
     import(&format!("{}{}", whole(1), whole(2))).await.expect("what is gone stays gone");
-    machines.workshop.done(Instant::now() + PATIENCE).await;
+    machines.workshop.done(Instant::now() + CALL_TIMEOUT).await;
     assert_eq!(machines.describe(&Tags::new(), false).await.expect("a listing").len(), 1);
     let error = import(&whole(1).replace("d-1", "d-9")).await.expect_err("one machine would be two");
     assert!(error.message.contains("m-1 was taken over"), "{error}");

@@ -13,6 +13,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use kit::operations::{self, CALL_TIMEOUT};
+use kit::process::Runner;
+use kit::state;
 use model::tags::Tags;
 use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
 use schemars::JsonSchema;
@@ -24,7 +27,7 @@ use spi::{
 };
 use template::{Pass, Scope};
 use tokio::process::Command;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use job::Progress;
 use machine::Machine;
@@ -83,10 +86,6 @@ const VAGRANTFILE: &str = include_str!("Vagrantfile");
 const REFRESH: Duration = Duration::from_secs(60);
 /// How long Vagrant may take to say how a machine is.
 const STATUS_WITHIN: Duration = Duration::from_secs(60);
-/// How long a call waits for Vagrant: callers wait for 15 s.
-const PATIENCE: Duration = Duration::from_secs(12);
-/// What remains of the caller's time for the reply.
-const REPLY: Duration = Duration::from_secs(1);
 
 async fn make(setup: Setup) -> Result<Plugin, NotMade> {
     let options = &setup.options;
@@ -170,8 +169,7 @@ impl Machines {
         provider: Option<String>,
         template: String,
     ) -> Result<Self, Error> {
-        std::fs::create_dir_all(&home).map_err(|error| machine::failed(&home, error))?;
-        let home = home.canonicalize().map_err(|error| machine::failed(&home, error))?;
+        let home = state::open(&home)?;
         let (states, turns) = Default::default();
         Ok(Self { home, program, provider, template, states, turns })
     }
@@ -187,11 +185,9 @@ impl Machines {
 
     fn all(&self) -> Result<Vec<Machine>, Error> {
         let mut all = Vec::new();
-        for entry in std::fs::read_dir(&self.home).map_err(|error| machine::failed(&self.home, error))? {
-            let name = entry.map_err(|error| machine::failed(&self.home, error))?.file_name();
-            all.extend(self.find(&InstanceId::new(name.to_string_lossy()))?);
+        for name in state::names(&self.home)? {
+            all.extend(self.find(&InstanceId::new(name))?);
         }
-        all.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(all)
     }
 
@@ -213,7 +209,7 @@ impl Machines {
 
     /// Removes the files of a machine whose destruction has outlasted its call. What fails is tried at the next look.
     async fn sweep(&self, machine: &Machine) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + CALL_TIMEOUT;
         let turn = self.turns.turn(machine.id.as_str(), until).await;
         if turn.is_some() && machine.destruction() == Ok(Progress::Done) {
             let _ = machine.destroy(&self.program, until).await;
@@ -235,12 +231,9 @@ impl Machines {
                 // Another machine of this name has another directory.
                 let which = || std::fs::metadata(&machine.dir).map(|it| it.ino()).ok();
                 let asked_about = which();
-                let asked = Command::new(&self.program)
-                    .args(["status", "--machine-readable"])
-                    .current_dir(&machine.dir)
-                    .kill_on_drop(true)
-                    .output();
-                let Ok(Ok(told)) = timeout(STATUS_WITHIN, asked).await else { continue };
+                let mut command = Command::new(&self.program);
+                command.args(["status", "--machine-readable"]).current_dir(&machine.dir);
+                let Ok(told) = Runner::new(STATUS_WITHIN).run(&mut command).await else { continue };
                 let told = String::from_utf8_lossy(&told.stdout).into_owned();
                 let state = told.lines().find_map(|it| {
                     let mut words = it.split(',').skip(2);
@@ -279,13 +272,15 @@ impl Instances for Machines {
     }
 
     async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
-        let (until, id) = (call.until(PATIENCE, REPLY), spec.name(call));
+        let (until, id) = (operations::deadline(call), spec.name(call));
         let Some(_turn) = self.turns.turn(id.as_str(), until).await else {
             return Err(Error::unsure(format!("vagrant: another call about {id} has not ended")));
         };
         let machine = match self.find(&id)? {
             Some(machine) => machine,
             None => {
+                kit::boot::require_script(&spec.init)
+                    .map_err(|why| Error::invalid(format!("vagrant: {why}")))?;
                 self.forget(&id);
                 Machine::write(&id, &self.home, spec, &self.file(spec).await?)?
             }
@@ -301,7 +296,7 @@ impl Instances for Machines {
                 }
                 Progress::NotBegun if Instant::now() < until => {
                     if let Err(error) = machine.begin(&self.program, self.provider.as_deref()) {
-                        machine::remove(&machine.dir).map_err(Error::unsure)?;
+                        state::remove(&machine.dir).map_err(Error::unsure)?;
                         return Err(error);
                     }
                 }
@@ -320,7 +315,7 @@ impl Instances for Machines {
     }
 
     async fn label(&self, instance: &InstanceId, labels: &Tags, _: &Call) -> Result<(), Error> {
-        let _turn = self.turns.turn(instance.as_str(), Instant::now() + PATIENCE).await;
+        let _turn = self.turns.turn(instance.as_str(), Instant::now() + CALL_TIMEOUT).await;
         let found = self.find(instance)?;
         let mut machine =
             found.ok_or_else(|| Error::not_found(format!("vagrant: there is no machine `{instance}`")))?;
@@ -329,7 +324,7 @@ impl Instances for Machines {
     }
 
     async fn destroy(&self, instance: &InstanceId, _: &str, call: &Call) -> Result<(), Error> {
-        let until = call.until(PATIENCE, REPLY);
+        let until = operations::deadline(call);
         let turn = self.turns.turn(instance.as_str(), until).await;
         let Some(machine) = self.find(instance)? else { return Ok(()) };
         if turn.is_some() && machine.destroy(&self.program, until).await? {

@@ -15,18 +15,15 @@
 //! Vagrant itself says of a machine whose boot script was broken off that it was provisioned: only `ended` tells.
 
 use std::fs;
-use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use kit::state::{self, failed};
 use model::{InstanceId, Opaque};
 use spi::{Class, Error, InstanceSpec};
 use tokio::time::Instant;
 
 use crate::job::{Job, Progress};
 
-/// What the name of a directory begins with that is not whole yet, or not any more.
-pub(crate) const PART: &str = ".part-";
 /// The file in which Docker's InfraKit kept the tags.
 const OLD_TAGS: &str = "tags";
 
@@ -36,38 +33,19 @@ pub(crate) struct Machine {
     pub(crate) spec: InstanceSpec,
 }
 
-pub(crate) fn failed(path: &Path, error: impl std::fmt::Display) -> Error {
-    Error::internal(format!("{}: {error}", path.display()))
-}
-
-pub(crate) fn remove(dir: &Path) -> Result<(), Error> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(failed(dir, error)),
-        Ok(()) | Err(_) => Ok(()),
-    }
-}
-
-/// The text of a file; none if there is no such file.
-fn text(path: &Path) -> Result<Option<String>, Error> {
-    match fs::read_to_string(path) {
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
-        text => text.map(Some).map_err(|error| failed(path, error)),
-    }
-}
-
 impl Machine {
     /// Reads the machine in a directory; none if there is no such machine.
     pub(crate) fn read(id: &InstanceId, dir: PathBuf) -> Result<Option<Self>, Error> {
         let (ours, old) = (dir.join("machine.json"), dir.join(OLD_TAGS));
-        let spec = if let Some(text) = text(&ours)? {
+        let spec = if let Some(text) = state::read(&ours)? {
             spi::instance_spec_from_json(&text).map_err(|error| failed(&ours, error))?
-        } else if let Some(tags) = text(&old)? {
+        } else if let Some(tags) = state::read(&old)? {
             let tags: Option<_> = serde_json::from_str(&tags).map_err(|error| failed(&old, error))?;
             InstanceSpec {
                 properties: Opaque::null(),
                 tags: tags.unwrap_or_default(),
                 init: String::new(),
-                logical_id: text(&dir.join("ip"))?.map(|it| it.trim().into()),
+                logical_id: state::read(&dir.join("ip"))?.map(|it| it.trim().into()),
                 attachments: Vec::new(),
             }
         } else {
@@ -83,9 +61,11 @@ impl Machine {
         spec: &InstanceSpec,
         file: &str,
     ) -> Result<Self, Error> {
-        let (dir, part) = (home.join(id.as_str()), home.join(format!("{PART}{id}")));
-        remove(&part)?;
-        fs::DirBuilder::new().mode(0o700).create(&part).map_err(|error| failed(&part, error))?;
+        let dir = home.join(id.as_str());
+        let part = state::partial(&dir);
+        state::remove(&part)?;
+        state::open(&part)?;
+        // Vagrant runs plain lines with the shell of the guest, so they need no interpreter line.
         let init = if spec.init.is_empty() { "#!/bin/sh\n" } else { &spec.init };
         for (name, text) in [("Vagrantfile", file), ("boot.sh", init)] {
             fs::write(part.join(name), text).map_err(|error| failed(&part.join(name), error))?;
@@ -98,9 +78,7 @@ impl Machine {
 
     /// Writes down what it is.
     pub(crate) fn keep(&self) -> Result<(), Error> {
-        let path = self.dir.join("machine.json");
-        let text = spi::instance_spec_to_json(&self.spec);
-        spi::replace_file(&path, &text).map_err(|error| failed(&path, error))
+        state::write(&self.dir.join("machine.json"), &spi::instance_spec_to_json(&self.spec))
     }
 
     fn up(&self) -> Job<'_> {
@@ -157,9 +135,6 @@ impl Machine {
                 }
             }
         }
-        let gone = self.dir.with_file_name(format!("{PART}{}", self.id));
-        remove(&gone)?;
-        fs::rename(&self.dir, &gone).map_err(|error| failed(&self.dir, error))?;
-        remove(&gone).map(|()| true)
+        state::remove_atomically(&self.dir).map(|()| true)
     }
 }

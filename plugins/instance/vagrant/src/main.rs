@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    spi::run(&vagrant::KIND)
+    kit::main(&vagrant::KIND)
 }
