@@ -10,10 +10,10 @@ use serde::Deserialize;
 use serde_json::Value;
 use spi::{Call, Class, Error, InstanceSpec};
 
+use crate::applier::Applier;
 use crate::compose::compose;
 use crate::configuration::{Configuration, Fragment, Resources, address, addresses};
 use crate::program::LOCK;
-use crate::workshop::Workshop;
 
 /// The file that the option `import` names.
 #[derive(Deserialize)]
@@ -129,7 +129,7 @@ impl Import {
 /// Why it is unknown how much of a machine was taken over.
 const BROKEN_OFF: &str = "its import was broken off; start the plugin with it again";
 
-impl Workshop {
+impl Applier {
     /// Takes these machines over, all resources of each or none. What was taken over once is not again, whatever has become of it.
     pub(crate) async fn import(&self, all: Vec<Import>) -> Result<(), Error> {
         let _turn = self.terraform.turn().await?;

@@ -1,11 +1,12 @@
 //! Machines of any provider that Terraform or OpenTofu knows.
 //!
 //! A machine is a resource of a Terraform configuration: its arguments are the properties of the instance, as they were for Docker's
-//! InfraKit, whose directories go on being used. [`directory`] has the files, and [`workshop`] what is done about them.
+//! InfraKit, whose directories go on being used. [`directory`] has the files, and [`applier`] what is done about them.
 //!
 //! A machine is named after its token, so that a repeated call finds it (class A). When Terraform itself is killed while a provider
 //! makes something, nobody can know whether that is there: the machine is listed as such, and is never made a second time.
 
+mod applier;
 mod compose;
 mod configuration;
 mod directory;
@@ -13,9 +14,8 @@ mod import;
 mod lineage;
 mod machine;
 mod program;
+mod run_log;
 mod state;
-mod told;
-mod workshop;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -28,11 +28,11 @@ use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, Problem, 
 use spi::{Call, Class, Error, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema, Setup};
 use tokio::time::Instant;
 
+use applier::Applier;
 use configuration::{Configuration, Fragment, Note, address};
 use directory::{Directory, Entry};
 use program::Terraform;
 use state::State;
-use workshop::Workshop;
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
@@ -85,17 +85,17 @@ async fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     let program = PathBuf::from(options.get("program").map_or("terraform", String::as_str));
     let directory = Directory::open(PathBuf::from(dir)).map_err(|error| NotMade::Failed(error.message))?;
     let terraform = Terraform::new(program, directory.path(), longest);
-    let workshop = Arc::new(Workshop::new(directory, terraform, refresh));
+    let applier = Arc::new(Applier::new(directory, terraform, refresh));
     if let Some(file) = options.get("import") {
         let imports = import::read(Path::new(file)).map_err(|error| NotMade::Options(error.message))?;
-        workshop.import(imports).await.map_err(|error| NotMade::Failed(error.message))?;
+        applier.import(imports).await.map_err(|error| NotMade::Failed(error.message))?;
     }
-    tokio::spawn(Arc::clone(&workshop).work());
-    Ok(Plugin::default().with_instances("", Arc::new(Machines { workshop })).knowing_tokens())
+    tokio::spawn(Arc::clone(&applier).work());
+    Ok(Plugin::default().with_instances("", Arc::new(Machines { applier })).knowing_tokens())
 }
 
 struct Machines {
-    workshop: Arc<Workshop>,
+    applier: Arc<Applier>,
 }
 
 fn fragment(properties: &Opaque) -> Result<Fragment, Error> {
@@ -134,7 +134,7 @@ impl Instances for Machines {
         };
         let made = compose::compose(read, &"instance-0".into(), &spec, &compose::Beside::default())?;
         // What a program that is not there would say, nobody knows: Provision asks again.
-        let Ok(problems) = self.workshop.check(&made).await else { return Ok(()) };
+        let Ok(problems) = self.applier.check(&made).await else { return Ok(()) };
         let problems = problems.iter().filter(|it| !it.wants_init()).map(|problem| {
             let place = problem.context().unwrap_or_default().to_owned();
             let place = given.iter().fold(place, |place, (ours, given)| place.replace(ours, given));
@@ -146,49 +146,49 @@ impl Instances for Machines {
     }
 
     async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
-        let (workshop, until) = (&self.workshop, operations::deadline(call));
+        let (applier, until) = (&self.applier, operations::deadline(call));
         let id = spec.name(call);
-        let state = match workshop.state(until).await {
-            Err(error) if workshop.directory.find(&id)?.is_some() => return Err(Error::unsure(error)),
+        let state = match applier.state(until).await {
+            Err(error) if applier.directory.find(&id)?.is_some() => return Err(Error::unsure(error)),
             state => state?,
         };
         {
-            let _changing = workshop.changing.lock().await;
-            match workshop.directory.find(&id)? {
+            let _changing = applier.changing.lock().await;
+            match applier.directory.find(&id)? {
                 Some(entry) if Self::is_made(&state, &entry) => return Ok(id),
                 Some(_) => {}
                 None => {
-                    let beside = workshop.directory.beside()?;
+                    let beside = applier.directory.beside()?;
                     let mut made = compose::compose(fragment(&spec.properties)?, &id, spec, &beside)?;
                     if let (Some(token), Some(note)) = (spec.token(call), &mut made.note) {
                         note.tags.entry(tags::INTENT.to_owned()).or_insert_with(|| token.clone());
                     }
-                    if let Some((other, address)) = workshop.directory.has_any(&made)? {
+                    if let Some((other, address)) = applier.directory.has_any(&made)? {
                         let why = format!("terraform: {address} is still that of {other}");
                         return Err(Error::new(Class::Exhausted, why));
                     }
-                    workshop.forgive(&id);
-                    workshop.directory.order(&id, &made).map_err(Error::unsure)?;
+                    applier.forgive(&id);
+                    applier.directory.order(&id, &made).map_err(Error::unsure)?;
                 }
             }
         }
-        let is_done = workshop.done(until).await;
-        let entry = workshop.directory.find(&id).map_err(Error::unsure)?;
-        let state = workshop.state(until).await.map_err(Error::unsure)?;
+        let is_done = applier.done(until).await;
+        let entry = applier.directory.find(&id).map_err(Error::unsure)?;
+        let state = applier.state(until).await.map_err(Error::unsure)?;
         match entry {
             Some(entry) if is_done && Self::is_made(&state, &entry) => Ok(id),
             Some(Entry { doubt: Some(doubt), .. }) => Err(Error::unsure(doubt)),
             Some(_) => Err(Error::unsure(format!("terraform: it is still making {id}"))),
-            None => Err(workshop.refusal(&id).unwrap_or_else(|| {
+            None => Err(applier.refusal(&id).unwrap_or_else(|| {
                 Error::unsure(format!("terraform: {id} was destroyed while it was made"))
             })),
         }
     }
 
     async fn label(&self, instance: &InstanceId, labels: &Tags, _: &Call) -> Result<(), Error> {
-        let workshop = &self.workshop;
-        let _changing = workshop.changing.lock().await;
-        let entry = workshop.directory.find(instance)?.ok_or_else(|| not_found(instance))?;
+        let applier = &self.applier;
+        let _changing = applier.changing.lock().await;
+        let entry = applier.directory.find(instance)?.ok_or_else(|| not_found(instance))?;
         let mut changed = entry.configuration.clone().map_err(Error::internal)?;
         let (mut tags, logical_id) = (changed.tags(), logical_id(&changed));
         tags.extend(labels.clone());
@@ -198,23 +198,23 @@ impl Instances for Machines {
         }
         let beside = changed.note.take().map(|it| it.beside).unwrap_or_default();
         changed.note = Some(Note { tags, logical_id: logical_id.map(|it| it.to_string()), beside });
-        workshop.directory.change(&entry, &changed)?;
-        workshop.label(instance);
+        applier.directory.change(&entry, &changed)?;
+        applier.label(instance);
         Ok(())
     }
 
     async fn destroy(&self, instance: &InstanceId, reason: &str, call: &Call) -> Result<(), Error> {
-        let (workshop, until) = (&self.workshop, operations::deadline(call));
+        let (applier, until) = (&self.applier, operations::deadline(call));
         {
-            let _changing = workshop.changing.lock().await;
-            if workshop.directory.find(instance)?.is_none() {
+            let _changing = applier.changing.lock().await;
+            if applier.directory.find(instance)?.is_none() {
                 return Ok(());
             }
-            workshop.forgive(instance);
-            workshop.directory.leave(instance, Some(reason)).map_err(Error::unsure)?;
+            applier.forgive(instance);
+            applier.directory.leave(instance, Some(reason)).map_err(Error::unsure)?;
         }
-        let is_done = workshop.done(until).await;
-        match (workshop.directory.find(instance).map_err(Error::unsure)?, workshop.refusal(instance)) {
+        let is_done = applier.done(until).await;
+        match (applier.directory.find(instance).map_err(Error::unsure)?, applier.refusal(instance)) {
             (None, _) => Ok(()),
             (Some(_), Some(refusal)) if is_done => Err(refusal),
             (Some(_), _) => Err(Error::unsure(format!("terraform: it is still destroying {instance}"))),
@@ -222,11 +222,11 @@ impl Instances for Machines {
     }
 
     async fn describe(&self, wanted: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
-        let state = self.workshop.state(Instant::now() + CALL_TIMEOUT).await?;
-        let known = self.workshop.directory.known()?;
+        let state = self.applier.state(Instant::now() + CALL_TIMEOUT).await?;
+        let known = self.applier.directory.known()?;
         // Whoever is listed counts as made: what Terraform is still making is not, nor what may not be there.
         let is_made = |it: &Entry| known.contains(it.id.as_str()) || it.configuration.is_err();
-        let all = self.workshop.directory.all()?.into_iter().filter(is_made);
+        let all = self.applier.directory.all()?.into_iter().filter(is_made);
         let described = all.map(|it| describe(it, &state, properties));
         let matches = |it: &Description| wanted.iter().all(|(key, value)| it.tags.get(key) == Some(value));
         Ok(described.filter(matches).collect())

@@ -15,7 +15,7 @@ use spi::{Class, Error};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::told::Told;
+use crate::run_log::RunLog;
 
 /// For whatever locks the state: how long Terraform waits for whoever else holds it.
 pub(crate) const LOCK: &str = "-lock-timeout=5s";
@@ -132,9 +132,9 @@ impl Terraform {
     }
 
     /// What the last run has told.
-    pub(crate) fn told(&self, _: &Turn) -> Result<Told, Error> {
+    pub(crate) fn last_log(&self, _: &Turn) -> Result<RunLog, Error> {
         let log = std::fs::read(self.log()).map_err(Error::internal)?;
-        let told = Told::read(&String::from_utf8_lossy(&log));
+        let told = RunLog::read(&String::from_utf8_lossy(&log));
         Ok(if self.directory.join(INTERRUPTED).exists() { told.interrupted() } else { told })
     }
 
@@ -144,7 +144,7 @@ impl Terraform {
     }
 
     /// Runs something that changes things, to its end.
-    pub(crate) async fn run(&self, turn: &mut Turn, words: &[&str]) -> Result<Told, Error> {
+    pub(crate) async fn run(&self, turn: &mut Turn, words: &[&str]) -> Result<RunLog, Error> {
         let Turn(file) = turn;
         let begin = |file: &mut File| {
             file.set_len(0)?;
@@ -165,7 +165,7 @@ impl Terraform {
             never = self.supervise() => never,
         };
         ended.map_err(Error::unsure)?;
-        self.told(turn)
+        self.last_log(turn)
     }
 
     /// Runs something that makes and destroys nothing, in this directory or a copy of it. What locks the state is never

@@ -32,9 +32,9 @@ impl Bed {
     fn start_with(&self, program: PathBuf, longest: Option<Duration>) -> Machines {
         let directory = Directory::open(self.terraform()).expect("a directory");
         let terraform = Terraform::new(program, directory.path(), longest);
-        let workshop = Arc::new(Workshop::new(directory, terraform, None));
-        tokio::spawn(Arc::clone(&workshop).work());
-        Machines { workshop }
+        let applier = Arc::new(Applier::new(directory, terraform, None));
+        tokio::spawn(Arc::clone(&applier).work());
+        Machines { applier }
     }
 
     /// The directories that stand for machines.
@@ -238,7 +238,7 @@ async fn nothing_is_done_to_a_machine_that_nobody_has_asked_for() {
     version(2);
     let new = made(&machines, "t-2", &properties).await.expect("it is made");
     machines.label(&old, &Tags::from([("a".into(), "b".into())]), &Call::default()).await.expect("a label");
-    assert!(machines.workshop.done(Instant::now() + CALL_TIMEOUT).await);
+    assert!(machines.applier.done(Instant::now() + CALL_TIMEOUT).await);
     assert!(bed.world().contains(&before[0]), "it is the same one");
     // Lost files are no wish, either.
     std::fs::remove_file(bed.terraform().join(format!("{new}.tf.json"))).expect("it was there");
@@ -260,7 +260,7 @@ async fn a_machine_that_somebody_else_removed_is_not_listed_any_more() {
     assert_eq!(value(&listed, "input")["tags"]["infrakit.intent"], "t-1");
     assert!(value(&listed, "input").get("user_data").is_none(), "boot scripts have tokens");
     bed.run(&["state", "rm", &format!("terraform_data.{id}")]);
-    assert!(machines.workshop.done(Instant::now() + CALL_TIMEOUT).await);
+    assert!(machines.applier.done(Instant::now() + CALL_TIMEOUT).await);
     assert!(all(&machines).await.is_empty());
     assert!(bed.terraform().join(format!("{id}.tf.json.gone")).exists());
 }
@@ -331,7 +331,7 @@ async fn machines_of_somebody_else_are_taken_over_whole_or_not_at_all() {
         |n: u32| format!("- Resources: {{terraform_data.machine: m-{n}, terraform_data.disk: d-{n}}}\n");
     let import = async |text: &str| {
         let imports = import::read(&write("import.yaml", &list(text)))?;
-        machines.workshop.import(imports).await
+        machines.applier.import(imports).await
     };
     for (text, said) in [
         ("- Resources: {terraform_data.machin: m-1}\n", "it has terraform_data.disk, terraform_data.machine"),
@@ -343,7 +343,7 @@ async fn machines_of_somebody_else_are_taken_over_whole_or_not_at_all() {
     }
     import(&whole(1)).await.expect("it is taken over");
     import(&format!("{}{}", whole(1), whole(2))).await.expect("the first one stays as it is");
-    machines.workshop.done(Instant::now() + CALL_TIMEOUT).await;
+    machines.applier.done(Instant::now() + CALL_TIMEOUT).await;
     let all = machines.describe(&Tags::from([(tags::GROUP.to_owned(), "web".to_owned())]), false).await;
     let all = all.expect("a listing");
     assert_eq!(all.len(), 2, "{all:?}");
@@ -353,7 +353,7 @@ async fn machines_of_somebody_else_are_taken_over_whole_or_not_at_all() {
     );
     machines.destroy(&all[0].id, "terminate", &Call::default()).await.expect("it is one of ours");
     import(&format!("{}{}", whole(1), whole(2))).await.expect("what is gone stays gone");
-    machines.workshop.done(Instant::now() + CALL_TIMEOUT).await;
+    machines.applier.done(Instant::now() + CALL_TIMEOUT).await;
     assert_eq!(machines.describe(&Tags::new(), false).await.expect("a listing").len(), 1);
     let error = import(&whole(1).replace("d-1", "d-9")).await.expect_err("one machine would be two");
     assert!(error.message.contains("m-1 was taken over"), "{error}");
@@ -388,7 +388,7 @@ async fn a_run_that_takes_too_long_is_interrupted_and_what_it_began_is_removed()
     let bed = Bed::new();
     let machines = bed.start_with("terraform".into(), Some(Duration::from_secs(8)));
     made(&machines, "t-1", &bed.properties("exec sleep 300")).await.expect_err("it is not made");
-    assert!(machines.workshop.done(Instant::now() + Duration::from_secs(50)).await, "it still runs");
+    assert!(machines.applier.done(Instant::now() + Duration::from_secs(50)).await, "it still runs");
     assert_eq!((all(&machines).await.len(), bed.world().len()), (0, 0));
 }
 

@@ -7,14 +7,14 @@ use serde::Deserialize;
 /// How much is kept of what is no event, from the end.
 const LAST_WORDS: usize = 2000;
 
-/// What a run has told.
+/// What a run has logged.
 #[derive(Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct RunLog {
     /// What it is going to do, by the addresses of resources.
     pub(crate) planned: BTreeMap<String, String>,
     /// How far the resources came that it made.
     made: BTreeMap<String, Step>,
-    pub(crate) problems: Vec<Problem>,
+    pub(crate) problems: Vec<Diagnostic>,
     /// What it said otherwise: a program that breaks off says that in its own way.
     rest: String,
 }
@@ -33,7 +33,7 @@ pub(crate) enum Step {
 /// A diagnostic of Terraform.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Problem {
+pub(crate) struct Diagnostic {
     severity: String,
     summary: String,
     detail: String,
@@ -61,7 +61,7 @@ struct Line {
     r#type: String,
     hook: Hook,
     change: Hook,
-    diagnostic: Option<Problem>,
+    diagnostic: Option<Diagnostic>,
 }
 
 #[derive(Default, Deserialize)]
@@ -81,10 +81,10 @@ struct Resource {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Validated {
-    diagnostics: Vec<Problem>,
+    diagnostics: Vec<Diagnostic>,
 }
 
-impl Problem {
+impl Diagnostic {
     fn is_error(&self) -> bool {
         self.severity == "error"
     }
@@ -111,12 +111,12 @@ impl Problem {
 }
 
 /// The errors in the answer of `terraform validate -json`.
-pub(crate) fn validated(answer: &str) -> Result<Vec<Problem>, String> {
+pub(crate) fn validated(answer: &str) -> Result<Vec<Diagnostic>, String> {
     let read: Validated = serde_json::from_str(answer).map_err(|error| error.to_string())?;
-    Ok(read.diagnostics.into_iter().filter(Problem::is_error).collect())
+    Ok(read.diagnostics.into_iter().filter(Diagnostic::is_error).collect())
 }
 
-impl Told {
+impl RunLog {
     /// A request that was cancelled is told as failed, though its provider may have accepted it.
     pub(crate) fn interrupted(mut self) -> Self {
         self.made.values_mut().filter(|it| **it == Step::Failed).for_each(|it| *it = Step::Asked);
@@ -124,36 +124,36 @@ impl Told {
     }
 
     pub(crate) fn read(text: &str) -> Self {
-        let mut told = Told::default();
+        let mut log = RunLog::default();
         for line in text.lines() {
             let Ok(line) = serde_json::from_str::<Line>(line) else {
-                told.rest.push_str(line);
-                told.rest.push('\n');
+                log.rest.push_str(line);
+                log.rest.push('\n');
                 continue;
             };
             let creates = line.hook.action == "create";
             let step = match line.r#type.as_str() {
                 "planned_change" => {
-                    told.planned.insert(line.change.resource.addr, line.change.action);
+                    log.planned.insert(line.change.resource.addr, line.change.action);
                     continue;
                 }
                 "diagnostic" => {
-                    told.problems.extend(line.diagnostic.filter(Problem::is_error));
+                    log.problems.extend(line.diagnostic.filter(Diagnostic::is_error));
                     continue;
                 }
                 "apply_start" if creates => Step::Asked,
                 "apply_complete" if creates => Step::Made,
                 "apply_errored" if creates => Step::Failed,
                 // It does not say whether it is one of a creation.
-                "provision_start" if told.made.contains_key(&line.hook.resource.addr) => Step::Provisioned,
+                "provision_start" if log.made.contains_key(&line.hook.resource.addr) => Step::Provisioned,
                 _ => continue,
             };
-            told.made.insert(line.hook.resource.addr, step);
+            log.made.insert(line.hook.resource.addr, step);
         }
-        let surplus = told.rest.len().saturating_sub(LAST_WORDS);
-        let surplus = (surplus..).find(|at| told.rest.is_char_boundary(*at)).unwrap_or(told.rest.len());
-        told.rest.drain(..surplus);
-        told
+        let surplus = log.rest.len().saturating_sub(LAST_WORDS);
+        let surplus = (surplus..).find(|at| log.rest.is_char_boundary(*at)).unwrap_or(log.rest.len());
+        log.rest.drain(..surplus);
+        log
     }
 
     /// How far it came with the making of a resource; none if it has not begun.
@@ -197,22 +197,22 @@ mod tests {
             "panic: ü".repeat(1000),
             r#"{"type":"apply_comp"#.to_owned(),
         ];
-        let told = Told::read(&lines.join("\n"));
-        let steps = ["a.1", "a.2", "a.3", "a.4", "a.5", "a.6"].map(|it| told.step(it));
+        let log = RunLog::read(&lines.join("\n"));
+        let steps = ["a.1", "a.2", "a.3", "a.4", "a.5", "a.6"].map(|it| log.step(it));
         let made =
             [Some(Step::Asked), Some(Step::Provisioned), Some(Step::Made), Some(Step::Failed), None, None];
         assert_eq!(steps, made);
-        assert_eq!((told.problems.len(), told.why("a.4")), (1, "No room: in zone a".to_owned()));
-        assert!(told.rest.len() <= LAST_WORDS && told.rest.ends_with("{\"type\":\"apply_comp\n"));
-        assert_eq!(Told::read("").why("a.1"), "it ended without a reason");
-        assert_eq!(Told::read("killed:\n  out of memory").why("a.1"), "killed: out of memory");
+        assert_eq!((log.problems.len(), log.why("a.4")), (1, "No room: in zone a".to_owned()));
+        assert!(log.rest.len() <= LAST_WORDS && log.rest.ends_with("{\"type\":\"apply_comp\n"));
+        assert_eq!(RunLog::read("").why("a.1"), "it ended without a reason");
+        assert_eq!(RunLog::read("killed:\n  out of memory").why("a.1"), "killed: out of memory");
     }
 
     #[test]
     fn what_fails_in_an_interrupted_run_may_be_there() {
-        let told =
-            Told::read(r#"{"type":"apply_errored","hook":{"resource":{"addr":"a.b"},"action":"create"}}"#);
-        assert_eq!(told.step("a.b"), Some(Step::Failed));
-        assert_eq!(told.interrupted().step("a.b"), Some(Step::Asked));
+        let log =
+            RunLog::read(r#"{"type":"apply_errored","hook":{"resource":{"addr":"a.b"},"action":"create"}}"#);
+        assert_eq!(log.step("a.b"), Some(Step::Failed));
+        assert_eq!(log.interrupted().step("a.b"), Some(Step::Asked));
     }
 }
