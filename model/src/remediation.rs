@@ -142,6 +142,15 @@ impl Care {
         self.remedies.get(slot).map_or(Timestamp(0), |it| it.next_from())
     }
 
+    /// Takes back the replacement that was counted at this time. Its successor was refused, so nothing was replaced.
+    pub(crate) fn uncount_remedy(&mut self, slot: &Slot, counted_at: Timestamp) {
+        let Some(it) = self.remedies.get(slot).copied().filter(|it| it.last == counted_at) else { return };
+        match it.count {
+            0 | 1 => self.remedies.remove(slot),
+            count => self.remedies.insert(slot.clone(), Remedies { count: count - 1, ..it }),
+        };
+    }
+
     /// Counts a member that is replaced for its health.
     pub fn count_remedy(&mut self, slot: &Slot, now: Timestamp) {
         let before = self.remedies.get(slot).copied().unwrap_or_default();

@@ -77,6 +77,8 @@ pub(super) struct Reconciler<W> {
     validated: (Revision, Timestamp),
     /// When the present round of asking everybody at rest began.
     round_began: Timestamp,
+    /// A round whose checks have not all been answered: when it began, and when its last check was sent.
+    unanswered_round: Option<(Timestamp, Timestamp)>,
     tasks: JoinSet<()>,
     /// Its group has changed.
     changed: Arc<Notify>,
@@ -135,6 +137,7 @@ impl<W: World> Reconciler<W> {
             brought: BTreeMap::new(),
             validated: (Revision(0), Timestamp(0)),
             round_began: Timestamp(0),
+            unanswered_round: None,
             tasks: JoinSet::new(),
             changed,
             completion,

@@ -479,7 +479,8 @@ impl World for Tabletop {
         let mut call = question(CallKind::Health, Some(&instance.id));
         call.group = instance.tags.get(tags::GROUP).map(GroupId::new);
         let (fate, takes) = self.record(call);
-        tokio::time::sleep(takes).await;
+        let slow = self.see(|table| table.script.slow_checks.get(&instance.id).copied());
+        tokio::time::sleep(slow.unwrap_or(takes)).await;
         if fate == Fate::Panics {
             panic!("told so: the caller has a defect");
         }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use super::evidence;
 use super::planner::{Planner, RunningMember};
 use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
@@ -84,8 +83,12 @@ impl Planner<'_> {
         if member.health != Verdict::Booting {
             return false;
         }
-        if evidence::age(self.observed, member.since, self.now) < deadline {
-            self.wake(member.since.max(self.observed.leading_since) + deadline);
+        let due = member.since.max(self.observed.leading_since) + deadline;
+        if self.now < due {
+            self.wake(due);
+            return false;
+        }
+        if self.awaits_boot_evidence(member, due) {
             return false;
         }
         self.plan.overdue.insert(member.instance.clone());
@@ -98,6 +101,25 @@ impl Planner<'_> {
             message: message.to_owned(),
         });
         true
+    }
+
+    /// Whether a booting member may have become ready unnoticed by its deadline. A slow plugin is listed rarely, so the latest
+    /// listing can be older than the whole boot. If so, a listing is requested.
+    pub(super) fn awaits_boot_evidence(&mut self, member: &RunningMember<'_>, deadline: Timestamp) -> bool {
+        let Some(view) = self.view_of(member.template) else { return false };
+        let awaits = if view.shows_running(&member.instance.id) {
+            // `check_booting` has requested a health check.
+            self.sample_of(member).is_none_or(|it| it.health == Health::Healthy)
+        } else {
+            view.taken_at < deadline && !self.observed.troubles.contains_key(&member.instance.plugin)
+        };
+        if awaits {
+            if view.taken_at < deadline {
+                self.plan.needs_listing.insert(member.instance.plugin.clone());
+            }
+            self.wake(self.now + HEALTH_EVERY);
+        }
+        awaits
     }
 
     /// Requests a health check now, and another plan in a second.

@@ -87,6 +87,10 @@ impl<'a> Planner<'a> {
         if evidence::age(self.observed, from, self.now) < timeout {
             return self.wake(from.max(self.observed.leading_since) + timeout);
         }
+        let due = from.max(self.observed.leading_since) + timeout;
+        if member.health == Verdict::Booting && self.awaits_boot_evidence(member, due) {
+            return;
+        }
         let state = self.not_running(member).map(|state| format!("it {state}"));
         let refused = self.observed.held_off.get(member.instance).map(|it| it.message.clone());
         let answered = self.sample_of(member).map(|it| it.message.clone());

@@ -162,6 +162,9 @@ impl<'a> Planner<'a> {
     /// Whether the fault is likely the member's own: all other members were checked since it began, and few are unhealthy. The slot
     /// must also be below its limit of replacements.
     fn may_treat(&mut self, member: &RunningMember<'a>) -> bool {
+        if member.health == Verdict::Booting && !self.plan.overdue.contains(member.instance) {
+            return false;
+        }
         if let Verdict::Unhealthy { since } = member.health {
             let others = self.resting > 0 || self.running.iter().any(|it| it.is_ready() && !it.unreachable);
             if others && self.observed.asked_all_since < since && self.not_running(member).is_none() {
@@ -171,6 +174,16 @@ impl<'a> Planner<'a> {
         }
         if let Some(breaker) = self.group.breaker_now(&self.observed.bounds) {
             self.wait_once(Wait::Breaker { breaker });
+            return false;
+        }
+        // A flapping member is due after one failed check, before others that failed with it have their second.
+        let suspects = self
+            .running
+            .iter()
+            .filter(|it| it.is_ready() && !it.unreachable && self.is_unhealthy(it))
+            .count();
+        if suspects > 0 && self.group.would_trip_with(suspects, &self.observed.bounds) {
+            self.wake(self.now + HEALTH_EVERY);
             return false;
         }
         let until = self.group.care.remedy_from(member.slot);

@@ -31,7 +31,7 @@ pub struct Plan {
     pub ask: Vec<(Slot, InstanceRef)>,
     /// Idle members whose regular health check is due. The next round begins after the last of them.
     pub patrol: Vec<(Slot, InstanceRef)>,
-    /// Plugins that have not been listed since they created a member.
+    /// Plugins that have not been listed since they created a member, or since a booting member's deadline.
     pub needs_listing: BTreeSet<PluginName>,
     /// Stopped members to start. That creates and destroys nothing, so it needs no intent.
     pub start: Vec<InstanceRef>,

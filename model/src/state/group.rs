@@ -452,6 +452,11 @@ impl GroupState {
             .or_else(|| self.breaker(bounds))
     }
 
+    /// Whether the breaker would open if this many ready members turned out to be unhealthy.
+    pub(crate) fn would_trip_with(&self, suspects: usize, bounds: &Bounds) -> bool {
+        self.tripped_by(self.desired().saturating_sub(self.roster.ready()) + suspects, bounds).is_some()
+    }
+
     fn has_breaker(&self, bounds: &Bounds) -> bool {
         (bounds.level < 3 || self.spec.healing.has_breaker()) && !is_left_out(Protection::Breaker)
     }

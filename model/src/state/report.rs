@@ -208,6 +208,12 @@ impl GroupState {
         if done.is_ok() || context.level >= 2 && matches!(open.task, Task::Provision { .. }) {
             self.changed = context.log.index;
         }
+        if let (Task::Provision { slot, .. }, Err(_), 3..) = (&open.task, done, context.level) {
+            let has_holder = self.roster.get(slot).is_some_and(|it| it.occupied().is_some());
+            if has_holder {
+                self.care.uncount_remedy(slot, open.since);
+            }
+        }
         // What was attempted twice was waited for.
         if done.is_ok() && open.attempt == 1 && context.level >= 2 {
             let took = context.at.since(open.since);

@@ -17,14 +17,20 @@ impl<W: World> Reconciler<W> {
     pub(super) fn start_side_work(&mut self, plan: &Plan, group: &GroupState, now: Timestamp) {
         // Finished tasks are forgotten as they end.
         while self.tasks.try_join_next().is_some() {}
+        if let Some((began, sent)) = self.unanswered_round {
+            // In a common outage, the checks of the other members are slow to fail.
+            if !self.asking.iter().any(|it| self.asked_at.get(it).is_some_and(|at| *at <= sent)) {
+                (self.observed.asked_all_since, self.unanswered_round) = (began, None);
+            }
+        }
         if let Some((slot, _)) = plan.patrol.last() {
             // Groups that were declared together are not asked together for ever.
             let jitter = Millis(raft::between(0, HEALTH_AT_REST.0 / 10));
             // A small group is asked as a whole; a large one in turns, whose round is over when it begins again.
             if plan.patrol.len() < LARGEST_ROUND {
-                self.observed.asked_all_since = now;
+                self.unanswered_round.get_or_insert((now, now));
             } else if self.observed.patrolled.as_ref().is_none_or(|last| slot <= last) {
-                self.observed.asked_all_since = std::mem::replace(&mut self.round_began, now);
+                self.unanswered_round.get_or_insert((std::mem::replace(&mut self.round_began, now), now));
             }
             self.observed.patrolled = Some(slot.clone());
             self.observed.patrolled_at = if plan.patrol.len() < LARGEST_ROUND { now - jitter } else { now };

@@ -407,3 +407,18 @@ async fn what_a_member_said_when_it_failed_is_in_one_event_whether_it_was_ready_
     assert_eq!(failed.len(), 2, "{failed:?}");
     assert!(failed.iter().any(|it| it.message.contains("Init exited with 6: late")), "{failed:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_is_not_replaced_while_the_checks_of_the_others_are_timing_out() {
+    let (world, manager) = impatient(5).await;
+    let mut spec = impatient_spec(5);
+    spec.healing.unhealthy_for = Some(Millis::seconds(2));
+    manager.commit(spec).await;
+    let before = deeds(&world);
+    for number in 0..5 {
+        world.is(&holder(&manager, number), Health::Unhealthy);
+        world.checks_in(&holder(&manager, number), Duration::from_secs(if number == 0 { 0 } else { 14 }));
+    }
+    pass(60).await;
+    assert_eq!(deeds(&world), before);
+}

@@ -76,6 +76,8 @@ pub(super) struct Script {
     rules: BTreeMap<CallKind, Rule>,
     /// How long each call takes.
     pub(super) takes: Duration,
+    /// How long the health checks of these instances take instead.
+    pub(super) slow_checks: BTreeMap<InstanceId, Duration>,
     pub(super) guarantees: Guarantees,
     /// How long an instance that was made is missing from listings.
     pub(super) lists_after: Duration,
@@ -98,6 +100,7 @@ impl Script {
         Self {
             rules: BTreeMap::new(),
             takes: Duration::from_millis(20),
+            slow_checks: BTreeMap::new(),
             guarantees,
             lists_after: Duration::ZERO,
             lists_at_most: usize::MAX,
@@ -195,6 +198,10 @@ impl Tabletop {
         self.tell(|script| {
             script.health.insert(instance.clone(), health);
         });
+    }
+
+    pub(crate) fn checks_in(&self, instance: &InstanceId, span: Duration) {
+        self.touch(|table| table.script.slow_checks.insert(instance.clone(), span));
     }
 
     /// Whoever asks about this instance hears these next, one after another.

@@ -125,3 +125,67 @@ fn a_recovering_member_is_replaced_only_when_the_group_can_spare_it() {
     story.look();
     assert_eq!(story.told().len(), 1);
 }
+
+/// Records that the member of a slot has been unhealthy for long enough to be replaced.
+fn make_due(story: &mut Story, number: u32) {
+    let (slot, since) = (Slot::Ordinal(number), story.now);
+    let instance = story.held_by(&slot).expect("it is held").instance.clone();
+    story.provider[number as usize].2 = Health::Unhealthy;
+    let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM);
+    story.apply(Change::Report(report.with_facts([Fact::Unhealthy { slot, instance, since }])));
+    story.look();
+    story.now = since + crate::limits::UNHEALTHY_FOR;
+    story.observed.asked_all_since = story.now;
+}
+
+#[test]
+fn healing_waits_while_single_failed_checks_could_open_the_breaker() {
+    for (failing, replaced) in [(1, 1), (2, 0)] {
+        let mut story = Story::of(5).settles();
+        story.provider[1..=failing].iter_mut().for_each(|it| it.2 = Health::Unhealthy);
+        make_due(&mut story, 0);
+        assert_eq!(story.plan().actions.len(), replaced, "{failing} others have failed once");
+    }
+}
+
+#[test]
+fn a_refused_successor_does_not_use_up_the_replacements_of_its_slot() {
+    let mut story = Story::of(2).settles();
+    make_due(&mut story, 0);
+    for attempt in 0..2 * crate::limits::MOST_REMEDIES {
+        story.apply(Change::Report(story.report()));
+        let intent = *story.group().intents.keys().next().unwrap_or_else(|| panic!("attempt {attempt}"));
+        let refused = Outcome::Refused { message: "no capacity".into(), retryable: true };
+        let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM);
+        story.apply(Change::Report(report.with_facts([Fact::Outcome(intent, refused)])));
+        let health = story.observed.health.clone();
+        story.look();
+        story.observed.health = health;
+    }
+}
+
+#[test]
+fn a_member_misses_its_boot_deadline_only_by_evidence_from_after_it() {
+    let mut story = Story::of(1);
+    story.step();
+    let starting = InstanceState {
+        status: crate::RunStatus::Starting,
+        ended: false,
+        exit_code: None,
+        since: None,
+        message: String::new(),
+    };
+    story.states.insert(story.provider[0].0.clone(), starting);
+    story.look();
+    story.now = story.now + crate::limits::BOOTS_WITHIN;
+    let is_given_up = |plan: &Plan| !plan.overdue.is_empty() || !plan.actions.is_empty();
+    let plan = story.plan();
+    assert!(!is_given_up(&plan) && !plan.needs_listing.is_empty(), "the listing is old: {plan:?}");
+    let mut booted = story.clone();
+    booted.states.clear();
+    booted.look();
+    booted.observed.health.clear();
+    assert!(!is_given_up(&booted.plan()), "it has not been checked yet");
+    story.look();
+    assert!(is_given_up(&story.plan()));
+}
