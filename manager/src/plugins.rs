@@ -5,6 +5,7 @@ mod joining;
 mod listing;
 mod pace;
 mod redact;
+mod redacted_listing;
 mod resolve;
 mod tend;
 
@@ -14,10 +15,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use futures_util::{Stream, StreamExt};
+use imbl::OrdMap;
 use model::GroupId;
 use model::intent::Task;
 use model::observed::Items;
 use model::plugin::Guarantees;
+use model::redaction::Redactor;
+use model::secret::SecretName;
+use model::state::StoredSecret;
 use model::state::TemplateRecord;
 use model::{ClusterId, Description, GroupSpec, Health, InstanceId, Outcome, Part, PluginName, Template};
 use raft::Published;
@@ -30,7 +35,7 @@ use crate::telemetry;
 use crate::world::{Listed, Rejection, Told, Upkeep, Work, World};
 use listing::Lister;
 use pace::Pace;
-use redact::{RedactedListing, Redaction};
+use redacted_listing::RedactedListing;
 
 /// Plugins found in a directory.
 pub(crate) struct Plugins {
@@ -40,7 +45,8 @@ pub(crate) struct Plugins {
     /// The latest listings.
     listers: Mutex<BTreeMap<PluginName, Lister>>,
     secrets: watch::Receiver<Published>,
-    redaction: Redaction,
+    /// The secrets of the latest state, and their redactor.
+    redaction: Mutex<(OrdMap<SecretName, StoredSecret>, Arc<Redactor>)>,
     metrics: Metrics,
 }
 
@@ -66,7 +72,7 @@ impl Plugins {
             streams: Mutex::default(),
             listers: Mutex::default(),
             secrets,
-            redaction: Redaction::default(),
+            redaction: Mutex::default(),
             metrics,
         }
     }

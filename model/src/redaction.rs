@@ -6,12 +6,12 @@
 mod decode;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::ops::Range;
 
 use decode::View;
 
 use crate::access::Secret;
-use crate::secret::SecretName;
 
 /// The shortest line of a secret that is redacted by itself. A shorter one may occur anywhere by chance.
 const MIN_LINE: usize = 8;
@@ -32,7 +32,7 @@ const PREFIXES: [(&str, &str, usize); 3] =
 /// Finds a set of secrets in texts.
 #[derive(Default)]
 pub struct Redactor {
-    values: Vec<(SecretName, Vec<u8>)>,
+    values: Vec<(String, Vec<u8>)>,
     /// The values that contain each anchor, with its offset.
     anchors: BTreeMap<Vec<u8>, Vec<(usize, usize)>>,
     anchor_lengths: BTreeSet<usize>,
@@ -42,21 +42,26 @@ pub struct Redactor {
 type Match<'a> = (Range<usize>, &'a str);
 
 impl Redactor {
-    /// A redactor for these secrets. It also finds join tokens.
-    pub fn of<'a>(secrets: impl Iterator<Item = (&'a SecretName, &'a Secret)>) -> Self {
+    /// A redactor for these secrets, each with its name. It also finds join tokens.
+    pub fn of<'a, N: Display + 'a>(secrets: impl Iterator<Item = (&'a N, &'a Secret)>) -> Self {
         let mut redactor = Self::default();
         for (name, secret) in secrets {
             let value = String::from_utf8_lossy(secret.expose());
             let lines =
                 value.lines().map(str::trim).filter(|line| (MIN_LINE..MIN_FRAGMENT).contains(&line.len()));
-            for part in lines.chain([value.trim()]).collect::<BTreeSet<_>>() {
-                redactor.add(name, part.as_bytes());
+            // Plugins put a message on one line.
+            let joined = [
+                value.split_whitespace().collect::<Vec<_>>().join(" "),
+                value.lines().map(str::trim).filter(|it| !it.is_empty()).collect::<Vec<_>>().join(" | "),
+            ];
+            for part in lines.chain([value.trim(), &joined[0], &joined[1]]).collect::<BTreeSet<_>>() {
+                redactor.add(name.to_string(), part.as_bytes());
             }
         }
         redactor
     }
 
-    fn add(&mut self, name: &SecretName, value: &[u8]) {
+    fn add(&mut self, name: String, value: &[u8]) {
         let length = value.len().min(ANCHOR);
         if length == 0 {
             return;
@@ -70,7 +75,7 @@ impl Redactor {
             }
         }
         self.anchor_lengths.insert(length);
-        self.values.push((name.clone(), value.to_vec()));
+        self.values.push((name, value.to_vec()));
     }
 
     /// The text with `[secret NAME]` in place of every secret.
@@ -86,6 +91,8 @@ impl Redactor {
             let found = self.find_values(&view).into_iter().chain(find_prefixed(&view.bytes)).chain(cut);
             matches.extend(found.map(|(range, name)| (view.origin(range), name)));
         }
+        let cuts = uncut.match_indices('…').map(|(at, mark)| at + mark.len());
+        matches.extend(cuts.filter_map(|at| self.find_rest(uncut.as_bytes(), at)));
         matches.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
         let (mut clean, mut done) = (String::new(), 0);
         for (range, name) in matches {
@@ -121,6 +128,18 @@ impl Redactor {
             }
         }
         found
+    }
+
+    /// The end of a value at a place where a text's beginning was cut off.
+    fn find_rest(&self, text: &[u8], at: usize) -> Option<Match<'_>> {
+        let rest = |value: &[u8]| {
+            (2..value.len().min(MIN_FRAGMENT))
+                .rev()
+                .find(|it| text[at..].starts_with(&value[value.len() - it..]))
+        };
+        let (length, name) =
+            self.values.iter().filter_map(|(name, value)| Some((rest(value)?, name))).max()?;
+        Some((at..at + length, name.as_str()))
     }
 
     /// The beginning of a value at the end of a text.

@@ -233,8 +233,12 @@ mod tests {
     use super::*;
 
     fn backup() -> Backup {
-        let secret =
-            StoredSecret { value: Secret::new(&b"planted"[..]), at: Timestamp(1), by: "user:ann".into() };
+        let secret = StoredSecret {
+            value: Secret::new(&b"planted"[..]),
+            at: Timestamp(1),
+            by: "user:ann".into(),
+            former: Default::default(),
+        };
         let level = model::command::LEVEL;
         let mut state = State { cluster: Some("c".into()), level, ..State::default() };
         state.secrets.insert(SecretName::new("db"), secret);

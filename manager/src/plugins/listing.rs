@@ -8,7 +8,7 @@ use model::{InstanceId, PluginName};
 use spi::{Class, Client, Error, Follower, Hello, interface};
 use tokio::time::Instant;
 
-use super::redact::RedactedListing;
+use super::redacted_listing::RedactedListing;
 
 /// How often a plugin that sends changes is listed in full, because it may miss a change and would never send it.
 const FULL_LISTING_INTERVAL: Duration = Duration::from_secs(60);

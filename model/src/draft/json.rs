@@ -29,7 +29,9 @@ pub(super) fn parse(text: &str) -> Result<Vec<Tree>, Problem> {
         Node { place: Place { line: 1, column: 1 }, value: Value::Null, range: 0..0, remark: None },
         |value| from_json(value, &lines),
     );
-    Ok(vec![Tree { root, source: Some(text.to_owned()) }])
+    // The parser accepts more than JSON, such as a form feed between values. Such a source must not be copied to a plugin.
+    let is_json = serde_json::from_str::<&serde_json::value::RawValue>(text).is_ok();
+    Ok(vec![Tree { root, source: is_json.then(|| text.to_owned()) }])
 }
 
 fn from_json(value: ast::Value<'_>, lines: &Lines<'_>) -> Node {

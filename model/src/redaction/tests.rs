@@ -1,4 +1,5 @@
 use super::*;
+use crate::secret::SecretName;
 
 const PASSWORD: &str = "it's \"p@ss w\u{f6}rd\" <${1}>";
 
@@ -55,4 +56,12 @@ fn join_tokens_are_found_without_being_known() {
     assert_eq!(redactor.redacted("--token IKTKN-1-abc234-def567 x"), "--token [secret join-token] x");
     assert_eq!(redactor.redacted("'SWMTKN-1-0abc-1def'"), "'[secret swarm-join-token]'");
     assert_eq!(redactor.redacted("SUtUS04tMS1hYmMyMzQtZGVmNTY3"), "[secret join-token]");
+}
+
+#[test]
+fn a_secret_is_found_after_a_plugin_has_joined_lines_or_cut_the_beginning() {
+    for text in ["deploy hunter 7", "deploy | hunter\t7"] {
+        assert_eq!(clean("deploy\nhunter\t7", text), "[secret db]");
+    }
+    assert_eq!(clean("correct horse", "exec: …horse is wrong"), "exec: …[secret db] is wrong");
 }

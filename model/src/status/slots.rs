@@ -199,7 +199,14 @@ fn slot_status(
                     (Some((zone, trouble)), ..) => format!("`{zone}` is unreachable: {}", trouble.message),
                     (None, Some(state), _) => state.to_string(),
                     (None, None, Some(sample)) if !sample.message.is_empty() => sample.message.clone(),
-                    (None, None, _) => said_of(mark),
+                    (None, None, _) => {
+                        let state = view
+                            .and_then(|view| view.seen.get(&it.instance.id)?.description.state.as_deref());
+                        let mut remarks = vec![said_of(mark)];
+                        remarks.extend(state.map(|it| it.message.clone()));
+                        remarks.retain(|it| !it.is_empty());
+                        remarks.join("; ")
+                    }
                 },
                 ..base
             }

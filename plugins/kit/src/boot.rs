@@ -9,7 +9,7 @@ use std::fmt::Write;
 pub const DEFAULT_SHEBANG: &str = "#!/bin/sh";
 
 /// Appends lists to those of earlier parts and merges maps. Without it, the last part replaces them.
-pub const MERGE_HEADER: &str = "Merge-Type: list(append)+dict(recurse_array)\n";
+const MERGE_HEADER: &str = "Merge-Type: list(append)+dict(recurse_array)\n";
 
 /// The kind of a boot text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,11 +47,12 @@ const TYPES: [(&str, &str); 9] = [
 /// How a MIME message begins, in lower case.
 pub const ARCHIVE_MARKERS: [&str; 3] = ["content-type:", "mime-version:", "from nobody "];
 
-const WINDOWS_MARKERS: [&str; 4] = ["<powershell>", "<script>", "#ps1", "rem cmd"];
+/// How a script for a Windows agent begins, in lower case.
+pub const WINDOWS_MARKERS: [&str; 4] = ["<powershell>", "<script>", "#ps1", "rem cmd"];
 
-/// How the typed parts begin, in lower case.
-pub fn type_markers() -> impl Iterator<Item = &'static str> {
-    TYPES.iter().map(|(marker, _)| *marker)
+/// How everything but plain lines and JSON begins, in lower case.
+pub fn markers() -> impl Iterator<Item = &'static str> {
+    TYPES.iter().map(|(marker, _)| *marker).chain(ARCHIVE_MARKERS).chain(WINDOWS_MARKERS).chain(["#!"])
 }
 
 /// The kind of a text. Like cloud-init, this ignores leading blanks and case.

@@ -16,8 +16,11 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(12);
 /// The part of a caller's time that is left for the reply.
 const REPLY_TIME: Duration = Duration::from_secs(1);
 
-/// How long the result of an operation waits for a repeated call.
-const RETENTION: Duration = Duration::from_secs(300);
+/// How long the result of an operation waits for a repeated call. The managers retry within 30 s.
+const RETENTION: Duration = Duration::from_secs(60);
+
+/// How long a result is reused, which must cover the validation of all other groups of a commit.
+const REUSE: Duration = Duration::from_secs(600);
 
 /// Until when a call may wait for slow work.
 pub fn deadline(call: &Call) -> Instant {
@@ -68,7 +71,8 @@ impl<T: Clone + Send + Sync + 'static> Operations<T> {
     ) -> Result<T, Error> {
         let (mut finished, _waiting) = {
             let mut all = self.lock();
-            all.retain(|_, it| it.finished.borrow().as_ref().is_none_or(|(at, _)| at.elapsed() < RETENTION));
+            let retention = if self.reuses_results { REUSE } else { RETENTION };
+            all.retain(|_, it| it.finished.borrow().as_ref().is_none_or(|(at, _)| at.elapsed() < retention));
             let operation = all.entry(key.to_owned()).or_insert_with(|| Operation::start(work));
             (operation.finished.clone(), Arc::clone(&operation.waiters))
         };
@@ -88,6 +92,11 @@ impl<T: Clone + Send + Sync + 'static> Operations<T> {
             all.remove(key);
         }
         result
+    }
+
+    /// Forgets the operation with this key if it has finished, so that the next call starts a new one.
+    pub fn discard_result(&self, key: &str) {
+        self.lock().retain(|other, it| other != key || it.finished.borrow().is_none());
     }
 
     /// Whether some operation still runs although no call waits for it.
@@ -130,6 +139,11 @@ mod tests {
         assert_eq!(tokio::join!(call(&operations, 0, 2), call(&operations, 0, 3)), (Ok(1), Ok(1)));
         assert!(!operations.has_unattended());
         assert_eq!(call(&operations, 0, 4).await, Ok(4));
+
+        call(&operations, 20, 5).await.expect_err("it is slow");
+        sleep(CALL_TIMEOUT).await;
+        operations.discard_result("key");
+        assert_eq!(call(&operations, 0, 6).await, Ok(6));
     }
 
     #[tokio::test(start_paused = true)]
@@ -138,7 +152,7 @@ mod tests {
         assert_eq!(call(&operations, 1, 1).await, Ok(1));
         call(&operations, 20, 2).await.expect_err("it is slow");
         assert_eq!((call(&operations, 0, 3).await, call(&operations, 0, 4).await), (Ok(2), Ok(2)));
-        sleep(RETENTION).await;
+        sleep(REUSE).await;
         assert_eq!(call(&operations, 0, 5).await, Ok(5));
     }
 }

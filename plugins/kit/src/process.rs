@@ -147,12 +147,22 @@ async fn read(from: impl AsyncRead + Unpin, limit: u64) -> io::Result<Vec<u8>> {
 }
 
 async fn read_tail(mut from: impl AsyncRead + Unpin) -> String {
-    let (mut tail, mut piece) = (Vec::new(), [0; 4096]);
+    let (mut last, mut piece) = (Vec::new(), [0; 4096]);
     while let Ok(length @ 1..) = from.read(&mut piece).await {
-        tail.extend_from_slice(&piece[..length]);
-        tail.drain(..tail.len().saturating_sub(MAX_STDERR));
+        last.extend_from_slice(&piece[..length]);
+        last.drain(..last.len().saturating_sub(MAX_STDERR + 1));
     }
-    String::from_utf8_lossy(&tail).trim().to_owned()
+    tail(&last, MAX_STDERR)
+}
+
+/// At most the last `limit` bytes of an output, trimmed. The cut may fall within a secret, so the first word is dropped, and `…`
+/// tells the redactor that a secret's beginning may be missing.
+pub fn tail(output: &[u8], limit: usize) -> String {
+    let Some(cut) = output.len().checked_sub(limit + 1) else {
+        return String::from_utf8_lossy(output).trim().to_owned();
+    };
+    let text = String::from_utf8_lossy(&output[cut..]);
+    format!("…{}", text.trim_start_matches(|c: char| !c.is_whitespace()).trim())
 }
 
 #[cfg(test)]
@@ -170,6 +180,14 @@ mod tests {
         let output = shell(Runner::new(LONG).input("in"), "sleep 1000 & cat; echo why >&2; exit 3").await;
         let Output { status, stdout, stderr } = output.expect("it exits");
         assert_eq!((status.code(), &stdout[..], &*stderr), (Some(3), &b"in"[..], "why"));
+    }
+
+    #[test]
+    fn a_cut_leaves_no_part_of_a_word() {
+        assert_eq!(
+            [20, 12, 11].map(|limit| tail(b"pw=password refused\n", limit)),
+            ["pw=password refused", "…refused", "…refused"]
+        );
     }
 
     #[tokio::test]

@@ -162,6 +162,7 @@ impl Scripts {
         let outside = self.noting(read);
         let url = if url.contains("://") { url.to_owned() } else { format!("file://{}", absolute(url)) };
         let rendering = tokio::task::spawn_blocking(move || {
+            let text = secrets::decode_words(&text);
             let has_secrets = secrets::is_in(&text);
             let scope = if has_secrets { scope.filter_literals(secrets::decode) } else { scope };
             let rendered = Template::parse(&url, &text, &scope.names())?.render(&scope, &outside)?;
@@ -302,6 +303,8 @@ mod tests {
         let url = format!("str://{0} {{{{ shellquote \"{0}\" }}}}", secrets::encode(value));
         let rendered = Scripts::default().render(&url, Scope::default()).await.expect("it is rendered");
         assert_eq!(rendered.text, format!("{value} {}", template::shell_quote(value)));
+        let url = format!("str://{{{{ add {} 1 }}}}", secrets::encode("80"));
+        assert_eq!(Scripts::default().render(&url, Scope::default()).await.expect("a word").text, "81");
     }
 
     #[tokio::test(flavor = "multi_thread")]

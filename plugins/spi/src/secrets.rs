@@ -55,6 +55,17 @@ pub fn decode_with(text: &str, append: impl Fn(&mut String, &str)) -> String {
     out
 }
 
+/// Decodes only the values that are a single word, which cannot change how a template is parsed. A template may therefore use
+/// such a secret without quotes, as in `{{ add secret://port 1 }}`.
+pub fn decode_words(text: &str) -> String {
+    let is_word = |value: &str| {
+        !value.is_empty() && value.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+    };
+    decode_with(text, |out, value| {
+        out.push_str(&if is_word(value) { value.to_owned() } else { encode(value) })
+    })
+}
+
 /// The properties with every encoded value decoded.
 pub fn decode_properties(properties: &Opaque) -> Opaque {
     if !is_in(properties.as_json()) {

@@ -25,7 +25,7 @@ fn a_template_that_would_exhaust_memory_or_time_is_refused() {
     for action in [
         "{{ join $text $list }}".to_owned(),
         r#"{{ q "join(a, b)" (dict "a" $text "b" (toStrings $list)) }}"#.to_owned(),
-        format!(r#"{{{{ q "{}@{}" (list "\"") }}}}"#, "to_string(to_array(".repeat(38), "))".repeat(38)),
+        format!(r#"{{{{ q "{}@{}" (list "\"") }}}}"#, "to_string(to_array(".repeat(30), "))".repeat(30)),
         r#"{{ q (printf "[*].{%s: @}" $text) $list }}"#.to_owned(),
         r#"{{ printf "%1000000v" $list }}"#.to_owned(),
         r#"{{ printf "%#1000000v" $list }}"#.to_owned(),

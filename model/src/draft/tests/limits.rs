@@ -28,3 +28,12 @@ fn large_files_are_refused_with_a_short_list_of_problems() {
         );
     }
 }
+
+#[test]
+fn what_the_fuzzer_found_is_refused_or_converted_to_valid_json() {
+    for input in ["[\n\x0c]\x0c", "{\"a\":\u{a0}1}", "[\"\t\"]"] {
+        if let Ok(converted) = to_json("file", input.as_bytes(), Yaml::Unsaid) {
+            serde_json::from_str::<serde_json::Value>(&converted.json).expect(input);
+        }
+    }
+}

@@ -159,3 +159,15 @@ impl Watch {
 }
 
 const LONGEST_GRACE: Duration = Duration::from_secs(24 * 3600);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_not_searched_for_placeholders() {
+        let (id, logical_id) = ("{LogicalID}".into(), Some("{IP}".into()));
+        let instance = Description { id, logical_id, tags: BTreeMap::new(), properties: None, state: None };
+        assert_eq!(fill("{{ID}} {LogicalID} {x} {", &instance).as_deref(), Ok("{{LogicalID}} {IP} {x} {"));
+    }
+}

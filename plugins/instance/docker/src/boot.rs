@@ -166,13 +166,13 @@ async fn exit_code(docker: &Docker, id: &str) -> Result<Option<i64>, Error> {
 async fn ended(docker: &Docker, id: &str, code: i64) -> Result<Boot, Error> {
     let log = match code {
         0 => Vec::new(),
-        _ => engine::tail(docker, id, LOG, TOLD).await?.unwrap_or_default(),
+        _ => engine::tail(docker, id, LOG, TOLD + 1).await?.unwrap_or_default(),
     };
     Ok(Boot::Ended { code, said: last_lines(&log) })
 }
 
 fn last_lines(log: &[u8]) -> String {
-    let text = String::from_utf8_lossy(log);
+    let text = kit::process::tail(log, TOLD);
     let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     lines[lines.len().saturating_sub(TOLD_LINES)..].join(" | ")
 }

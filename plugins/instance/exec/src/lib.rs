@@ -47,8 +47,8 @@
 //!
 //! Its standard error is the reason of a failure, and is logged at the level `debug`.
 //!
-//! With a `deadline` above 15 s, a run continues after its caller has given up, and a repeated call joins it. `describe` and
-//! `healthy` are never joined, because their answers must be newer than the call.
+//! With a `deadline` above 15 s, a run continues after its caller has given up, and a repeated call joins it. `describe`,
+//! `healthy` and `prepare` always have at most 15 s.
 
 mod convert;
 mod program;
@@ -77,7 +77,7 @@ pub const KIND: Kind = Kind {
         KindOption { key: "program", summary: "the program; required", variable: None },
         KindOption {
             key: "deadline",
-            summary: "how long one run may take before the program is killed; `describe` and `healthy` have at most 15s [default: 15s]",
+            summary: "how long one run may take before the program is killed; `describe`, `healthy` and `prepare` have at most 15s [default: 15s]",
             variable: None,
         },
         KindOption {
@@ -185,13 +185,17 @@ impl Exec {
     async fn call(&self, words: &[&str], input: &str, call: &Call) -> Result<Ended, Error> {
         let what = format!("`{}`", words.join(" "));
         let (operations, key) = match words {
-            _ if !self.program.outlives_calls() => return self.program.run(words, input, call).await,
-            [_, "describe" | "healthy", ..] => return self.program.run(words, input, call).await,
+            _ if !self.program.outlives_its_call(words) => return self.program.run(words, input, call).await,
             [_, "provision", ""] => {
                 (&self.provisions, self.untokened.fetch_add(1, Ordering::Relaxed).to_string())
             }
             [_, "provision", _] => (&self.provisions, what.clone()),
             [_, "validate"] => (&self.validations, format!("{what}{input}")),
+            // Nothing repeats these, so a finished run answers an earlier order.
+            [_, "start" | "restart", _] => {
+                self.others.discard_result(&what);
+                (&self.others, what.clone())
+            }
             // The description in their input changes from call to call.
             [_, "drain" | "enter-maintenance" | "leave-maintenance", _] => (&self.others, what.clone()),
             _ => (&self.others, format!("{what}{input}")),

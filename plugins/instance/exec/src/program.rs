@@ -51,16 +51,17 @@ impl Program {
         Self { path, deadline, turns: [(); 2].map(|()| Semaphore::new(parallel)) }
     }
 
-    /// Whether a run may take longer than a caller waits.
-    pub(crate) fn outlives_calls(&self) -> bool {
-        self.deadline > Directory::DEADLINE
+    /// Whether this run may continue after its caller has given up. A repeated call could not use the answers of the excepted
+    /// verbs: two must be newer than the call, and `prepare` gets another input with every attempt.
+    pub(crate) fn outlives_its_call(&self, words: &[&str]) -> bool {
+        self.deadline > Directory::DEADLINE && !matches!(words, [_, "describe" | "healthy" | "prepare", ..])
     }
 
     /// Runs the program once. It starts only while the caller still waits.
     pub(crate) async fn run(&self, words: &[&str], input: &str, call: &Call) -> Result<Ended, Error> {
         let began = Instant::now();
         let left = call.not_after.map(|until| until.saturating_sub(since_boot()));
-        let whole = left.map_or(self.deadline, |left| left.min(self.deadline));
+        let whole = left.unwrap_or(Directory::DEADLINE).min(self.deadline);
         // Half of the time is for the program: it is not started only to be killed.
         let changes = words.get(1).is_some_and(|it| CHANGE.contains(it));
         let turn = timeout(whole / 2, self.turns[usize::from(changes)].acquire()).await;
@@ -72,13 +73,16 @@ impl Program {
         if left.is_zero() {
             return Err(Error::new(Class::Exhausted, "the deadline of the call is over"));
         }
-        let deadline = if self.outlives_calls() { self.deadline } else { left };
+        let deadline = if self.outlives_its_call(words) { self.deadline } else { left };
         let mut command = Command::new(&self.path);
         command.args(words).env("INFRAKIT_DEADLINE", deadline.as_secs().max(1).to_string());
         let output = Runner::new(deadline).input(input).run(&mut command).await.map_err(|error| {
             let message = match &error {
                 RunError::NotStarted(_) => format!("{self} {error}"),
-                RunError::TimedOut { .. } => format!("`{}` was killed: it {error}", words.join(" ")),
+                RunError::TimedOut { after, stderr } => {
+                    let colon = if stderr.is_empty() { "" } else { ": " };
+                    format!("`{}` was killed after {after:?}{colon}{stderr}", words.join(" "))
+                }
                 RunError::Unreadable(_) => format!("`{}` {error}", words.join(" ")),
             };
             Error::new(error.class(), message)

@@ -251,7 +251,7 @@ async fn what_a_program_is_it_says_itself() {
         ("echo 'no licence' >&2; exit 1", Some("no licence")),
         ("exit 64", Some("exit code 64")),
     ] {
-        let made = plugin(saying(&dir, said).program).await;
+        let made = plugin(Arc::into_inner(saying(&dir, said).program).expect("it is not shared")).await;
         assert_eq!(made.is_err(), error.is_some(), "{said}");
         if let (Err(told), Some(error)) = (made, error) {
             assert!(told.to_string().contains(error), "{told}");
@@ -375,4 +375,14 @@ async fn a_long_deadline_lets_a_provision_outlive_its_call_and_run_once() {
     assert_eq!(exec.provision(&spec(&[]), &call(None)).await, Ok("i-1".into()));
     assert_eq!(std::fs::read_to_string(dir.path().join("begun")).expect("it ran"), "120\n");
     assert_eq!(exec.describe(&Tags::new(), false).await, Ok(vec![]));
+}
+
+#[tokio::test]
+async fn a_verb_that_no_call_can_join_gets_only_the_time_of_a_call() {
+    let dir = TempDir::new().expect("a directory");
+    let exec = saying(&dir, "echo $INFRAKIT_DEADLINE");
+    for (verb, is_long) in [("describe", false), ("healthy", false), ("prepare", false), ("drain", true)] {
+        let ended = exec.call(&["flavor", verb], "", &Call::default()).await.expect("it runs");
+        assert_eq!(ended.output.trim().parse::<u32>().expect("seconds") > 15, is_long, "{verb}");
+    }
 }
