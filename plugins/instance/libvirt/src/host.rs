@@ -1,7 +1,6 @@
 //! A connection to libvirt. Its calls block, so they have threads of their own, and nobody waits for ever.
 
 use std::sync::{Arc, Mutex, MutexGuard, Once};
-use std::time::Duration;
 
 use kit::operations::CALL_TIMEOUT;
 use spi::{Class, Error};

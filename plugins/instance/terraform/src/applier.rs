@@ -7,6 +7,7 @@
 mod create;
 mod destroy;
 mod plan;
+mod refresh;
 mod settle;
 mod validate;
 
@@ -14,14 +15,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kit::operations::Operations;
 use model::InstanceId;
 use spi::{Class, Error};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use crate::configuration::{Configuration, Resources};
+use crate::configuration::{Configuration, Resources, addresses};
 use crate::directory::{Directory, Entry};
-use crate::program::{LOCK, Terraform, Turn};
+use crate::program::{Terraform, Turn};
+use crate::run_log::{Diagnostic, asks_for_init};
 use crate::state::State;
 
 /// How many refusals are remembered.
@@ -45,6 +48,9 @@ pub(crate) struct Applier {
     rounds: watch::Sender<Rounds>,
     /// How often providers are asked what is still there.
     refresh: Option<Duration>,
+    /// How many refreshes in a row have failed, and the last error.
+    failed_refreshes: Mutex<Option<(u32, Error)>>,
+    validations: Operations<Vec<Diagnostic>>,
 }
 
 #[derive(Default)]
@@ -53,6 +59,12 @@ struct Rounds {
     ended: u64,
     /// The last that somebody waits for.
     wanted: u64,
+}
+
+/// Terraform's text may quote secrets, which only the managers can redact.
+fn log_failure(what: &str, why: &dyn std::fmt::Display) {
+    tracing::warn!("{what}; the cause is reported to the managers, and logged at the level debug");
+    tracing::debug!("{why}");
 }
 
 impl Applier {
@@ -69,6 +81,8 @@ impl Applier {
             labelled: Mutex::default(),
             rounds: watch::Sender::new(Rounds { wanted: 1, ..Rounds::default() }),
             refresh,
+            failed_refreshes: Mutex::default(),
+            validations: Operations::reusing_results(),
         }
     }
 
@@ -85,7 +99,7 @@ impl Applier {
             };
             self.rounds.send_modify(|it| it.begun += 1);
             if let Err(error) = self.round(is_due).await {
-                tracing::warn!("{error}");
+                log_failure("Terraform could not be run", &error);
                 self.turn_away(&error).await;
                 self.state.send_modify(|it| *it = it.clone().or(Err(error)));
             }
@@ -140,7 +154,7 @@ impl Applier {
     }
 
     fn refuse(&self, id: &InstanceId, error: Error) {
-        tracing::warn!(instance = %id, "{error}");
+        log_failure(&format!("{id} was not created or not destroyed"), &error);
         let mut refused = self.refused.lock().expect("nobody panics while holding this");
         if refused.len() >= MOST_REFUSED {
             refused.clear();
@@ -161,17 +175,12 @@ impl Applier {
         }
     }
 
-    async fn round(&self, refresh: bool) -> Result<(), Error> {
-        let mut turn = self.terraform.turn().await?;
-        let mut state = self.look().await?;
-        self.settle(&mut turn, &state, false).await?;
-        if refresh && state.can_be_refreshed() {
-            self.terraform
-                .run(&mut turn, &["apply", "-refresh-only", "-auto-approve", "-json", LOCK])
-                .await?;
-            state = self.look().await?;
-            self.settle(&mut turn, &state, false).await?;
+    pub(crate) async fn round(&self, refresh: bool) -> Result<(), Error> {
+        let begun = self.begin_round(refresh).await;
+        if let (true, Err(error)) = (refresh, &begun) {
+            self.note_refresh(Err(error.clone()));
         }
+        let (mut turn, mut state) = begun?;
         state = self.remove(&mut turn, state).await?;
         if self.make(&mut turn, &state).await? {
             state = self.look().await?;
@@ -181,26 +190,39 @@ impl Applier {
         self.relabel(&mut turn, &state).await
     }
 
+    async fn begin_round(&self, refresh: bool) -> Result<(Turn, Arc<State>), Error> {
+        let mut turn = self.terraform.turn().await?;
+        let mut state = self.look().await?;
+        self.settle(&mut turn, &state, false).await?;
+        if refresh {
+            state = self.refresh_state(&mut turn, state).await?;
+        }
+        Ok((turn, state))
+    }
+
     /// What Terraform's state has.
     pub(crate) async fn look(&self) -> Result<Arc<State>, Error> {
-        let failed = |why: &str| Error::new(Class::Unavailable, format!("terraform show: {why}"));
+        let failed = |why: &str| Error::new(Class::Unavailable, format!("terraform state pull: {why}"));
         if let Some(state) = self.directory.state() {
             return Ok(self.saw(state));
         }
-        let answer = self.ask(&["show", "-json"]).await?;
+        let answer = self.ask(&["state", "pull", "-no-color"]).await?;
         if !answer.is_yes {
             return Err(failed(answer.errors.trim()));
         }
-        // Terraform 1.11 rewrites a local state in place, so a full disk or a power failure can leave the file empty. `show`
+        // Terraform 1.11 rewrites a local state in place, so a full disk or a power failure can leave the file empty. `state pull`
         // and `plan` accept an empty state with exit code 0 and would create everything again.
         let file = self.directory.path().join("terraform.tfstate");
         if std::fs::metadata(&file).is_ok_and(|it| it.len() == 0) && !self.directory.known()?.is_empty() {
             let why = format!("{} is empty; put terraform.tfstate.backup in its place", file.display());
             return Err(failed(&why));
         }
-        let state = State::read(&answer.said)
-            .map_err(|why| failed(&format!("the answer is not valid JSON: {why}")))?;
-        Ok(self.saw(state))
+        let is_new = answer.said.trim().is_empty();
+        Ok(self.saw(if is_new {
+            State::default()
+        } else {
+            State::read(&answer.said).map_err(|why| failed(&why))?
+        }))
     }
 
     fn saw(&self, state: State) -> Arc<State> {
@@ -213,16 +235,21 @@ impl Applier {
     pub(crate) async fn ask(&self, words: &[&str]) -> Result<crate::program::Answer, Error> {
         let path = self.directory.path();
         let answer = self.terraform.ask(path, words).await?;
-        let wants = |text: &str| ["terraform init", "tofu init"].iter().any(|it| text.contains(it));
-        if answer.is_yes || !wants(&answer.said) && !wants(&answer.errors) {
+        if answer.is_yes || !asks_for_init(&answer.said) && !asks_for_init(&answer.errors) {
             return Ok(answer);
         }
-        let init = self.terraform.ask(path, &["init", "-no-color"]).await?;
-        if !init.is_yes {
-            let why = init.errors.split_whitespace().collect::<Vec<_>>().join(" ");
-            return Err(Error::new(Class::Unavailable, format!("terraform init: {why}")));
-        }
+        self.init().await?;
         self.terraform.ask(path, words).await
+    }
+
+    async fn init(&self) -> Result<(), Error> {
+        let init = self.terraform.ask(self.directory.path(), &["init", "-no-color"]).await?;
+        let why = init.errors.split_whitespace().collect::<Vec<_>>().join(" ");
+        if init.is_yes {
+            Ok(())
+        } else {
+            Err(Error::new(Class::Unavailable, format!("terraform init: {why}")))
+        }
     }
 
     /// All that belongs to a machine.
@@ -235,6 +262,16 @@ impl Applier {
             }
         }
         Ok(resources)
+    }
+
+    /// The addresses that belong to a machine and to no other: all but those of a named scope.
+    fn exclusive_addresses(&self, entry: &Entry) -> Result<BTreeSet<String>, Error> {
+        let Ok(configuration) = &entry.configuration else { return Ok(BTreeSet::new()) };
+        let mut all: BTreeSet<String> = addresses(&configuration.resource).collect();
+        for name in configuration.attached().iter().filter(|it| !it.ends_with("_global")) {
+            all.extend(addresses(&self.directory.shared(name)?));
+        }
+        Ok(all)
     }
 
     /// The shared files that only this machine has.
@@ -258,11 +295,14 @@ impl Applier {
         if targets.is_empty() {
             return Ok(());
         }
-        let may = |_: &str, action: &str| ["update", "noop", "read"].contains(&action);
+        let may = |address: &str, action: &str| match action {
+            "update" => targets.contains(address),
+            _ => ["noop", "read"].contains(&action),
+        };
         match self.plan(&targets, &[], may).await? {
             Ok(()) => self.carry_out(turn).await.map(drop),
             Err(problem) => {
-                tracing::warn!("providers have tags as they were: {}", problem.why);
+                log_failure("the provider keeps the old tags", &problem.why);
                 Ok(())
             }
         }

@@ -12,14 +12,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::tags;
 use model::{InstanceId, Problem};
+use serde::Deserialize;
 use serde_json::Value;
-use spi::{Error, InstanceSpec};
+use spi::{Error, InstanceSpec, secrets};
 use template::{Nowhere, Pass, Scope, Template};
 
 use crate::configuration::{ATTACH, Configuration, Fragment, Note, Resources};
-use crate::machine::{Arguments, TERRAFORM_DATA, machine, names};
+use crate::machine::{Arguments, MachineFields, TERRAFORM_DATA, machine, names};
+use crate::text;
 
 const SCOPE: &str = "@scope";
+const MACHINE: &str = "@machine";
 const DEFAULT: &str = "@default";
 const DEDICATED: &str = "@dedicated";
 /// The tag with the name of the machine's resource.
@@ -55,9 +58,13 @@ pub(crate) fn compose(
     let own_name = spec.logical_id.as_ref().map_or(id.as_str(), |it| it.as_str());
     let (mut own, mut others): (Resources, BTreeMap<String, Resources>) = Default::default();
     let mut keys: BTreeMap<String, String> = BTreeMap::new();
+    let mut fields = None;
     for (kind, named) in fragment.resource {
         for (name, mut arguments) in named {
             let is_machine = is_machine(&kind, &arguments);
+            if let Some(given) = arguments.remove(MACHINE) {
+                fields = MachineFields::deserialize(given).ok();
+            }
             let scope = arguments.remove(SCOPE);
             let scope = scope.as_ref().and_then(Value::as_str).unwrap_or(DEFAULT);
             let (file, name) = if is_machine {
@@ -85,14 +92,16 @@ pub(crate) fn compose(
     if let Some(key) = keys.values().next() {
         scope = scope.variable("/self/dedicated/attachId", key.as_str());
     }
+    let has_plain_name = text::is_plain(own_name);
     for resources in others.values_mut().chain([&mut own]) {
         let all = resources.values_mut().flat_map(BTreeMap::values_mut).flat_map(Arguments::values_mut);
         for value in all {
-            render(value, &scope)?;
+            render(value, &scope, has_plain_name)?;
         }
     }
-    let mut made = Configuration { note: None, resource: own };
-    let mut tags = made.tags();
+    let mut made =
+        Configuration { note: Some(Note { fields: fields.clone(), ..Note::default() }), resource: own };
+    let mut tags = made.tags_in_arguments();
     tags.extend(spec.tags.clone());
     tags.entry(NAME.to_owned()).or_insert_with(|| id.to_string());
     if let Some(logical_id) = &spec.logical_id {
@@ -107,13 +116,19 @@ pub(crate) fn compose(
         filled.map_err(|why| Error::invalid(format!("terraform: resource.{}: {why}", machine.name)))?;
     }
     let logical_id = spec.logical_id.as_ref().map(ToString::to_string);
-    made.note = Some(Note { tags, logical_id, beside: others });
+    made.note = Some(Note { tags, logical_id, fields, beside: others });
     Ok(made)
 }
 
 /// Whether a resource of a fragment is the machine. Those of Terraform's own type may be anything: one that is shared is not.
 pub(crate) fn is_machine(kind: &str, arguments: &Arguments) -> bool {
-    machine(kind).is_some() && !(kind == TERRAFORM_DATA && arguments.contains_key(SCOPE))
+    arguments.contains_key(MACHINE)
+        || machine(kind, None).is_some() && !(kind == TERRAFORM_DATA && arguments.contains_key(SCOPE))
+}
+
+pub(crate) fn names_user_data(fragment: &Fragment) -> bool {
+    let mut all = fragment.resource.values().flat_map(BTreeMap::values);
+    all.any(|it| it.get(MACHINE).is_some_and(|fields| fields["user_data"].is_string()))
 }
 
 /// One machine, and scopes that can be the name of a file.
@@ -137,12 +152,16 @@ fn check(fragment: &Fragment) -> Result<(), Error> {
         }
     } else {
         let what = format!("no machine is among the resources; known are {}", names());
-        problems.push(problem("resource".to_owned(), what, "add one"));
+        problems.push(problem("resource".to_owned(), what, "add one, or mark one with `@machine`"));
     }
     for (kind, name, arguments) in all {
         for key in ["count", "for_each"].iter().filter(|it| arguments.contains_key(**it)) {
             let what = "an instance has one of each resource".to_owned();
             problems.push(problem(format!("resource.{kind}.{name}.{key}"), what, "write each by itself"));
+        }
+        if let Some(Err(error)) = arguments.get(MACHINE).map(MachineFields::deserialize) {
+            let remedy = "write {tags: ARGUMENT, user_data: ARGUMENT, base64: false}; each is optional";
+            problems.push(problem(format!("resource.{kind}.{name}.{MACHINE}"), error.to_string(), remedy));
         }
         let Some(scope) = arguments.get(SCOPE) else { continue };
         let path = format!("resource.{kind}.{name}.{SCOPE}");
@@ -172,18 +191,32 @@ fn word(name: &str) -> String {
     if begins { name } else { format!("_{name}") }
 }
 
-/// Puts the variables of the instance into every text.
-fn render(value: &mut Value, scope: &Scope) -> Result<(), Error> {
+/// Renders every string as a template, and then inserts secrets, escaped for Terraform.
+fn render(value: &mut Value, scope: &Scope, has_plain_name: bool) -> Result<(), Error> {
     match value {
-        Value::String(text) if text.contains("{{") => {
-            let rendered = Template::parse("str://", text, &scope.names())
-                .and_then(|it| it.render(scope, &Nowhere))
-                .map_err(|error| Error::invalid(format!("terraform: `{text}`: {error}")))?;
-            *text = rendered.text;
+        Value::String(source) => {
+            if source.contains("{{") {
+                *source = secrets::decode_words(source);
+                // An action may print Terraform syntax, unless it can see a value that must stay text.
+                let scope = match has_plain_name && !secrets::is_in(source) {
+                    true => scope.clone(),
+                    false => scope.clone().filter_literals(secrets::decode).filter_output(secrets::encode),
+                };
+                let rendered = Template::parse("str://", source, &scope.names())
+                    .and_then(|it| it.render(&scope, &Nowhere))
+                    .map_err(|error| Error::invalid(format!("terraform: `{source}`: {error}")))?;
+                *source = rendered.text;
+            }
+            *source = secrets::decode_with(source, text::append);
         }
-        Value::Array(all) => all.iter_mut().try_for_each(|it| render(it, scope))?,
-        Value::Object(all) => all.values_mut().try_for_each(|it| render(it, scope))?,
-        Value::String(_) | Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        Value::Array(all) => all.iter_mut().try_for_each(|it| render(it, scope, has_plain_name))?,
+        Value::Object(all) => {
+            for (key, mut value) in std::mem::take(all) {
+                render(&mut value, scope, has_plain_name)?;
+                all.insert(secrets::decode_with(&key, text::append), value);
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
     Ok(())
 }
@@ -227,7 +260,10 @@ mod tests {
         });
         let made = composed(resource.clone(), Some("db-1"), &Beside::default()).expect("it is composed");
         assert_eq!(made.resource["aws_eip"]["db-1-ip"]["instance"], "${aws_instance.instance-7.id}");
-        assert_eq!(made.resource["aws_instance"]["instance-7"]["user_data"], "echo {{ not ours }}");
+        assert_eq!(
+            made.resource["aws_instance"]["instance-7"]["user_data"],
+            "#!/bin/sh\necho {{ not ours }}"
+        );
         let note = made.note.expect("there is a note");
         assert_eq!(note.tags[ATTACH], "default_dedicated_db-1,log_dedicated_db-1,shared_global");
         assert_eq!((&*note.tags[NAME], &*note.tags[tags::LOGICAL_ID]), ("instance-7", "db-1"));
@@ -279,11 +315,24 @@ mod tests {
                 json!({"aws_instance": {"a": {}}, "aws_vpc": {"v": {"count": 2}}}),
                 "resource.aws_vpc.v.count: an instance has one",
             ),
+            (json!({"x_server": {"a": {"@machine": {"tag": "t"}}}}), "a.@machine: unknown field `tag`"),
+            (json!({"x_server": {"a": {"@machine": {}}}}), "no argument takes it"),
             (json!({"aws_instance": {"a": {"tags": "t"}}}), "resource.aws_instance: tags: it must be a map"),
         ] {
             let error = composed(resource.clone(), None, &Beside::default()).expect_err("it is refused");
             assert!(error.message.contains(said), "{resource}: {error}");
         }
+    }
+
+    #[test]
+    fn a_spec_names_the_fields_of_any_other_type() {
+        let fields = json!({"tags": "labels", "user_data": "init.data"});
+        let made = composed(json!({"x_server": {"m": {"@machine": fields}}}), None, &Beside::default());
+        let stored = serde_json::to_string(&made.expect("it is composed")).expect("JSON");
+        let stored: Configuration = serde_json::from_str(&stored).expect("it is read again");
+        assert_eq!(stored.address().as_deref(), Some("x_server.instance-7"));
+        let expected = json!({"labels": {"a": "b", NAME: "instance-7"}, "init": {"data": "#!/bin/sh\necho {{ not ours }}"}});
+        assert_eq!(json!(stored.resource["x_server"]["instance-7"]), expected);
     }
 
     #[test]

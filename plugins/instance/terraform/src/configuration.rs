@@ -6,7 +6,7 @@ use model::tags::Tags;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::machine::{Arguments, Machine, machine};
+use crate::machine::{Arguments, Machine, MachineFields, machine};
 
 /// Resources by their type and name.
 pub(crate) type Resources = BTreeMap<String, BTreeMap<String, Arguments>>;
@@ -14,7 +14,8 @@ pub(crate) type Resources = BTreeMap<String, BTreeMap<String, Arguments>>;
 /// The properties of an instance: a part of a Terraform configuration.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Fragment {
-    /// Resources by their type and name, with their arguments as in Terraform's JSON syntax. Exactly one is a machine.
+    /// Resources by their type and name, with their arguments as in Terraform's JSON syntax. Exactly one is the machine: a
+    /// resource of a known type, or one with `@machine: {tags: ARGUMENT, user_data: ARGUMENT, base64: false}`.
     pub(crate) resource: Resources,
 }
 
@@ -34,6 +35,9 @@ pub(crate) struct Note {
     pub(crate) tags: Tags,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) logical_id: Option<String>,
+    /// The `@machine` of its spec.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) fields: Option<MachineFields>,
     /// Files that others may share or take over, by their names, until they are written.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) beside: BTreeMap<String, Resources>,
@@ -59,18 +63,20 @@ pub(crate) fn addresses(resources: &Resources) -> impl Iterator<Item = String> +
 
 impl Configuration {
     /// The machine in it: the one that is called after the instance.
-    pub(crate) fn machine(&self) -> Option<(&'static Machine, &str, &Arguments)> {
+    pub(crate) fn machine(&self) -> Option<(Machine<'_>, &str, &Arguments)> {
+        let fields = self.note.as_ref().and_then(|it| it.fields.as_ref());
         self.resource.iter().find_map(|(kind, named)| {
             let (name, arguments) = named.iter().find(|(name, _)| is_id(name))?;
-            Some((machine(kind)?, name.as_str(), arguments))
+            Some((machine(kind, fields)?, name.as_str(), arguments))
         })
     }
 
     /// The same, to change it.
-    pub(crate) fn machine_mut(&mut self) -> Option<(&'static Machine, &mut Arguments)> {
+    pub(crate) fn machine_mut(&mut self) -> Option<(Machine<'_>, &mut Arguments)> {
+        let fields = self.note.as_ref().and_then(|it| it.fields.as_ref());
         self.resource.iter_mut().find_map(|(kind, named)| {
             let (_, arguments) = named.iter_mut().find(|(name, _)| is_id(name))?;
-            Some((machine(kind)?, arguments))
+            Some((machine(kind, fields)?, arguments))
         })
     }
 
@@ -80,11 +86,11 @@ impl Configuration {
     }
 
     pub(crate) fn tags(&self) -> Tags {
-        match (&self.note, self.machine()) {
-            (Some(note), _) => note.tags.clone(),
-            (None, Some((machine, _, arguments))) => machine.tags(arguments),
-            (None, None) => Tags::new(),
-        }
+        self.note.as_ref().map_or_else(|| self.tags_in_arguments(), |note| note.tags.clone())
+    }
+
+    pub(crate) fn tags_in_arguments(&self) -> Tags {
+        self.machine().map(|(machine, _, arguments)| machine.tags(arguments)).unwrap_or_default()
     }
 
     /// The names of the files beside it.

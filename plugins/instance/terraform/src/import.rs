@@ -49,7 +49,8 @@ const ID: &str = "@import";
 pub(crate) fn read(path: &Path) -> Result<Vec<Import>, Error> {
     let failed =
         |path: &Path, why: &dyn std::fmt::Display| Error::invalid(format!("{}: {why}", path.display()));
-    let text = |path: &Path| std::fs::read(path).map_err(|error| failed(path, &error));
+    let text =
+        |path: &Path| spi::read_limited(path, draft::LARGEST_FILE).map_err(|error| failed(path, &error));
     let converted = draft::to_json(&path.display().to_string(), &text(path)?, Yaml::Unsaid);
     let converted = converted.map_err(|problems| Error::invalid(problems.to_string()))?;
     let written: Value = serde_json::from_str(&converted.json).map_err(Error::internal)?;

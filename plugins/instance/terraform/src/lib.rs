@@ -3,8 +3,8 @@
 //! A machine is a resource of a Terraform configuration: its arguments are the properties of the instance, as they were for Docker's
 //! InfraKit, whose directories go on being used. [`directory`] has the files, and [`applier`] what is done about them.
 //!
-//! A machine is named after its token, so that a repeated call finds it (class A). When Terraform itself is killed while a provider
-//! makes something, nobody can know whether that is there: the machine is listed as such, and is never made a second time.
+//! A machine is named after its token, so that a repeated call finds it (class A). When Terraform or its provider dies during a
+//! create, the outcome is unknown: the calls about that machine say so, and it is never created a second time.
 
 mod applier;
 mod compose;
@@ -16,6 +16,8 @@ mod machine;
 mod program;
 mod run_log;
 mod state;
+mod text;
+mod user_data;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -91,7 +93,10 @@ async fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         applier.import(imports).await.map_err(|error| NotMade::Failed(error.message))?;
     }
     tokio::spawn(Arc::clone(&applier).work());
-    Ok(Plugin::default().with_instances("", Arc::new(Machines { applier })).knowing_tokens())
+    Ok(Plugin::default()
+        .with_instances("", Arc::new(Machines { applier }))
+        .knowing_tokens()
+        .taking_encoded_secrets())
 }
 
 struct Machines {
@@ -128,19 +133,24 @@ impl Instances for Machines {
         let spec = InstanceSpec {
             properties: properties.clone(),
             tags: Tags::new(),
-            init: String::new(),
+            // So that Terraform checks the argument that `@machine` names.
+            init: if compose::names_user_data(&read) { "true".to_owned() } else { String::new() },
             logical_id: Some(LogicalId::from("instance-0")),
             attachments: vec![],
         };
         let made = compose::compose(read, &"instance-0".into(), &spec, &compose::Beside::default())?;
-        // What a program that is not there would say, nobody knows: Provision asks again.
-        let Ok(problems) = self.applier.check(&made).await else { return Ok(()) };
-        let problems = problems.iter().filter(|it| !it.wants_init()).map(|problem| {
-            let place = problem.context().unwrap_or_default().to_owned();
-            let place = given.iter().fold(place, |place, (ours, given)| place.replace(ours, given));
-            let path = place.replace(".instance-0-", ".");
-            Problem { place: None, path, what: problem.what(), remedy: String::new() }
-        });
+        let problems = match self.applier.check(made).await {
+            Err(error) if error.class == Class::Unsure => return Err(error),
+            // Terraform cannot be run. Provision will report that.
+            checked => checked.unwrap_or_default(),
+        };
+        let problems =
+            problems.iter().filter(|it| !it.wants_init() && !it.is_plugin_failure()).map(|problem| {
+                let place = problem.context().unwrap_or_default().to_owned();
+                let place = given.iter().fold(place, |place, (ours, given)| place.replace(ours, given));
+                let path = place.replace(".instance-0-", ".");
+                Problem { place: None, path, what: problem.what(), remedy: String::new() }
+            });
         let problems: Vec<Problem> = problems.collect();
         if problems.is_empty() { Ok(()) } else { Err(Error::in_properties("terraform", problems)) }
     }
@@ -196,8 +206,8 @@ impl Instances for Machines {
             let filled = machine.fill(arguments, labels, "");
             filled.map_err(|why| Error::internal(format!("terraform: {instance}: {why}")))?;
         }
-        let beside = changed.note.take().map(|it| it.beside).unwrap_or_default();
-        changed.note = Some(Note { tags, logical_id: logical_id.map(|it| it.to_string()), beside });
+        let note = changed.note.take().unwrap_or_default();
+        changed.note = Some(Note { tags, logical_id: logical_id.map(|it| it.to_string()), ..note });
         applier.directory.change(&entry, &changed)?;
         applier.label(instance);
         Ok(())
@@ -223,11 +233,12 @@ impl Instances for Machines {
 
     async fn describe(&self, wanted: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
         let state = self.applier.state(Instant::now() + CALL_TIMEOUT).await?;
-        let known = self.applier.directory.known()?;
+        self.applier.check_fresh()?;
+        let (known, drift) = (self.applier.directory.known()?, self.applier.drift()?);
         // Whoever is listed counts as made: what Terraform is still making is not, nor what may not be there.
         let is_made = |it: &Entry| known.contains(it.id.as_str()) || it.configuration.is_err();
         let all = self.applier.directory.all()?.into_iter().filter(is_made);
-        let described = all.map(|it| describe(it, &state, properties));
+        let described = all.map(|it| describe(it, &state, &drift, properties));
         let matches = |it: &Description| wanted.iter().all(|(key, value)| it.tags.get(key) == Some(value));
         Ok(described.filter(matches).collect())
     }
@@ -238,7 +249,7 @@ fn logical_id(configuration: &Configuration) -> Option<LogicalId> {
     noted.or_else(|| configuration.tags().remove(tags::LOGICAL_ID)).map(LogicalId::from)
 }
 
-fn describe(entry: Entry, state: &State, properties: bool) -> Description {
+fn describe(entry: Entry, state: &State, drift: &str, properties: bool) -> Description {
     let is = |status, message: &str| {
         Some(InstanceState {
             status,
@@ -265,7 +276,11 @@ fn describe(entry: Entry, state: &State, properties: bool) -> Description {
     let told = match (&entry, made) {
         (Entry { leaving: Some(_), .. }, _) => is(RunStatus::Unknown, "terraform destroys it"),
         (Entry { doubt: Some(doubt), .. }, _) => is(RunStatus::Unknown, doubt),
-        (_, made) => made.and_then(|it| machine::state(&it.values)),
+        (_, made) => match made.map(|it| machine::state(&it.values)) {
+            // A machine without a state counts as running.
+            Some(known) if !drift.is_empty() => is(known.map_or(RunStatus::Running, |it| it.status), drift),
+            known => known.flatten(),
+        },
     };
     let shown = configuration.machine().zip(made.filter(|_| properties));
     let shown = shown.map(|((machine, ..), made)| Opaque::from_json(machine.shown(&made.values).to_string()));

@@ -29,7 +29,7 @@ async fn version(directory: &Directory, terraform: &Terraform) -> Result<Option<
     let text = match directory.state_text() {
         Some(text) => text,
         None => {
-            let answer = terraform.ask(directory.path(), &["state", "pull"]).await?;
+            let answer = terraform.ask(directory.path(), &["state", "pull", "-no-color"]).await?;
             if !answer.is_yes {
                 return Err(Error::new(
                     Class::Unavailable,

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use kit::process::{Output, RunError, Runner};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use spi::{Class, Error};
 use tokio::process::Command;
@@ -19,8 +20,10 @@ use crate::run_log::RunLog;
 
 /// For whatever locks the state: how long Terraform waits for whoever else holds it.
 pub(crate) const LOCK: &str = "-lock-timeout=5s";
-/// How long something may take that changes nothing.
-const LONGEST_QUESTION: Duration = Duration::from_secs(120);
+/// How long reading the state may take. Other commands have at least as long, because `init` downloads providers.
+const STATE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The largest output of a command: a state of 100,000 resources.
+const MAX_OUTPUT: u64 = 1 << 30;
 /// How often somebody looks whether another run has ended.
 const LOOKS_EVERY: Duration = Duration::from_millis(50);
 const LOG: &str = "infrakit.log";
@@ -164,37 +167,48 @@ impl Terraform {
             ended = child.wait() => ended,
             never = self.supervise() => never,
         };
-        ended.map_err(Error::unsure)?;
-        self.last_log(turn)
+        let status = ended.map_err(Error::unsure)?;
+        let mut log = self.last_log(turn)?;
+        log.succeeded = status.success();
+        Ok(log)
     }
 
-    /// Runs something that makes and destroys nothing, in this directory or a copy of it. What locks the state is never
-    /// killed, and writes to no pipe that ends with the plugin: it has to unlock it.
+    /// Runs a command that creates and destroys nothing, in this directory or a copy of it.
     pub(crate) async fn ask(&self, directory: &Path, words: &[&str]) -> Result<Answer, Error> {
-        let failed = |error: std::io::Error| self.failed(&error);
-        let (said, errors) = (tempfile::tempfile().map_err(failed)?, tempfile::tempfile().map_err(failed)?);
+        let limit = match words {
+            ["state", ..] => STATE_TIMEOUT,
+            _ => self.longest.map_or(Duration::MAX, |it| it.max(STATE_TIMEOUT)),
+        };
         let mut command = self.command(directory, words);
-        let locks = words.contains(&LOCK);
-        match locks {
-            true => command.stdout(said.try_clone().map_err(failed)?),
-            false => command.stdout(Stdio::piped()).kill_on_drop(true),
+        let output = match words.contains(&LOCK) {
+            true => run_holding_the_lock(&mut command, limit).await,
+            false => Runner::new(limit).max_output(MAX_OUTPUT).run(&mut command).await,
         };
-        let child = command.stderr(errors.try_clone().map_err(failed)?).spawn().map_err(failed)?;
-        let pid = child.id().and_then(|it| Pid::from_raw(it.cast_signed()));
-        let ended = timeout(LONGEST_QUESTION, child.wait_with_output()).await.map_err(|_| {
-            if let Some(pid) = pid.filter(|_| locks) {
-                // It may have ended this moment.
-                let _ = kill_process(pid, Signal::INT);
-            }
-            let why = format!("terraform: `{}` did not end within {LONGEST_QUESTION:?}", words.join(" "));
-            Error::new(Class::Unavailable, why)
+        let output = output.map_err(|error| {
+            Error::new(
+                Class::Unavailable,
+                format!("terraform: `{} {}` {error}", self.program.display(), words[0]),
+            )
         })?;
-        let ended = ended.map_err(failed)?;
-        let text = |mut file: File, mut bytes: Vec<u8>| {
-            file.rewind().and_then(|()| file.read_to_end(&mut bytes)).map_err(failed)?;
-            Ok::<_, Error>(String::from_utf8_lossy(&bytes).into_owned())
-        };
-        let (said, errors) = (text(said, ended.stdout)?, text(errors, Vec::new())?);
-        Ok(Answer { is_yes: ended.status.success(), said, errors })
+        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        Ok(Answer { is_yes: output.status.success(), said, errors: output.stderr })
     }
+}
+
+/// Runs a command that locks the state. It must be able to unlock it, so it is interrupted and never killed, and writes to no
+/// pipe that ends with the plugin.
+async fn run_holding_the_lock(command: &mut Command, limit: Duration) -> Result<Output, RunError> {
+    let mut errors = tempfile::tempfile()?;
+    let mut child =
+        command.stdout(Stdio::null()).stderr(errors.try_clone()?).spawn().map_err(RunError::NotStarted)?;
+    let Ok(status) = timeout(limit, child.wait()).await else {
+        if let Some(pid) = child.id().and_then(|it| Pid::from_raw(it.cast_signed())) {
+            // It may have exited this moment.
+            let _ = kill_process(pid, Signal::INT);
+        }
+        return Err(RunError::TimedOut { after: limit, stderr: String::new() });
+    };
+    let mut stderr = Vec::new();
+    errors.rewind().and_then(|()| errors.read_to_end(&mut stderr))?;
+    Ok(Output { status: status?, stdout: Vec::new(), stderr: String::from_utf8_lossy(&stderr).into_owned() })
 }

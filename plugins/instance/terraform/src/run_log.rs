@@ -1,4 +1,4 @@
-//! What a run of Terraform tells: an event in each line, in JSON.
+//! The machine-readable output of a Terraform run: one JSON event per line.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,30 @@ use serde::Deserialize;
 /// How much is kept of what is no event, from the end.
 const LAST_WORDS: usize = 2000;
 
-/// What a run has logged.
+/// The summaries with which Terraform reports a dead provider process.
+const PLUGIN_FAILURES: [&str; 4] =
+    ["Plugin did not respond", "Plugin error", "Request cancelled", "Failed to load plugin schemas"];
+
+/// How Go's HTTP client and the cloud SDKs report a lost reply.
+const LOST_CONTACT: [&str; 11] = [
+    "request canceled",
+    "rpc error",
+    "context canceled",
+    "deadline exceeded",
+    "timeout",
+    "timed out",
+    "connection reset",
+    "broken pipe",
+    " eof",
+    "request send failed",
+    "send request failed",
+];
+
+/// The words after which the cloud SDKs write an HTTP status.
+const BEFORE_STATUS: [&str; 8] =
+    ["statuscode", "code", "status", "error", "response", "got", "http", "returned"];
+
+/// The output of a run.
 #[derive(Debug, Default)]
 pub(crate) struct RunLog {
     /// What it is going to do, by the addresses of resources.
@@ -15,6 +38,8 @@ pub(crate) struct RunLog {
     /// How far the resources came that it made.
     made: BTreeMap<String, Step>,
     pub(crate) problems: Vec<Diagnostic>,
+    /// Whether it exited with 0. Only known to the process that started it.
+    pub(crate) succeeded: bool,
     /// What it said otherwise: a program that breaks off says that in its own way.
     rest: String,
 }
@@ -104,10 +129,40 @@ impl Diagnostic {
         self.snippet.as_ref()?.context.as_deref()
     }
 
+    /// Whether the provider process died or did not start.
+    pub(crate) fn is_plugin_failure(&self) -> bool {
+        PLUGIN_FAILURES.iter().any(|it| self.summary.eq_ignore_ascii_case(it))
+    }
+
+    /// Whether a request may have taken effect: the provider process died, it lost the reply of its API, or that reply was a
+    /// server error.
+    fn leaves_doubt(&self) -> bool {
+        let text = self.what().to_lowercase();
+        let statuses = http_statuses(&text);
+        // AWS reports a lack of capacity with status 500.
+        let is_server_error =
+            |it: &u16| (*it >= 500 || *it == 408) && !text.contains("insufficientinstancecapacity");
+        self.is_plugin_failure()
+            || statuses.iter().any(is_server_error)
+            || statuses.is_empty() && LOST_CONTACT.iter().any(|it| text.contains(it))
+    }
+
     /// Whether the directory lacks something that `terraform init` brings.
     pub(crate) fn wants_init(&self) -> bool {
-        ["terraform init", "tofu init"].iter().any(|it| self.detail.contains(it) || self.summary.contains(it))
+        asks_for_init(&self.detail) || asks_for_init(&self.summary)
     }
+}
+
+/// The HTTP error statuses in a lower-case message: after one of [`BEFORE_STATUS`], or after a URL.
+fn http_statuses(text: &str) -> Vec<u16> {
+    let words: Vec<&str> =
+        text.split([' ', '=']).map(|it| it.trim_matches(|c: char| !c.is_alphanumeric())).collect();
+    let after_marker = words.windows(2).filter(|it| BEFORE_STATUS.contains(&it[0]) || it[0].contains("://"));
+    after_marker.filter_map(|it| it[1].parse().ok()).filter(|it| (400..600).contains(it)).collect()
+}
+
+pub(crate) fn asks_for_init(text: &str) -> bool {
+    text.contains("terraform init") || text.contains("tofu init")
 }
 
 /// The errors in the answer of `terraform validate -json`.
@@ -150,15 +205,22 @@ impl RunLog {
             };
             log.made.insert(line.hook.resource.addr, step);
         }
-        let surplus = log.rest.len().saturating_sub(LAST_WORDS);
-        let surplus = (surplus..).find(|at| log.rest.is_char_boundary(*at)).unwrap_or(log.rest.len());
-        log.rest.drain(..surplus);
+        log.rest = kit::process::tail(log.rest.as_bytes(), LAST_WORDS);
         log
     }
 
     /// How far it came with the making of a resource; none if it has not begun.
     pub(crate) fn step(&self, address: &str) -> Option<Step> {
-        self.made.get(address).copied()
+        let step = self.made.get(address).copied()?;
+        let mut own = self.problems.iter().filter(|it| it.address.as_deref() == Some(address)).peekable();
+        // Only a refusal of the provider's API proves that nothing was created.
+        let is_unknown = step == Step::Failed && (own.peek().is_none() || own.any(Diagnostic::leaves_doubt));
+        Some(if is_unknown { Step::Asked } else { step })
+    }
+
+    /// Whether the run failed because the directory lacks something that `terraform init` brings.
+    pub(crate) fn wants_init(&self) -> bool {
+        self.problems.iter().any(Diagnostic::wants_init) || asks_for_init(&self.rest)
     }
 
     /// What went wrong with a resource, or at all.
@@ -203,16 +265,36 @@ mod tests {
             [Some(Step::Asked), Some(Step::Provisioned), Some(Step::Made), Some(Step::Failed), None, None];
         assert_eq!(steps, made);
         assert_eq!((log.problems.len(), log.why("a.4")), (1, "No room: in zone a".to_owned()));
-        assert!(log.rest.len() <= LAST_WORDS && log.rest.ends_with("{\"type\":\"apply_comp\n"));
+        assert!(
+            log.rest.len() <= LAST_WORDS + '…'.len_utf8() && log.rest.ends_with("{\"type\":\"apply_comp")
+        );
         assert_eq!(RunLog::read("").why("a.1"), "it ended without a reason");
         assert_eq!(RunLog::read("killed:\n  out of memory").why("a.1"), "killed: out of memory");
     }
 
     #[test]
-    fn what_fails_in_an_interrupted_run_may_be_there() {
-        let log =
-            RunLog::read(r#"{"type":"apply_errored","hook":{"resource":{"addr":"a.b"},"action":"create"}}"#);
-        assert_eq!(log.step("a.b"), Some(Step::Failed));
-        assert_eq!(log.interrupted().step("a.b"), Some(Step::Asked));
+    fn only_a_refusal_of_the_provider_proves_that_nothing_was_created() {
+        let log = |summary: &str, address: &str| {
+            let errored = r#"{"type":"apply_errored","hook":{"resource":{"addr":"a.b"},"action":"create"}}"#;
+            let diagnostic = serde_json::json!({"severity": "error", "summary": summary, "address": address});
+            RunLog::read(&format!("{errored}\n{{\"type\":\"diagnostic\",\"diagnostic\":{diagnostic}}}"))
+        };
+        for (summary, address, step) in [
+            ("StatusCode: 400, InvalidAMIID.NotFound", "a.b", Step::Failed),
+            ("StatusCode: 500, InsufficientInstanceCapacity", "a.b", Step::Failed),
+            ("StatusCode: 503, Unavailable", "a.b", Step::Asked),
+            ("StatusCode: 400, InvalidParameterValue: idle_timeout", "a.b", Step::Failed),
+            ("googleapi: Error 403: Quota exceeded. Limit: 500", "a.b", Step::Failed),
+            ("googleapi: Error 503: Internal error", "a.b", Step::Asked),
+            ("unexpected status 502 (502 Bad Gateway)", "a.b", Step::Asked),
+            ("POST https://api.example/v2/droplets: 500 Server error", "a.b", Step::Asked),
+            ("Expected HTTP response code [200 202], but got 504 instead", "a.b", Step::Asked),
+            ("Plugin did not respond", "a.b", Step::Asked),
+            ("request send failed, Post \"https://a\": EOF", "a.b", Step::Asked),
+            ("No room", "a.other", Step::Asked),
+        ] {
+            assert_eq!(log(summary, address).step("a.b"), Some(step), "{summary}");
+        }
+        assert_eq!(log("No room", "a.b").interrupted().step("a.b"), Some(Step::Asked));
     }
 }

@@ -12,38 +12,20 @@ use crate::machine::TERRAFORM_DATA;
 pub(crate) struct State(BTreeMap<String, Made>);
 
 /// One resource.
-#[derive(Debug, Deserialize)]
+#[derive(Debug)]
 pub(crate) struct Made {
     address: String,
     r#type: String,
-    #[serde(default)]
     pub(crate) values: Value,
-    /// It is there, and its making has failed.
-    #[serde(default)]
+    /// It exists, and its creation has failed.
     pub(crate) tainted: bool,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Shown {
-    values: Option<Values>,
-}
+/// The format of Terraform 0.12 and later, and of OpenTofu.
+const FORMAT: u32 = 4;
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Values {
-    root_module: Module,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Module {
-    resources: Vec<Made>,
-}
-
-/// The file of a state.
 #[derive(Deserialize)]
-struct Written {
+struct StateFile {
     version: u32,
     resources: Vec<Resource>,
 }
@@ -71,37 +53,38 @@ struct Instance {
 }
 
 impl State {
-    /// Reads the answer of `terraform show -json`.
-    pub(crate) fn read(answer: &str) -> Result<Self, String> {
-        let shown: Shown = serde_json::from_str(answer).map_err(|error| error.to_string())?;
-        let all = shown.values.unwrap_or_default().root_module.resources;
-        Ok(State(all.into_iter().map(|it| (it.address.clone(), it)).collect()))
-    }
-
-    /// Reads the file that Terraform has since 0.12: that takes it longer, as it starts for it. None if it has another form.
-    pub(crate) fn in_file(text: &str) -> Option<Self> {
-        let file: Written = serde_json::from_str(text).ok().filter(|it: &Written| it.version == 4)?;
+    /// Reads a state file, or the output of `terraform state pull`. Unlike `show -json`, neither needs the schemas of the
+    /// providers, which no longer match the state after an upgrade.
+    pub(crate) fn read(text: &str) -> Result<Self, String> {
+        let file: StateFile =
+            serde_json::from_str(text).map_err(|error| format!("it is not valid JSON: {error}"))?;
+        if file.version != FORMAT {
+            return Err(format!("it has the format {}, and only {FORMAT} is known", file.version));
+        }
         let mut all = BTreeMap::new();
         for it in file.resources.into_iter().filter(|it| it.mode == "managed") {
-            let address = format!("{}.{}", it.r#type, it.name);
-            // Of modules, of several of one name and of what is to go, only Terraform tells all.
-            let [Instance { index_key: None, deposed: None, .. }] = &it.instances[..] else { return None };
-            if it.module.is_some() {
-                return None;
-            }
-            let Instance { mut attributes, status, .. } = it.instances.into_iter().next()?;
-            if it.r#type == TERRAFORM_DATA {
-                // These may be of any type, so it is beside each.
-                for key in ["input", "output", "triggers_replace"] {
-                    if let Some(value) = attributes.get_mut(key).filter(|it| it.get("type").is_some()) {
-                        *value = value["value"].take();
+            let module = it.module.map(|module| format!("{module}.")).unwrap_or_default();
+            for instance in it.instances.into_iter().filter(|it| it.deposed.is_none()) {
+                let Instance { index_key, mut attributes, status, .. } = instance;
+                let index = index_key.map(|key| format!("[{key}]")).unwrap_or_default();
+                let address = format!("{module}{}.{}{index}", it.r#type, it.name);
+                if it.r#type == TERRAFORM_DATA {
+                    // These may have any type, which is stored beside the value.
+                    for key in ["input", "output", "triggers_replace"] {
+                        if let Some(value) = attributes.get_mut(key).filter(|it| it.get("type").is_some()) {
+                            *value = value["value"].take();
+                        }
                     }
                 }
+                let (r#type, tainted) = (it.r#type.clone(), status.as_deref() == Some("tainted"));
+                all.insert(address.clone(), Made { address, r#type, values: attributes, tainted });
             }
-            let tainted = status.as_deref() == Some("tainted");
-            all.insert(address.clone(), Made { address, r#type: it.r#type, values: attributes, tainted });
         }
-        Some(State(all))
+        Ok(State(all))
+    }
+
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
     }
 
     pub(crate) fn get(&self, address: &str) -> Option<&Made> {
@@ -141,38 +124,22 @@ mod tests {
 
     use super::*;
 
-    fn file(version: u32, instance: Value) -> String {
-        let resource =
-            json!({"mode": "managed", "type": "terraform_data", "name": "m", "instances": [instance]});
-        json!({"version": version, "serial": 1, "resources": [resource]}).to_string()
-    }
-
     #[test]
-    fn a_file_says_what_terraform_says_of_it_or_nothing() {
+    fn every_current_resource_is_read_with_its_address() {
         let input = json!({"value": {"a": "b"}, "type": ["object", {"a": "string"}]});
-        let instance =
-            json!({"schema_version": 0, "status": "tainted", "attributes": {"id": "1", "input": input}});
-        let read = State::in_file(&file(4, instance.clone())).expect("it is known");
-        let shown = json!({"values": {"root_module": {"resources": [{
-            "address": "terraform_data.m", "mode": "managed", "type": "terraform_data", "name": "m", "tainted": true,
-            "values": {"id": "1", "input": {"a": "b"}}
-        }]}}});
-        let told = State::read(&shown.to_string()).expect("it is valid");
-        assert_eq!(format!("{read:?}"), format!("{told:?}"));
-        let with = |key: &str, value: Value| {
-            let mut other = instance.clone();
-            other[key] = value;
-            other
-        };
-        for other in [
-            file(5, instance.clone()),
-            file(4, with("index_key", json!(0))),
-            file(4, with("deposed", json!("0123"))),
-            file(4, instance.clone()).replace("\"mode\"", "\"module\":\"module.a\",\"mode\""),
-            String::new(),
-            "{}".to_owned(),
-        ] {
-            assert!(State::in_file(&other).is_none(), "{other}");
-        }
+        let resources = json!([
+            {"mode": "managed", "type": "terraform_data", "name": "m", "instances": [
+                {"status": "tainted", "attributes": {"input": input}}, {"deposed": "0123"}]},
+            {"mode": "managed", "module": "module.a", "type": "x", "name": "y", "instances": [
+                {"index_key": 0}, {"index_key": "k"}]},
+            {"mode": "data", "type": "x", "name": "z", "instances": [{}]},
+        ]);
+        let file =
+            |version: u32| State::read(&json!({"version": version, "resources": resources}).to_string());
+        let state = file(4).expect("it is known");
+        assert!(state.addresses().eq(["module.a.x.y[\"k\"]", "module.a.x.y[0]", "terraform_data.m"]));
+        let machine = state.get("terraform_data.m").expect("it is there");
+        assert_eq!((machine.tainted, &machine.values), (true, &json!({"input": {"a": "b"}})));
+        assert!(file(5).is_err() && State::read("{}").is_err());
     }
 }

@@ -1,5 +1,9 @@
 //! With the real Terraform, and machines that are directories: `terraform_data` has provisioners that make and remove them.
 
+mod drift;
+mod moto;
+mod text;
+
 use model::plugin::PluginClass;
 use serde_json::{Value, json};
 use spi::conformance;
@@ -57,6 +61,26 @@ impl Bed {
 
     fn properties(&self, also: &str) -> Value {
         json!({"resource": {"terraform_data": {"machine": self.resource(also)}}})
+    }
+
+    /// An executable with this shell text.
+    fn script(&self, text: &str) -> PathBuf {
+        let path = self.dir.path().join("program");
+        std::fs::write(&path, format!("#!/bin/sh\n{text}\n")).expect("a file");
+        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755))
+            .expect("it is ours");
+        path
+    }
+
+    fn write(&self, name: &str, content: &Value) {
+        std::fs::write(self.terraform().join(name), content.to_string()).expect("a file");
+    }
+
+    /// The `input` of a `terraform_data` resource, as Terraform has evaluated it.
+    fn input(&self, name: &str) -> Value {
+        let text = std::fs::read_to_string(self.terraform().join("terraform.tfstate")).expect("a state");
+        let state = State::read(&text).expect("it is valid");
+        state.get(&address("terraform_data", name)).expect(name).values["input"].clone()
     }
 
     fn run(&self, words: &[&str]) {
@@ -145,6 +169,7 @@ async fn what_is_wrong_with_properties_is_said_at_the_door() {
             json!({"input": {"a": "${nosuch.thing}"}}),
             "resource.terraform_data.web.input: Reference to undeclared resource",
         ),
+        (json!({"@machine": {"user_data": "nosuch"}}), "nosuch"),
         (json!({"provisioner": {"local-exec": {}}}), "Missing required argument"),
     ] {
         let properties = json!({"resource": {"terraform_data": {"web": machine}}});

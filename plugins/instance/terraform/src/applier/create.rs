@@ -20,10 +20,18 @@ impl Applier {
                 return Ok(false);
             }
             let targets: BTreeSet<String> = wanted.values().flat_map(|it| it.resources.clone()).collect();
-            let may = |_: &str, action: &str| !["delete", "replace", "remove"].contains(&action);
+            let drift = self.directory.drift()?;
+            let may = |address: &str, action: &str| match action {
+                "create" => !drift.contains(address),
+                "update" => wanted.values().any(|it| it.updatable.contains(address)),
+                _ => !["delete", "replace", "remove"].contains(&action),
+            };
             let mut problem = match self.plan(&targets, &[], may).await? {
                 Ok(()) => {
-                    self.carry_out(turn).await?;
+                    if self.carry_out(turn).await?.succeeded {
+                        let mut shared = wanted.values().flat_map(|it| &it.shared);
+                        shared.try_for_each(|name| self.directory.mark_applied(name))?;
+                    }
                     return Ok(true);
                 }
                 Err(problem) => problem,
@@ -73,10 +81,15 @@ impl Applier {
             if entry.is_ordered {
                 self.directory.give(&entry.id, configuration)?;
             }
-            let files = configuration.attached().into_iter().chain([entry.id.to_string()]);
+            let shared = configuration.attached();
+            let files = shared.iter().cloned().chain([entry.id.to_string()]);
             let files = files.map(|it| format!("{it}.tf.json")).collect();
             let resources = addresses(&self.resources(&entry)?).collect();
-            wanted.insert(entry.id.clone(), Wanted { files, resources });
+            let mut updatable = self.exclusive_addresses(&entry)?;
+            for name in &shared {
+                updatable.extend(self.directory.changed_in(name)?);
+            }
+            wanted.insert(entry.id.clone(), Wanted { files, shared, resources, updatable });
         }
         Ok(wanted)
     }
@@ -87,4 +100,8 @@ struct Wanted {
     files: BTreeSet<String>,
     /// The addresses of all that belongs to it.
     resources: BTreeSet<String>,
+    /// The names of the files beside its own.
+    shared: BTreeSet<String>,
+    /// The addresses that may be updated for it: its own, and the shared ones that its spec has changed.
+    updatable: BTreeSet<String>,
 }

@@ -1,6 +1,7 @@
 //! Derives the outcome of each creation from the state and the log of the last run.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use model::InstanceId;
 use spi::{Class, Error};
@@ -60,7 +61,7 @@ impl Applier {
             };
             let has_failed = |it: &&&String| state.has(it) || log.step(it) == Some(Step::Failed);
             if let Some(lost) = lacks.iter().filter(|it| !state.has(it)).find(is_lost) {
-                self.directory.doubt(id, Some(&doubt(lost, id)))?;
+                self.directory.doubt(id, Some(&doubt(self.directory.path(), lost, id, &log.why(lost))))?;
             } else if let Some(failed) = lacks.iter().find(has_failed).or(tried.then_some(first)) {
                 // What there is of it goes.
                 self.refuse(id, Error::new(Class::Exhausted, format!("terraform: {}", log.why(failed))));
@@ -75,9 +76,11 @@ impl Applier {
     }
 }
 
-fn doubt(address: &str, id: &InstanceId) -> String {
+fn doubt(directory: &Path, address: &str, id: &InstanceId, why: &str) -> String {
     format!(
-        "terraform was killed while it made {address}, and only its provider knows whether it is there. If it is, run \
-         `terraform import {address} ID`; if not, remove the file {id}.unsure"
+        "the creation of {address} has no known outcome, and only its provider knows whether it exists. An operator must \
+         look there. If it exists, run `terraform import {address} ID` in {}; if not, remove the file {id}.unsure there. \
+         The cause: {why}",
+        directory.display()
     )
 }

@@ -1,16 +1,30 @@
 //! Runs `terraform validate` on a configuration that is not among the files.
 
+use std::sync::Arc;
+
+use kit::operations::CALL_TIMEOUT;
 use spi::{Class, Error};
+use tokio::time::Instant;
 
 use super::Applier;
 use crate::configuration::{Configuration, Resources};
+use crate::run_log::{Diagnostic, validated};
 
 impl Applier {
-    /// What Terraform has against a configuration that is not among its files.
+    /// The errors that Terraform finds in a configuration. A large provider takes longer to start than a call may take, so the
+    /// work continues for a repeated call.
     pub(crate) async fn check(
-        &self,
-        configuration: &Configuration,
-    ) -> Result<Vec<crate::run_log::Diagnostic>, Error> {
+        self: &Arc<Self>,
+        configuration: Configuration,
+    ) -> Result<Vec<Diagnostic>, Error> {
+        let key = serde_json::to_string(&(self.directory.fingerprint()?, &configuration))
+            .map_err(Error::internal)?;
+        let applier = Arc::clone(self);
+        let work = async move { applier.validate(&configuration).await };
+        self.validations.run(&key, "terraform validate", Instant::now() + CALL_TIMEOUT, work).await
+    }
+
+    async fn validate(&self, configuration: &Configuration) -> Result<Vec<Diagnostic>, Error> {
         let copy = self.directory.copy()?;
         let write = |name: &str, resource: &Resources| {
             let path = copy.path().join(format!("{name}.tf.json"));
@@ -25,7 +39,7 @@ impl Applier {
             write(name, resource)?;
         }
         let answer = self.terraform.ask(copy.path(), &["validate", "-json"]).await?;
-        crate::run_log::validated(&answer.said).map_err(|_| {
+        validated(&answer.said).map_err(|_| {
             Error::new(Class::Unavailable, format!("terraform validate: {}", answer.errors.trim()))
         })
     }

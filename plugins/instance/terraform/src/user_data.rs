@@ -1,0 +1,68 @@
+//! Joins the user data that a resource has with the boot data of the flavor.
+
+use data_encoding::BASE64;
+use kit::boot::{self, Format};
+
+use crate::text::{is_template, literal, quoted};
+
+/// The new value of the argument. `own` is its present value, a Terraform template; with `base64`, both values are encoded.
+pub(crate) fn join(own: &str, init: &str, base64: bool) -> Result<String, String> {
+    if is_template(own) {
+        return expression(own, init, base64);
+    }
+    let decoded = || String::from_utf8(BASE64.decode(own.trim().as_bytes()).ok()?).ok();
+    let own = if base64 { decoded().ok_or("it must be text in base64")? } else { own.to_owned() };
+    let joined = boot::user_data(&join_texts(&own, init)?);
+    Ok(if base64 { BASE64.encode(joined.as_bytes()) } else { literal(&joined) })
+}
+
+fn join_texts(own: &str, init: &str) -> Result<String, String> {
+    boot::join(&[("the resource", own), ("the flavor", init)]).map_err(|why| why.to_string())
+}
+
+/// Only Terraform knows what `own` evaluates to, so this expression makes the choices of [`boot::join`] there.
+fn expression(own: &str, init: &str, base64: bool) -> Result<String, String> {
+    let begins = |name: &str, markers: &[&str]| {
+        format!("can(regex({}, {name}))", quoted(&format!(r"(?i)^\s*(?:{})", markers.join("|"))))
+    };
+    let end = (0..).map(|n| format!("INFRAKIT{n}")).find(|it| !own.contains(it.as_str())).unwrap_or_default();
+    let mut value = format!("<<{end}\n{own}\n{end}\n");
+    if base64 {
+        value = format!(r#"join("", [base64decode(trimspace({value})), "\n"])"#);
+    }
+    let has_marker = begins("raw", &boot::markers().collect::<Vec<_>>());
+    let shebang = quoted(&format!("{}\n", boot::DEFAULT_SHEBANG));
+    let own = format!(
+        r#"[for raw in [{value}] : {has_marker} ? regex("(?s)\\S.*", raw) : join("", [{shebang}, raw])]"#
+    );
+    let continued = format!(r#"join("", [own, {}])"#, quoted(init));
+    let joined = match boot::format(init) {
+        Format::Windows => continued,
+        Format::Lines => {
+            let is_script = begins("own", &[&["#!"][..], &boot::WINDOWS_MARKERS].concat());
+            format!("{is_script} ? {continued} : {}", archive(init, &begins("own", &boot::ARCHIVE_MARKERS))?)
+        }
+        Format::Script(first) => {
+            let is_alike = format!(r#"trimspace(split("\n", own)[0]) == {}"#, quoted(first));
+            format!("{is_alike} ? {continued} : {}", archive(init, &begins("own", &boot::ARCHIVE_MARKERS))?)
+        }
+        Format::Typed(_) | Format::Archive | Format::Json => {
+            archive(init, &begins("own", &boot::ARCHIVE_MARKERS))?
+        }
+    };
+    let whole = format!("[for own in {own} : {joined}][0]");
+    Ok(if base64 { format!("${{base64encode({whole})}}") } else { format!("${{{whole}}}") })
+}
+
+/// An expression for the archive of `own` and `init`.
+fn archive(init: &str, is_archive: &str) -> Result<String, String> {
+    // An archive is nested unchanged, so this one marks the place of the first part.
+    const PLACE: &str = "MIME-Version: 1.0\nX-Place: own";
+    let skeleton = join_texts(PLACE, init)?;
+    let (before, after) = skeleton.split_once(PLACE).ok_or("its place in the archive is lost (a bug)")?;
+    // cloud-init takes the type of a `text/plain` part from its first line.
+    let headers =
+        quoted("Content-Type: text/plain; charset=\"utf-8\"\nContent-Transfer-Encoding: base64\n\n");
+    let part = format!(r#"{is_archive} ? own : join("", [{headers}, base64encode(own)])"#);
+    Ok(format!(r#"join("", [{}, {part}, {}])"#, quoted(before), quoted(after)))
+}
