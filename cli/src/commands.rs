@@ -227,19 +227,35 @@ pub(crate) async fn plugin_of_kind(
         .remedy("`infrakit plugin ls` lists the interfaces of each plugin"))
 }
 
+/// The name and content of a file, or of the standard input for `-`.
 pub(crate) fn read_file(path: &Path) -> Result<(String, Vec<u8>), Failure> {
-    if path.as_os_str() == "-" {
+    read_file_within(path, model::draft::LARGEST_FILE)
+}
+
+/// Stops reading at `limit`, and refuses a larger file. A template that was cut off could still render.
+pub(crate) fn read_file_within(path: &Path, limit: usize) -> Result<(String, Vec<u8>), Failure> {
+    let (name, bytes) = if path.as_os_str() == "-" {
         let mut bytes = Vec::new();
-        // One byte above the limit, so that a file that is too large is noticed.
-        let limit = model::draft::LARGEST_FILE as u64 + 1;
-        let read = std::io::stdin().lock().take(limit).read_to_end(&mut bytes);
+        let read = std::io::stdin().lock().take(limit as u64 + 1).read_to_end(&mut bytes);
         read.map_err(|error| Failure::new("the standard input cannot be read").cause(error.to_string()))?;
-        return Ok(("<stdin>".to_owned(), bytes));
+        ("<stdin>".to_owned(), bytes)
+    } else {
+        let name = path.display().to_string();
+        let bytes = spi::read_limited(path, limit).map_err(|error| {
+            Failure::new(format!("{name} cannot be read")).cause(error.to_string()).exit(report::INVALID_FILE)
+        })?;
+        (name, bytes)
+    };
+    if bytes.len() > limit {
+        let what = format!("the file has too many bytes; at most {limit} are accepted");
+        let problem = model::Problem {
+            place: None,
+            path: String::new(),
+            what,
+            remedy: "split it into several files".into(),
+        };
+        return Err(model::Problems { file: name, list: vec![problem] }.into());
     }
-    let name = path.display().to_string();
-    let bytes = std::fs::read(path).map_err(|error| {
-        Failure::new(format!("{name} cannot be read")).cause(error.to_string()).exit(report::INVALID_FILE)
-    })?;
     Ok((name, bytes))
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn home() -> Option<PathBuf> {
 pub(crate) fn read(file: &Path) -> Result<Option<Hosts>, Failure> {
     let name = file.display().to_string();
     let invalid = |what: String| Failure::new(what).exit(report::INVALID_FILE);
-    let bytes = match std::fs::read(file) {
+    let bytes = match spi::read_limited(file, draft::LARGEST_FILE) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(invalid(format!("{name} cannot be read")).cause(error.to_string())),

@@ -19,6 +19,7 @@ mod report;
 #[cfg(feature = "screen")]
 mod screen;
 mod settings;
+mod systemd;
 mod tips;
 mod yaml;
 
@@ -175,7 +176,7 @@ pub(crate) enum Verb {
     /// Log in to a remote cluster with a token
     ///
     /// The issued certificate is saved with the addresses as a context that --host can name. It is valid for
-    /// 90 days, or until the token is revoked.
+    /// 90 days or the token's --login-expires, or until the token is revoked.
     Login(login::Login),
     /// Manage saved logins
     #[command(subcommand, alias = "remote")]

@@ -74,8 +74,9 @@ impl From<api::Error> for Failure {
         Self {
             exit,
             number: Some(error.code.number()),
-            what: error.what,
-            cause: error.cause,
+            // They may quote a plugin.
+            what: escape::line(&error.what),
+            cause: escape::line(&error.cause),
             remedy: error.remedy,
         }
     }

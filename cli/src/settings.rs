@@ -37,7 +37,7 @@ pub(crate) fn configured(command: Command, arguments: &[OsString]) -> Result<Com
         said && start.get_raw(&id).is_some_and(|mut all| all.any(|value| !value.is_empty()))
     };
     let name = path.display().to_string();
-    let bytes = std::fs::read(path).map_err(|error| {
+    let bytes = spi::read_limited(path, model::draft::LARGEST_FILE).map_err(|error| {
         Failure::new(format!("{name} cannot be read"))
             .cause(error.to_string())
             .remedy("name another file with --config, or omit it")

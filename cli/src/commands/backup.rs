@@ -1,6 +1,6 @@
 //! `infrakit backup`: the whole state of the cluster in a file.
 
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use api::proto as pb;
@@ -78,8 +78,13 @@ pub(super) fn read(file: &Path, key_file: Option<PathBuf>) -> Result<Backup, Fai
             .remedy(format!("use another backup, or the version of infrakit that took this one; {NOTHING}"))
             .exit(INVALID_FILE)
     };
-    let bytes = std::fs::read(file).map_err(|error: io::Error| unusable(error.to_string()))?;
+    // The header is checked first, so that a large file of another kind is not read to its end.
+    const MAX_HEADER: u64 = 1 << 20;
+    let unreadable = |error: io::Error| unusable(error.to_string());
+    let (mut opened, mut bytes) = (std::fs::File::open(file).map_err(unreadable)?, Vec::new());
+    (&mut opened).take(MAX_HEADER).read_to_end(&mut bytes).map_err(unreadable)?;
     Head::read(&bytes).map_err(|why| unusable(why.to_string()))?;
+    opened.read_to_end(&mut bytes).map_err(unreadable)?;
     Backup::open(&bytes, &key_of(file, key_file, false)?).map_err(|why| unusable(why.to_string()))
 }
 

@@ -7,6 +7,7 @@ mod planned;
 mod request;
 mod show;
 pub(super) mod strays;
+mod validation;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -18,7 +18,7 @@ pub(crate) struct Login {
     pub(crate) managers: String,
     #[command(flatten)]
     pub(crate) token: TokenArg,
-    /// The user name to record for your actions [default: $USER]
+    /// The user name to record for your actions, unless the token has a name [default: $USER]
     #[arg(long)]
     pub(crate) name: Option<String>,
     /// The name of the context to save
@@ -33,13 +33,14 @@ pub(crate) async fn run(login: Login, global: &Global) -> Result<u8, Failure> {
     let given = login.token.given().map(|from| from.read()).transpose().map_err(none)?;
     let token = given.flatten().ok_or_else(|| none("no token was given".into()))?;
     let user = std::env::var("USER").ok().filter(|user| !user.is_empty());
-    let name =
-        login.name.or(user).ok_or_else(|| Failure::usage("the user name is not known: give --name"))?;
+    // The token may have a name. If it has none, the managers refuse the empty one.
+    let name = login.name.or(user).unwrap_or_default();
     let (context, file) = log_in(&login.managers, &token, &name, &login.context).await?;
     output::done(
         global.output,
         &format!(
-            "logged in as {name} with the role {}; saved as context `{}` in {}",
+            "logged in as {} with the role {}; saved as context `{}` in {}",
+            context.user,
             context.role,
             login.context,
             file.display()
@@ -71,11 +72,13 @@ pub(super) async fn log_in(
     let reply = reply.map_err(|error| match error.code {
         // The default remedy, to log in, does not help here.
         Code::Forbidden => Failure::from(error).remedy("ask an admin of the cluster for another token"),
+        Code::Invalid if name.is_empty() => Failure::usage("the user name is not known: give --name"),
         _ => Failure::from(error),
     })?;
     let credentials = request.granted(reply.certificate, reply.trusted).to_pem();
-    let context =
-        Context { managers: managers.to_owned(), user: name.to_owned(), role: reply.role, credentials };
+    // A manager before 0.4.0 returns no name.
+    let user = if reply.name.is_empty() { name.to_owned() } else { reply.name };
+    let context = Context { managers: managers.to_owned(), user, role: reply.role, credentials };
     let file = contexts::save(saved_as, &context)?;
     Ok((context, file))
 }

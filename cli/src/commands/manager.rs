@@ -2,15 +2,15 @@
 
 use std::ffi::OsStr;
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::{Args, FromArgMatches, Subcommand, ValueEnum};
 use manager::backup::Schedule;
 use manager::keyfile;
-use manager::{Adopt, Config, Probe, Profile as Timing, Start, Telemetry};
+use manager::{Adopt, Config, Profile as Timing, Start, Telemetry};
 use model::command::Machine;
 use model::{InstanceId, PluginName};
-use sd_notify::NotifyState;
 
 use super::served::{self, Served};
 use super::token::TokenArg;
@@ -18,6 +18,7 @@ use super::{duration, matched, plugins_dir, start_logging, unlock_key, wrong};
 use crate::global::Global;
 use crate::output;
 use crate::report::Failure;
+use crate::systemd;
 
 #[derive(Subcommand)]
 pub(crate) enum ManagerVerb {
@@ -202,6 +203,8 @@ pub(crate) async fn run(verb: ManagerVerb, global: &Global) -> Result<u8, Failur
 /// Runs a manager until it is told to stop. One that joins may wait for a minute: `before` ends that.
 async fn manage(config: Config, before: impl Future<Output = ()>) -> Result<(), Failure> {
     let telemetry = Telemetry::start();
+    let probe = Arc::new(OnceLock::new());
+    let notifying = tokio::spawn(systemd::report(Arc::clone(&probe)));
     let running = tokio::select! {
         running = manager::start(config, stop()) => running.map_err(Failure::from)?,
         () = before => {
@@ -210,7 +213,7 @@ async fn manage(config: Config, before: impl Future<Output = ()>) -> Result<(), 
         }
     };
     tracing::info!("{}", running.describe());
-    let notifying = tokio::spawn(notify_service_manager(running.probe()));
+    probe.get_or_init(|| running.probe());
     let finished = running.finished().await;
     notifying.abort();
     if let Some(telemetry) = telemetry {
@@ -228,49 +231,12 @@ fn cannot_lock(error: &std::io::Error) -> Failure {
     )
 }
 
-/// Notifies systemd, if it supervises this process: readiness, status, watchdog (sd_notify(3)).
-async fn notify_service_manager(probe: Probe) {
-    // Twice within the watchdog timeout.
-    let every = sd_notify::watchdog_enabled().map_or(NOTIFY_EVERY, |within| (within / 2).min(NOTIFY_EVERY));
-    let (mut was_ready, mut reported) = (false, String::new());
-    loop {
-        let (ready, status) = match probe.ready() {
-            Ok(what) => (true, what),
-            Err(why) => (false, why),
-        };
-        let mut states = vec![NotifyState::Watchdog];
-        if ready && !was_ready {
-            was_ready = true;
-            states.push(NotifyState::Ready);
-        }
-        if !was_ready {
-            // Replaying a long log takes time.
-            states.push(NotifyState::ExtendTimeoutUsec(EXTENDED.as_micros() as u32));
-        }
-        if status != reported {
-            states.push(NotifyState::Status(&status));
-        }
-        if let Err(error) = sd_notify::notify(&states) {
-            tracing::debug!(%error, "the service manager could not be notified");
-        }
-        reported = status;
-        tokio::time::sleep(every).await;
-    }
-}
-
-/// Interval of the notifications.
-const NOTIFY_EVERY: Duration = Duration::from_secs(1);
-/// How much more time a starting manager asks for.
-const EXTENDED: Duration = Duration::from_secs(10);
-
 /// Waits for the stop signal, and notifies the service manager.
 fn stop() -> impl Future<Output = ()> + Send + 'static {
     let stopped = spi::stop_signal();
     async {
         stopped.await;
-        if let Err(error) = sd_notify::notify(&[NotifyState::Stopping]) {
-            tracing::debug!(%error, "the service manager could not be notified");
-        }
+        systemd::report_stopping();
     }
 }
 

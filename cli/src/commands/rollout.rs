@@ -158,7 +158,7 @@ async fn status(name: &str, global: &Global) -> Result<u8, Failure> {
         lines.push(format!("its next update window opens at {}", rfc3339(at)));
     }
     lines.extend(it.waits.iter().map(|wait| format!("waits: {}", wait.message)));
-    output::block(&lines.join("\n"))?;
+    lines.iter().try_for_each(|line| output::line(line))?;
     Ok(0)
 }
 

@@ -27,7 +27,15 @@ pub(crate) enum TokenVerb {
         /// Only for the manager that is started with this --instance
         #[arg(long, value_name = "ID")]
         instance: Option<String>,
+        /// The user name of every login with this token, as events record it [default: the user chooses one]
+        #[arg(long)]
+        name: Option<String>,
+        /// How long a login with this token is valid, at most 2160h [default: 2160h]
+        #[arg(long, value_name = "TIME")]
+        login_expires: Option<String>,
     },
+    /// List the logins that have not expired, with their tokens
+    Logins,
     /// List the tokens
     #[command(alias = "list")]
     Ls,
@@ -62,7 +70,7 @@ impl TokenArg {
 
 pub(crate) async fn run(verb: TokenVerb, global: &Global) -> Result<u8, Failure> {
     match verb {
-        TokenVerb::Create { role, expires, once, instance } => {
+        TokenVerb::Create { role, expires, once, instance, name, login_expires } => {
             let lasts = match expires.as_str() {
                 "never" => None,
                 text => Some(duration(text)?.as_millis() as u64),
@@ -72,6 +80,12 @@ pub(crate) async fn run(verb: TokenVerb, global: &Global) -> Result<u8, Failure>
                 lasts_ms: lasts,
                 once,
                 instance,
+                name: name.unwrap_or_default(),
+                login_lifetime_ms: login_expires
+                    .as_deref()
+                    .map(duration)
+                    .transpose()?
+                    .map(|it| it.as_millis() as u64),
                 ..pb::CreateTokenRequest::default()
             };
             create(request, global).await
@@ -87,6 +101,7 @@ pub(crate) async fn run(verb: TokenVerb, global: &Global) -> Result<u8, Failure>
             Ok(0)
         }
         TokenVerb::Ls => list(global).await,
+        TokenVerb::Logins => logins(global).await,
     }
 }
 
@@ -97,6 +112,12 @@ pub(super) async fn draw(request: pb::CreateTokenRequest, client: &Client) -> Re
     let request =
         pb::CreateTokenRequest { request_id: request_id(), id: token.id().as_str().to_owned(), ..request };
     let reply = client.call(async |c| c.access().create_token(request.clone()).await).await?;
+    if !reply.knows_login_rules && (!request.name.is_empty() || request.login_lifetime_ms.is_some()) {
+        let request = pb::RevokeTokenRequest { request_id: request_id(), id: request.id };
+        client.call(async |c| c.access().revoke_token(request.clone()).await).await?;
+        return Err(Failure::new("the leader does not know --name and --login-expires; no token was issued")
+            .remedy("upgrade all managers to 0.4.0, or leave these options out"));
+    }
     token.authority = Fingerprint::of(&reply.authority.into());
     Ok(token)
 }
@@ -120,6 +141,8 @@ fn token_json(token: &pb::Token) -> Value {
         "once": token.once,
         "used": token.used,
         "instance": token.instance,
+        "name": token.name,
+        "loginLifetimeMs": token.login_lifetime_ms,
     })
 }
 
@@ -142,12 +165,38 @@ async fn list(global: &Global) -> Result<u8, Failure> {
             token.expires_ms.map_or_else(|| "never".to_owned(), rfc3339),
             token.by.clone(),
             token.instance.clone(),
+            token.name.clone(),
         ]
     };
     output::table(
         global.output,
-        &["ID", "ROLE", "USES", "EXPIRES", "BY", "INSTANCE"],
+        &["ID", "ROLE", "USES", "EXPIRES", "BY", "INSTANCE", "NAME"],
         list.tokens.iter().map(row),
     )?;
+    Ok(0)
+}
+
+async fn logins(global: &Global) -> Result<u8, Failure> {
+    let list = client(global)?.call(async |c| c.access().list_tokens(pb::ListTokensRequest {}).await).await?;
+    let all = list.tokens.iter().flat_map(|token| token.logins.iter().map(move |login| (token, login)));
+    let row = |(token, it): (&pb::Token, &pb::LoginRecord)| {
+        [
+            it.user.clone(),
+            token.role.clone(),
+            token.id.clone(),
+            rfc3339(it.created_ms),
+            rfc3339(it.expires_ms),
+        ]
+    };
+    let rows: Vec<[String; 5]> = all.map(row).collect();
+    let item = |[user, role, token, created, expires]: &[String; 5]| json!({"user": user, "role": role, "token": token, "created": created, "expires": expires});
+    if !output::object(
+        global.output,
+        "LoginList",
+        json!({"items": rows.iter().map(item).collect::<Vec<_>>()}),
+    )? {
+        let header = ["USER", "ROLE", "TOKEN", "CREATED", "EXPIRES"];
+        output::table(global.output, &header, rows.into_iter().map(Vec::from))?;
+    }
     Ok(0)
 }

@@ -486,3 +486,19 @@ async fn a_throwaway_cluster_converges_and_leaves_nothing() {
     assert!(child.wait().expect("it ends").success());
     assert!(!std::path::Path::new(dir).exists(), "it goes with the program");
 }
+
+#[test]
+fn an_endless_file_is_refused_and_never_used_in_part() {
+    for command in
+        ["group plan", "template", "secret set a --file", "group commit --plan", "manager start --config"]
+    {
+        let words = command.split(' ').chain(["/dev/zero"]);
+        let output =
+            Command::new(cluster_tests::program()).args(words).env("INFRAKIT_HOST", "127.0.0.1:1").output();
+        let output = output.expect("it runs");
+        assert!(
+            output.status.code() == Some(65) && text(&output.stderr).contains("too many bytes"),
+            "{command}"
+        );
+    }
+}

@@ -21,6 +21,7 @@ mod recovery;
 mod rollouts;
 mod scaling;
 mod sealing;
+mod secrecy;
 mod self_managing;
 mod source;
 mod tools;

@@ -16,9 +16,13 @@ use tokio_rustls::TlsConnector;
 const HELLO: &str = r#"{"jsonrpc":"2.0","method":"Handshake.Hello","params":{},"id":7}"#;
 
 fn request(method: &str, path: &str) -> String {
-    let length = HELLO.len();
+    request_with(method, path, HELLO)
+}
+
+fn request_with(method: &str, path: &str, body: &str) -> String {
+    let length = body.len();
     format!(
-        "{method} {path} HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{HELLO}"
+        "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
     )
 }
 
@@ -133,4 +137,26 @@ async fn every_mux_leads_to_the_leader_and_a_remote_one_takes_admins_only() {
     .await;
     // Whoever looks for the leader is told to look elsewhere.
     said(ports[other], "OPTIONS", "/", r#""Leader": false"#).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_terraform_backend_refuses_a_large_lock_and_a_state_that_is_not_json() {
+    let port = free_ports(1)[0];
+    let manager = vec!["--mux".to_owned(), format!("127.0.0.1:{port}")];
+    let _cluster = Cluster::with(1, cluster_tests::Options { manager, ..Default::default() }).await;
+    let send = async |method: &str, body: &str| {
+        exchange(
+            TcpStream::connect(("127.0.0.1", port)).await.ok()?,
+            &request_with(method, "/state/web", body),
+        )
+        .await
+    };
+    until("it is stored", async || send("POST", "{\"serial\": 1}").await.filter(|it| it.0 == 200)).await;
+    let lock = format!("{{\"ID\": \"a\", \"Info\": \"{}\"}}", "x".repeat(5000));
+    for (method, body, status) in
+        [("LOCK", &*lock, 413), ("POST", "{\"serial\":", 400), ("POST", "text", 400)]
+    {
+        assert_eq!(send(method, body).await.map(|it| it.0), Some(status), "{method}");
+    }
+    assert_eq!(send("GET", "").await, Some((200, "{\"serial\": 1}".to_owned())));
 }

@@ -160,17 +160,21 @@ async fn the_service_manager_hears_what_a_manager_does_and_a_file_says_what_it_i
     };
     let told = until("it is ready", async || Some(listen()).filter(|it| it.contains("READY=1"))).await;
     assert!(told.contains("STATUS=leader in term") && told.contains("WATCHDOG=1"), "{told}");
-    let was_ready_at_once = told.lines().take(2).any(|it| it == "READY=1");
-    assert!(
-        was_ready_at_once || told.contains("EXTEND_TIMEOUT_USEC"),
-        "it asks for time until it serves: {told}"
-    );
     manager.signal(Signal::TERM);
     until("it has stopped", async || manager.ended()).await;
     assert!(listen().contains("STOPPING=1"));
     let log = manager.log();
     let line = log.lines().find(|line| line.contains("manager `filed`")).expect("it says who it is");
     assert!(serde_json::from_str::<serde_json::Value>(line).is_ok(), "as the file has it: {line}");
+
+    // A manager that reaches no cluster must not hold up the boot of its machine.
+    let (data, nowhere) = (path("other"), format!("127.0.0.1:{port}"));
+    let token = api::JoinToken::draw(api::Fingerprint::of(&Vec::new().into())).expose();
+    let words = ["manager", "start", "--name", "alone", "--data-dir", &data, "--listen", "127.0.0.1:0"];
+    let words = [&words[..], &["--plugins-dir", &data, "--join", &nowhere, "--token", &token]].concat();
+    let _alone = Process::start_in(&surroundings, &words, &dir.path().join("other.log"));
+    let has_started = |told: &String| told.matches("READY=1").count() == 2;
+    until("it has started without a quorum", async || Some(listen()).filter(has_started)).await;
 }
 
 type Spans = std::sync::Arc<std::sync::Mutex<Vec<Span>>>;

@@ -14,6 +14,7 @@ use tokio_stream::StreamExt;
 use super::kept::Out;
 use super::planned;
 use super::request::{Wait, about};
+use super::validation::validated;
 use crate::commands::request_id;
 use crate::commands::{client, duration, watching};
 use crate::files::{self, Reading};
@@ -132,7 +133,8 @@ impl Declared {
         if_revision: Option<u64>,
     ) -> Result<pb::CommitReply, Failure> {
         let request = self.request(false, if_revision);
-        let reply = client.call(async |c| c.groups().commit(request.clone()).await).await;
+        let reply =
+            validated(async || client.call(async |c| c.groups().commit(request.clone()).await).await).await;
         reply.map_err(|error| placed(error, &self.parts))
     }
 }
@@ -148,7 +150,10 @@ fn placed(error: api::Error, parts: &Parts) -> Failure {
         let (file, spots) = parts.get(it.item as usize)?;
         let (place, path) = spots[usize::from(it.flavor)].of_property(&it.path);
         let says = if it.absent { "does not answer" } else { "rejects it" };
-        Some(format!("{file}:{place}: {path}: plugin `{}` {says}: {}", it.plugin, it.cause))
+        Some(kit::escape::line(&format!(
+            "{file}:{place}: {path}: plugin `{}` {says}: {}",
+            it.plugin, it.cause
+        )))
     };
     let lines: Vec<String> = error.objections.iter().filter_map(line).collect();
     let failure = Failure::from(error);
@@ -162,7 +167,8 @@ fn placed(error: api::Error, parts: &Parts) -> Failure {
 pub(super) async fn plan(files: &Files, detailed: bool, out: &Out, global: &Global) -> Result<u8, Failure> {
     out.check()?;
     let (request, parts) = read(files).await?;
-    let reply = client(global)?.call(async |c| c.groups().plan(request.clone()).await).await;
+    let client = client(global)?;
+    let reply = validated(async || client.call(async |c| c.groups().plan(request.clone()).await).await).await;
     let reply = reply.map_err(|error| placed(error, &parts))?;
     if !out.is_all() || reply.planned.iter().any(|planned| planned.refused) {
         planned::print(&reply.planned, global)?;
@@ -198,7 +204,8 @@ async fn send(
 ) -> Result<u8, Failure> {
     let deadline = duration(&wait.timeout)?;
     let client = client(global)?;
-    let reply = client.call(async |c| c.groups().commit(request.clone()).await).await;
+    let reply =
+        validated(async || client.call(async |c| c.groups().commit(request.clone()).await).await).await;
     let reply = reply.map_err(|error| placed(error, parts))?;
     print_committed(&reply, global)?;
     if wait.wait {

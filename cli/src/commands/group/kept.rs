@@ -6,7 +6,8 @@ use api::{Client, PlanFile, proto as pb};
 use clap::Args;
 use manager::private_file::save;
 
-use crate::commands::{client, read_file, request_id};
+use super::validation::validated;
+use crate::commands::{client, read_file_within, request_id};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{Failure, REFUSED};
@@ -63,13 +64,18 @@ impl Out {
     }
 }
 
+/// The size limit of a plan file, which lists every action besides the specs.
+const MAX_PLAN_FILE: usize = 64 << 20;
+
 /// Commits it; the managers that were asked, and what they have stored.
 pub(super) async fn commit(plan: &Path, global: &Global) -> Result<(Client, pb::CommitReply), Failure> {
-    let (name, bytes) = read_file(plan)?;
+    let (name, bytes) = read_file_within(plan, MAX_PLAN_FILE)?;
     let PlanFile { cluster, lineage, allow_missing_plugins, plans, .. } = PlanFile::read(&name, &bytes)?;
     let request_id = request_id();
     let request = pb::CommitPlanRequest { request_id, cluster, lineage, plans, allow_missing_plugins };
     let client = client(global)?;
-    let reply = client.call(async |c| c.groups().commit_plan(request.clone()).await).await?;
+    let reply =
+        validated(async || client.call(async |c| c.groups().commit_plan(request.clone()).await).await)
+            .await?;
     Ok((client, reply))
 }

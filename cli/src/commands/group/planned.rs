@@ -54,6 +54,12 @@ fn text(planned: &pb::Planned, format: Format) -> String {
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         lines.push(escape::line(&format!("  strays that stay as they are: {}{more}", some.join(", "))));
     }
+    if !planned.not_validated.is_empty() {
+        lines.push(escape::line(&format!(
+            "  the plugins did not validate this spec: {}",
+            planned.not_validated
+        )));
+    }
     lines.join("\n")
 }
 
@@ -198,6 +204,7 @@ fn as_json(planned: &pb::Planned) -> Value {
         "strays": planned.strays,
         "moreStrays": planned.more_strays,
         "truncated": planned.truncated,
+        "notValidated": (!planned.not_validated.is_empty()).then_some(&planned.not_validated),
     })
 }
 

@@ -152,7 +152,7 @@ fn cannot(path: &Path, error: &std::io::Error) -> Failure {
 /// All playbooks, by their names.
 pub(super) fn load() -> Result<BTreeMap<String, Book>, Failure> {
     let file = file()?;
-    let bytes = match std::fs::read(&file) {
+    let bytes = match spi::read_limited(&file, draft::LARGEST_FILE) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
         Err(error) => return Err(cannot(&file, &error)),

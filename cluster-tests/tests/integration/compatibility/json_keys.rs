@@ -108,6 +108,7 @@ fn access(deployment: &Deployment, json: &mut Recorder) {
     deployment.write("token", created["token"].as_str().expect("a token"));
     json.record("token ls", "");
     json.record("login", &format!("{} --token-file token --name ann", json.cli.hosts));
+    json.record("token logins", "");
     json.record("context ls", "");
     json.record("context current", "");
 }
