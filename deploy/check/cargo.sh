@@ -32,8 +32,13 @@ build_tests() {
 # The nextest filter for the `#[ignore]`d tests of a suite: those in its crate, and the cluster tests with its name in theirs.
 ignored_tests_of() {
     local filter="package(infrakit-cluster-tests) & test(/::$1[_:]/)"
-    # nextest refuses a filter that matches no package.
-    if compgen -G "plugins/*/$1" >/dev/null; then filter="($filter) | package(/-$1\$/)"; fi
+    case $1 in
+        cloud-init) filter='test(/::cloud_init_/) & package(infrakit-kit)' ;;
+        terraform-aws) filter='test(/::moto::/) & package(infrakit-instance-terraform)' ;;
+        terraform) filter="($filter) | (package(infrakit-instance-terraform) - test(/::moto::/))" ;;
+        # nextest refuses a filter that matches no package.
+        *) if compgen -G "plugins/*/$1" >/dev/null; then filter="($filter) | package(/-$1\$/)"; fi ;;
+    esac
     echo "$filter"
 }
 

@@ -1,5 +1,6 @@
 # One image for managers, plugins and the command line. `./deploy/release image` builds the program and this image:
 # its context is a directory with the program and the authorities of the machine that builds it.
+# The base must have a glibc that is at least as new as that of the build machine.
 ARG BASE=debian:bookworm-slim
 FROM ${BASE}
 COPY infrakit /usr/bin/infrakit

@@ -90,6 +90,11 @@ spec:
           ports:
             - {name: managers, containerPort: 7701}
             - {name: monitor, containerPort: 7790}
+          # The port is closed while a manager waits for its token or joins. The liveness probe begins after that.
+          startupProbe:
+            httpGet: {path: /healthz, port: monitor}
+            periodSeconds: 5
+            failureThreshold: 720
           readinessProbe:
             httpGet: {path: /readyz, port: monitor}
             periodSeconds: 2

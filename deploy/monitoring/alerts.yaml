@@ -69,18 +69,20 @@ groups:
         annotations:
           summary: Group {{ $labels.group }} has fewer ready members than desired.
       - alert: InfraKitCondition
-        expr: infrakit_group_conditions > 0
+        expr: max by (group) (infrakit_group_conditions) > 0
+        # Longer than the usual replacement of an unhealthy member.
+        for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Unexpected condition in group {{ $labels.group }}.
-          description: The provider lists instances that this cluster did not create; see `infrakit group describe {{ $labels.group }}`.
+          summary: Group {{ $labels.group }} needs attention.
+          description: It is stalled or degraded, has unhealthy members, or has unexpected instances. `infrakit why {{ $labels.group }}` shows which.
       - alert: InfraKitBreakerOpen
         expr: max by (group) (infrakit_breaker_open) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Many members of group {{ $labels.group }} are ill, and none is replaced for it
-          description: Look at what they have in common; `infrakit why {{ $labels.group }}`.
+          summary: Healing of group {{ $labels.group }} has stopped, because many members are unhealthy.
+          description: Look for a common cause with `infrakit why {{ $labels.group }}`.
       - alert: InfraKitPluginDown
         expr: infrakit_plugin_up == 0
         for: 5m
