@@ -1,5 +1,5 @@
-//! The socket `group` in the plugin directory: by it the tools and scripts of Docker's InfraKit drive the cluster
-//! (plugin-protocol §9.3 to §9.5, §9.9). Whatever is asked is asked of this manager's own API, which passes it on to the leader.
+//! The socket `group` in the plugin directory: by it the tools and scripts of Docker's InfraKit drive the cluster.
+//! Whatever is asked is asked of this manager's own API, which passes it on to the leader.
 
 mod events;
 mod variables;

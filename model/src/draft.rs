@@ -1,7 +1,7 @@
 //! Spec files, parsed into specs: all problems are reported together, each with its place.
 //!
 //! Accepts JSON and YAML, which are distinguished automatically, and the three forms of a group of
-//! Docker's InfraKit (semantics §1.1): `v1` (`kind: group`), legacy (`ID`, `Properties`) and the list form.
+//! Docker's InfraKit: `v1` (`kind: group`), legacy (`ID`, `Properties`) and the list form.
 
 mod group;
 mod json;

@@ -1,4 +1,4 @@
-//! The configuration hash, compatible with Docker's InfraKit (plugin-protocol appendix B).
+//! The configuration hash, compatible with Docker's InfraKit.
 //!
 //! Existing instances have it as a tag: if it were different, every adopted fleet would be replaced.
 
@@ -120,7 +120,7 @@ mod tests {
         Part { plugin: plugin.into(), properties: Opaque::from_json(properties) }
     }
 
-    /// Every vector was seen as a tag on instances made by InfraKit (plugin-protocol appendix B).
+    /// Every vector was seen as a tag on instances made by InfraKit.
     #[test]
     fn the_hash_is_infrakits_bit_for_bit() {
         let x = part("vanilla", r#"{"Init":["x"]}"#);

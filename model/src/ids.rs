@@ -92,7 +92,7 @@ text! {
     InstanceId
 }
 text! {
-    /// A plugin reference `lookup[/type]` (plugin-protocol §2.3): the part before the first `/` is
+    /// A plugin reference `lookup[/type]`: the part before the first `/` is
     /// the file name of the socket, the rest names an object inside that process.
     PluginName
 }
@@ -212,7 +212,7 @@ pub enum ObjectKind {
     Group,
 }
 
-/// The name of a declared object: no two of one kind are alike (decision 5).
+/// The name of a declared object: no two of one kind are alike.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectKey {
     pub kind: ObjectKind,

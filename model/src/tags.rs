@@ -9,9 +9,9 @@ use crate::lineage::Lineages;
 /// Tags of one instance, in order.
 pub type Tags = BTreeMap<String, String>;
 
-/// The group an instance belongs to (semantics §2.2).
+/// The group an instance belongs to.
 pub const GROUP: &str = "infrakit.group";
-/// The fingerprint of its template (semantics §2.3).
+/// The fingerprint of its template.
 pub const CONFIG_HASH: &str = "infrakit.config.hash";
 /// The logical id of a pet.
 pub const LOGICAL_ID: &str = "infrakit.logical_id";
@@ -32,7 +32,7 @@ pub const EXCLUSIVE: &str = "infrakit.exclusive";
 /// The shared resources of a Terraform instance. A `@dedicated` one is exclusive.
 const ATTACH: &str = "infrakit.attach";
 
-/// The value of [`CONFIG_HASH`] on a manually created machine that is to be adopted (semantics §2.8).
+/// The value of [`CONFIG_HASH`] on a manually created machine that is to be adopted.
 pub const BOOTSTRAP: &str = "bootstrap";
 
 /// Tags in little memory: a leader keeps those of every instance.

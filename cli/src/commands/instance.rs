@@ -107,7 +107,7 @@ pub(crate) struct Members {
     members: Vec<String>,
 }
 
-/// The fields of an instance spec (plugin-protocol §8.1).
+/// The fields of an instance spec.
 pub(super) const SPEC: [&str; 5] = ["Properties", "Tags", "Init", "LogicalID", "Attachments"];
 
 pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failure> {

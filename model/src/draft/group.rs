@@ -1,4 +1,4 @@
-//! The three forms of a group, decoded from a tree (semantics §1.1, §1.2).
+//! The three forms of a group, decoded from a tree.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -280,7 +280,7 @@ impl<'a> Reader<'a> {
         if metadata.get("id").is_some() {
             return self.group_id(&metadata, &path, "id", |text| text);
         }
-        // `workers` and `group/workers` name the same group (semantics §1.1).
+        // `workers` and `group/workers` name the same group.
         self.group_id(&metadata, &path, "name", |text| text.rsplit_once('/').map_or(text, |(_, last)| last))
     }
 

@@ -84,7 +84,7 @@ impl Item {
     }
 }
 
-/// Whether an instance runs, as its plugin says (decision 45).
+/// Whether an instance runs, as its plugin says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InstanceState {
     pub status: RunStatus,

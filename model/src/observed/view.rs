@@ -70,7 +70,7 @@ pub struct Seen {
     /// It carries this cluster's owner tag.
     pub ours: bool,
     pub(crate) intent: Option<PackedIntent>,
-    /// It was created by hand to be adopted (semantics §2.8).
+    /// It was created by hand to be adopted.
     pub bootstrap: bool,
     /// This cluster created it in an earlier lineage, by a log entry that was lost in the recovery: it may be the
     /// instance in use for its slot, whatever is recorded.
@@ -89,7 +89,7 @@ impl From<IntentId> for PackedIntent {
 
 impl View {
     /// The part of a plugin's listing that concerns a group: what has its tag, and its members, which are there when they are
-    /// listed, whatever their tags say (decision 41). A missing tag never matches.
+    /// listed, whatever their tags say. A missing tag never matches.
     pub fn of(listing: &Listing, scope: Scope<'_>) -> Self {
         Self::default().next(listing, scope)
     }
@@ -266,7 +266,7 @@ impl Seen {
         !self.ours && self.tag(tags::OWNER).is_some()
     }
 
-    /// The logical id, by itself or by its tag (semantics §2.2): on what this cluster made, by its tag first.
+    /// The logical id, by itself or by its tag: on what this cluster made, by its tag first.
     pub fn logical_id(&self) -> Option<LogicalId> {
         let (listed, tagged) = (self.description.logical_id.clone(), self.tagged_id());
         let ours_first = self.ours && !is_left_out(Protection::OwnTagsFirst);

@@ -5,7 +5,7 @@ use super::window::Windows;
 use crate::limits::{HEALTH_EVERY, HEALTHY_WITHIN, PROGRESS_WITHIN};
 use crate::time::Millis;
 
-/// How healthy a replacement must be before it counts (semantics §3.3).
+/// How healthy a replacement must be before it counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum HealthGate {
     /// One healthy sample.

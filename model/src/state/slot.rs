@@ -47,7 +47,7 @@ pub struct Occupied {
     pub terminating: Option<IntentId>,
 }
 
-/// What the managers agree on about an instance's health (decisions 4 and 45).
+/// What the managers agree on about an instance's health.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// Its flavor has not called it healthy yet.

@@ -1,5 +1,5 @@
-//! The client of a plugin in another process. It accepts what the client of Docker's InfraKit accepts
-//! (plugin-protocol §4), classifies unknown outcomes, and speaks the generation of the protocol that the plugin does.
+//! The client of a plugin in another process. It accepts what the client of Docker's InfraKit accepts,
+//! classifies unknown outcomes, and speaks the generation of the protocol that the plugin does.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -155,7 +155,7 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
-    /// Its whole name: most interfaces want that, and not the subtype alone (plugin-protocol §7).
+    /// Its whole name: most interfaces want that, and not the subtype alone.
     pub(crate) fn reference(&self) -> String {
         self.client.reference(&self.subtype)
     }

@@ -1,4 +1,4 @@
-//! Plugin discovery: the plugins in a directory (plugin-protocol §2).
+//! Plugin discovery: the plugins in a directory.
 
 use std::io;
 use std::os::unix::fs::FileTypeExt;
@@ -31,7 +31,7 @@ pub struct Found {
 }
 
 impl Directory {
-    /// The default timeout of a call, as in Docker's InfraKit (plugin-protocol §3).
+    /// The default timeout of a call, as in Docker's InfraKit.
     pub const DEADLINE: Duration = Duration::from_secs(15);
 
     /// The plugins in this directory, whose calls have the default timeout.
@@ -136,7 +136,7 @@ impl Found {
     }
 }
 
-/// The endpoint in a `.listen` file (plugin-protocol §2.2). A trailing newline is accepted, unlike in
+/// The endpoint in a `.listen` file. A trailing newline is accepted, unlike in
 /// Docker's InfraKit.
 fn endpoint_of(address: &str) -> Option<Endpoint> {
     let address = address.trim_end_matches('\n');

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A generation of the protocol (plugin-protocol §12.1). A client finds out by itself which one a plugin speaks; instances
+/// A generation of the protocol. A client finds out by itself which one a plugin speaks; instances
 /// and flavors are the same to its caller in all of them.
 ///
 /// What a generation has no word for is never guessed. A call for it fails as one that has done nothing, and what a

@@ -1,5 +1,4 @@
-//! The interfaces of the protocol, a file each: contract, messages, server and client. And their names and versions
-//! (plugin-protocol §5.2).
+//! The interfaces of the protocol, a file each: contract, messages, server and client. And their names and versions.
 
 pub(crate) mod controller;
 pub(crate) mod event;

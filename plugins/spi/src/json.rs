@@ -1,4 +1,4 @@
-//! Reads JSON as Go's decoder does, between the text and serde (plugin-protocol §8).
+//! Reads JSON as Go's decoder does, between the text and serde.
 //!
 //! The keys of a struct match in any case, and the last of several holds. Null is the zero value of whatever
 //! is expected. Half of a surrogate pair is U+FFFD. More tolerant than Go: a number is accepted as a text, and

@@ -1,4 +1,4 @@
-//! The mux of Docker's InfraKit: one HTTP service in front of all plugins of a directory (plugin-protocol §10). What comes to
+//! The mux of Docker's InfraKit: one HTTP service in front of all plugins of a directory. What comes to
 //! `/NAME/…` goes to the plugin `NAME`.
 
 use std::error::Error as StdError;

@@ -48,8 +48,8 @@ impl Method {
 /// An object of a plugin process, behind one interface.
 #[async_trait]
 pub(crate) trait Object: Send + Sync {
-    /// The objects behind the interface, if they come and go and are named by the whole reference, such as `group/web`
-    /// (plugin-protocol §7). This must not wait for anybody: every client asks for them, again and again.
+    /// The objects behind the interface, if they come and go and are named by the whole reference, such as `group/web`.
+    /// This must not wait for anybody: every client asks for them, again and again.
     fn names(&self) -> Vec<String> {
         Vec::new()
     }

@@ -16,7 +16,7 @@ use crate::transport::Failure;
 /// How many problems of properties are taken from a plugin: nobody reads more.
 const MOST_PROBLEMS: usize = 100;
 
-/// A reply as a tolerant client reads it: only `error` and `result` count (plugin-protocol §4).
+/// A reply as a tolerant client reads it: only `error` and `result` count.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Reply<'a> {
@@ -50,7 +50,7 @@ impl From<Failure> for Fault {
 }
 
 impl Fault {
-    /// Whether the plugin says that it has no such method, as the servers of all generations do (plugin-protocol §4).
+    /// Whether the plugin says that it has no such method, as the servers of all generations do.
     pub(crate) fn is_unknown_method(&self) -> bool {
         matches!(self, Fault::Said { message, .. } if message.starts_with("rpc: can't find "))
     }

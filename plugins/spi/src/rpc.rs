@@ -1,4 +1,4 @@
-//! JSON-RPC 2.0 as plugins speak it (plugin-protocol §4, §8): requests and replies as the server sees them. [`crate::json`]
+//! JSON-RPC 2.0 as plugins speak it: requests and replies as the server sees them. [`crate::json`]
 //! reads them, and the data of others are kept as raw text.
 
 use model::Problem;

@@ -1,5 +1,5 @@
 //! The server of a plugin: instances, flavors and events on a socket, compatible with the clients of Docker's
-//! InfraKit (plugin-protocol §1.1, §3, §4).
+//! InfraKit.
 
 mod plugin;
 mod rpc;

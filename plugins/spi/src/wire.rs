@@ -1,4 +1,4 @@
-//! How a call is written and its reply is read, in each form that plugins ever had (plugin-protocol §12). To the rest of the
+//! How a call is written and its reply is read, in each form that plugins ever had. To the rest of the
 //! client every reply is one of JSON-RPC 2.0.
 
 mod answer;
@@ -24,7 +24,7 @@ pub(crate) enum Form {
     /// JSON-RPC 2.0 over HTTP.
     #[default]
     Current,
-    /// The same for plugins in C: a connection is for one call, and an unknown method is not answered (§12.4).
+    /// The same for plugins in C: a connection is for one call, and an unknown method is not answered.
     Once,
     /// JSON-RPC 1.0 over HTTP: the parameters are a list, and an error is a text.
     Listed,

@@ -1,5 +1,5 @@
 //! The protocol of members and intents, explored: every order of what managers, operators, providers and faults do,
-//! as far as a budget goes, around the real `State::apply` and the real membership policy (ha-raft §4.3).
+//! as far as a budget goes, around the real `State::apply` and the real membership policy.
 //!
 //! Three managers, two slots. What Raft promises is taken for granted here, one leader a term and one log. What is
 //! looked at is what stands on them: who may become a voter, what is admitted, who may act, what late calls do. The

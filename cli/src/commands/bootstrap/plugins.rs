@@ -57,7 +57,7 @@ impl Plugins {
                 }
                 false => other.address,
             };
-            // A link to a socket is no plugin (plugin-protocol §2.2).
+            // A link to a socket is no plugin.
             let entry = plugins.directory().join(format!("{}.listen", other.name));
             std::fs::write(&entry, address).map_err(|error| {
                 Failure::new(format!("{} cannot be written", entry.display())).cause(error.to_string())

@@ -1,6 +1,6 @@
 //! The kinds `manager` and `group` of Docker's InfraKit: here they are a cluster of one manager.
 //!
-//! Its environment is that of plugin-protocol, appendix C.
+//! It reads the same environment variables as Docker's InfraKit.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The properties of an instance (instance-plugins §2.3), read so that nothing in them is dropped.
+//! The properties of an instance, read so that nothing in them is dropped.
 
 use std::collections::BTreeMap;
 

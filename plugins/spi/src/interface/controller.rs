@@ -1,5 +1,5 @@
-//! `Controller/0.1.1`: the groups of a cluster by whole specs, as the tools of Docker's InfraKit ask for them
-//! (plugin-protocol §9.4). Its messages, and the server, whose contract is that of [`Groups`]; and a client for controllers of
+//! `Controller/0.1.1`: the groups of a cluster by whole specs, as the tools of Docker's InfraKit ask for them.
+//! Its messages, and the server, whose contract is that of [`Groups`]; and a client for controllers of
 //! any kind.
 
 use std::sync::Arc;

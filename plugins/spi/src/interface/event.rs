@@ -1,4 +1,4 @@
-//! `Event/0.1.1`: events of a plugin, and subscriptions to their topics (plugin-protocol §9.7). The contract, its
+//! `Event/0.1.1`: events of a plugin, and subscriptions to their topics. The contract, its
 //! messages, and both ends of the wire.
 
 use std::fmt;
@@ -190,7 +190,7 @@ struct Nodes {
     nodes: Option<Vec<String>>,
 }
 
-/// An event in a stream (plugin-protocol §9.7).
+/// An event in a stream.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default)]
 struct StreamEvent {

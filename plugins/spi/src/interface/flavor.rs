@@ -1,4 +1,4 @@
-//! `Flavor/0.1.1`: prepares, checks and drains instances (plugin-protocol §9.2). The contract, its messages, and both
+//! `Flavor/0.1.1`: prepares, checks and drains instances. The contract, its messages, and both
 //! ends of the wire.
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `Group/0.1.1`: groups of instances, as the tools of Docker's InfraKit ask for them (plugin-protocol §9.3). The contract,
+//! `Group/0.1.1`: groups of instances, as the tools of Docker's InfraKit ask for them. The contract,
 //! its messages, and both ends of the wire.
 
 use std::sync::Arc;
@@ -109,7 +109,7 @@ pub(super) fn names(groups: &dyn Groups) -> Vec<String> {
     std::iter::once(ALL.to_owned()).chain(groups.ids().iter().map(ToString::to_string)).collect()
 }
 
-/// Which of these objects the whole reference of a request means (plugin-protocol §7): the first of its parts that is one.
+/// Which of these objects the whole reference of a request means: the first of its parts that is one.
 /// The plugin alone means all groups.
 pub(super) fn meant<'a>(names: &'a [String], reference: &str) -> Result<&'a str, Fault> {
     match metadata::meant(names, reference) {
@@ -185,7 +185,7 @@ impl Client {
     }
 }
 
-/// Whether the plugin lacks a method, which had another name in October 2016 (plugin-protocol §12).
+/// Whether the plugin lacks a method, which had another name in October 2016.
 fn is_older(error: &Error) -> bool {
     error.message.starts_with("rpc: can't find method")
 }

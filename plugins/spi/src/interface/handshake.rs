@@ -1,4 +1,4 @@
-//! `Handshake.Hello`: which interfaces a plugin serves, and with which objects (plugin-protocol §5).
+//! `Handshake.Hello`: which interfaces a plugin serves, and with which objects.
 
 mod older;
 

@@ -1,4 +1,4 @@
-//! `Instance/0.6.1`: creates, lists and destroys instances (plugin-protocol §9.1). The contract, its messages, and both
+//! `Instance/0.6.1`: creates, lists and destroys instances. The contract, its messages, and both
 //! ends of the wire.
 
 mod described;
@@ -300,7 +300,7 @@ impl Instances for Remote {
             .client
             .call("Instance.Provision", &params, call)
             .await
-            // Many plugins create before they fail (decision 13).
+            // Many plugins create before they fail.
             .map_err(|fault| fault.into_error(Class::Unsure))?;
         bounds::id(reply.id.unwrap_or_default()).map_err(|why| Error::unsure(format!("the reply: {why}")))
     }
@@ -504,7 +504,7 @@ where
     T::deserialize(deserializer).map(Some)
 }
 
-/// In Go, an explicit null leaves a plain value unchanged (plugin-protocol §8.1).
+/// In Go, an explicit null leaves a plain value unchanged.
 fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: serde::Deserializer<'de>,

@@ -1,4 +1,4 @@
-//! `L4/0.6.1`: load balancers, which pass what arrives at their ports on to instances (plugin-protocol §9.8). The contract, its
+//! `L4/0.6.1`: load balancers, which pass what arrives at their ports on to instances. The contract, its
 //! messages, and both ends of the wire.
 
 use std::sync::Arc;

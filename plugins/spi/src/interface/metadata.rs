@@ -1,4 +1,4 @@
-//! `Metadata/0.1.1`: values by their paths (plugin-protocol §9.5). The contract, its messages, and both ends
+//! `Metadata/0.1.1`: values by their paths. The contract, its messages, and both ends
 //! of the wire.
 
 use std::sync::Arc;
@@ -47,7 +47,7 @@ impl Object for Served {
     }
 }
 
-/// Which of these trees the whole reference of a request means (plugin-protocol §7).
+/// Which of these trees the whole reference of a request means.
 pub(super) fn meant<'a>(names: &'a [String], name: &str) -> Result<&'a str, Fault> {
     let (lookup, sub) = name.split_once('/').unwrap_or((name, ""));
     let key = sub.split('/').next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `Resource/0.1.1`: plugins of 2017 that make whole sets of things from one spec (plugin-protocol §9.10). The client and its
+//! `Resource/0.1.1`: plugins of 2017 that make whole sets of things from one spec. The client and its
 //! messages: nothing here serves it.
 
 use model::Opaque;

@@ -1,5 +1,5 @@
 //! `Schema/0.1.0`, an extension of this project: the version of a plugin, and the JSON Schema of its properties. The contract,
-//! its messages, and both ends of the wire; and where plugins of Docker's InfraKit tell something like it (plugin-protocol §6).
+//! its messages, and both ends of the wire; and where plugins of Docker's InfraKit tell something like it.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `Stack/0.1.1`, whose methods begin with `Manager.`: who leads, and all specs at once (plugin-protocol §9.9). The contract,
+//! `Stack/0.1.1`, whose methods begin with `Manager.`: who leads, and all specs at once. The contract,
 //! its messages, and both ends of the wire. Docker's InfraKit answers three of the six with "not implemented"; these work.
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `Updatable/0.1.1`: trees of values that can be changed, by compare-and-set (plugin-protocol §9.6). The contract, its
+//! `Updatable/0.1.1`: trees of values that can be changed, by compare-and-set. The contract, its
 //! messages, and both ends of the wire.
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `metadata` in templates: the values of the plugins of this machine, by `PLUGIN/PATH` (plugin-protocol §9.5).
+//! `metadata` in templates: the values of the plugins of this machine, by `PLUGIN/PATH`.
 
 use template::{Value, Wish};
 use tokio::time::{Instant, sleep};

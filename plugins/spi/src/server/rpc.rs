@@ -1,4 +1,4 @@
-//! Answers requests, with the deviations of the servers of Docker's InfraKit from JSON-RPC 2.0 (plugin-protocol §4).
+//! Answers requests, with the deviations of the servers of Docker's InfraKit from JSON-RPC 2.0.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The calls of October 2016: a path for each method, and bare values as bodies (plugin-protocol §12.2).
+//! The calls of October 2016: a path for each method, and bare values as bodies.
 //!
 //! Flavors had two shapes within that month, which nothing tells apart. So a request has the members of both, and a plugin
 //! passes over those that it does not know.

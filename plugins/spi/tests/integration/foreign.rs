@@ -1,4 +1,4 @@
-//! Replies of foreign plugins, as Go's client reads them (plugin-protocol §8) and within bounds.
+//! Replies of foreign plugins, as Go's client reads them and within bounds.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};

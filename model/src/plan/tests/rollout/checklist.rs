@@ -1,4 +1,4 @@
-//! What rollouts of Docker's InfraKit are known to do (semantics §8.1), where no other story tells it.
+//! What rollouts of Docker's InfraKit are known to do, where no other story tells it.
 
 use super::*;
 use crate::command::{Manager, Program};

@@ -1,4 +1,4 @@
-//! The handshakes of before `Handshake.Hello`, and what is asked where there was none (plugin-protocol §12). Both ends of the
+//! The handshakes of before `Handshake.Hello`, and what is asked where there was none. Both ends of the
 //! wire.
 
 use std::collections::BTreeMap;

@@ -133,7 +133,7 @@ pub(crate) fn tested(file: &'static str, exceptions: &[Exception]) -> Vec<Exchan
 }
 
 /// Whether `value` has all that `wanted` has: null, absent and the zero value are the same, keys count in any case, and other
-/// keys are passed over (plugin-protocol §8.1).
+/// keys are passed over.
 pub(crate) fn has(value: &Value, wanted: &Value) -> bool {
     match (value, wanted) {
         (Value::Object(value), Value::Object(wanted)) => wanted.iter().all(|(key, wanted)| {

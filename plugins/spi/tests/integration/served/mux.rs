@@ -1,4 +1,4 @@
-//! A mux in front of a plugin directory (plugin-protocol §10).
+//! A mux in front of a plugin directory.
 
 use std::sync::Arc;
 use std::time::Duration;
