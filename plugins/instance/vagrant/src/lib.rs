@@ -193,6 +193,10 @@ impl Machines {
 
     /// The Vagrantfile of a machine.
     async fn file(&self, spec: &InstanceSpec) -> Result<String, Error> {
+        // Another template may hand the boot data to cloud-init.
+        if self.template == VAGRANTFILE {
+            kit::boot::require_script(&spec.init).map_err(|why| Error::invalid(format!("vagrant: {why}")))?;
+        }
         let properties = read(&spec.properties, &self.template)?;
         let address = spec.logical_id.as_ref().and_then(|it| it.as_str().parse::<IpAddr>().ok());
         let network =
@@ -279,8 +283,6 @@ impl Instances for Machines {
         let machine = match self.find(&id)? {
             Some(machine) => machine,
             None => {
-                kit::boot::require_script(&spec.init)
-                    .map_err(|why| Error::invalid(format!("vagrant: {why}")))?;
                 self.forget(&id);
                 Machine::write(&id, &self.home, spec, &self.file(spec).await?)?
             }

@@ -216,3 +216,14 @@ async fn a_machine_whose_destruction_outlasts_the_call_is_neither_listed_nor_giv
     machines.provision(&spec("t-1", ""), &call).await.expect("another is made");
     assert_eq!(bed.world(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_built_in_template_refuses_a_cloud_config() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let spec = r##"{"Properties": {"Box": "debian"}, "Init": "#cloud-config"}"##;
+    let spec = spi::instance_spec_from_json(spec).expect("a spec");
+    for (template, is_accepted) in [(VAGRANTFILE, false), ("# another template", true)] {
+        let machines = Machines::open(dir.path().into(), "vagrant".into(), None, template.into());
+        assert_eq!(machines.expect("a directory").file(&spec).await.is_ok(), is_accepted);
+    }
+}
