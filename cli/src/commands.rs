@@ -78,7 +78,8 @@ pub(crate) async fn interruptible(command: impl Future<Output = Result<u8, Failu
 /// somebody could interrupt.
 pub(crate) fn interrupted() -> Result<impl Future<Output = ()>, Failure> {
     let heard = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::interrupt());
-    let mut heard = heard.map_err(|error| Failure::new("Ctrl-C cannot be heard").cause(error.to_string()))?;
+    let mut heard =
+        heard.map_err(|error| Failure::new("cannot install the Ctrl-C handler").cause(error.to_string()))?;
     Ok(async move {
         heard.recv().await;
     })
@@ -92,9 +93,9 @@ pub(crate) async fn watching<T>(
     tokio::select! {
         // It listens before anything is shown that somebody could interrupt.
         biased;
-        _ = tokio::signal::ctrl_c() => Err(Failure::new(format!("no longer waiting for group `{group}`"))
-            .cause("interrupted; the managers go on with it")
-            .remedy(format!("follow it with `infrakit group describe {group} --watch`"))
+        _ = tokio::signal::ctrl_c() => Err(Failure::new(format!("stopped waiting for group `{group}`"))
+            .cause("interrupted; the operation continues in the cluster")
+            .remedy(format!("follow its progress with `infrakit group describe {group} --watch`"))
             .exit(report::INTERRUPTED)),
         result = waiting => result,
     }
@@ -129,8 +130,10 @@ pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
     let context = match named {
         Some(host) if host.contains([':', ',', '/']) => None,
         Some(host) => Some(contexts::load(host)?.ok_or_else(|| {
-            Failure::usage(format!("`{host}` is neither an address nor a saved context"))
-                .remedy("give addresses as HOST:PORT[,HOST:PORT...] with --host or INFRAKIT_HOST")
+            Failure::usage(format!("`{host}` is neither an address nor a saved context")).remedy(
+                "set --host or INFRAKIT_HOST to HOST:PORT[,HOST:PORT...], or to a name from `infrakit \
+                     context ls`",
+            )
         })?),
         None => contexts::load(contexts::DEFAULT)?,
     };
@@ -172,15 +175,16 @@ pub(crate) fn plugins_dir(global: &Global) -> Result<PathBuf, Failure> {
     if let Some(path) = global.plugins_dir.clone().filter(|path| !path.as_os_str().is_empty()) {
         return Ok(path);
     }
-    Directory::by_environment(|name| std::env::var(name).ok(), std::env::home_dir())
-        .ok_or_else(|| Failure::usage("no plugin directory is set").remedy("give --plugins-dir"))
+    Directory::by_environment(|name| std::env::var(name).ok(), std::env::home_dir()).ok_or_else(|| {
+        Failure::usage("no plugin directory is set").remedy("pass --plugins-dir or set INFRAKIT_PLUGINS_DIR")
+    })
 }
 
 /// What `--set KEY=VALUE` says.
 pub(crate) fn plugin_options(written: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let pair = |option: &String| match option.split_once('=') {
         Some((key, value)) => Ok((key.to_owned(), value.to_owned())),
-        None => Err(Failure::usage(format!("--set {option}: write KEY=VALUE"))),
+        None => Err(Failure::usage(format!("--set {option}: expected KEY=VALUE"))),
     };
     written.iter().map(pair).collect()
 }
@@ -191,8 +195,8 @@ pub(crate) async fn serve_built_in(
     directory: &Path,
     options: BTreeMap<String, String>,
 ) -> Result<spi::Running, Failure> {
-    let cannot = |why: String| Failure::new(format!("plugin `{name}` cannot start")).cause(why);
-    let kind = builtin::kind(name).ok_or_else(|| cannot("it is not built in".to_owned()))?;
+    let cannot = |why: String| Failure::new(format!("cannot start plugin `{name}`")).cause(why);
+    let kind = builtin::kind(name).ok_or_else(|| cannot("it is not a built-in plugin".to_owned()))?;
     // What the environment says of plugins is meant for others.
     let made = kind.plugin(name, directory, options, |_| None).await;
     let plugin = made.map_err(|error| cannot(error.to_string()))?;
@@ -205,8 +209,8 @@ pub(crate) fn plugin(global: &Global, name: &str) -> Result<(PluginName, spi::Cl
     let directory = Directory::new(plugins_dir(global)?);
     let found = directory.find(&name).map_err(|error| {
         Failure::from(error)
-            .cause(format!("there is no entry of that name in {}", directory.path().display()))
-            .remedy("`infrakit plugin ls` lists the plugins")
+            .cause(format!("no plugin with that name was found in {}", directory.path().display()))
+            .remedy("run `infrakit plugin ls` to list the plugins")
     })?;
     Ok((name, found.client()))
 }
@@ -222,9 +226,9 @@ pub(crate) async fn plugin_of_kind(
     if hello.serves(interface, name.subtype()) {
         return Ok((name, client));
     }
-    Err(Failure::usage(format!("`{name}` does not serve {interface}"))
+    Err(Failure::usage(format!("plugin `{name}` does not implement {interface}"))
         .cause(hello.lacks(interface, name.subtype()))
-        .remedy("`infrakit plugin ls` lists the interfaces of each plugin"))
+        .remedy("run `infrakit plugin ls` to list each plugin's interfaces"))
 }
 
 /// The name and content of a file, or of the standard input for `-`.
@@ -237,17 +241,17 @@ pub(crate) fn read_file_within(path: &Path, limit: usize) -> Result<(String, Vec
     let (name, bytes) = if path.as_os_str() == "-" {
         let mut bytes = Vec::new();
         let read = std::io::stdin().lock().take(limit as u64 + 1).read_to_end(&mut bytes);
-        read.map_err(|error| Failure::new("the standard input cannot be read").cause(error.to_string()))?;
+        read.map_err(|error| Failure::new("cannot read standard input").cause(error.to_string()))?;
         ("<stdin>".to_owned(), bytes)
     } else {
         let name = path.display().to_string();
         let bytes = spi::read_limited(path, limit).map_err(|error| {
-            Failure::new(format!("{name} cannot be read")).cause(error.to_string()).exit(report::INVALID_FILE)
+            Failure::new(format!("cannot read {name}")).cause(error.to_string()).exit(report::INVALID_FILE)
         })?;
         (name, bytes)
     };
     if bytes.len() > limit {
-        let what = format!("the file has too many bytes; at most {limit} are accepted");
+        let what = format!("the file is too large; the limit is {limit} bytes");
         let problem = model::Problem {
             place: None,
             path: String::new(),
@@ -283,7 +287,7 @@ pub(crate) async fn confirm(yes: bool, effect: &str, name: &str) -> Result<(), F
     let refuse = |what: &str| Failure::new(what).exit(report::REFUSED);
     if !std::io::stdin().is_terminal() {
         return Err(refuse(&format!("{effect}: confirmation required"))
-            .remedy("give --yes, or run it on a terminal; nothing was changed"));
+            .remedy("pass --yes, or run the command in a terminal; nothing was changed"));
     }
     let interrupted = interrupted()?;
     eprint!("{effect}.\nType `{name}` to continue: ");

@@ -26,8 +26,9 @@ pub(crate) struct Context {
 
 impl Context {
     pub(crate) fn credentials(&self) -> Result<Credentials, Failure> {
-        Credentials::from_pem(&self.credentials)
-            .map_err(|error| Failure::new("the saved certificate cannot be read").cause(error.to_string()))
+        Credentials::from_pem(&self.credentials).map_err(|error| {
+            Failure::new("cannot read the context's saved certificate").cause(error.to_string())
+        })
     }
 }
 
@@ -35,8 +36,9 @@ impl Context {
 pub(crate) fn config_dir() -> Result<PathBuf, Failure> {
     let named = std::env::var_os("XDG_CONFIG_HOME").filter(|it| !it.is_empty()).map(PathBuf::from);
     let config = named.or_else(|| Some(std::env::home_dir()?.join(".config")));
-    let config = config
-        .ok_or_else(|| Failure::new("this user has no home directory").remedy("set XDG_CONFIG_HOME"))?;
+    let config = config.ok_or_else(|| {
+        Failure::new("cannot find the current user's home directory").remedy("set XDG_CONFIG_HOME")
+    })?;
     Ok(config.join("infrakit"))
 }
 
@@ -48,13 +50,13 @@ fn path(name: &str) -> Result<PathBuf, Failure> {
     let fits = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     if name.is_empty() || !name.chars().all(fits) {
         return Err(Failure::usage(format!("`{name}` is not a valid context name"))
-            .remedy("use letters, digits, - and _"));
+            .remedy("use only letters, digits, `-` and `_`"));
     }
     Ok(dir()?.join(format!("{name}.json")))
 }
 
 fn failed(path: &Path, why: &dyn std::fmt::Display) -> Failure {
-    Failure::new(format!("{} cannot be used", path.display())).cause(why.to_string())
+    Failure::new(format!("cannot access {}", path.display())).cause(why.to_string())
 }
 
 /// The context of this name, if there is one.

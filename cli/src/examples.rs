@@ -57,7 +57,7 @@ const EXAMPLES: &[&str] = &[
     "instance protect web/0",
     "instance unprotect web/0",
     "instance ignore web/3",
-    "instance heed web/3",
+    "instance unignore web/3",
     "instance preserve web/3",
     "instance drain web/3",
     "instance activate web/3",

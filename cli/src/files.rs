@@ -16,7 +16,7 @@ use crate::report::{self, Failure};
 /// The variables of a template.
 #[derive(Args, Default)]
 pub(crate) struct Variables {
-    /// A variable of the template, for `{{ var "NAME" }}`; may be given several times
+    /// Set a template variable, read with `{{ var "NAME" }}` (repeatable)
     #[arg(long = "var", value_name = "NAME=VALUE")]
     vars: Vec<String>,
 }
@@ -27,8 +27,8 @@ impl Variables {
         let mut scope = Scope::default().pass(pass);
         for given in &self.vars {
             let (key, value) = given.split_once('=').ok_or_else(|| {
-                Failure::usage(format!("--var {given}: not of the form NAME=VALUE"))
-                    .remedy("write --var size=3")
+                Failure::usage(format!("--var {given}: expected NAME=VALUE"))
+                    .remedy("for example, use --var size=3")
             })?;
             scope = scope.variable(key, template::Value::from_argument(value));
         }
@@ -41,13 +41,16 @@ impl Variables {
 /// How files are read.
 #[derive(Args, Default)]
 pub(crate) struct Reading {
-    /// Render the files as templates first; `--var` does, too. An unknown variable is an error
+    /// Render the files as templates first (implied by --var); undefined variables are errors
     #[arg(long)]
     template: bool,
     #[command(flatten)]
     variables: Variables,
-    /// Read YAML files by version 1.1, as Docker's InfraKit did, or 1.2. Without it, properties are read by 1.1
-    /// with a warning where the versions differ, and other fields in which they differ are refused
+    /// YAML version to parse the files with
+    ///
+    /// The versions read values such as `yes` and `010` differently; Docker's InfraKit used 1.1. Without this
+    /// flag, such a value is read as YAML 1.1 with a warning inside plugin properties, and is rejected in any
+    /// other field.
     #[arg(long, value_name = "VERSION", value_parser = ["1.1", "1.2"])]
     yaml: Option<String>,
 }
@@ -117,7 +120,7 @@ pub(crate) async fn read(path: &Path) -> Result<(String, Vec<u8>), Failure> {
     }
     let Some(url) = path.to_str().filter(|text| http::is_url(text)) else { return read_file(path) };
     let failed =
-        |why: String| Failure::new(format!("{url} cannot be read")).cause(why).exit(report::INVALID_FILE);
+        |why: String| Failure::new(format!("cannot read {url}")).cause(why).exit(report::INVALID_FILE);
     let response = http::get(url, Trust::System, LARGEST_FILE, FETCH).await.map_err(failed)?;
     match response.status {
         200 => Ok((url.to_owned(), response.body)),
@@ -131,7 +134,7 @@ pub(crate) fn expanded(path: &Path) -> Result<Vec<PathBuf>, Failure> {
         return Ok(vec![path.to_owned()]);
     }
     let cannot = |why: String| {
-        Failure::new(format!("{} cannot be read", path.display())).cause(why).exit(report::INVALID_FILE)
+        Failure::new(format!("cannot read {}", path.display())).cause(why).exit(report::INVALID_FILE)
     };
     let entries = std::fs::read_dir(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     // Editors leave hidden files beside what they edit.
@@ -144,7 +147,7 @@ pub(crate) fn expanded(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     let mut found: Vec<PathBuf> = entries.into_iter().map(|entry| entry.path()).filter(is_spec).collect();
     found.sort();
     if found.is_empty() {
-        return Err(cannot("the directory has no file that ends with .yaml, .yml or .json".to_owned()));
+        return Err(cannot("the directory contains no .yaml, .yml or .json files".to_owned()));
     }
     Ok(found)
 }

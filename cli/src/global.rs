@@ -10,21 +10,23 @@ pub(crate) const API_VERSION: &str = "infrakit/v1";
 #[derive(Args, Clone)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// Managers: HOST:PORT[,HOST:PORT...], the path of a manager's socket, or the name of a saved context
-    /// [default: the context `default`, else 127.0.0.1 on ports 7701 to 7703]
+    /// Managers to connect to: HOST:PORT[,HOST:PORT...], a socket path, or a context name
+    ///
+    /// Defaults to the context named `default` if it exists, otherwise to 127.0.0.1 on ports 7701 to 7703.
     #[arg(short = 'H', long, global = true, env = "INFRAKIT_HOST", hide_env_values = true)]
     pub(crate) host: Option<String>,
     /// Output format
-    #[arg(short, long, global = true, value_enum, default_value_t = Format::Table)]
+    #[arg(short, long, global = true, value_enum, default_value_t = Format::Table, value_name = "FORMAT")]
     pub(crate) output: Format,
-    /// Directory of the plugin sockets [default: $INFRAKIT_HOME/plugins, else ~/.infrakit/plugins]
-    #[arg(long, global = true, env = "INFRAKIT_PLUGINS_DIR", hide_env_values = true)]
+    /// Directory containing the plugin sockets [default: $INFRAKIT_HOME/plugins or ~/.infrakit/plugins]
+    #[arg(long, global = true, env = "INFRAKIT_PLUGINS_DIR", hide_env_values = true, value_name = "DIR")]
     pub(crate) plugins_dir: Option<PathBuf>,
-    /// Log level of the daemons: off, error, warn, info, debug or trace; or TARGET=LEVEL,...
-    #[arg(long, alias = "log", global = true, env = "INFRAKIT_LOG", hide_env_values = true, default_value = "info", hide_default_value = true, value_parser = log_level)]
+    /// Log level for managers and plugins: off, error, warn, info, debug, trace, or TARGET=LEVEL,...
+    /// [default: info]
+    #[arg(long, alias = "log", global = true, env = "INFRAKIT_LOG", hide_env_values = true, default_value = "info", hide_default_value = true, value_parser = log_level, value_name = "LEVEL")]
     pub(crate) log_level: String,
-    /// Log format of the daemons
-    #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, hide_default_value = true)]
+    /// Log format for managers and plugins [default: text]
+    #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, hide_default_value = true, value_name = "FORMAT")]
     pub(crate) log_format: LogFormat,
 }
 
@@ -37,7 +39,7 @@ fn log_level(text: &str) -> Result<String, String> {
         | "5") => Ok(level.to_owned()),
         _ if part.contains('=') => Ok(part.trim().to_owned()),
         _ => Err(format!(
-            "`{part}` is no level: write off, error, warn, info, debug or trace, or TARGET=LEVEL,..."
+            "`{part}` is not a log level; use off, error, warn, info, debug, trace, or TARGET=LEVEL,..."
         )),
     };
     text.split(',').map(part).collect::<Result<Vec<_>, _>>().map(|parts| parts.join(","))
@@ -45,13 +47,15 @@ fn log_level(text: &str) -> Result<String, String> {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// Columns, for a terminal of 80
+    /// A table that fits an 80-column terminal
     Table,
-    /// Columns, with all there are
+    /// A table with all columns
     Wide,
-    /// Only the names
+    /// Names only
     Name,
+    /// Versioned JSON, for scripts
     Json,
+    /// The same objects as `json`, in YAML
     Yaml,
 }
 

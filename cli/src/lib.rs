@@ -76,7 +76,7 @@ pub fn main() -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            let failure = Failure::new("the program cannot start").cause(error.to_string());
+            let failure = Failure::new("cannot start the async runtime").cause(error.to_string());
             return report::print(&failure, format);
         }
     };
@@ -94,7 +94,7 @@ pub(crate) fn command() -> Command {
     examples::add(complete::add(Cli::command()))
 }
 
-/// Declare groups of instances; the managers create, heal and update them.
+/// Declare groups of instances, and let a cluster of managers create, heal and update them
 #[derive(Parser)]
 #[command(name = "infrakit", version, propagate_version = true, max_term_width = 100)]
 pub(crate) struct Cli {
@@ -106,82 +106,96 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Run a throwaway cluster of one manager in this process, to try things out
+    /// Run a temporary single-manager cluster for experiments
     ///
-    /// With the simulator and the vanilla flavor, in a temporary directory that is removed at the end.
+    /// Runs one manager, the `simulator` instance plugin and the `vanilla` flavor plugin in this process. All
+    /// data is stored in a temporary directory, which is deleted on exit.
     Dev(dev::DevArgs),
-    /// Make this machine the first manager of a cluster, which makes all others
+    /// Start a self-managing cluster with this machine as its first manager
     ///
-    /// Runs the boot script that the members of the group of managers have, adopts this machine as one of them, declares the
-    /// groups, and waits until every member is ready. It may be run again: what is done stays as it is.
+    /// Runs the boot script of the manager group on this machine, adopts the machine into that group, commits
+    /// all groups, and waits until every member is ready. The command is safe to repeat: it skips completed
+    /// steps.
     Bootstrap(Box<bootstrap::BootstrapArgs>),
-    /// Run one manager and the plugins that some groups need in this process, and commit the groups
+    /// Run a single manager with the plugins that the given groups need, and commit the groups
     ///
-    /// As `infrakit plugin start manager`, it keeps its state in $INFRAKIT_HOME/manager, and goes on from there at its next start.
-    /// Groups of earlier starts whose files are not given again wait for their plugins.
+    /// Everything runs in this process, in the foreground. The manager stores its state in
+    /// $INFRAKIT_HOME/manager and reuses it at the next start, like `infrakit plugin start manager`. Only the
+    /// plugins that the given files name are started, so groups from earlier runs may have to wait for their
+    /// plugins.
     Up(up::UpArgs),
-    /// Run a manager
+    /// Run a manager, or lock and unlock its data directory
     #[command(subcommand)]
     Manager(manager::ManagerVerb),
-    /// Run, list and test plugins
+    /// Start, stop, list and test plugins
     #[command(subcommand)]
     Plugin(plugin::PluginVerb),
-    /// Show what plugins and files with groups may have
+    /// Print the JSON Schema of a plugin's properties or of a spec file
     #[command(subcommand)]
     Schema(schema::SchemaVerb),
-    /// Declare and inspect groups
+    /// Create, inspect, scale and destroy groups
     #[command(subcommand, visible_alias = "groups")]
     Group(group::GroupVerb),
-    /// See to single members of groups, or call an instance plugin directly
+    /// Manage individual group members
+    ///
+    /// `ls`, `describe`, `provision` and `validate` call an instance plugin directly, and so does `destroy`
+    /// without --keep-size or --shrink. The other subcommands go through the managers.
     #[command(subcommand)]
     Instance(instance::InstanceVerb),
     /// Call a flavor plugin directly, without the managers
     #[command(subcommand)]
     Flavor(flavor::FlavorVerb),
-    /// Drive any object of a plugin, as the command line of Docker's InfraKit did
+    /// Call a plugin with the command syntax of Docker's InfraKit
     ///
-    /// An object has the verbs of the interfaces that it serves: without arguments, all objects are listed with theirs, and
-    /// `infrakit local OBJECT --help` explains those of one. Nothing asks for confirmation here.
+    /// Each plugin serves one or more objects, such as `simulator/compute`. The commands available for an
+    /// object depend on the interfaces that it implements. Run `infrakit local` to list the objects, and
+    /// `infrakit local OBJECT --help` to list an object's commands. These commands never ask for
+    /// confirmation.
     Local(object::LocalArgs),
-    /// List and change the managers of the cluster
+    /// List, promote, demote and remove the cluster's managers
     #[command(subcommand)]
     Node(node::NodeVerb),
-    /// Show the cluster: leader, members, groups
+    /// Show the cluster's leader, managers and groups
     Status,
-    /// Raft commands under the names that Consul and Nomad use
+    /// Manage Raft peers with the command names of Consul and Nomad
     #[command(subcommand)]
     Operator(operator::OperatorVerb),
-    /// Show the events of the cluster and who caused them
+    /// Show the cluster's event log
     #[command(visible_alias = "history")]
     Events(events::EventsArgs),
-    /// Watch a group: its numbers over time, its members, what it waits for; keys steer its rollout
+    /// Show a live dashboard for one group
     ///
-    /// On a terminal, `?` lists the keys. Elsewhere it prints a line at every change, or one object with -o json.
+    /// Shows member counts over time, each member's state, and what the group is waiting for. In a terminal
+    /// you can control the rollout from the keyboard; press `?` to list the keys. When the output is not a
+    /// terminal, prints one line per change, or one object per change with `-o json`.
     Watch(watch::WatchArgs),
-    /// Watch all groups, those in trouble first
+    /// Show a live dashboard for all groups, with problems first
     ///
-    /// On a terminal, enter opens the marked group. Elsewhere it prints a line at every change of a group, or all groups
-    /// as one object with -o json.
+    /// In a terminal, press Enter to open the selected group. When the output is not a terminal, prints one
+    /// line whenever a group changes, or one object containing all groups with `-o json`.
     Top,
-    /// Explain a group, a slot or an instance: from the commit to what it waits for
+    /// Explain the current state of a group, slot or instance
     ///
-    /// In the order of time: the revision and what it changed, the rollout, the events that concern the slot, what it
-    /// waits for now, who has to act, and the next command if there is one.
+    /// Prints a timeline: the latest revision and what it changed, the rollout, related events, and what the
+    /// group is waiting for. Also shows whether you need to act, and which command to run next.
     Why(why::WhyArgs),
-    /// Diagnose problems and suggest remedies; exits with 1 if there is an error
+    /// Check the managers, groups and plugins for problems and suggest fixes
+    ///
+    /// Exits with code 1 if any check fails. Warnings do not affect the exit code.
     Doctor,
-    /// Manage tokens for managers and users
+    /// Manage the tokens that let managers join and users log in
     #[command(subcommand, visible_alias = "tokens")]
     Token(token::TokenVerb),
     /// Log in to a remote cluster with a token
     ///
-    /// The issued certificate is saved with the addresses as a context that --host can name. It is valid for
-    /// 90 days or the token's --login-expires, or until the token is revoked.
+    /// Exchanges the token for a client certificate, and saves the certificate and the managers' addresses as
+    /// a context. Select a context with --host. The certificate is valid for 90 days, or for the token's
+    /// --login-expires period, unless the token is revoked earlier.
     Login(login::Login),
-    /// Manage saved logins
+    /// Manage saved cluster logins (contexts)
     #[command(subcommand, alias = "remote")]
     Context(context::ContextVerb),
-    /// Show or rotate the certificate authority of the cluster
+    /// Show or rotate the cluster's certificate authority
     #[command(subcommand)]
     Ca(ca::CaVerb),
     /// Manage the secrets that specs reference as `secret://NAME`
@@ -189,61 +203,64 @@ pub(crate) enum Verb {
     /// Values are stored encrypted, passed to the plugin whose properties reference them, and never printed.
     #[command(subcommand, visible_alias = "secrets")]
     Secret(secret::SecretVerb),
-    /// Manage the Terraform states that the managers keep, for Terraform's `http` backend
+    /// Manage Terraform states stored in the cluster through Terraform's `http` backend
     #[command(subcommand)]
     Tfstate(tfstate::TfstateVerb),
-    /// Write the whole state of the cluster to an encrypted file
+    /// Back up the cluster state to an encrypted file
     Backup(backup::BackupArgs),
-    /// Create a data directory from a backup, after the loss of every manager
+    /// Restore a cluster from a backup after losing all managers
     ///
-    /// It belongs to the only manager of a new lineage of the cluster: start that manager, then join others
-    /// to it. Managers of earlier lineages are rejected.
+    /// Creates a data directory for a single manager. Start that manager, then join new managers to it. A
+    /// restore starts a new lineage (a numbered generation of the cluster's history), and managers from
+    /// earlier lineages are rejected.
     Restore(restore::RestoreArgs),
-    /// Recover the cluster from a survivor's disk, after the permanent loss of a majority
+    /// Recover a cluster from a surviving manager's data after permanently losing quorum
     ///
-    /// Stop every survivor first. Name all of their data directories that are on this machine, or inspect
-    /// each one with --dry-run: the newest is the one to recover from. Its manager becomes the only one of a
-    /// new lineage of the cluster: start it with its old command, then join others to it. Managers of earlier
-    /// lineages are rejected.
+    /// Stop all surviving managers first, and recover from the one with the newest data. Pass every surviving
+    /// data directory on this machine to have the newest selected, or compare the directories with --dry-run.
+    ///
+    /// The recovered manager becomes the cluster's only manager. Start it with its usual command, then join
+    /// new managers to it. A recovery starts a new lineage (a numbered generation of the cluster's history),
+    /// and managers from earlier lineages are rejected.
     Recover(recover::RecoverArgs),
-    /// Follow, steer and take back the updates of groups
+    /// Monitor, control and roll back rolling updates
     #[command(subcommand)]
     Rollout(rollout::RolloutVerb),
-    /// Render a template, in the syntax of Go's text/template with the functions of Docker's InfraKit
+    /// Render a template
     ///
-    /// A variable that is not known stays as it is, for a later pass.
+    /// Templates use the syntax of Go's text/template and the functions of Docker's InfraKit. An undefined
+    /// variable is left in the output, so that a later pass can fill it in.
     Template(template::TemplateArgs),
-    /// Run scripts that declare the options they take, and ask for what is missing
+    /// Manage and run playbooks: collections of scripts that prompt for missing options
     #[command(subcommand, visible_alias = "playbooks")]
     Playbook(playbook::PlaybookVerb),
-    /// Run a script of a playbook, under the name that Docker's InfraKit had for it
+    /// Run a playbook script (the name of `playbook run` in Docker's InfraKit)
     #[command(hide = true)]
     Use(playbook::RunArgs),
-    /// Replicated key-value variables and cluster settings
+    /// Manage replicated key-value variables and cluster settings
     #[command(subcommand)]
     Var(var::VarVerb),
-    /// Helpers for scripts
+    /// Run utilities for scripts and for the tools of Docker's InfraKit
     #[command(subcommand)]
     Util(util::UtilVerb),
-    /// What Docker's InfraKit had under this name
+    /// Run the experimental commands inherited from Docker's InfraKit
     #[command(subcommand)]
     X(x::XVerb),
-    /// Print the completions for a shell
+    /// Print a shell completion script
     Completion {
-        /// The shell
+        /// Shell to generate the script for
         shell: clap_complete::Shell,
-        /// Complete the names of groups, managers, secrets and so on, too: the shell asks this program, and it asks
-        /// the managers
+        /// Also complete the names of groups, managers, secrets and other objects by querying the cluster
         #[arg(long)]
         dynamic: bool,
     },
-    /// Write a manual page for every command into a directory
+    /// Generate a man page for every command
     Man {
-        /// The directory; it is created
+        /// Output directory; created if it does not exist
         #[arg(value_name = "DIR")]
         directory: PathBuf,
     },
-    /// Print the version of this program
+    /// Print the version of infrakit
     Version,
 }
 

@@ -38,9 +38,9 @@ pub(crate) fn configured(command: Command, arguments: &[OsString]) -> Result<Com
     };
     let name = path.display().to_string();
     let bytes = spi::read_limited(path, model::draft::LARGEST_FILE).map_err(|error| {
-        Failure::new(format!("{name} cannot be read"))
+        Failure::new(format!("cannot read {name}"))
             .cause(error.to_string())
-            .remedy("name another file with --config, or omit it")
+            .remedy("pass a readable file with --config, or omit --config")
             .exit(INVALID_FILE)
     })?;
     let mut settings = read(&name, &bytes, &command)?;
@@ -95,7 +95,7 @@ fn read(path: &str, bytes: &[u8], command: &Command) -> Result<Vec<(String, Vec<
         match values {
             Some(values) => settings.push((key.to_owned(), values.clone())),
             None => problems
-                .push(format!("{at}: `{key}` takes a string, a number, true, false, or a list of such")),
+                .push(format!("{at}: `{key}` must be a string, a number, a boolean, or a list of these")),
         }
     }
     for either in EITHER {
@@ -105,7 +105,7 @@ fn read(path: &str, bytes: &[u8], command: &Command) -> Result<Vec<(String, Vec<
         };
         if either.iter().filter(set).count() > 1 {
             problems.push(format!(
-                "{path}:{}: {} exclude each other",
+                "{path}:{}: {} cannot be used together",
                 line_of(either[0]),
                 either.join(" and ")
             ));
@@ -235,9 +235,9 @@ mod tests {
         let both = reported("# a comment\nnam: m1\ndata-dir: /d\njoin: {a: b}\n");
         assert!(both.starts_with("2 problems"), "{both}");
         assert!(both.contains("infrakit.yaml:2: unknown option `nam`; did you mean `name`?"), "{both}");
-        assert!(both.contains("infrakit.yaml:4: `join` takes"), "{both}");
+        assert!(both.contains("infrakit.yaml:4: `join` must be"), "{both}");
         let both = reported("name: m1\ndata-dir: /d\njoin: [a:1]\nbootstrap: true\n");
-        assert!(both.contains("infrakit.yaml:4: bootstrap and join exclude each other"), "{both}");
+        assert!(both.contains("infrakit.yaml:4: bootstrap and join cannot be used together"), "{both}");
         assert!(reported("name: [").contains("not valid YAML"));
         assert!(reported("- m1\n").contains(":1:1: expected options, found a list; write OPTION: VALUE"));
         assert!(reported("bootstrap: yes\n").contains("`yes` is true in YAML 1.1 and the text"));
@@ -257,6 +257,6 @@ mod tests {
         let started =
             ["infrakit", "-o", "json", "manager", "start", "--config=/nonexistent"].map(OsString::from);
         let failure = configured(Cli::command(), &started).expect_err("it cannot be read");
-        assert!(failure.what.contains("/nonexistent cannot be read"), "{}", failure.what);
+        assert!(failure.what.contains("cannot read /nonexistent"), "{}", failure.what);
     }
 }

@@ -18,17 +18,17 @@ use crate::report::{Failure, INVALID_FILE, REFUSED};
 
 #[derive(Args)]
 pub(crate) struct BackupArgs {
-    /// The file to write
+    /// Backup file to write, or to verify with --check
     pub(crate) file: PathBuf,
-    /// File with the encryption key; created if it does not exist [default: backup.key beside FILE]
+    /// File containing the encryption key; created if missing [default: backup.key next to FILE]
     ///
-    /// The backup and the key together give full access to the cluster: keep them in different places.
+    /// The backup and its key together give full access to the cluster. Store them in different places.
     #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
-    /// Replace the file if it exists
+    /// Overwrite the backup file if it exists
     #[arg(long)]
     pub(crate) force: bool,
-    /// Check an existing backup and show its header, instead of taking one
+    /// Verify an existing backup and print its summary instead of taking a backup
     #[arg(long)]
     pub(crate) check: bool,
 }
@@ -38,9 +38,9 @@ pub(super) const NOTHING: &str = "nothing was changed";
 pub(super) fn key_of(file: &Path, named: Option<PathBuf>, may_draw: bool) -> Result<Key, Failure> {
     let path = named.unwrap_or_else(|| file.with_file_name(KEY_FILE));
     key(&path, may_draw).map_err(|error| {
-        Failure::new("the key of the backup cannot be used")
+        Failure::new("cannot load the backup key")
             .cause(error.to_string())
-            .remedy(format!("name it with --key-file; {NOTHING}"))
+            .remedy(format!("pass the key file with --key-file; {NOTHING}"))
     })
 }
 
@@ -51,8 +51,8 @@ pub(crate) async fn run(args: BackupArgs, global: &Global) -> Result<u8, Failure
         return show(&backup.head, global);
     }
     if !force && file.symlink_metadata().is_ok() {
-        return Err(Failure::new(format!("{} exists", file.display()))
-            .remedy(format!("name another file, or replace it with --force; {NOTHING}"))
+        return Err(Failure::new(format!("{} already exists", file.display()))
+            .remedy(format!("choose another file name, or pass --force to overwrite the file; {NOTHING}"))
             .exit(REFUSED));
     }
     // Checked first: a backup that cannot be encrypted is not taken.
@@ -64,18 +64,19 @@ pub(crate) async fn run(args: BackupArgs, global: &Global) -> Result<u8, Failure
     }
     let (head, sealed) = Backup::seal_encoded(bytes.into(), &key)
         .map_err(|error| Failure::new("the managers sent an invalid backup").cause(error.to_string()))?;
-    save(&file, &sealed).map_err(|error| {
-        Failure::new(format!("{} cannot be written", file.display())).cause(error.to_string())
-    })?;
+    save(&file, &sealed)
+        .map_err(|error| Failure::new(format!("cannot write {}", file.display())).cause(error.to_string()))?;
     show(&head, global)
 }
 
 pub(super) fn read(file: &Path, key_file: Option<PathBuf>) -> Result<Backup, Failure> {
     let name = file.display();
     let unusable = |why: String| {
-        Failure::new(format!("{name} cannot be used"))
+        Failure::new(format!("cannot read backup {name}"))
             .cause(why)
-            .remedy(format!("use another backup, or the version of infrakit that took this one; {NOTHING}"))
+            .remedy(format!(
+                "use another backup, or use the version of infrakit that created this backup; {NOTHING}"
+            ))
             .exit(INVALID_FILE)
     };
     // The header is checked first, so that a large file of another kind is not read to its end.
@@ -101,7 +102,7 @@ pub(super) fn show(head: &Head, global: &Global) -> Result<u8, Failure> {
     });
     if !output::object(global.output, "Backup", value)? {
         output::line(&format!(
-            "cluster {}, lineage {}, entry {}, {}: {} groups, {} managers",
+            "cluster {}, lineage {}, log entry {}, taken {}: {} groups, {} managers",
             head.cluster.short(),
             head.lineage,
             head.last.index,

@@ -21,7 +21,7 @@ const PLUGINS: [&str; 2] = ["simulator", "vanilla"];
 
 #[derive(Args)]
 pub(crate) struct DevArgs {
-    /// Files with groups to commit [default: an example of five members in the simulator]
+    /// Spec files to commit [default: an example group of five simulated members]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Address to listen on
@@ -32,7 +32,8 @@ pub(crate) struct DevArgs {
 pub(crate) async fn run(args: DevArgs, global: &Global) -> Result<u8, Failure> {
     start_logging(global)?;
     let dir = tempfile::Builder::new().prefix("infrakit-dev-").tempdir();
-    let dir = dir.map_err(|error| Failure::new("no temporary directory").cause(error.to_string()))?;
+    let dir =
+        dir.map_err(|error| Failure::new("cannot create a temporary directory").cause(error.to_string()))?;
     let plugins_dir = dir.path().join("plugins");
     // Before there is anything to clean up.
     let mut stopped = std::pin::pin!(spi::stop_signal());
@@ -57,10 +58,10 @@ pub(crate) async fn run(args: DevArgs, global: &Global) -> Result<u8, Failure> {
         };
         output::line(&described)?;
         output::line(&format!(
-            "everything is in {}, and goes with it; Ctrl-C ends it",
+            "data is stored in {} and is deleted on exit; press Ctrl-C to stop",
             dir.path().display()
         ))?;
-        output::line("in another terminal:")?;
+        output::line("to use the cluster, run this in another terminal:")?;
         output::line(&format!(
             "  export INFRAKIT_HOST={} INFRAKIT_PLUGINS_DIR={}",
             args.listen,
@@ -95,9 +96,8 @@ pub(crate) async fn run(args: DevArgs, global: &Global) -> Result<u8, Failure> {
 
 fn example(dir: &Path) -> Result<PathBuf, Failure> {
     let file = dir.join("web.yaml");
-    std::fs::write(&file, EXAMPLE).map_err(|error| {
-        Failure::new(format!("{} cannot be written", file.display())).cause(error.to_string())
-    })?;
+    std::fs::write(&file, EXAMPLE)
+        .map_err(|error| Failure::new(format!("cannot write {}", file.display())).cause(error.to_string()))?;
     Ok(file)
 }
 

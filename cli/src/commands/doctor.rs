@@ -64,11 +64,12 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
         }
         Err(failure) => {
             let remedy = if failure.remedy.is_empty() {
-                "start a majority of the managers, or name running ones with --host".to_owned()
+                "start a majority of the managers, or pass the addresses of running managers with --host"
+                    .to_owned()
             } else {
                 failure.remedy
             };
-            findings.push(Finding::bad(format!("the managers do not answer: {}", failure.what), remedy));
+            findings.push(Finding::bad(format!("cannot reach the managers: {}", failure.what), remedy));
         }
     }
     plugins(global, &mut findings).await;
@@ -99,13 +100,13 @@ fn managers(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
         findings.push(Finding::bad(describe_outage(outage), NO_LEADER));
         for node in status.nodes.iter().filter(|node| node.status != "Reachable") {
             let since = node.last_ack_ms.unwrap_or_default() / 1000;
-            let what = format!("manager `{}` at {} has not answered for {since} s", node.name, node.address);
-            findings.push(Finding::bad(what, "start it with its old command"));
+            let what = format!("manager `{}` at {} has not responded for {since} s", node.name, node.address);
+            findings.push(Finding::bad(what, "restart the manager with its usual command"));
         }
         return;
     }
     findings.push(Finding::good(format!(
-        "cluster {} answers: lineage {}, term {}, {reached} of {} voters reachable",
+        "cluster {} is available: lineage {}, term {}, {reached} of {} voters reachable",
         status.cluster.get(..8).unwrap_or(&status.cluster),
         status.lineage,
         status.term,
@@ -113,27 +114,32 @@ fn managers(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
     )));
     for node in status.nodes.iter().filter(|node| node.status != "Reachable") {
         findings.push(Finding::bad(
-            format!("manager `{}` at {} does not answer the leader", node.name, node.address),
+            format!("the leader cannot reach manager `{}` at {}", node.name, node.address),
             format!(
-                "start it with its old command; if it is permanently lost, join another and run `infrakit node rm {}`",
+                "restart the manager with its usual command; if it is permanently lost, join a new \
+                 manager and run `infrakit node rm {}`",
                 node.name
             ),
         ));
     }
     if voters.len() == 1 {
         findings.push(Finding::warning(
-            "a single manager tolerates no failure",
-            "join two more: `infrakit manager start --join`",
+            "a single-manager cluster cannot tolerate a manager failure",
+            "add two managers with `infrakit manager start --join`",
         ));
     } else if borne == 0 {
         findings.push(Finding::warning(
-            "the cluster tolerates the loss of no further voter",
-            "restore the managers that do not answer, or join another",
+            "the cluster will lose quorum if one more voter fails",
+            "restart the unreachable managers, or join a new manager",
         ));
     }
     if voters.len().is_multiple_of(2) {
         findings.push(Finding::warning(
-            format!("{} voters tolerate no more failures than {}", voters.len(), voters.len() - 1),
+            format!(
+                "the number of voters is even: {} voters tolerate no more failures than {}",
+                voters.len(),
+                voters.len() - 1
+            ),
             "join another manager",
         ));
     }
@@ -144,8 +150,12 @@ fn managers(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
 fn differences(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
     for node in status.nodes.iter().filter(|node| node.lag.is_some_and(|lag| lag > 1000)) {
         findings.push(Finding::warning(
-            format!("manager `{}` is {} entries behind", node.name, node.lag.unwrap_or_default()),
-            "it should catch up; if it does not, check its disk and its network",
+            format!(
+                "manager `{}` is {} log entries behind the leader",
+                node.name,
+                node.lag.unwrap_or_default()
+            ),
+            "if the manager does not catch up, check its disk and network",
         ));
     }
     for node in &status.nodes {
@@ -154,13 +164,15 @@ fn differences(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
             findings.push(match condition.r#type.as_str() {
                 "ClockSkewed" => Finding::warning(
                     what,
-                    "set the clocks of both machines right (NTP); certificates are refused when they differ by a day",
+                    "synchronize the clocks of both machines (NTP); certificates are rejected if the \
+                     clocks differ by a day",
                 ),
                 "Duplicated" => Finding::bad(
                     what,
-                    "end the one that is not to be a manager; to run another one, let it join with an empty --data-dir",
+                    "stop the duplicate process; to add it as a separate manager, join it with an empty \
+                     --data-dir",
                 ),
-                _ => Finding::warning(what, format!("`infrakit node inspect {}` shows more", node.name)),
+                _ => Finding::warning(what, format!("run `infrakit node inspect {}` for details", node.name)),
             });
         }
     }
@@ -170,7 +182,8 @@ fn differences(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
     if versions.len() > 1 {
         findings.push(Finding::warning(
             format!("the managers run different versions: {}", versions.join(", ")),
-            "upgrade all of them to the newest; new features are enabled when all have it",
+            "upgrade all managers to the newest version; new features are enabled once every manager \
+             supports them",
         ));
     }
 }
@@ -182,13 +195,15 @@ fn groups(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
         for condition in group.conditions.iter().filter(|it| it.is_trouble()) {
             let (ready, desired) = (group.ready, group.desired);
             let what = format!("group `{}` ({ready} of {desired} ready): {}", group.id, condition.message);
-            let remedy =
-                format!("`infrakit group describe {}` shows its members and what they wait for", group.id);
+            let remedy = format!(
+                "run `infrakit group describe {}` to see its members and what they are waiting for",
+                group.id
+            );
             findings.push(Finding::bad(what, remedy));
         }
         if let Some(strays) = strays::summary(group) {
             let what =
-                format!("group `{}` has {strays}: instances with its tag that are not managed", group.id);
+                format!("group `{}` has {strays}: unmanaged instances that have the group's tag", group.id);
             findings.push(Finding::warning(what, strays::remedy(group)));
         }
         if group.state == "Paused" {
@@ -197,7 +212,7 @@ fn groups(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
                     "group `{}` is paused, with {} of {} members ready",
                     group.id, group.ready, group.desired
                 ),
-                format!("`infrakit group resume {}` lets the managers act for it again", group.id),
+                format!("run `infrakit group resume {}` to resume it", group.id),
             ));
             continue;
         }
@@ -207,7 +222,8 @@ fn groups(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
             findings.push(Finding::warning(
                 format!("group `{}` has {} of {} members ready: {why}", group.id, group.ready, group.desired),
                 format!(
-                    "it may still be converging; `infrakit group describe {}` shows what it waits for",
+                    "the group may still be converging; run `infrakit group describe {}` to see what it \
+                     is waiting for",
                     group.id
                 ),
             ));
@@ -227,13 +243,14 @@ async fn plugins(global: &Global, findings: &mut Vec<Finding>) {
     let found = match directory.list() {
         Ok(found) => found,
         Err(error) => {
-            let remedy = "start plugins there, or set their directory with --plugins-dir";
-            findings.push(Finding::warning(format!("{path} cannot be read: {error}"), remedy));
+            let remedy = "start plugins in that directory, or select another directory with --plugins-dir";
+            findings.push(Finding::warning(format!("cannot read {path}: {error}"), remedy));
             return;
         }
     };
     if found.is_empty() {
-        let remedy = "start some with `infrakit plugin start`, or set their directory with --plugins-dir";
+        let remedy =
+            "start plugins with `infrakit plugin start`, or select another directory with --plugins-dir";
         findings.push(Finding::warning(format!("there are no plugins in {path}"), remedy));
     }
     let mut answering = Vec::new();
@@ -242,11 +259,11 @@ async fn plugins(global: &Global, findings: &mut Vec<Finding>) {
             Ok(Ok(_)) => answering.push(plugin.name.clone()),
             Ok(Err(error)) => findings.push(Finding::bad(
                 format!("plugin `{}` does not answer: {error}", plugin.name),
-                "restart it; if it is no longer used, remove its entry from the directory",
+                "restart the plugin; if it is no longer used, remove its entry from the plugin directory",
             )),
             Err(_) => findings.push(Finding::bad(
                 format!("plugin `{}` did not answer within 5 s", plugin.name),
-                "check its log and restart it",
+                "check the plugin's log and restart it",
             )),
         }
     }

@@ -35,132 +35,141 @@ use crate::report::{self, Failure};
 
 #[derive(Subcommand)]
 pub(crate) enum GroupVerb {
-    /// Show what a commit would do, without changing anything
+    /// Preview the actions that a commit would cause, without changing anything
     Plan {
         #[command(flatten)]
         files: Files,
-        /// Exit with 2 if the plan has changes
+        /// Exit with code 2 if the plan contains changes
         #[arg(long)]
         detailed_exitcode: bool,
         #[command(flatten)]
         out: Out,
     },
-    /// Declare groups; if one is invalid, none is committed
+    /// Create or update groups from spec files
+    ///
+    /// The commit is atomic: if any group is invalid, no group is changed.
     #[command(visible_alias = "apply")]
     Commit {
         #[command(flatten)]
         files: Files,
-        /// Commit what `group plan --out PLAN` has written, if the groups would still do the same
+        /// Commit a plan saved by `group plan --out PLAN`
         ///
-        /// Exits with 5 when something has changed that the plan rests on: then nothing is stored.
+        /// If the plan is out of date because the groups have changed, nothing is committed and the exit code
+        /// is 5.
         #[arg(long, value_name = "PLAN", group = "declared", conflicts_with_all = kept::ALREADY_SAID)]
         plan: Option<PathBuf>,
-        /// Only show what the commit would do
+        /// Print the plan instead of committing (dry run)
         #[arg(long)]
         pretend: bool,
         #[command(flatten)]
         wait: Wait,
     },
-    /// List the groups
+    /// List groups
     #[command(alias = "list")]
     Ls,
-    /// Show a group: its members, its conditions and what it waits for
+    /// Show a group's members and conditions, and what the group is waiting for
     #[command(visible_alias = "show")]
     #[command(alias = "get")]
     Describe {
-        /// The name of the group
+        /// Group name
         name: String,
-        /// Print the group again at every change
+        /// Keep running and print the group again whenever it changes
         #[arg(short, long)]
         watch: bool,
     },
-    /// Print the stored spec of a group
+    /// Print a group's stored spec
     Inspect {
-        /// The name of the group
+        /// Group name
         name: String,
     },
-    /// Compare two revisions of a group, or what is stored with a file
+    /// Compare two revisions of a group, or its stored spec with a file
     Diff(diff::DiffArgs),
-    /// Change the number of members
+    /// Change the number of members in a group
     ///
-    /// The size must be within Allocation.Min and Max. Scaling creates no revision. The next commit of a spec with a Size sets
-    /// that size again; a spec with only Min and Max keeps the current size.
+    /// The size must be between Allocation.Min and Allocation.Max. Scaling does not create a revision.
+    /// Committing a spec that has Allocation.Size resets the group to that size; a spec with only Min and Max
+    /// keeps the current size.
     #[command(visible_alias = "resize")]
     Scale {
-        /// The name of the group
+        /// Group name
         name: String,
-        /// The number of members
+        /// Desired number of members
         size: u32,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Resolve an in-doubt slot
+    /// Record whether a provision call with an unknown outcome created an instance
     ///
-    /// For a slot that `group describe` shows as Unknown and that waits for an operator. Check the provider
-    /// first: the answer is trusted.
+    /// Use this when `group describe` shows a slot as Unknown and waiting for an operator. Check with the
+    /// infrastructure provider first, because the managers trust your answer.
     #[command(alias = "settle")]
     Resolve {
-        /// The name of the group
+        /// Group name
         name: String,
-        /// The slot: a number, or a logical id
+        /// Slot number or logical ID
         slot: String,
-        /// No instance was created: the slot is filled again
+        /// No instance was created; provision a new one for the slot
         #[arg(long, required_unless_present = "instance", conflicts_with = "instance")]
         absent: bool,
-        /// This instance was created; it holds the slot from now on
+        /// ID of the instance that was created; it becomes the slot's member
         #[arg(long, value_name = "ID")]
         instance: Option<String>,
     },
-    /// Make instances that carry the group's tag and hold no slot members of it
+    /// Adopt stray instances as members of a group
     ///
-    /// `group describe` lists them as strays. The group must have free slots: pause it, scale it, adopt, and resume it.
-    /// One that was made from another template is replaced afterwards. What another cluster made is adopted, too: free it there first.
+    /// A stray is an instance that has the group's tag but is not a member. `group describe` lists strays.
+    /// The group needs a free slot for each one: pause the group, scale it up, adopt the strays, then resume
+    /// it.
+    ///
+    /// An adopted instance that was created from a different template is replaced afterwards. To adopt
+    /// instances from another cluster, first run `group free` in that cluster.
     Adopt {
-        /// The name of the group
+        /// Group name
         name: String,
-        /// The ids of the instances
+        /// IDs of the instances to adopt
         #[arg(required = true, value_name = "ID")]
         ids: Vec<String>,
     },
-    /// Drain and destroy instances that carry the group's tag and hold no slot
+    /// Drain and destroy a group's stray instances
     ///
-    /// All strays that this cluster made, or these; `group describe` lists them. Never one that another cluster made.
-    /// Strays are never destroyed automatically.
+    /// A stray is an instance that has the group's tag but is not a member. `group describe` lists strays.
+    /// They are never destroyed automatically. This command only destroys strays that this cluster created.
     DestroyStrays {
-        /// The name of the group
+        /// Group name
         name: String,
-        /// The ids of the instances [default: all that this cluster made]
+        /// IDs of the strays to destroy [default: all strays that this cluster created]
         #[arg(value_name = "ID")]
         ids: Vec<String>,
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },
-    /// Take no action of any kind for a group until it is resumed
+    /// Pause all actions on a group, including healing
     ///
-    /// Nothing is made, destroyed, adopted or labelled, whoever leads; calls that are under way end. A commit is
-    /// stored, and takes effect when the group is resumed.
+    /// No instance is created, destroyed, adopted or labelled until the group is resumed, even if the leader
+    /// changes. Plugin calls that are already in progress finish. Commits are stored and take effect after
+    /// `group resume`.
     Pause {
-        /// The name of the group
+        /// Group name
         name: String,
     },
-    /// Act for a paused group again
+    /// Resume a paused group
     Resume {
-        /// The name of the group
+        /// Group name
         name: String,
     },
-    /// Stop managing a group; its instances stay
+    /// Stop managing a group and leave its instances running
     #[command(visible_alias = "release")]
     Free {
-        /// The name of the group
+        /// Group name
         name: String,
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },
-    /// Drain and destroy all members of a group, then delete it
+    /// Drain and destroy all members of a group, then delete the group
     Destroy {
-        /// The name of the group
+        /// Group name
         name: String,
         /// Do not ask for confirmation
         #[arg(short, long)]
@@ -225,8 +234,8 @@ pub(super) async fn finish_commit(
 
 async fn resolve(name: &str, slot: String, instance: Option<String>, global: &Global) -> Result<u8, Failure> {
     let resolved = instance.clone().map_or_else(
-        || format!("{name}: slot {slot} is empty and will be filled again"),
-        |instance| format!("{name}: slot {slot} is held by {instance}"),
+        || format!("{name}: slot {slot} is marked empty; a new instance will be provisioned"),
+        |instance| format!("{name}: slot {slot} is assigned to {instance}"),
     );
     let request = pb::ResolveRequest { request_id: request_id(), group: name.to_owned(), slot, instance };
     client(global)?.call(async |c| c.groups().resolve(request.clone()).await).await?;
@@ -239,7 +248,7 @@ async fn pause(name: &str, global: &Global) -> Result<u8, Failure> {
     client(global)?.call(async |c| c.groups().pause(request.clone()).await).await?;
     output::done(
         global.output,
-        &format!("{name}: paused; no action of any kind is taken until `infrakit group resume {name}`"),
+        &format!("{name}: paused; all actions are suspended until you run `infrakit group resume {name}`"),
     )?;
     Ok(0)
 }
@@ -257,8 +266,12 @@ const RELEASED_WITHIN: Duration = Duration::from_secs(90);
 async fn free(name: &str, yes: bool, global: &Global) -> Result<u8, Failure> {
     let client = client(global)?;
     let group = client.call(async |c| c.groups().describe(briefly(name)).await).await?;
-    confirm(yes, &format!("This stops managing `{name}`; its {} instances remain", group.running), name)
-        .await?;
+    confirm(
+        yes,
+        &format!("This stops managing `{name}` and leaves its {} instances running", group.running),
+        name,
+    )
+    .await?;
     let request = about(name);
     client.call(async |c| c.groups().free(request.clone()).await).await?;
     // Calls that are under way are settled first, so that nobody who declares it again makes their instances twice.
@@ -270,18 +283,24 @@ async fn free(name: &str, yes: bool, global: &Global) -> Result<u8, Failure> {
                 Err(error) if error.code == Code::NotFound => return Ok(group.running),
                 Err(error) => return Err(error.into()),
                 Ok(group) if group.lifecycle != "Releasing" => {
-                    return Err(
-                        Failure::new(format!("`{name}` was declared again meanwhile")).exit(report::FAILED)
-                    );
+                    return Err(Failure::new(format!(
+                        "group `{name}` was committed again while it was being freed"
+                    ))
+                    .exit(report::FAILED));
                 }
                 Ok(group) if !told => {
                     report::warn(&format!("{name}: {}", group.summary));
                     told = true;
                 }
                 Ok(group) if Instant::now() > until => {
-                    return Err(Failure::new(format!("the calls of `{name}` are still under way"))
+                    return Err(Failure::new(format!(
+                        "timed out waiting for the plugin calls of group `{name}` to finish"
+                    ))
                     .cause(group.waits.first().map(|first| first.message.clone()).unwrap_or_default())
-                    .remedy("the managers continue; repeat the command to forget the group at once, with its calls")
+                    .remedy(
+                        "the group will be freed when the calls finish; to free it immediately and stop \
+                         tracking the calls, run the command again",
+                    )
                     .exit(report::DEADLINE));
                 }
                 Ok(_) => tokio::time::sleep(Duration::from_millis(200)).await,
@@ -326,11 +345,11 @@ async fn destroy(name: &str, yes: bool, wait: &Wait, global: &Global) -> Result<
                 Err(error) => return Err(error.into()),
                 Ok(group) if Instant::now() > until => {
                     return Err(Failure::new(format!(
-                        "{} instances of `{name}` are still there",
+                        "timed out: group `{name}` still has {} instances",
                         group.running
                     ))
                     .cause(group.waits.first().map(|first| first.message.clone()).unwrap_or_default())
-                    .remedy("the managers continue to destroy them")
+                    .remedy("no action needed; the managers continue to destroy them")
                     .exit(report::DEADLINE));
                 }
                 Ok(_) => tokio::time::sleep(Duration::from_millis(100)).await,

@@ -18,79 +18,97 @@ use crate::report::{self, Failure};
 
 #[derive(Subcommand)]
 pub(crate) enum InstanceVerb {
-    /// List instances
+    /// List the instances that instance plugins report
     #[command(alias = "list")]
     Ls {
-        /// NAME or NAME/TYPE; defaults to all instance plugins
+        /// Instance plugins to query, as NAME or NAME/TYPE [default: all]
+        #[arg(value_name = "PLUGIN")]
         plugins: Vec<String>,
-        /// Only instances with these tags
+        /// List only instances that have this tag (repeatable)
         #[arg(long = "tag", value_name = "KEY=VALUE")]
         tags: Vec<String>,
     },
-    /// Show one instance with its properties
+    /// Show an instance and its properties
     #[command(visible_alias = "show")]
     #[command(alias = "get")]
     Describe {
-        /// NAME or NAME/TYPE
+        /// Instance plugin, as NAME or NAME/TYPE
         plugin: String,
-        /// The id of the instance
+        /// Instance ID
         id: String,
     },
-    /// Create an instance from a spec {Properties, Tags, Init, LogicalID, Attachments}
+    /// Create a standalone instance by calling a plugin directly
+    ///
+    /// The instance spec can have the fields Properties, Tags, Init, LogicalID and Attachments. Prints the
+    /// new instance's ID.
     Provision {
-        /// NAME or NAME/TYPE
+        /// Instance plugin, as NAME or NAME/TYPE
         plugin: String,
-        /// The spec, in JSON or YAML: a file, a URL, or `-`
+        /// Instance spec in JSON or YAML: a file, a URL, or `-` for standard input
         file: PathBuf,
         #[command(flatten)]
         reading: Reading,
     },
-    /// Validate the properties for an instance plugin
+    /// Validate instance properties with a plugin
     Validate {
-        /// NAME or NAME/TYPE
+        /// Instance plugin, as NAME or NAME/TYPE
         plugin: String,
-        /// The properties, in JSON or YAML: a file, a URL, or `-`
+        /// Properties in JSON or YAML: a file, a URL, or `-` for standard input
         file: PathBuf,
         #[command(flatten)]
         reading: Reading,
     },
-    /// Let another take the slot of a member, within what disruptions may cost
+    /// Replace a member with a new instance
+    ///
+    /// The replacement respects the group's MaxSurge and MaxUnavailable limits.
     Replace(Members),
-    /// Restart a member, where its plugin can
+    /// Restart a member, if its instance plugin supports restarts
+    ///
+    /// The restart waits while too many other members are unavailable (see MaxUnavailable).
     Restart(Members),
-    /// Let no rollout, smaller size or illness end a member
+    /// Protect a member from rollouts, scale-in and healing
     Protect(Members),
-    /// End the protection of a member
+    /// Remove a member's protection
     Unprotect(Members),
-    /// Do nothing about the health of a member
+    /// Ignore a member's health, so that it is not restarted or replaced when unhealthy
     Ignore(Members),
-    /// Do something about the health of a member again
+    /// Stop ignoring a member's health
+    #[command(name = "unignore", visible_alias = "heed")]
     Heed(Members),
-    /// Keep a member as it is, outside of its group, to inspect it
+    /// Remove a member from its group but keep the instance for inspection
     ///
-    /// Another takes its slot. `infrakit instance destroy --keep-size` destroys it afterwards.
+    /// A new instance fills the slot. When you are done, destroy the preserved instance with `infrakit
+    /// instance destroy ID --keep-size`.
     Preserve(Members),
-    /// Move the work of a member away, and leave it as it is
+    /// Move workloads off a member for maintenance
     ///
-    /// Its flavor has to be able to do that (`Maintenance/0.1.0`), as `swarm` is. It stays in its slot, is not healed, and
-    /// does not count as ready until `infrakit instance activate`. Refused while too many others are away.
+    /// The member keeps its slot, is not healed, and does not count as ready until you run `infrakit instance
+    /// activate`. The request is rejected while too many other members are unavailable. The flavor plugin
+    /// must implement `Maintenance/0.1.0`, as `swarm` does.
     Drain(Members),
-    /// Give a drained member its work again
+    /// Return a drained member to service
     Activate(Members),
-    /// Destroy instances by their plugin, or members by the managers
+    /// Destroy group members, or destroy instances directly through a plugin
     ///
-    /// By its plugin, whoever it belongs to: nobody is drained, and a group fills the slot again. With `--keep-size` or
-    /// `--shrink` the managers drain and destroy members of groups; `--keep-size` waits until enough others serve.
+    /// With --keep-size or --shrink, the arguments are group members, and the managers drain and destroy
+    /// them. --keep-size waits until enough other members are available.
+    ///
+    /// Without either flag, the arguments are a plugin followed by instance IDs. The plugin destroys the
+    /// instances immediately, without draining, even if they belong to a group. That group then provisions
+    /// replacements.
     #[command(aliases = ["rm", "delete"])]
     Destroy {
-        /// NAME or NAME/TYPE of the plugin; with --keep-size or --shrink, a member: GROUP/SLOT or an id
+        /// Instance plugin (NAME or NAME/TYPE); with --keep-size or --shrink, a member (GROUP/SLOT or
+        /// instance ID)
+        #[arg(value_name = "PLUGIN|MEMBER")]
         plugin: String,
-        /// The ids of the instances, or further members
+        /// Instance IDs; with --keep-size or --shrink, additional members
+        #[arg(value_name = "ID|MEMBER")]
         ids: Vec<String>,
-        /// Members of groups, whose slots are filled again
+        /// Destroy group members and provision replacements
         #[arg(long, conflicts_with = "shrink")]
         keep_size: bool,
-        /// Members of groups, which get smaller by as many
+        /// Destroy group members and reduce the group's size accordingly
         #[arg(long)]
         shrink: bool,
         /// Do not ask for confirmation
@@ -102,7 +120,7 @@ pub(crate) enum InstanceVerb {
 /// Members of groups.
 #[derive(Args)]
 pub(crate) struct Members {
-    /// GROUP/SLOT, or the id of an instance
+    /// Members to act on, each as GROUP/SLOT or an instance ID
     #[arg(required = true, value_name = "MEMBER")]
     members: Vec<String>,
 }
@@ -131,28 +149,42 @@ pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failu
             Ok(0)
         }
         InstanceVerb::Replace(it) => {
-            order(it, Order::Replace, "is replaced as soon as it may be", global).await
+            order(
+                it,
+                Order::Replace,
+                "will be replaced as soon as the group's disruption limits allow",
+                global,
+            )
+            .await
         }
-        InstanceVerb::Restart(it) => order(it, Order::Restart, "is restarted", global).await,
+        InstanceVerb::Restart(it) => order(it, Order::Restart, "will be restarted", global).await,
         InstanceVerb::Protect(it) => order(it, Order::Protect, "is protected", global).await,
-        InstanceVerb::Unprotect(it) => order(it, Order::Unprotect, "is not protected any more", global).await,
+        InstanceVerb::Unprotect(it) => order(it, Order::Unprotect, "is no longer protected", global).await,
         InstanceVerb::Ignore(it) => {
-            order(it, Order::Ignore, "is left alone, however ill it is", global).await
+            order(
+                it,
+                Order::Ignore,
+                "is ignored: it will not be restarted or replaced when unhealthy",
+                global,
+            )
+            .await
         }
-        InstanceVerb::Heed(it) => order(it, Order::Heed, "is seen to when it falls ill", global).await,
+        InstanceVerb::Heed(it) => {
+            order(it, Order::Heed, "is no longer ignored: it will be healed when unhealthy", global).await
+        }
         InstanceVerb::Preserve(it) => {
-            order(it, Order::Preserve, "left its slot, and is kept as it is", global).await
+            order(it, Order::Preserve, "was removed from its slot and is preserved for inspection", global)
+                .await
         }
         InstanceVerb::Drain(it) => {
-            let what =
-                "is being drained, and stays in its slot; `infrakit group describe` says when it has no work";
+            let what = "is being drained and keeps its slot; check progress with `infrakit group describe`";
             order(it, Order::Drain, what, global).await
         }
         InstanceVerb::Activate(it) => {
             order(
                 it,
                 Order::Activate,
-                "gets its work again, and serves as soon as its flavor calls it healthy",
+                "is being activated and will be ready once it passes its health check",
                 global,
             )
             .await
@@ -161,21 +193,24 @@ pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failu
             let members = Members { members: std::iter::once(plugin).chain(ids).collect() };
             let what = members.members.join(", ");
             let then = if shrink {
-                "; its group gets smaller"
+                "; the group shrinks by one"
             } else {
-                " when its group can spare it; its slot is filled again"
+                " once enough other members are available; a new instance will fill its slot"
             };
             confirm(yes, &format!("This destroys {what}"), &what).await?;
             let order_of = if shrink { Order::Shrink } else { Order::Destroy };
-            order(members, order_of, &format!("is drained and destroyed{then}"), global).await
+            order(members, order_of, &format!("will be drained and destroyed{then}"), global).await
         }
-        InstanceVerb::Destroy { plugin, ids, .. } if ids.is_empty() => Err(Failure::usage(format!(
-            "`{plugin}`: is it a plugin or a member?"
-        ))
-        .remedy("name instances after a plugin, or give --keep-size or --shrink for members of groups")),
+        InstanceVerb::Destroy { plugin, ids, .. } if ids.is_empty() => {
+            Err(Failure::usage(format!("cannot tell whether `{plugin}` is a plugin or a group member"))
+                .remedy(
+                    "for a plugin, add the instance IDs to destroy; for a group member, pass --keep-size or \
+             --shrink",
+                ))
+        }
         InstanceVerb::Destroy { plugin: name, ids, yes, .. } => {
             let what = ids.join(", ");
-            confirm(yes, &format!("This destroys {what} of {name}"), &what).await?;
+            confirm(yes, &format!("This destroys {what} through plugin {name}"), &what).await?;
             for id in &ids {
                 find(global, &name, id).await?;
             }
@@ -230,7 +265,7 @@ pub(super) async fn find(global: &Global, name: &str, id: &str) -> Result<Descri
     let all = instances(global, name).await?.describe(&Tags::new(), true).await?;
     all.into_iter().find(|found| found.id.as_str() == id).ok_or_else(|| {
         Failure::new(format!("{name} has no instance `{id}`"))
-            .remedy(format!("`infrakit instance ls {name}` lists its instances"))
+            .remedy(format!("run `infrakit instance ls {name}` to list its instances"))
             .exit(report::NOT_FOUND)
     })
 }
@@ -239,7 +274,7 @@ pub(super) async fn find(global: &Global, name: &str, id: &str) -> Result<Descri
 pub(super) fn tags_of(written: &[String]) -> Result<Tags, Failure> {
     let pair = |pair: &String| match pair.split_once('=') {
         Some((key, value)) => Ok((key.to_owned(), value.to_owned())),
-        None => Err(Failure::usage(format!("--tag {pair}: write KEY=VALUE"))),
+        None => Err(Failure::usage(format!("--tag {pair}: expected KEY=VALUE"))),
     };
     written.iter().map(pair).collect()
 }
@@ -312,7 +347,7 @@ fn state_text(state: &InstanceState) -> String {
 async fn all_instance_plugins(global: &Global) -> Result<Vec<String>, Failure> {
     let directory = Directory::new(plugins_dir(global)?);
     let found = directory.list().map_err(|error| {
-        Failure::new(format!("{} cannot be read", directory.path().display())).cause(error.to_string())
+        Failure::new(format!("cannot read {}", directory.path().display())).cause(error.to_string())
     })?;
     let mut names = Vec::new();
     for plugin in found {

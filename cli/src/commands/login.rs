@@ -14,22 +14,22 @@ use crate::report::Failure;
 
 #[derive(Args)]
 pub(crate) struct Login {
-    /// Managers: HOST:PORT[,HOST:PORT...]
+    /// Manager addresses, as HOST:PORT[,HOST:PORT...]
     pub(crate) managers: String,
     #[command(flatten)]
     pub(crate) token: TokenArg,
-    /// The user name to record for your actions, unless the token has a name [default: $USER]
+    /// User name to record in events; ignored if the token has a name [default: $USER]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// The name of the context to save
+    /// Name to save the context under
     #[arg(long = "as", value_name = "CONTEXT", default_value = "default")]
     pub(crate) context: String,
 }
 
 pub(crate) async fn run(login: Login, global: &Global) -> Result<u8, Failure> {
-    let remedy =
-        "give --token-file FILE, --token, or INFRAKIT_TOKEN, with what `infrakit token create` printed";
-    let none = |why: String| Failure::usage("no token to log in with").cause(why).remedy(remedy);
+    let remedy = "create a token with `infrakit token create`, and pass it with --token-file, --token or \
+         INFRAKIT_TOKEN";
+    let none = |why: String| Failure::usage("a token is required to log in").cause(why).remedy(remedy);
     let given = login.token.given().map(|from| from.read()).transpose().map_err(none)?;
     let token = given.flatten().ok_or_else(|| none("no token was given".into()))?;
     let user = std::env::var("USER").ok().filter(|user| !user.is_empty());
@@ -71,8 +71,8 @@ pub(super) async fn log_in(
         .await;
     let reply = reply.map_err(|error| match error.code {
         // The default remedy, to log in, does not help here.
-        Code::Forbidden => Failure::from(error).remedy("ask an admin of the cluster for another token"),
-        Code::Invalid if name.is_empty() => Failure::usage("the user name is not known: give --name"),
+        Code::Forbidden => Failure::from(error).remedy("ask a cluster admin for a new token"),
+        Code::Invalid if name.is_empty() => Failure::usage("cannot determine your user name; pass --name"),
         _ => Failure::from(error),
     })?;
     let credentials = request.granted(reply.certificate, reply.trusted).to_pem();

@@ -22,30 +22,31 @@ use crate::systemd;
 
 #[derive(Subcommand)]
 pub(crate) enum ManagerVerb {
-    /// Start a manager, in the foreground
+    /// Start a manager in the foreground
     ///
-    /// A restart uses the same command: --bootstrap and --join are ignored once the data directory
+    /// Restart a manager with the same command: --bootstrap and --join are ignored once the data directory
     /// belongs to a cluster.
     Start(Box<ManagerStart>),
-    /// Lock the encryption key of a data directory: from its next start on, the manager needs the unlock key
+    /// Protect a data directory's encryption key with an unlock key
     ///
-    /// The unlock key is printed once and stored nowhere: without it the data are lost. A running manager is
-    /// not affected. Locking again creates a new unlock key.
+    /// The manager needs the unlock key at every later start; a running manager is not affected. The unlock
+    /// key is printed once and is not stored. If you lose it, the data cannot be recovered. Locking again
+    /// generates a new unlock key.
     Lock {
-        /// Directory of its log and state
-        #[arg(long)]
+        /// The manager's data directory
+        #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
-        /// File with the current unlock key, if it is locked; `-` reads the standard input
-        /// [or: $INFRAKIT_UNLOCK_KEY]
+        /// File containing the current unlock key, if already locked; `-` for standard input [or:
+        /// $INFRAKIT_UNLOCK_KEY]
         #[arg(long, value_name = "FILE")]
         unlock_key_file: Option<PathBuf>,
     },
-    /// Remove the lock of a data directory
+    /// Remove a data directory's lock, so that the manager starts without an unlock key
     Unlock {
-        /// Directory of its log and state
-        #[arg(long)]
+        /// The manager's data directory
+        #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
-        /// File with the unlock key; `-` reads the standard input [or: $INFRAKIT_UNLOCK_KEY]
+        /// File containing the unlock key; `-` for standard input [or: $INFRAKIT_UNLOCK_KEY]
         #[arg(long, value_name = "FILE")]
         unlock_key_file: Option<PathBuf>,
     },
@@ -53,26 +54,29 @@ pub(crate) enum ManagerVerb {
 
 #[derive(Args)]
 pub(crate) struct ManagerStart {
-    /// YAML file with these options as `OPTION: VALUE`; the command line takes precedence
+    /// YAML file that sets these options as `OPTION: VALUE`; flags and environment variables take precedence
     #[arg(long, value_name = "FILE", env = "INFRAKIT_CONFIG", hide_env_values = true)]
     #[allow(dead_code, reason = "`settings` reads it before the arguments are parsed")]
     pub(crate) config: Option<PathBuf>,
-    /// The name of this manager, unique in the cluster
+    /// Name of this manager; must be unique in the cluster
     #[arg(long)]
     pub(crate) name: String,
-    /// Directory of its log and state
-    #[arg(long)]
+    /// Directory for this manager's Raft log and state
+    #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
-    /// Address to listen on, for peers and clients
-    #[arg(long, default_value = "127.0.0.1:7701")]
+    /// Address to listen on for other managers and clients
+    #[arg(long, default_value = "127.0.0.1:7701", value_name = "HOST:PORT")]
     pub(crate) listen: String,
-    /// Address at which others reach it, if it is not --listen
-    #[arg(long)]
+    /// Address that other managers and clients use to reach this manager [default: the --listen address]
+    #[arg(long, value_name = "HOST:PORT")]
     pub(crate) advertise: Option<String>,
-    /// The id of the instance it runs on, which is never destroyed while this manager is a member
+    /// ID of the instance that this manager runs on
+    ///
+    /// The instance is never destroyed while this manager belongs to the cluster.
     #[arg(long, value_name = "ID", env = "INFRAKIT_INSTANCE", hide_env_values = true)]
     pub(crate) instance: Option<String>,
-    /// The instance plugin of that instance, where several may have one with this id: NAME or NAME/TYPE
+    /// Instance plugin that owns --instance, as NAME or NAME/TYPE; needed if IDs are not unique across
+    /// plugins
     #[arg(
         long,
         value_name = "PLUGIN",
@@ -81,85 +85,98 @@ pub(crate) struct ManagerStart {
         requires = "instance"
     )]
     pub(crate) instance_plugin: Option<String>,
-    /// Bootstrap a new cluster
+    /// Create a new cluster with this manager as its first manager
     #[arg(long, conflicts_with = "join")]
     pub(crate) bootstrap: bool,
-    /// With --bootstrap: what to do with instances of another cluster that the plugins list
+    /// With --bootstrap: adopt or ignore existing instances that belong to another cluster
     ///
-    /// ID, or a prefix of it, bootstraps that cluster again, if all its managers are permanently lost: its
-    /// instances are adopted when their groups are committed. `none` ignores them.
+    /// If that cluster has permanently lost all its managers, pass its ID (or a prefix of the ID) to recreate
+    /// it. Its instances are then adopted when you commit their groups. Pass `none` to ignore the instances.
     #[arg(long, value_name = "ID|none", requires = "bootstrap")]
     pub(crate) adopt: Option<String>,
-    /// Join the cluster of these managers: HOST:PORT[,HOST:PORT...]
-    #[arg(long, value_delimiter = ',')]
+    /// Join an existing cluster through these managers (comma-separated)
+    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT")]
     pub(crate) join: Vec<String>,
-    /// Addresses of other managers: HOST:PORT[,HOST:PORT...]
+    /// Addresses of other managers, used for discovery (comma-separated)
     ///
-    /// With --bootstrap they are asked first: if a cluster answers, none is bootstrapped. A member looks there, and at
-    /// --join, for members that are not found where they were.
-    #[arg(long, value_delimiter = ',')]
+    /// With --bootstrap, these addresses are checked first, and no new cluster is created if one already
+    /// exists there. A running manager also tries these addresses, and those in --join, to find managers
+    /// whose address has changed.
+    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT")]
     pub(crate) peers: Vec<String>,
     #[command(flatten)]
     pub(crate) token: TokenArg,
-    /// Election timing
+    /// Raft heartbeat and election timeout profile
     #[arg(long, value_enum, default_value_t = Profile::Default)]
     pub(crate) profile: Profile,
-    /// File with the unlock key, if its data directory is locked; `-` reads the standard input
-    /// [or: $INFRAKIT_UNLOCK_KEY]
+    /// File containing the unlock key of a locked data directory; `-` for standard input [or:
+    /// $INFRAKIT_UNLOCK_KEY]
     #[arg(long, value_name = "FILE")]
     pub(crate) unlock_key_file: Option<PathBuf>,
-    /// Do not restart the machines of other managers while there is no leader
+    /// Do not restart other managers' machines when the cluster has no leader
     ///
-    /// By default, their instance plugin restarts stopped ones after 30 s without a leader
-    /// (`infrakit/start-managers-after`), if it can. Set this before you stop a majority on purpose.
+    /// By default, after 30 s without a leader (the setting `infrakit/start-managers-after`), stopped manager
+    /// machines are started through their instance plugin, if the plugin supports it. Set this flag before
+    /// you deliberately stop a majority of the managers.
     #[arg(long, alias = "no-rescue")]
     pub(crate) no_restart_managers: bool,
-    /// Do not serve the socket `group` in the plugin directory
+    /// Do not create the `group` socket in the plugin directory
     ///
-    /// By it the tools of Docker's InfraKit find a manager. Whoever can open it may do everything: set this where others
-    /// have the same user and directory, such as plugins in containers of their own.
+    /// The tools of Docker's InfraKit use this socket to reach the manager. Any process that can open the
+    /// socket has full access to the cluster. Set this flag if less trusted processes share the user and the
+    /// directory, for example plugins in their own containers.
     #[arg(long)]
     pub(crate) no_tools_socket: bool,
-    /// Address of one HTTP port in front of all plugins, for the tools of Docker's InfraKit, such as 127.0.0.1:24864
+    /// Address of an HTTP proxy to all plugins, for the tools of Docker's InfraKit (such as 127.0.0.1:24864)
     ///
-    /// Every manager's leads to the plugins on the machine of the leader. At an address of this machine alone, all its users
-    /// may do everything there. At any other it speaks TLS, with the certificates of the cluster, and takes admins only.
+    /// On every manager, the proxy forwards to the plugins on the leader's machine. On a loopback address it
+    /// has no authentication, so every local user has full access. On any other address it requires TLS and
+    /// an admin certificate issued by the cluster.
     #[arg(long, value_name = "HOST:PORT", env = "INFRAKIT_MUX_LISTEN", hide_env_values = true)]
     pub(crate) mux: Option<String>,
-    /// Address for metrics and health endpoints (plain HTTP): /metrics, /healthz and /readyz
+    /// Address to serve /metrics, /healthz and /readyz on, over plain HTTP
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) monitor: Option<String>,
-    /// Directory for periodic backups, taken if something has changed; they are encrypted with backup.key in
-    /// the same directory: keep a copy of the key elsewhere
+    /// Directory for periodic backups
+    ///
+    /// A backup is taken only if the state has changed. Backups are encrypted with the file backup.key in the
+    /// same directory. Keep a copy of that key elsewhere.
     #[arg(long, value_name = "DIR")]
     pub(crate) backup_dir: Option<PathBuf>,
-    /// Interval between backups
+    /// Interval between periodic backups
     #[arg(long, value_name = "TIME", default_value = "1h", requires = "backup_dir")]
     pub(crate) backup_every: String,
-    /// Number of backups to keep
+    /// Number of periodic backups to keep
     #[arg(long, value_name = "N", default_value_t = 24, requires = "backup_dir",
         value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) backup_keep: u32,
-    /// Built-in plugins to serve in this process, which saves the memory of another: KIND[:NAME][,KIND[:NAME]...]
+    /// Built-in plugins to run inside the manager's process, to save memory (comma-separated)
     ///
-    /// They start before the manager and stop after it. `infrakit plugin start --help` lists the kinds and their options.
+    /// The plugins start before the manager and stop after it. `infrakit plugin start --help` lists the kinds
+    /// and their options.
     #[arg(long, value_name = "KIND[:NAME]", value_delimiter = ',')]
     pub(crate) plugin: Vec<String>,
-    /// An option for every --plugin that supports it, as KEY=VALUE, or for one of them, as NAME.KEY=VALUE
+    /// Set an option for every --plugin that supports it (KEY=VALUE) or for one plugin (NAME.KEY=VALUE)
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
-    /// Timeout of a plugin call, such as 15s
-    #[arg(long, env = "INFRAKIT_CLIENT_TIMEOUT", hide_env_values = true, default_value = "15s")]
+    /// Timeout for each plugin call; at most 15s
+    #[arg(
+        long,
+        env = "INFRAKIT_CLIENT_TIMEOUT",
+        hide_env_values = true,
+        default_value = "15s",
+        value_name = "TIME"
+    )]
     pub(crate) plugin_timeout: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Profile {
-    /// An election after 0.6 to 1.6 s without a heartbeat, by how punctual they were
+    /// Election timeout of 0.6 to 1.6 s, adapted to how regularly heartbeats arrive
     Default,
-    /// 0.2 to 0.5 s, for disks that sync within 20 ms
+    /// Election timeout of 0.2 to 0.5 s, for disks that sync within 20 ms
     Fast,
-    /// 5 to 13 s, for managers at different sites
+    /// Election timeout of 5 to 13 s, for managers at different sites
     Wan,
 }
 
@@ -208,7 +225,7 @@ async fn manage(config: Config, before: impl Future<Output = ()>) -> Result<(), 
     let running = tokio::select! {
         running = manager::start(config, stop()) => running.map_err(Failure::from)?,
         () = before => {
-            tracing::info!("stopped before it was a member");
+            tracing::info!("stopped before joining the cluster");
             return Ok(());
         }
     };
@@ -226,8 +243,9 @@ async fn manage(config: Config, before: impl Future<Output = ()>) -> Result<(), 
 }
 
 fn cannot_lock(error: &std::io::Error) -> Failure {
-    Failure::new("the key of the data directory cannot be used").cause(error.to_string()).remedy(
-        "name the data directory of a manager, and give its unlock key if it is locked; nothing was changed",
+    Failure::new("cannot access the data directory's encryption key").cause(error.to_string()).remedy(
+        "check that --data-dir is a manager's data directory, and pass --unlock-key-file if it is locked; \
+         nothing was changed",
     )
 }
 
@@ -242,7 +260,8 @@ fn stop() -> impl Future<Output = ()> + Send + 'static {
 
 /// A host and a port, which may be written as a URL.
 fn address(text: &str) -> Result<String, Failure> {
-    let wrong = || Failure::usage(format!("`{text}` is not an address")).remedy("write HOST:PORT");
+    let wrong =
+        || Failure::usage(format!("`{text}` is not a valid address")).remedy("use the form HOST:PORT");
     // Whoever listens at port 0 gets a free one.
     let (whole, is_any) = match text.strip_suffix(":0") {
         Some(host) => (format!("{host}:1"), true),
@@ -271,8 +290,11 @@ fn check_addresses(start: &mut ManagerStart) -> Result<(), Failure> {
     }
     let unspecified = start.listen.starts_with("0.0.0.0:") || start.listen.starts_with("[::]:");
     if unspecified && start.advertise.is_none() {
-        return Err(Failure::usage(format!("other managers cannot connect to {}", start.listen))
-            .remedy("give --advertise HOST:PORT"));
+        return Err(Failure::usage(format!(
+            "other managers cannot connect to the wildcard address {}",
+            start.listen
+        ))
+        .remedy("pass --advertise HOST:PORT with an address that they can reach"));
     }
     Ok(())
 }
@@ -291,8 +313,9 @@ fn configure(mut start: ManagerStart, global: &Global) -> Result<Config, Failure
     check_addresses(&mut start)?;
     let plugin_deadline = duration(&start.plugin_timeout)?;
     if plugin_deadline > spi::Directory::DEADLINE || plugin_deadline.is_zero() {
-        return Err(Failure::usage("--plugin-timeout must be more than 0 and at most 15s")
-            .remedy("retries of lost calls rely on this limit"));
+        return Err(Failure::usage("--plugin-timeout must be greater than 0 and at most 15s").remedy(
+            "choose a value in that range; safe retries of timed-out calls depend on the 15s limit",
+        ));
     }
     let backups = match start.backup_dir {
         None => None,

@@ -22,31 +22,33 @@ pub(crate) enum PluginVerb {
     /// Start plugins in this process, in the foreground
     #[command(long_about = kinds())]
     Start {
-        /// Kinds of plugins, each with the name to serve it under
+        /// Plugin kinds to start, each optionally followed by the name to serve it under
         #[arg(required = true, value_name = "KIND[:NAME]")]
         plugins: Vec<String>,
-        /// An option for every plugin started here that supports it, as KEY=VALUE, or for one of them, as NAME.KEY=VALUE
+        /// Set an option for all plugins that support it (KEY=VALUE) or for one plugin (NAME.KEY=VALUE)
         #[arg(long = "set", value_name = "KEY=VALUE")]
         options: Vec<String>,
     },
-    /// Stop the processes that serve these plugins, with everything else that they serve
+    /// Stop plugin processes on this machine
+    ///
+    /// If a process serves several plugins, all of them stop.
     Stop {
-        /// Names of plugins
+        /// Names of the plugins to stop
         #[arg(required_unless_present = "all", value_name = "NAME")]
         plugins: Vec<String>,
-        /// All in the plugin directory, and so the manager that serves `group` there, too
+        /// Stop every plugin in the plugin directory, including the manager that serves the `group` socket
         #[arg(long, conflicts_with = "plugins")]
         all: bool,
     },
-    /// List the plugins in the plugin directory, including those that do not answer
+    /// List the plugins in the plugin directory, including unresponsive ones
     #[command(alias = "list")]
     Ls,
-    /// Run the conformance tests against a plugin; creates and destroys instances
+    /// Run the conformance tests against a plugin (creates and destroys real instances)
     Test {
-        /// NAME or NAME/TYPE
+        /// Plugin to test, as NAME or NAME/TYPE
         plugin: String,
         /// Properties for the test instances, as JSON
-        #[arg(long, default_value = "{}")]
+        #[arg(long, value_name = "JSON", default_value = "{}")]
         properties: String,
     },
 }
@@ -74,7 +76,9 @@ pub(super) async fn start(
     served::choose_pages(desired);
     let directory = plugins_dir(global)?;
     if let Some(named) = managers.iter().find(|it| it.contains(':') && !it.ends_with(":group")) {
-        report::warn(&format!("`{named}`: the socket of a manager is always called `group`"));
+        report::warn(&format!(
+            "`{named}`: the name is ignored because a manager's socket is always named `group`"
+        ));
     }
     let config = managers.first().map(|_| single::config(&directory)).transpose()?;
     if let ([entry], None) = (desired, &config) {
@@ -112,10 +116,10 @@ pub(super) async fn start(
 /// The built-in kinds and their options, for the help.
 pub(crate) fn kinds() -> String {
     let mut text = "Start plugins in this process, in the foreground\n\n\
-                    KIND is one of those below, and NAME defaults to it; any other KIND runs the program \
-                    infrakit-plugin-KIND, with the options that no kind below that is started here takes. Below each \
-                    kind are its options, for --set.\n\n\
-                    manager: a cluster of one manager, with its state in $INFRAKIT_HOME/manager\n"
+                    KIND is one of the built-in kinds below, and NAME defaults to KIND. For any other KIND, the external \
+        program infrakit-plugin-KIND is run; it receives the --set options that none of the started built-in \
+        plugins accepts. Each kind is listed with its options for --set.\n\n\
+        manager: a single-manager cluster that stores its state in $INFRAKIT_HOME/manager\n"
         .to_owned();
     for kind in builtin::KINDS {
         text.push_str(&format!("\n{}: {}\n", kind.name, kind.summary));
@@ -129,7 +133,7 @@ pub(crate) fn kinds() -> String {
 async fn list(global: &Global) -> Result<u8, Failure> {
     let directory = Directory::new(plugins_dir(global)?).with_deadline(std::time::Duration::from_secs(2));
     let found = directory.list().map_err(|error| {
-        Failure::new(format!("{} cannot be read", directory.path().display())).cause(error.to_string())
+        Failure::new(format!("cannot read {}", directory.path().display())).cause(error.to_string())
     })?;
     let mut rows = Vec::new();
     let mut items = Vec::new();
@@ -192,7 +196,7 @@ async fn list(global: &Global) -> Result<u8, Failure> {
 
 async fn test(name: &str, properties: &str, global: &Global) -> Result<u8, Failure> {
     if let Err(error) = serde_json::from_str::<serde::de::IgnoredAny>(properties) {
-        return Err(Failure::usage("--properties is not JSON").cause(error.to_string()));
+        return Err(Failure::usage("--properties is not valid JSON").cause(error.to_string()));
     }
     let (name, client) = super::plugin(global, name)?;
     let properties = Opaque::from_json(properties);
@@ -217,8 +221,8 @@ async fn test(name: &str, properties: &str, global: &Global) -> Result<u8, Failu
     }
     if checks.is_empty() {
         let known: Vec<&str> = hello.interfaces.keys().map(String::as_str).collect();
-        return Err(Failure::new(format!("`{name}` serves neither instances nor flavors"))
-            .cause(format!("it reports {}", known.join(", ")))
+        return Err(Failure::new(format!("`{name}` is neither an instance plugin nor a flavor plugin"))
+            .cause(format!("it implements {}", known.join(", ")))
             .exit(report::NOT_FOUND));
     }
     let whole = spi::conformance::Report { checks, class };

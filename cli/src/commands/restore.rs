@@ -15,24 +15,24 @@ use crate::report::{Failure, REFUSED};
 
 #[derive(Args)]
 pub(crate) struct RestoreArgs {
-    /// The backup
+    /// Backup file to restore
     pub(crate) file: PathBuf,
-    /// File with its encryption key [default: backup.key beside FILE]
+    /// File containing the backup's encryption key [default: backup.key next to FILE]
     #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
-    /// Data directory of the new manager
-    #[arg(long)]
+    /// Data directory to create for the new manager
+    #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
-    /// The name of the new manager
+    /// Name of the new manager
     #[arg(long)]
     pub(crate) name: String,
-    /// Address at which others reach the new manager
+    /// Address that other managers and clients use to reach the new manager
     #[arg(long, default_value = "127.0.0.1:7701", value_name = "HOST:PORT")]
     pub(crate) advertise: String,
-    /// Proceed even if the data directory holds a manager's data, which are moved aside
+    /// Move existing manager data in --data-dir aside instead of failing
     #[arg(long)]
     pub(crate) replace: bool,
-    /// Proceed even if managers of the cluster still answer
+    /// Restore even if managers of the backed-up cluster are still reachable
     #[arg(long)]
     pub(crate) force: bool,
     /// Do not ask for confirmation
@@ -46,11 +46,12 @@ pub(crate) async fn run(args: RestoreArgs, global: &Global) -> Result<u8, Failur
     let cluster = backup.head.cluster.clone();
     let answering = recovery::answering(&backup.state, None).await;
     if !answering.is_empty() && !args.force {
-        return Err(Failure::new(format!("managers of cluster {} still answer", cluster.short()))
+        return Err(Failure::new(format!("managers of cluster {} are still reachable", cluster.short()))
             .cause(answering.join(", "))
             .remedy(format!(
-                "stop them, or use `infrakit recover` with one of their disks, which may be newer; give --force if the \
-                 addresses belong to other managers now; {NOTHING}"
+                "stop those managers, or run `infrakit recover` on one of their data directories, which \
+                 may be newer than the backup; pass --force if the addresses have been reassigned to other \
+                 managers; {NOTHING}"
             ))
             .exit(REFUSED));
     }
@@ -62,35 +63,36 @@ pub(crate) async fn run(args: RestoreArgs, global: &Global) -> Result<u8, Failur
             let held = &survivor.holding;
             Some(if held.identity.cluster == cluster {
                 format!(
-                    "of the same cluster, up to entry {} of lineage {}; the backup was taken at entry {} of lineage {}",
+                    "the data is from the same cluster, up to log entry {} of lineage {}; the backup was \
+                     taken at log entry {} of lineage {}",
                     held.last.index, held.identity.lineage, backup.head.last.index, backup.head.lineage
                 )
             } else {
                 let (theirs, ours) = (held.identity.cluster.short(), cluster.short());
-                format!("of cluster {theirs}; the backup is of cluster {ours}")
+                format!("the data is from cluster {theirs}; the backup is from cluster {ours}")
             })
         }
         Err(error) => Some(error.cause),
     };
     if let Some(held) = held.as_ref().filter(|_| !args.replace) {
-        return Err(Failure::new(format!("{} holds a manager's data", dir.display()))
+        return Err(Failure::new(format!("{} already contains a manager's data", dir.display()))
             .cause(held)
-            .remedy(format!("name an empty --data-dir, or give --replace to move the data aside; {NOTHING}"))
+            .remedy(format!("use an empty --data-dir, or pass --replace to move the data aside; {NOTHING}"))
             .exit(REFUSED));
     }
     let head = &backup.head;
     let effect = format!(
-        "This restores cluster {} as it was at {}, with this as its only manager; later changes are lost",
+        "This restores cluster {} to its state at {}, with a single manager; later changes are lost",
         cluster.short(),
         rfc3339(head.at.0)
     );
     confirm(args.yes, &effect, cluster.short()).await?;
     if held.is_some() {
         let aside = recovery::set_aside(dir).map_err(|error| {
-            Failure::new(format!("the data in {} cannot be moved aside", dir.display()))
+            Failure::new(format!("cannot move the existing data in {} aside", dir.display()))
                 .cause(error.to_string())
         })?;
-        crate::report::warn(&format!("the data in {} were moved to {}", dir.display(), aside.display()));
+        crate::report::warn(&format!("moved the existing data in {} to {}", dir.display(), aside.display()));
     }
     let identity = recovery::restore(backup, dir, &args.name, &args.advertise).await?;
     print_next(&identity, dir, global)
@@ -112,7 +114,7 @@ pub(super) fn print_next(identity: &Identity, dir: &Path, global: &Global) -> Re
             identity.lineage,
             identity.cluster.short()
         ))?;
-        output::line("start it, then join others, each with --join and an empty --data-dir")?;
+        output::line("start this manager, then add more managers, each with --join and an empty --data-dir")?;
     }
     Ok(0)
 }
@@ -121,10 +123,11 @@ pub(super) fn print_next(identity: &Identity, dir: &Path, global: &Global) -> Re
 pub(super) fn check_unused(dir: &Path) -> Result<(), Failure> {
     match recovery::is_taken(dir) {
         None => Ok(()),
-        Some(why) => Err(Failure::new(format!("{} cannot be changed now", dir.display()))
+        Some(why) => Err(Failure::new(format!("cannot modify data directory {}", dir.display()))
             .cause(why)
             .remedy(format!(
-                "stop the manager that uses it, and run this as the user that owns it; {NOTHING}"
+                "stop the manager that uses the directory, and run this command as the directory's owner; \
+                 {NOTHING}"
             ))
             .exit(REFUSED)),
     }

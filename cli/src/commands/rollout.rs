@@ -12,65 +12,66 @@ use crate::report::Failure;
 
 #[derive(Subcommand)]
 pub(crate) enum RolloutVerb {
-    /// Show how far the update of a group is, and what it waits for
+    /// Show the progress of a group's rollout and what it is waiting for
     Status {
-        /// The name of the group
+        /// Group name
         name: String,
     },
-    /// Replace no further member until it is resumed
+    /// Pause a rollout
     ///
-    /// Members that fail are still replaced: `group pause` stops everything.
+    /// No more members are updated until you run `rollout resume`. Failed members are still replaced; use
+    /// `group pause` to stop all actions.
     Pause {
-        /// The name of the group
+        /// Group name
         name: String,
     },
-    /// Go on with a rollout that is paused or has failed
+    /// Resume a paused or failed rollout
     ///
-    /// New members that failed before are not counted any more. Those that still do not work are destroyed where the old
-    /// one is still there, and their slots are tried again.
+    /// Resets the failure count. If a new member is still unhealthy and the old member in its slot still
+    /// exists, the new member is destroyed and the slot is retried.
     Resume {
-        /// The name of the group
+        /// Group name
         name: String,
     },
-    /// Let all other members follow the canaries
+    /// Approve the canaries and update the remaining members
     Promote {
-        /// The name of the group
+        /// Group name
         name: String,
     },
-    /// Take a rollout back: declare the template of the latest one that succeeded
+    /// Abort a rollout and roll back to the last successfully rolled out template
     ///
-    /// It becomes a revision of its own; the size and the rules of updates stay as they are.
+    /// The rollback creates a new revision. The group's size and update policy do not change.
     Abort {
-        /// The name of the group
+        /// Group name
         name: String,
     },
-    /// Replace every member by one of the same template
+    /// Replace every member without changing the template
     ///
-    /// It is a revision of its own, and follows the rules of every rollout: how many at once, canaries, deadlines.
-    /// `rollout abort` keeps the members as they are by then.
+    /// Creates a new revision and runs a normal rollout, with the group's concurrency limits, canaries and
+    /// deadlines. `rollout abort` stops the restart and keeps the members that exist at that point.
     Restart {
-        /// The name of the group
+        /// Group name
         name: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Declare the template of an earlier revision again
+    /// Roll back to the template of an earlier revision
     ///
-    /// It becomes a revision of its own; the size and the rules of updates stay as they are.
+    /// The rollback creates a new revision. The group's size and update policy do not change.
     Undo {
-        /// The name of the group
+        /// Group name
         name: String,
-        /// This revision [default: the latest other template that was rolled out]
+        /// Revision to roll back to [default: the latest fully rolled out revision with a different template]
         #[arg(long, value_name = "REVISION")]
         to_revision: Option<u64>,
         #[command(flatten)]
         wait: Wait,
     },
-    /// List the revisions of a group that are kept, or print the spec of one
+    /// List a group's retained revisions, or print the spec of one revision
     History {
-        /// The name of the group
+        /// Group name
         name: String,
-        /// Print the spec of this revision, in the form that `commit` reads
+        /// Print this revision's spec, in a format that `group commit` accepts
         #[arg(long, value_name = "REVISION")]
         revision: Option<u64>,
     },
@@ -82,22 +83,22 @@ pub(crate) async fn run(verb: RolloutVerb, global: &Global) -> Result<u8, Failur
         RolloutVerb::Pause { name } => {
             let about = about(&name);
             client(global)?.call(async |c| c.rollouts().pause(about.clone()).await).await?;
-            done(global, &name, "its rollout is paused: no further member is replaced")
+            done(global, &name, "rollout paused; no more members will be updated")
         }
         RolloutVerb::Resume { name } => {
             let about = about(&name);
             client(global)?.call(async |c| c.rollouts().resume(about.clone()).await).await?;
-            done(global, &name, "its rollout goes on")
+            done(global, &name, "rollout resumed")
         }
         RolloutVerb::Promote { name } => {
             let about = about(&name);
             client(global)?.call(async |c| c.rollouts().promote(about.clone()).await).await?;
-            done(global, &name, "its canaries are promoted: the others follow")
+            done(global, &name, "canaries promoted; updating the remaining members")
         }
         RolloutVerb::Abort { name } => {
             let about = about(&name);
             client(global)?.call(async |c| c.rollouts().abort(about.clone()).await).await?;
-            done(global, &name, "its rollout is taken back; `infrakit rollout status` shows how far that is")
+            done(global, &name, "rollout aborted; follow the rollback with `infrakit rollout status`")
         }
         RolloutVerb::Restart { name, wait } => {
             let (about, client) = (about(&name), client(global)?);
@@ -125,10 +126,15 @@ async fn status(name: &str, global: &Global) -> Result<u8, Failure> {
         return Ok(0);
     }
     let why = if it.message.is_empty() { String::new() } else { format!(": {}", it.message) };
+    let on_failure = match it.on_failure.as_str() {
+        "Continue" => "continues after failures".to_owned(),
+        "Rollback" => format!("rolls back at {}", it.failures_allowed),
+        _ => format!("pauses at {}", it.failures_allowed),
+    };
     let mut lines = vec![
         format!("{}: {}, {}{why}", it.group, it.phase, ago(it.since_ms)),
         format!(
-            "updated {}/{}, ready {}/{}; revision {} with the template of revision {}, begun {}",
+            "Updated {}/{}, ready {}/{}. Revision {} (template from revision {}), started {}.",
             it.updated,
             it.desired,
             it.ready,
@@ -138,26 +144,26 @@ async fn status(name: &str, global: &Global) -> Result<u8, Failure> {
             ago(it.began_ms)
         ),
         format!(
-            "may have {} above its size and {} away; {} of {} failures, then: {}",
-            it.surge, it.unavailable, it.failed, it.failures_allowed, it.on_failure
+            "Max surge {}, max unavailable {}. Failures: {} ({on_failure}).",
+            it.surge, it.unavailable, it.failed
         ),
     ];
     match it.goes_back_to {
         _ if matches!(it.phase.as_str(), "Succeeded" | "RolledBack") => {}
         Some(_) if it.restart => lines.push(format!(
-            "a restart: `infrakit rollout abort {}` keeps all members as they are now",
+            "This rollout is a restart. `infrakit rollout abort {}` stops it and keeps the current members.",
             it.group
         )),
         Some(revision) => lines.push(format!(
-            "`infrakit rollout abort {}` goes back to the template of revision {revision}",
+            "`infrakit rollout abort {}` rolls back to the template of revision {revision}.",
             it.group
         )),
         None => {}
     }
     if let Some(at) = it.window_opens_ms {
-        lines.push(format!("its next update window opens at {}", rfc3339(at)));
+        lines.push(format!("The next update window opens at {}.", rfc3339(at)));
     }
-    lines.extend(it.waits.iter().map(|wait| format!("waits: {}", wait.message)));
+    lines.extend(it.waits.iter().map(|wait| format!("pending: {}", wait.message)));
     lines.iter().try_for_each(|line| output::line(line))?;
     Ok(0)
 }

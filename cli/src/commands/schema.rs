@@ -18,14 +18,16 @@ use crate::yaml;
 
 #[derive(Subcommand)]
 pub(crate) enum SchemaVerb {
-    /// Show the JSON Schema of a plugin's properties, or of files with groups
+    /// Print the JSON Schema of a plugin's properties or of a spec file
     ///
-    /// An editor that reads JSON Schemas completes and checks a file whose first line is
-    /// `# yaml-language-server: $schema=FILE`, with FILE as this has written it.
+    /// To get completion and validation in an editor, save the schema to a file and start your spec with the
+    /// line `# yaml-language-server: $schema=FILE`.
     #[command(visible_alias = "export")]
     Show {
-        /// A plugin that runs here, or a kind that is built in; or a file with groups (.yaml, .yml, .json, a URL or `-`), for
-        /// the schema of such files with the properties of all plugins that it names
+        /// A running plugin, a built-in plugin kind, or a spec file
+        ///
+        /// A spec file is a .yaml, .yml or .json file, a URL, or `-` for standard input. Its schema includes
+        /// the properties of every plugin that the file names.
         #[arg(value_name = "PLUGIN|FILE")]
         of: String,
         #[command(flatten)]
@@ -61,14 +63,12 @@ async fn of_plugin(name: &str, global: &Global) -> Result<Value, Failure> {
             Ok(schema)
         }
         None if examples.is_empty() => {
-            Err(Failure::new(format!("`{name}` has neither a schema nor an example"))
-                .remedy("its manual says what it takes")
+            Err(Failure::new(format!("plugin `{name}` provides neither a schema nor example properties"))
+                .remedy("see the plugin's documentation for its properties")
                 .exit(report::NOT_FOUND))
         }
         None => {
-            report::note(&format!(
-                "`{name}` has no schema: these are the properties that it gives as an example"
-            ));
+            report::note(&format!("plugin `{name}` has no schema; printing its example properties instead"));
             let mut all: Vec<Value> = examples.into_values().collect();
             Ok(if all.len() == 1 { all.remove(0) } else { all.into() })
         }
@@ -89,7 +89,8 @@ async fn described(name: &PluginName, global: &Global) -> Result<Described, Fail
         }),
         (asked, _) => asked.map_err(|error| {
             Failure::from(error).remedy(
-                "`infrakit plugin ls` lists the plugins, and `infrakit plugin start --help` the kinds",
+                "run `infrakit plugin ls` to list running plugins, or `infrakit plugin start --help` to \
+                 list built-in kinds",
             )
         }),
     }
@@ -114,7 +115,10 @@ async fn of_file(file: &str, reading: &Reading, global: &Global) -> Result<Value
         if !known.contains_key(&process) {
             let told = described(&plugin, global).await;
             if let Err(failure) = &told {
-                report::warn(&format!("the properties of `{plugin}` are left open: {}", failure.what));
+                report::warn(&format!(
+                    "the schema accepts any properties for plugin `{plugin}`: {}",
+                    failure.what
+                ));
             }
             known.insert(process.clone(), told.ok().and_then(|it| it.schema));
         }

@@ -24,7 +24,7 @@ pub(crate) struct UpArgs {
     named: Named,
     #[command(flatten)]
     reading: Reading,
-    /// An option for every plugin started here that supports it, as KEY=VALUE, or for one of them, as NAME.KEY=VALUE
+    /// Set an option for all plugins that support it (KEY=VALUE) or for one plugin (NAME.KEY=VALUE)
     #[arg(long = "set", value_name = "KEY=VALUE")]
     options: Vec<String>,
 }
@@ -32,8 +32,11 @@ pub(crate) struct UpArgs {
 pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
     let declared = args.named.read(&args.reading).await?;
     if let Some(group) = declared.specs.iter().find(|it| it.template.makes_managers()) {
-        return Err(Failure::usage(format!("`{}` makes managers", group.id))
-            .remedy("`infrakit bootstrap` starts a cluster that manages itself"));
+        return Err(Failure::usage(format!(
+            "group `{}` runs managers, which `infrakit up` does not support",
+            group.id
+        ))
+        .remedy("use `infrakit bootstrap` to start a self-managing cluster"));
     }
     let directory = Directory::new(plugins_dir(global)?);
     let mut kinds = vec!["manager".to_owned()];
@@ -54,8 +57,11 @@ pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
         let client = client(&Global { host: Some(plugin::MANAGER_AT.to_owned()), ..global.clone() })?;
         let reply = declared.commit(&client, None).await?;
         let names: Vec<&str> = reply.committed.iter().map(|it| it.group.as_str()).collect();
-        let said =
-            format!("committed {}; `infrakit top` shows them, and Ctrl-C ends the manager", names.join(", "));
+        let said = format!(
+            "committed {}; run `infrakit top` in another terminal to watch, or press Ctrl-C to stop \
+                 the manager",
+            names.join(", ")
+        );
         output::done(global.output, &said)
     };
     plugin::start(&kinds, &args.options, global, commit).await

@@ -20,7 +20,7 @@ use find::{Found, find};
 
 #[derive(Args)]
 pub(crate) struct WhyArgs {
-    /// The name of a group, a slot as GROUP/SLOT, or the id of an instance
+    /// Group name, slot (as GROUP/SLOT) or instance ID to explain
     #[arg(value_name = "GROUP|GROUP/SLOT|INSTANCE")]
     what: String,
 }
@@ -48,11 +48,12 @@ pub(crate) async fn run(args: WhyArgs, global: &Global) -> Result<u8, Failure> {
     let found = find(&what, &whole, &events);
     match &found[..] {
         [] => Err(Failure::new(format!(
-            "`{what}` is neither a group, nor a slot, nor an instance of a group"
+            "no group, slot or instance named `{what}` was found"
         ))
-        .cause("no group has or had it, as far as events are kept")
+        .cause("the name matches nothing in the current groups or in the retained events")
         .remedy(
-            "`infrakit group ls` lists the groups, and `infrakit group describe` their slots and instances",
+            "run `infrakit group ls` to list groups, or `infrakit group describe GROUP` to list slots and \
+             instances",
         )
         .exit(report::NOT_FOUND)),
         [Found::Member { group, slot }] => {
@@ -76,7 +77,7 @@ async fn member(
     let known = known(client, group).await?;
     let of_slot = known.group.slots.iter().filter(|it| it.slot == slot);
     let states: Vec<&str> = of_slot.map(|it| &*it.state).collect();
-    let summary = format!("{}/{slot}: {}", known.group.id, states.join(", and its successor "));
+    let summary = format!("{}/{slot}: {}", known.group.id, states.join(", replacement "));
     let found = [Found::Member { group: &known.group, slot }];
     print(what, &summary, &found, &chain(&known, Some(slot)), global)
 }

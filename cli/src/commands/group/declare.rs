@@ -27,10 +27,10 @@ use crate::report::{self, Failure};
 #[derive(Args)]
 #[group(id = "declared", required = true, multiple = true)]
 pub(in crate::commands) struct Named {
-    /// Files with groups, in JSON or YAML, directories of such, or URLs; `-` reads the standard input
+    /// Spec files in JSON or YAML, directories of spec files, URLs, or `-` for standard input
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// The same, as in kubectl
+    /// Same as the FILE argument, for kubectl-style usage (repeatable)
     #[arg(short, long, value_name = "FILE")]
     file: Vec<PathBuf>,
 }
@@ -39,10 +39,12 @@ pub(in crate::commands) struct Named {
 pub(crate) struct Files {
     #[command(flatten)]
     named: Named,
-    /// Accept groups whose plugins are not running; the groups wait until the plugins have validated them
+    /// Accept groups whose plugins are not running
+    ///
+    /// Such a group is stored, but no action is taken until its plugins have started and validated the spec.
     #[arg(long)]
     pub(crate) allow_missing_plugins: bool,
-    /// Fail unless the stored revision is N; 0 means that the group must not exist yet
+    /// Fail unless the group's current revision is N; use 0 to require that the group does not exist
     #[arg(long, value_name = "N")]
     pub(crate) if_revision: Option<u64>,
     #[command(flatten)]
@@ -89,8 +91,10 @@ impl Declared {
         let mut problems: Option<Failure> = None;
         for (name, bytes) in texts {
             if PlanFile::is_meant(bytes) {
-                return Err(Failure::new(format!("{name} is a plan, and no file with groups"))
-                    .remedy(format!("`infrakit group commit --plan {name}` commits it; nothing was changed"))
+                return Err(Failure::new(format!("{name} is a saved plan, not a spec file"))
+                    .remedy(format!(
+                        "commit the plan with `infrakit group commit --plan {name}`; nothing was changed"
+                    ))
                     .exit(report::INVALID_FILE));
             }
             match draft::read(name, bytes, reading.version()) {
@@ -149,7 +153,7 @@ fn placed(error: api::Error, parts: &Parts) -> Failure {
     let line = |it: &pb::Objection| {
         let (file, spots) = parts.get(it.item as usize)?;
         let (place, path) = spots[usize::from(it.flavor)].of_property(&it.path);
-        let says = if it.absent { "does not answer" } else { "rejects it" };
+        let says = if it.absent { "does not answer" } else { "rejected the properties" };
         Some(kit::escape::line(&format!(
             "{file}:{place}: {path}: plugin `{}` {says}: {}",
             it.plugin, it.cause
@@ -243,7 +247,7 @@ pub(super) fn print_committed(reply: &pb::CommitReply, global: &Global) -> Resul
         };
         output::line(&format!("{}: {replaced}", it.group))?;
         if !it.waits.is_empty() {
-            report::warn(&format!("{}: accepted, but waiting: {}", it.group, it.waits));
+            report::warn(&format!("{}: committed, but not started yet: {}", it.group, it.waits));
         }
     }
     Ok(())
@@ -255,14 +259,14 @@ fn ended(name: &str, group: &pb::Group, revision: u64) -> Option<Failure> {
         _ if group.revision < revision => return None,
         "Paused" => "is paused",
         "Failed" => "has failed",
-        "RollingBack" | "RolledBack" if group.revision > revision => "was taken back",
+        "RollingBack" | "RolledBack" if group.revision > revision => "was rolled back",
         _ => return None,
     };
     let cause = group.waits.first().map_or_else(|| group.summary.clone(), |first| first.message.clone());
     Some(
         Failure::new(format!("the rollout of `{name}` to revision {revision} {what}"))
             .cause(cause)
-            .remedy(format!("`infrakit rollout status {name}` shows where it stands"))
+            .remedy(format!("run `infrakit rollout status {name}` for details"))
             .exit(report::FAILED),
     )
 }
@@ -286,11 +290,11 @@ pub(super) async fn wait_for(
                         progress.show(&group);
                         if group.state == "Paused" {
                             return Err(Failure::new(format!(
-                                "group `{name}` is paused: nothing is done for it"
+                                "group `{name}` is paused, so it cannot converge"
                             ))
                             .cause(group.summary)
                             .remedy(format!(
-                                "`infrakit group resume {name}`; what was committed is stored"
+                                "the change is stored; run `infrakit group resume {name}` to apply it"
                             )));
                         }
                         if let Some(ended) = ended(name, &group, revision) {
@@ -314,7 +318,7 @@ pub(super) async fn wait_for(
     };
     let waited = watching(name, async { Ok(tokio::time::timeout(deadline, follow).await) }).await;
     let waited = waited.map_err(|failure| match last.as_ref().and_then(|group| group.waits.first()) {
-        Some(wait) => Failure { cause: format!("{}; it waits: {}", failure.cause, wait.message), ..failure },
+        Some(wait) => Failure { cause: format!("{}; pending: {}", failure.cause, wait.message), ..failure },
         None => failure,
     })?;
     match waited {
@@ -329,7 +333,8 @@ pub(super) async fn wait_for(
             Err(Failure::new(format!("group `{name}` has not converged within {deadline:?}: {summary}"))
                 .cause(waits.first().map(|first| first.message.clone()).unwrap_or_default())
                 .remedy(format!(
-                    "the managers continue; follow the group with `infrakit group describe {name} --watch`"
+                    "the managers keep working on the group; follow it with `infrakit group describe \
+                     {name} --watch`"
                 ))
                 .exit(report::DEADLINE))
         }

@@ -22,19 +22,19 @@ use crate::yaml;
 
 #[derive(Args)]
 pub(crate) struct DiffArgs {
-    /// The name of the group
+    /// Group name; with --file, compare only this group
     #[arg(required_unless_present = "file")]
     name: Option<String>,
-    /// A revision that is kept [default: the one before the latest]
+    /// Revision to compare from [default: the revision before B]
     #[arg(value_name = "A", conflicts_with = "file")]
     from: Option<u64>,
-    /// The revision that it is compared with [default: the latest]
+    /// Revision to compare to [default: the latest revision]
     #[arg(value_name = "B")]
     to: Option<u64>,
-    /// Compare what is stored with the groups of this file
+    /// Compare the stored specs with the groups in this file
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Exit with 2 if there are differences
+    /// Exit with code 2 if there are differences
     #[arg(long)]
     detailed_exitcode: bool,
     #[command(flatten)]
@@ -76,10 +76,11 @@ async fn revisions(client: &Client, name: &str, from: Option<u64>, to: Option<u6
     let latest = kept.last().copied().unwrap_or_default();
     let to = to.unwrap_or(latest);
     let from = from.or_else(|| kept.iter().copied().rfind(|it| *it < to));
-    let from = from.ok_or_else(|| unknown(name, &kept, "there is no revision before it".to_owned()))?;
+    let from =
+        from.ok_or_else(|| unknown(name, &kept, "there is no earlier revision to compare with".to_owned()))?;
     for revision in [from, to] {
         if !kept.contains(&revision) {
-            return Err(unknown(name, &kept, format!("revision {revision} is not kept")));
+            return Err(unknown(name, &kept, format!("revision {revision} is not in the history")));
         }
     }
     let of = async |revision: u64| -> Result<(String, Value), Failure> {
@@ -94,8 +95,8 @@ async fn revisions(client: &Client, name: &str, from: Option<u64>, to: Option<u6
 fn unknown(name: &str, kept: &[u64], what: String) -> Failure {
     let kept: Vec<String> = kept.iter().map(u64::to_string).collect();
     Failure::new(format!("group `{name}`: {what}"))
-        .cause(format!("the revisions that are kept: {}", kept.join(", ")))
-        .remedy("name two of them; `infrakit rollout history` says what each of them is")
+        .cause(format!("available revisions: {}", kept.join(", ")))
+        .remedy("pass two available revisions; `infrakit rollout history` describes each one")
         .exit(report::NOT_FOUND)
 }
 
@@ -120,9 +121,11 @@ async fn with_file(client: &Client, path: &Path, args: &DiffArgs) -> Result<Vec<
         }
     }
     match &args.name {
-        Some(name) if pairs.is_empty() => Err(Failure::new(format!("the file has no group `{name}`"))
-            .remedy("name one that it has, or none to compare all of them")
-            .exit(report::NOT_FOUND)),
+        Some(name) if pairs.is_empty() => {
+            Err(Failure::new(format!("the file does not define group `{name}`"))
+                .remedy("pass a group that the file defines, or omit the name to compare all of its groups")
+                .exit(report::NOT_FOUND))
+        }
         _ => Ok(pairs),
     }
 }

@@ -18,10 +18,10 @@ pub(super) const ALREADY_SAID: [&str; 6] =
 
 #[derive(Args, Default)]
 pub(crate) struct Out {
-    /// Write the plan to a file: `group commit --plan PLAN` commits that, or nothing; `-` prints nothing else
+    /// Save the plan to a file for `group commit --plan`; `-` writes only the plan file to standard output
     #[arg(long, value_name = "PLAN")]
     out: Option<PathBuf>,
-    /// Replace the file if it exists
+    /// Overwrite the plan file if it exists
     #[arg(long, requires = "out")]
     force: bool,
 }
@@ -39,8 +39,8 @@ impl Out {
         else {
             return Ok(());
         };
-        Err(Failure::new(format!("{} exists", out.display()))
-            .remedy("name another file, or replace it with --force; nothing was changed")
+        Err(Failure::new(format!("{} already exists", out.display()))
+            .remedy("choose another file name, or pass --force to overwrite the file; nothing was changed")
             .exit(REFUSED))
     }
 
@@ -56,9 +56,11 @@ impl Out {
             return output::raw(&plan);
         }
         save(out, &plan)
-            .map_err(|error| Failure::new(format!("{name} cannot be written")).cause(error.to_string()))?;
+            .map_err(|error| Failure::new(format!("cannot write {name}")).cause(error.to_string()))?;
         if !matches!(global.output, Format::Json | Format::Yaml) {
-            output::line(&format!("written to {name}: `infrakit group commit --plan {name}` commits it"))?;
+            output::line(&format!(
+                "plan saved to {name}; commit it with `infrakit group commit --plan {name}`"
+            ))?;
         }
         Ok(())
     }

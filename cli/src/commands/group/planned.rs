@@ -43,16 +43,16 @@ fn text(planned: &pb::Planned, format: Format) -> String {
         _ => lines.extend(indented(by_step(planned))),
     }
     if let Some(takes) = planned.takes_ms {
-        lines.push(format!("  takes about {}, if members take as long as lately", roughly(takes)));
+        lines.push(format!("  estimated duration: {}, based on recent member start times", roughly(takes)));
     }
     if planned.truncated {
-        lines.push("  and so on: the group is too large to be foretold to its end".to_owned());
+        lines.push("  plan truncated: the group is too large to list every action".to_owned());
     }
     if !planned.strays.is_empty() {
         let some: Vec<&str> = planned.strays.iter().take(MOST_LINES).map(String::as_str).collect();
         let more = (planned.strays.len() - some.len()) as u64 + planned.more_strays;
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        lines.push(escape::line(&format!("  strays that stay as they are: {}{more}", some.join(", "))));
+        lines.push(escape::line(&format!("  stray instances, left unchanged: {}{more}", some.join(", "))));
     }
     if !planned.not_validated.is_empty() {
         lines.push(escape::line(&format!(
@@ -102,7 +102,7 @@ fn by_step(planned: &pb::Planned) -> String {
     let left = &rows[shown..];
     if !left.is_empty() {
         let actions: usize = left.iter().map(Vec::len).sum();
-        text.push_str(&format!("\nand {actions} more actions; `-o json` shows each"));
+        text.push_str(&format!("\nand {actions} more actions; use `-o json` to list all"));
     }
     text
 }
@@ -256,7 +256,7 @@ mod tests {
         let told = text(&planned(many), Format::Table);
         assert!(told.lines().all(|line| line.chars().count() <= COLUMNS), "{told}");
         assert_eq!(told.lines().count(), MOST_LINES + 2, "{told}");
-        assert!(told.ends_with("and 9050 more actions; `-o json` shows each"), "{told}");
+        assert!(told.ends_with("and 9050 more actions; use `-o json` to list all"), "{told}");
     }
 
     #[test]

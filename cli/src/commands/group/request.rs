@@ -7,10 +7,10 @@ use crate::commands::request_id;
 
 #[derive(Args)]
 pub(crate) struct Wait {
-    /// Wait for completion and show the progress
+    /// Wait for the operation to complete, and show progress
     #[arg(long)]
     pub(crate) wait: bool,
-    /// How long to wait, such as 30s or 10m, before exiting with 3
+    /// How long --wait waits before exiting with code 3, such as 30s or 10m
     #[arg(long, default_value = "10m", value_name = "TIME")]
     pub(crate) timeout: String,
 }

@@ -231,7 +231,7 @@ fn text(group: &pb::Group, format: Format) -> String {
     let slots = in_order(&group.slots);
     let mut lines = vec![format!("{}: {}", group.id, group.summary)];
     lines.push(format!(
-        "revision {} by {}, {}; {} with {}; template {}",
+        "revision {} by {}, {}; instance plugin {}, flavor plugin {}; template {}",
         group.revision,
         group.committed_by,
         ago(group.committed_at_ms),
@@ -240,20 +240,21 @@ fn text(group: &pb::Group, format: Format) -> String {
         group.config_hash
     ));
     if let Some(age) = age(group) {
-        lines.push(format!("observed {age}: what follows may have changed since"));
+        lines.push(format!("last observed {age}; the information below may be out of date"));
     }
     for condition in group.conditions.iter().filter(|it| it.is_trouble()) {
         lines.push(format!("condition {} ({}): {}", condition.r#type, condition.reason, condition.message));
     }
     for wait in &group.waits {
-        let until = wait.until_ms.and_then(from_now).map(|left| format!(" (in {left})")).unwrap_or_default();
-        lines.push(format!("waits: {}{until}", wait.message));
+        let until =
+            wait.until_ms.and_then(from_now).map(|left| format!(" ({left} left)")).unwrap_or_default();
+        lines.push(format!("pending: {}{until}", wait.message));
     }
     if group.more_waits > 0 {
-        lines.push(format!("waits: {} more like these", group.more_waits));
+        lines.push(format!("pending: {} more not shown", group.more_waits));
     }
     if !group.preserved.is_empty() {
-        lines.push(format!("kept to be inspected, outside of the group: {}", group.preserved.join(", ")));
+        lines.push(format!("preserved for inspection (no longer members): {}", group.preserved.join(", ")));
     }
     if !group.strays.is_empty() {
         let strays: Vec<String> = group
@@ -261,13 +262,13 @@ fn text(group: &pb::Group, format: Format) -> String {
             .iter()
             .map(|it| {
                 let own = group.own_strays.contains(it);
-                if own { it.clone() } else { format!("{it} (not made by this cluster)") }
+                if own { it.clone() } else { format!("{it} (not created by this cluster)") }
             })
             .collect();
         let more =
             if group.more_strays > 0 { format!(", and {} more", group.more_strays) } else { String::new() };
         lines.push(format!(
-            "strays (they carry the group's tag, hold no slot and are not managed): {}{more}",
+            "strays (unmanaged instances that have the group's tag): {}{more}",
             strays.join(", ")
         ));
     }
@@ -300,13 +301,13 @@ pub(super) async fn inspect(name: &str, global: &Global) -> Result<u8, Failure> 
         let read = client.call(async |c| c.groups().sources(about(name)).await).await?;
         if !read.message.is_empty() {
             output::block(&format!(
-                "# what its scripts are made from is not known: {}",
+                "# cannot determine the sources of the boot script: {}",
                 escape::line(&read.message)
             ))?;
         }
         for it in &read.sources {
             let url = escape::line(&it.url);
-            output::block(&format!("# made from {url}: {} bytes, SHA-256 {}", it.bytes, it.sha256))?;
+            output::block(&format!("# boot script source {url}: {} bytes, SHA-256 {}", it.bytes, it.sha256))?;
         }
     }
     Ok(0)

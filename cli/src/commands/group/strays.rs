@@ -15,7 +15,7 @@ pub(super) async fn adopt(name: &str, ids: Vec<String>, global: &Global) -> Resu
     let reply = settle(name, ids, pb::strays_request::Fate::Adopt, global).await?;
     if !output::object(global.output, "Strays", as_json(&reply.strays))? {
         for stray in reply.strays {
-            output::line(&format!("{name}: {} holds slot {}", stray.instance, stray.slot))?;
+            output::line(&format!("{name}: adopted {} into slot {}", stray.instance, stray.slot))?;
         }
     }
     Ok(0)
@@ -26,7 +26,8 @@ pub(super) async fn destroy(name: &str, ids: Vec<String>, yes: bool, global: &Gl
     let mut given_up = Vec::new();
     if !ids.is_empty() {
         // The requests name those that were shown, and no others.
-        confirm(yes, &format!("This drains and destroys {} of `{name}`", ids.join(", ")), name).await?;
+        confirm(yes, &format!("This drains and destroys these strays of `{name}`: {}", ids.join(", ")), name)
+            .await?;
         for some in ids.chunks(LARGEST_BATCH) {
             let reply = settle(name, some.to_vec(), pb::strays_request::Fate::Destroy, global).await?;
             given_up.extend(reply.strays);
@@ -34,7 +35,7 @@ pub(super) async fn destroy(name: &str, ids: Vec<String>, yes: bool, global: &Gl
     }
     if !output::object(global.output, "Strays", as_json(&given_up))? {
         if given_up.is_empty() {
-            output::line(&format!("{name}: it has no strays that this cluster made"))?;
+            output::line(&format!("{name}: no strays created by this cluster were found"))?;
         }
         for stray in given_up {
             output::line(&format!("{name}: {} will be destroyed", stray.instance))?;
@@ -57,7 +58,8 @@ pub(in crate::commands) fn summary(group: &pb::Group) -> Option<String> {
 pub(in crate::commands) fn remedy(group: &pb::Group) -> String {
     let name = &group.id;
     format!(
-        "`infrakit group destroy-strays {name}` destroys strays, and `infrakit group adopt {name} ID` makes one a member"
+        "destroy strays with `infrakit group destroy-strays {name}`, or adopt one with `infrakit group \
+         adopt {name} ID`"
     )
 }
 
@@ -65,13 +67,16 @@ pub(in crate::commands) fn remedy(group: &pb::Group) -> String {
 async fn own_strays(name: &str, global: &Global) -> Result<Vec<String>, Failure> {
     let group = client(global)?.call(async |c| c.groups().describe(briefly(name)).await).await?;
     if group.own_strays.is_empty() && (group.lifecycle != "Managed" || group.observed_at_ms.is_none()) {
-        return Err(Failure::new(format!("which strays `{name}` has is not known at the moment"))
+        return Err(Failure::new(format!("the strays of group `{name}` are not known yet"))
             .cause(group.summary)
             .remedy("try again in a moment; nothing was changed")
             .exit(report::CONFLICT));
     }
     if group.more_strays > 0 && !group.own_strays.is_empty() {
-        report::warn("only the first strays are named; run this again when they are gone");
+        report::warn(
+            "the group has more strays than can be listed at once; run the command again after these are \
+             destroyed",
+        );
     }
     Ok(group.own_strays)
 }

@@ -19,30 +19,37 @@ pub(super) const KINDS: [&str; 2] = ["manager", "group"];
 /// Variables that have no effect, and why.
 const WITHOUT_EFFECT: [(&str, &str); 8] = [
     ("INFRAKIT_MANAGER_GROUP", "the manager controls groups itself"),
-    ("INFRAKIT_MANAGER_CONTROLLERS", "the manager controls groups, and no other kind"),
-    ("INFRAKIT_MANAGER_METADATA", "the manager keeps variables itself, as `group/vars`"),
-    ("INFRAKIT_MANAGER_COMMIT_SPECS_RETRY_INTERVAL", "groups wait for their plugins"),
-    ("INFRAKIT_STORE_DIR", "the specs there are not read; commit them once"),
-    ("INFRAKIT_ADVERTISE", "`infrakit manager start` has --advertise"),
-    ("INFRAKIT_GROUP_POLL_INTERVAL", "a group has `CheckEvery` in `Healing`"),
-    ("INFRAKIT_GROUP_MAX_PARALLEL_NUM", "calls are paced for each plugin"),
+    ("INFRAKIT_MANAGER_CONTROLLERS", "groups are the only kind of object that the manager controls"),
+    ("INFRAKIT_MANAGER_METADATA", "the manager stores variables itself and serves them as `group/vars`"),
+    ("INFRAKIT_MANAGER_COMMIT_SPECS_RETRY_INTERVAL", "groups wait for their plugins automatically"),
+    (
+        "INFRAKIT_STORE_DIR",
+        "specs in that directory are not read; import them once with `infrakit group commit`",
+    ),
+    ("INFRAKIT_ADVERTISE", "use `infrakit manager start --advertise` instead"),
+    ("INFRAKIT_GROUP_POLL_INTERVAL", "set `Healing.CheckEvery` in the group's spec instead"),
+    ("INFRAKIT_GROUP_MAX_PARALLEL_NUM", "calls are rate-limited per plugin"),
 ];
 
 /// The configuration of that manager.
 pub(super) fn config(plugins: &Path) -> Result<Config, Failure> {
     let var = |name: &str| std::env::var(name).ok().filter(|it| !it.is_empty());
-    let home = hosts::home()
-        .ok_or_else(|| Failure::usage("this user has no home directory").remedy("set INFRAKIT_HOME"))?;
+    let home = hosts::home().ok_or_else(|| {
+        Failure::usage("cannot find the current user's home directory").remedy("set INFRAKIT_HOME")
+    })?;
     let name = var("INFRAKIT_ID").unwrap_or_else(|| "manager1".to_owned());
     let leader = std::fs::read_to_string(
         var("INFRAKIT_LEADER_FILE").map_or_else(|| home.join("leader"), PathBuf::from),
     );
     if let Some(why) = others(var("INFRAKIT_MANAGER_BACKEND").as_deref(), leader.ok().as_deref(), &name) {
         return Err(Failure::usage(
-            "this manager is one of several, and each would found a cluster of its own",
+            "the environment is set up for several managers, but this command would create a separate \
+             cluster for each",
         )
         .cause(why)
-        .remedy("start the first with `infrakit manager start --bootstrap`, and the others with --join"));
+        .remedy(
+            "start the first manager with `infrakit manager start --bootstrap`, and the others with --join",
+        ));
     }
     for (variable, why) in WITHOUT_EFFECT.into_iter().filter(|(it, _)| var(it).is_some()) {
         report::warn(&format!("{variable} has no effect: {why}"));
@@ -64,7 +71,7 @@ fn others(backend: Option<&str>, leader: Option<&str>, name: &str) -> Option<Str
         return Some(format!("INFRAKIT_MANAGER_BACKEND is `{backend}`"));
     }
     let leader = leader.map(str::trim).filter(|it| !it.is_empty() && *it != name)?;
-    Some(format!("the leader file names `{leader}`, and this is `{name}`"))
+    Some(format!("the leader file names `{leader}`, but this manager is `{name}`"))
 }
 
 #[cfg(test)]

@@ -16,12 +16,12 @@ use crate::report::{self, Failure};
 /// Stops these, or without names all that run on this machine, and waits until their processes have ended.
 pub(super) async fn run(names: &[String], global: &Global) -> Result<u8, Failure> {
     if let Some(host) = other_host(global) {
-        return Err(Failure::usage(format!("plugins of `{host}` cannot be stopped from here"))
-            .remedy("run this on their machine, or give `-H local` for this one"));
+        return Err(Failure::usage(format!("cannot stop plugins on remote host `{host}`"))
+            .remedy("run the command on that host, or pass `-H local` to stop plugins on this machine"));
     }
     let directory = Directory::new(plugins_dir(global)?);
     let listed = directory.list().map_err(|error| {
-        Failure::new(format!("{} cannot be read", directory.path().display())).cause(error.to_string())
+        Failure::new(format!("cannot read {}", directory.path().display())).cause(error.to_string())
     })?;
     let mut running = Vec::new();
     for plugin in listed.into_iter().filter(|it| names.is_empty() || names.contains(&it.name)) {
@@ -29,14 +29,15 @@ pub(super) async fn run(names: &[String], global: &Global) -> Result<u8, Failure
         match process(&stream, &directory.path().join(format!("{}.pid", plugin.name))) {
             Some(pid) => running.push((plugin, pid)),
             None => report::warn(&format!(
-                "`{}` is left running: its pid file does not name who listens",
+                "plugin `{}` was not stopped: its pid file does not match the process listening on its \
+                 socket",
                 plugin.name
             )),
         }
     }
     if let Some(name) = names.iter().find(|name| !running.iter().any(|(it, _)| it.name == **name)) {
-        return Err(Failure::new(format!("no process of this machine serves a plugin `{name}`"))
-            .remedy("`infrakit plugin ls` lists the plugins; nothing was stopped")
+        return Err(Failure::new(format!("plugin `{name}` is not running on this machine"))
+            .remedy("run `infrakit plugin ls` to list the plugins; nothing was stopped")
             .exit(report::NOT_FOUND));
     }
     let manager = UnixStream::connect(directory.path().join("group")).await.ok();
@@ -44,15 +45,15 @@ pub(super) async fn run(names: &[String], global: &Global) -> Result<u8, Failure
     if let Some((plugin, _)) = running.iter().find(|(_, pid)| Some(*pid) == manager)
         && running.iter().all(|(it, _)| it.name != "group")
     {
-        return Err(Failure::new(format!("plugin `{}` is served by the process of a manager", plugin.name))
-            .remedy("name `group`, too, to stop that manager; nothing was stopped")
+        return Err(Failure::new(format!("plugin `{}` runs inside a manager's process", plugin.name))
+            .remedy("add `group` to the arguments to stop the manager as well; nothing was stopped")
             .exit(report::CONFLICT));
     }
     for (n, (plugin, pid)) in running.iter().enumerate() {
         // A process that is told twice does not wait for its calls.
         if running[..n].iter().all(|(_, other)| other != pid) && runs(*pid) {
             kill_process(*pid, Signal::TERM).map_err(|error| {
-                Failure::new(format!("plugin `{}` cannot be stopped", plugin.name)).cause(error.to_string())
+                Failure::new(format!("cannot stop plugin `{}`", plugin.name)).cause(error.to_string())
             })?;
         }
     }
@@ -60,8 +61,8 @@ pub(super) async fn run(names: &[String], global: &Global) -> Result<u8, Failure
     for (plugin, pid) in &running {
         while runs(*pid) {
             if Instant::now() > until {
-                return Err(Failure::new(format!("plugin `{}` does not stop", plugin.name))
-                    .remedy(format!("kill its process, {}", pid.as_raw_nonzero())));
+                return Err(Failure::new(format!("timed out waiting for plugin `{}` to stop", plugin.name))
+                    .remedy(format!("kill its process (PID {})", pid.as_raw_nonzero())));
             }
             sleep(Duration::from_millis(20)).await;
         }

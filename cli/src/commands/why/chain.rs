@@ -125,7 +125,7 @@ fn rollout(known: &Known) -> Link {
     let it = &known.rollout;
     let because = if it.message.is_empty() { String::new() } else { format!("{}; ", it.message) };
     let what = format!(
-        "{because}{} of {} members have the template of revision {}",
+        "{because}{} of {} members use the template of revision {}",
         it.updated, it.desired, it.target_revision
     );
     Link::new(Kind::Rollout, &it.phase, what).at(it.since_ms)
@@ -168,8 +168,8 @@ fn member(it: &pb::Slot) -> Link {
     let because = if it.message.is_empty() { String::new() } else { format!(": {}", it.message) };
     let who = match (&*it.instance, it.incoming) {
         ("", _) => format!("slot {} has no instance", it.slot),
-        (id, true) => format!("{id} is to take slot {} over", it.slot),
-        (id, false) => format!("{id} holds slot {}", it.slot),
+        (id, true) => format!("{id} is the incoming replacement for slot {}", it.slot),
+        (id, false) => format!("{id} is in slot {}", it.slot),
     };
     let what = format!("{who} (generation {}, template {}){because}", it.generation, it.template_revision);
     Link::new(Kind::Slot, &it.state, what).since(it.since_ms)
@@ -220,7 +220,7 @@ fn now(known: &Known, members: &[&pb::Slot], asked: bool) -> Vec<Link> {
     }));
     let more = kinds.len().saturating_sub(MOST_WAITS) + group.more_waits as usize;
     if more > 0 {
-        let what = format!("{more} more waits; `infrakit group describe {}` lists them", group.id);
+        let what = format!("{more} more not shown; see `infrakit group describe {}`", group.id);
         links.push(Link::new(Kind::Wait, "More", what).since(None));
     }
     if waits.is_empty() {
@@ -245,7 +245,7 @@ fn as_declared(known: &Known, members: &[&pb::Slot], asked: bool) -> Link {
         true => members.iter().filter_map(|it| it.since_ms).chain(last).max(),
         false => [group.committed_at_ms, known.rollout.since_ms].into_iter().chain(last).max(),
     };
-    let what = if asked { "this member is as declared" } else { "everything is as declared" };
+    let what = if asked { "this member matches the spec" } else { "the group matches its spec" };
     Link::new(Kind::AsDeclared, "AsDeclared", what).since(since)
 }
 

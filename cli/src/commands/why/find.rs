@@ -45,14 +45,14 @@ pub(super) fn summary(id: &str, found: &[Found<'_>]) -> String {
         .iter()
         .filter_map(|it| match it {
             Found::Member { group, slot } => {
-                Some(format!("a member of `{}` in slot {slot} (of {})", group.id, group.instance_plugin))
+                Some(format!("a member of `{}` in slot {slot} (plugin {})", group.id, group.instance_plugin))
             }
-            Found::Stray { group, .. } => Some(format!("an instance of `{}` without a slot", group.id)),
+            Found::Stray { group, .. } => Some(format!("a stray instance of group `{}`", group.id)),
             Found::Past(_) => None,
         })
         .collect();
     match groups.is_empty() {
-        true => format!("{id}: not a member of any group now"),
+        true => format!("{id}: not currently a member of any group"),
         false => format!("{id}: {}", groups.join("; and ")),
     }
 }
@@ -64,21 +64,25 @@ impl Found<'_> {
     pub(super) fn links(&self, id: &str) -> Vec<Link> {
         match self {
             Found::Member { group, slot } => {
-                let what = format!("it holds slot {slot} of `{}`", group.id);
+                let what = format!("the instance is in slot {slot} of group `{}`", group.id);
                 let next = format!("infrakit why {}/{slot}", group.id);
                 vec![Link { next, ..Link::new(Kind::Slot, "Member", what).since(None) }]
             }
             Found::Stray { group, own } => {
                 let (made, next) = match own {
-                    true => {
-                        ("this cluster made it", format!("infrakit group destroy-strays {} {id}", group.id))
-                    }
+                    true => (
+                        "this cluster created it",
+                        format!("infrakit group destroy-strays {} {id}", group.id),
+                    ),
                     false => {
-                        ("this cluster did not make it", format!("infrakit group adopt {} {id}", group.id))
+                        ("this cluster did not create it", format!("infrakit group adopt {} {id}", group.id))
                     }
                 };
-                let what =
-                    format!("it carries the tag of `{}`, holds no slot and is not managed; {made}", group.id);
+                let what = format!(
+                    "the instance has the tag of group `{}` but is not a member and is not managed; \
+                         {made}",
+                    group.id
+                );
                 let link = Link::new(Kind::Slot, "Stray", what).since(None);
                 vec![Link { acts: "Operator".to_owned(), next, ..link }]
             }
@@ -131,8 +135,8 @@ mod tests {
         let found = find("1", &groups, &events);
         assert_eq!(found.len(), 2);
         let summary = summary("1", &found);
-        assert!(summary.contains("`web` in slot 3 (of web-plugin)"), "{summary}");
-        assert!(summary.contains("`db` in slot 3 (of db-plugin)"), "{summary}");
+        assert!(summary.contains("`web` in slot 3 (plugin web-plugin)"), "{summary}");
+        assert!(summary.contains("`db` in slot 3 (plugin db-plugin)"), "{summary}");
     }
 
     #[test]

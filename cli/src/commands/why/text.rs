@@ -34,14 +34,15 @@ pub(super) fn lines(links: &[Link], now: u64, width: Option<u16>) -> String {
         row(&when, &ago, &what(link));
         if let Some(until) = link.until.filter(|until| *until > now) {
             let left = span((until - now).div_ceil(1000) as i64);
-            row("", "", &format!("until {}, in {left}", clock(until, now)));
+            row("", "", &format!("until {} ({left} left)", clock(until, now)));
         }
-        let next = if link.next.is_empty() { String::new() } else { format!(": {}", link.next) };
         match &*link.acts {
-            "Operator" => row("", "", &format!("an operator has to act{next}")),
-            "Managers" => row("", "", &format!("the managers go on by themselves{next}")),
-            _ if !next.is_empty() => row("", "", &format!("next{next}")),
+            "Operator" => row("", "", "Operator action required."),
+            "Managers" => row("", "", "No action needed; retrying automatically."),
             _ => {}
+        }
+        if !link.next.is_empty() {
+            row("", "", &format!("Next step: {}", link.next));
         }
     }
     for column in table.column_iter_mut() {
@@ -53,13 +54,13 @@ pub(super) fn lines(links: &[Link], now: u64, width: Option<u16>) -> String {
 fn what(link: &Link) -> String {
     let (often, alike) = match link.times {
         0 | 1 => Default::default(),
-        times => (format!(" ({times} times)"), format!(", {times} alike")),
+        times => (format!(" ({times} times)"), format!(", {times} similar")),
     };
     let (reason, message) = (&link.reason, &link.message);
     match link.kind {
         Kind::AsDeclared => message.clone(),
         Kind::Rollout => format!("rollout {reason}: {message}"),
-        Kind::Wait => format!("waits ({reason}{alike}): {message}"),
+        Kind::Wait => format!("pending ({reason}{alike}): {message}"),
         Kind::Commit | Kind::Event | Kind::Slot | Kind::Condition => format!("{reason}{often}: {message}"),
     }
 }
@@ -105,17 +106,18 @@ mod tests {
 Dec 30 03:04  3d ago   Committed: revision 2 by user:ann: Allocation.Size: 3
                        -> 5
 03:02:30      1m ago   InstanceLost (4 times): i-7 in slot 3
-now           for 20s  waits (NotHealthyYet): i-9 in slot 3 is not healthy
+now           for 20s  pending (NotHealthyYet): i-9 in slot 3 is not healthy
                        yet: the command `test -e /ready` ended with 1, and
                        said nothing
-                       until 03:04:35, in 30s
-                       an operator has to act: infrakit rollout abort web"
+                       until 03:04:35 (30s left)
+                       Operator action required.
+                       Next step: infrakit rollout abort web"
         );
         assert!(lines(&chain(), NOW, Some(50)).lines().all(|line| line.chars().count() <= 50));
     }
 
     #[test]
     fn a_line_for_programs_is_one_line() {
-        assert_eq!(lines(&chain(), NOW, None).lines().count(), 5);
+        assert_eq!(lines(&chain(), NOW, None).lines().count(), 6);
     }
 }
