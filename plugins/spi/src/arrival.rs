@@ -50,7 +50,7 @@ where
 {
     let mut body = pin!(body);
     let too_large = || {
-        let why = format!("rpc: the request has more than {LARGEST} bytes");
+        let why = format!("rpc: the request is larger than {LARGEST} bytes");
         Refused { status: StatusCode::PAYLOAD_TOO_LARGE, error: Error::invalid(why) }
     };
     let said = body.size_hint();
@@ -62,7 +62,7 @@ where
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
             let cause: Box<dyn StdError + Send + Sync> = error.into();
-            let why = format!("rpc: half a request: {cause}");
+            let why = format!("rpc: incomplete request: {cause}");
             Refused { status: StatusCode::BAD_REQUEST, error: Error::invalid(why) }
         })?;
         let Ok(data) = frame.into_data() else { continue };

@@ -13,9 +13,9 @@ const CUT: char = '…';
 /// An instance id from a plugin.
 pub(crate) fn id(text: String) -> Result<InstanceId, String> {
     match text.len() {
-        0 => Err("it has no instance id".into()),
+        0 => Err("the instance ID is missing".into()),
         1..=LONGEST_ID => Ok(text.into()),
-        long => Err(format!("its instance id has {long} bytes; at most {LONGEST_ID} are allowed")),
+        long => Err(format!("the instance ID is {long} bytes long; the limit is {LONGEST_ID}")),
     }
 }
 

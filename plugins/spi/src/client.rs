@@ -73,7 +73,7 @@ impl Client {
         if let Some(first) = whys.first().filter(|_| *before != whys.len()) {
             let first = bounds::shorten(first.clone());
             let plugin = self.reference(subtype);
-            tracing::warn!(%plugin, skipped = whys.len(), why = ?first, "listed instances without a usable id are skipped");
+            tracing::warn!(%plugin, skipped = whys.len(), why = ?first, "skipping listed instances that have no valid ID");
         }
         *before = whys.len();
     }
@@ -117,7 +117,7 @@ impl Client {
             .authority(target.authority().map_or("e", |authority| authority.as_str()))
             .path_and_query(format!("{directory}{path}"))
             .build()
-            .map_err(|error| Error::internal(format!("`{path}` is not a path: {error}")))
+            .map_err(|error| Error::internal(format!("`{path}` is not a valid URL path: {error}")))
     }
 
     pub(crate) async fn call<P: Serialize, R: DeserializeOwned>(

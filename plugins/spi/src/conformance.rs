@@ -85,7 +85,7 @@ impl Run<'_> {
                 None
             }
             Err(error) => {
-                self.note("it answers Handshake.Hello", Err(error.message));
+                self.note("the plugin responds to Handshake.Hello", Err(error.message));
                 None
             }
         }
@@ -138,7 +138,9 @@ pub async fn instances_telling(
     tell: &(dyn Fn(&str, &Outcome) + Sync),
 ) -> Report {
     let mut run = Run { report: Report::default(), tell };
-    let Some(hello) = run.open(client, "it serves Instance/0.6.1", interface::INSTANCE, subtype).await else {
+    let Some(hello) =
+        run.open(client, "the plugin implements Instance/0.6.1", interface::INSTANCE, subtype).await
+    else {
         return run.report;
     };
     let mark = format!("{:016x}", rand::random::<u64>());
@@ -154,14 +156,14 @@ pub async fn instances_telling(
             run.note(check, bench.follows(follower, client, subtype).await);
         }
     };
-    follow(&mut run, "DescribeChanges begins without a cursor").await;
+    follow(&mut run, "DescribeChanges works without a cursor").await;
     bench.run(&hello, &mut run).await;
-    follow(&mut run, "DescribeChanges tells what was created and labelled").await;
+    follow(&mut run, "DescribeChanges reports created and labelled instances").await;
     let states = bench.states(client, subtype).await.unwrap_or_else(Outcome::Failed);
-    run.push("State has the form of the contract", states);
+    run.push("State has the required format", states);
     let cleared = bench.clear().await;
-    run.note("destroying everything leaves nothing", cleared);
-    follow(&mut run, "DescribeChanges tells what was destroyed").await;
+    run.note("no test instances remain after Destroy", cleared);
+    follow(&mut run, "DescribeChanges reports destroyed instances").await;
     run.report
 }
 
@@ -193,7 +195,7 @@ impl<P: Instances> Bench<P> {
         if told == listed {
             Ok(())
         } else {
-            Err(format!("its changes come to {told:?}, but it lists {listed:?}"))
+            Err(format!("applying DescribeChanges gives {told:?}, but DescribeInstances lists {listed:?}"))
         }
     }
 
@@ -265,7 +267,7 @@ impl<P: Instances> Bench<P> {
         run.note("created instances are listed with their tags unchanged", self.tags_come_back().await);
         run.note("listings match tags exactly", self.tags_match_exactly().await);
         run.note("listings are complete", self.lists_are_whole().await);
-        run.note("listings include the logical id", self.logical_id_comes_back().await);
+        run.note("listings include the logical ID", self.logical_id_comes_back().await);
         run.note("a boot script of 16 KiB is accepted", self.init_is_accepted().await);
         run.note("Label adds tags and keeps the others", self.labels_merge().await);
         run.note("Label of an unknown instance is an error", self.unknown_label_is_refused().await);
@@ -283,7 +285,7 @@ impl<P: Instances> Bench<P> {
         for (check, result) in [
             ("a repeated token creates no second instance", knows_tokens),
             (
-                "a call of a deposed leader is rejected and creates nothing",
+                "a call from a former leader is rejected and creates nothing",
                 self.the_deposed_are_refused().await,
             ),
             ("a call after its deadline is rejected and creates nothing", self.the_late_are_refused().await),
@@ -291,7 +293,7 @@ impl<P: Instances> Bench<P> {
             if declared {
                 run.note(check, result);
             } else {
-                let why = "the plugin does not list Fence/0.1.0".to_owned();
+                let why = "the plugin does not implement Fence/0.1.0".to_owned();
                 run.push(check, Outcome::Skipped(why));
             }
         }
@@ -306,10 +308,10 @@ impl<P: Instances> Bench<P> {
         ]);
         let id = self.make(&spec).await?;
         let found = self.list(&[("Upper.Case/slash", "v")]).await?;
-        let one = found.iter().find(|found| found.id == id).ok_or("it is not listed")?;
+        let one = found.iter().find(|found| found.id == id).ok_or("the created instance is not listed")?;
         for (key, value) in &spec.tags {
             if one.tags.get(key) != Some(value) {
-                return Err(format!("the tag {key}={value:?} came back as {:?}", one.tags.get(key)));
+                return Err(format!("the tag {key}={value:?} was listed as {:?}", one.tags.get(key)));
             }
         }
         self.destroy(&id).await
@@ -329,7 +331,7 @@ impl<P: Instances> Bench<P> {
             let listed = self.list(tags).await?.iter().any(|found| found.id == id);
             if listed != matches {
                 let not = if matches { "not " } else { "" };
-                return Err(format!("an instance with tier=web was {not}listed for {tags:?}"));
+                return Err(format!("an instance with tier=web was {not}listed for the tag filter {tags:?}"));
             }
         }
         self.destroy(&id).await
@@ -342,7 +344,7 @@ impl<P: Instances> Bench<P> {
         }
         let found = self.list(&[("page", "yes")]).await?;
         if found.len() != MANY {
-            return Err(format!("{MANY} were created, {} are listed", found.len()));
+            return Err(format!("{MANY} instances were created, but {} are listed", found.len()));
         }
         for one in found {
             self.destroy(&one.id).await?;
@@ -358,9 +360,9 @@ impl<P: Instances> Bench<P> {
         };
         let id = self.make(&spec).await?;
         let found = self.list(&[(tags::LOGICAL_ID, &name)]).await?;
-        let one = found.iter().find(|found| found.id == id).ok_or("it is not listed")?;
+        let one = found.iter().find(|found| found.id == id).ok_or("the created instance is not listed")?;
         if one.logical_id.as_ref().map(|id| id.as_str()) != Some(name.as_str()) {
-            return Err(format!("{name} came back as {:?}", one.logical_id));
+            return Err(format!("the logical ID {name} was listed as {:?}", one.logical_id));
         }
         self.destroy(&id).await
     }
@@ -377,10 +379,14 @@ impl<P: Instances> Bench<P> {
         self.plugin.label(&id, &labels, &Call::default()).await.map_err(|error| format!("Label: {error}"))?;
         let found = self.list(&[("keep", "me"), ("change", "new"), ("added", "x")]).await?;
         if !found.iter().any(|found| found.id == id) {
-            return Err("the instance is not listed by its old and new tags together".into());
+            return Err(
+                "the instance is not listed when filtering by its existing and new tags together".into()
+            );
         }
         if self.list(&[("change", "old")]).await?.iter().any(|found| found.id == id) {
-            return Err("the instance is still listed by the value that was changed".into());
+            return Err(
+                "the instance is still listed when filtering by the old value of a changed tag".into()
+            );
         }
         self.destroy(&id).await
     }
@@ -389,7 +395,7 @@ impl<P: Instances> Bench<P> {
         let labels = Tags::from([("a".into(), "b".into())]);
         match self.plugin.label(&"no-such-instance".into(), &labels, &Call::default()).await {
             Err(_) => Ok(()),
-            Ok(()) => Err("it succeeded".into()),
+            Ok(()) => Err("Label succeeded for an instance that does not exist".into()),
         }
     }
 
@@ -397,9 +403,9 @@ impl<P: Instances> Bench<P> {
         let id = self.make(&self.spec(&[])).await?;
         self.destroy(&id).await?;
         if self.list(&[]).await?.iter().any(|found| found.id == id) {
-            return Err("it is listed after Destroy".into());
+            return Err("the instance is still listed after Destroy".into());
         }
-        self.destroy(&id).await.map_err(|why| format!("the second time: {why}"))
+        self.destroy(&id).await.map_err(|why| format!("the second call failed: {why}"))
     }
 
     async fn concurrency_is_safe(&self) -> Result<(), String> {
@@ -410,7 +416,11 @@ impl<P: Instances> Bench<P> {
             let id = id?;
             let found = self.list(&[("who", name)]).await?;
             if found.len() != 1 || found[0].id != id {
-                return Err(format!("{id} was created as {name}, and {} are listed as such", found.len()));
+                return Err(format!(
+                    "{id} was created with the tag who={name}, but the {} instances listed with that tag \
+                     are not exactly that instance",
+                    found.len()
+                ));
             }
             self.destroy(&id).await?;
         }
@@ -423,7 +433,7 @@ impl<P: Instances> Bench<P> {
         let tags = self.spec(&[("state", "yes")]).tags;
         let items = client.listed(subtype, &tags, true).await.map_err(|error| error.message)?;
         self.destroy(&id).await?;
-        let mut outcome = Outcome::Skipped("the plugin does not list State".into());
+        let mut outcome = Outcome::Skipped("the plugin does not report State".into());
         for item in &items {
             if has_state(item)? {
                 outcome = Outcome::Passed;
@@ -447,9 +457,13 @@ impl<P: Instances> Bench<P> {
             self.destroy(&found.id).await?;
         }
         match made {
-            Ok(id) => Err(format!("it created {id}")),
-            Err(error) if !error.class.is_refusal() => Err(format!("the outcome is not certain: {error}")),
-            Err(_) if !there.is_empty() => Err("it rejected the call and created an instance anyway".into()),
+            Ok(id) => Err(format!("the plugin accepted the call and created {id}")),
+            Err(error) if !error.class.is_refusal() => {
+                Err(format!("the error does not guarantee that nothing was created: {error}"))
+            }
+            Err(_) if !there.is_empty() => {
+                Err("the plugin rejected the call but created an instance anyway".into())
+            }
             Err(_) => Ok(()),
         }
     }
@@ -475,15 +489,20 @@ impl<P: Instances> Bench<P> {
         let spec = self.spec(&[(tags::INTENT, &token)]);
         let call = Call { token: Some(token.clone()), ..Call::default() };
         let first = self.make_by(&spec, call.clone()).await?;
-        let again =
-            self.plugin.provision(&spec, &call).await.map_err(|error| format!("the repeat: {error}"))?;
+        let again = self
+            .plugin
+            .provision(&spec, &call)
+            .await
+            .map_err(|error| format!("the repeated call failed: {error}"))?;
         let listed = self.list(&[(tags::INTENT, &token)]).await?.len();
         self.destroy(&first).await?;
         if first != again {
             self.destroy(&again).await?;
         }
         if first != again || listed != 1 {
-            return Err(format!("{first} and then {again}; {listed} are listed"));
+            return Err(format!(
+                "two calls with the same token returned {first} and {again}; {listed} instances are listed"
+            ));
         }
         Ok(())
     }

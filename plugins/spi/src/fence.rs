@@ -72,7 +72,10 @@ impl Fence {
             let newest = self.newest.lock().expect("nobody panics while holding this");
             let known = newest.get(cluster).copied().unwrap_or_default();
             if (*lineage, *term) < known {
-                let why = format!("the leader of term {term} was deposed by term {}", known.1);
+                let why = format!(
+                    "the call is from a former leader (term {term}); the current leader has term {}",
+                    known.1
+                );
                 return Err(Error::new(Class::Conflict, why));
             }
         }

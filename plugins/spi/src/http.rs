@@ -114,7 +114,7 @@ pub(crate) async fn exchange(
         0 => Vec::new(),
         most => {
             let body = Limited::new(response.into_body(), most).collect().await;
-            body.map_err(|error| format!("the body cannot be read: {error}"))?.to_bytes().to_vec()
+            body.map_err(|error| format!("cannot read the response body: {error}"))?.to_bytes().to_vec()
         }
     };
     Ok((Response { status, body }, location))

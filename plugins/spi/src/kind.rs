@@ -60,7 +60,11 @@ impl Setup {
             Some(text) => text,
         };
         let span = Millis::parse_go(text).ok().filter(|it| it.0 > 0);
-        let why = || NotMade::Options(format!("{key}: `{text}` is no time; write one such as 30s, or never"));
+        let why = || {
+            NotMade::Options(format!(
+                "{key}: `{text}` is not a valid duration; use a positive duration such as 30s, or `never`"
+            ))
+        };
         span.map(|it| Some(Duration::from_millis(it.0))).ok_or_else(why)
     }
 }
@@ -103,9 +107,9 @@ impl Kind {
     ) -> Result<Setup, NotMade> {
         if let Some(other) = given.keys().find(|key| !self.takes(key)) {
             let known: Vec<&str> = self.options.iter().map(|it| it.key).collect();
-            let known = if known.is_empty() { "it has none".to_owned() } else { known.join(", ") };
+            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             return Err(NotMade::Options(format!(
-                "unknown option `{other}` of {}; known: {known}",
+                "unknown option `{other}` for {}; valid options: {known}",
                 self.name
             )));
         }
@@ -197,7 +201,9 @@ fn parse(kind: &Kind, arguments: &[String]) -> Result<(String, BTreeMap<String, 
             None if argument.starts_with('-') => {
                 return Err(format!("unknown argument `{argument}`; see --help"));
             }
-            None if name.is_some() => return Err(format!("a second name `{argument}`; see --help")),
+            None if name.is_some() => {
+                return Err(format!("unexpected argument `{argument}`: only one NAME is allowed; see --help"));
+            }
             None => name = Some(argument.clone()),
         }
     }
@@ -261,7 +267,7 @@ mod tests {
         assert_eq!(options(&[("colour", "red")], "/env"), Ok(given(&[("colour", "red"), ("dir", "/env")])));
         assert_eq!(options(&[("dir", "/given")], "/env"), Ok(given(&[("dir", "/given")])));
         let error = options(&[("shape", "round")], "").expect_err("it takes no such option");
-        assert_eq!(error.to_string(), "unknown option `shape` of lamps; known: dir, colour");
+        assert_eq!(error.to_string(), "unknown option `shape` for lamps; valid options: dir, colour");
     }
 
     #[test]

@@ -86,8 +86,8 @@ impl Mux {
         B: Body<Data = Bytes, Error: Into<Cause>>,
     {
         if request.headers().contains_key(ORIGIN) {
-            let why =
-                "requests of web pages are refused: no page may drive the plugins of whoever looks at it";
+            let why = "requests with an Origin header are refused, so that web pages cannot call plugins \
+                 through a visitor's browser";
             return refused(StatusCode::FORBIDDEN, Error::invalid(why));
         }
         match request.uri().path() {
@@ -123,7 +123,7 @@ impl Mux {
     {
         // Whoever asks for a plugin that is not there gets an empty answer, as ever.
         let nobody = |why: &dyn fmt::Debug| {
-            tracing::debug!(plugin = name, ?why, "a request cannot be passed on");
+            tracing::debug!(plugin = name, ?why, "cannot forward a request to the plugin");
             plain(StatusCode::BAD_GATEWAY, "")
         };
         let client = match self.plugins.find(&name.into()) {
@@ -141,8 +141,10 @@ impl Mux {
         };
         let (mut head, body) = request.into_parts();
         if head.headers.get_all(VIA).iter().filter(|it| *it == SELF).count() >= MOST_PASSES {
-            let why =
-                format!("`{name}` leads back here: remove that entry from {}", self.plugins.path().display());
+            let why = format!(
+                "forwarding loop: `{name}` points back to this mux; remove that entry from {}",
+                self.plugins.path().display()
+            );
             return refused(StatusCode::LOOP_DETECTED, Error::invalid(why));
         }
         drop_own(&mut head.headers);
@@ -207,7 +209,7 @@ pub async fn plugins_at(address: &str, deadline: Duration) -> Result<(bool, Vec<
         return Err(unavailable(bounds::shorten(format!("status {}: {}", answer.status, text.trim()))));
     }
     let known: Known =
-        json::read(&text).map_err(|error| unavailable(format!("it lists no plugins: {error}")))?;
+        json::read(&text).map_err(|error| unavailable(format!("invalid plugin list: {error}")))?;
     let found = known.plugins.into_iter().flatten();
     let found = found.filter_map(|name| Found::at(&name, format!("{url}{name}/"), deadline));
     Ok((known.leader, found.collect()))

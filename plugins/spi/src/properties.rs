@@ -28,7 +28,7 @@ use serde_json::{Error, Value};
 /// let error = spi::properties::read_opaque::<Properties>("boxes", &properties).err().unwrap();
 /// assert_eq!(
 ///     error.message,
-///     "boxes: Colour: unknown field `Colour`; no field has a name like it; \
+///     "boxes: Colour: unknown field `Colour`; remove it; no known field has a similar name; \
 ///      size: invalid type: string \"3\", expected u32"
 /// );
 /// ```
@@ -90,7 +90,7 @@ impl Notes<'_> {
         let remedy = match ((self.elsewhere)(path, field), nearest(field, known)) {
             (Some(place), _) => place,
             (None, Some(name)) => format!("did you mean `{name}`?"),
-            (None, None) => "no field has a name like it".to_owned(),
+            (None, None) => "remove it; no known field has a similar name".to_owned(),
         };
         self.problem(join(path, field), format!("unknown field `{field}`"), remedy);
     }
@@ -144,7 +144,9 @@ impl<'de> Deserializer<'de> for Strict<'_> {
                     continue;
                 };
                 if let Some(other) = written.insert(field, key.clone()) {
-                    let what = format!("`{other}` and `{key}` are one field");
+                    let what = format!(
+                        "`{other}` and `{key}` are the same field (field names are case-insensitive)"
+                    );
                     self.notes.problem(join(&self.path, &other), what, "keep one of them".to_owned());
                 }
             }

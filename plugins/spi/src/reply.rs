@@ -76,7 +76,8 @@ impl Fault {
 pub(crate) fn read<R: DeserializeOwned>(answer: &Bytes) -> Result<R, Fault> {
     // As in Go, bytes that are not UTF-8 spoil nothing but the text that has them.
     let answer = String::from_utf8_lossy(answer);
-    let garbled = |error: serde_json::Error| Fault::Broken(format!("the answer is not JSON-RPC: {error}"));
+    let garbled =
+        |error: serde_json::Error| Fault::Broken(format!("the reply is not valid JSON-RPC: {error}"));
     // A text may follow the object; only the first value counts.
     let mut values = serde_json::Deserializer::from_str(&answer).into_iter::<&RawValue>();
     let whole = match values.next() {

@@ -52,7 +52,7 @@ impl Running {
         tokio::select! {
             _ = &mut self.serving => {}
             () = patience => {
-                tracing::warn!("calls are still under way, and are cut");
+                tracing::warn!("shutting down: aborting calls that are still in progress");
                 let _ = self.cut.send(());
                 let _ = self.serving.await;
             }

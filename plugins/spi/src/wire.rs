@@ -118,7 +118,7 @@ fn written<P: Serialize>(
 }
 
 fn not_written(error: impl std::fmt::Display) -> Failure {
-    Failure::Broken(format!("the call cannot be written: {error}"))
+    Failure::Broken(format!("cannot serialize the request: {error}"))
 }
 
 fn post(target: Uri, body: Vec<u8>, call: &Call) -> Result<Request<Full<Bytes>>, Failure> {

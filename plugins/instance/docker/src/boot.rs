@@ -69,7 +69,7 @@ impl Boot {
 
 /// What a failed Init is told as.
 pub(crate) fn told(code: i64, said: &str) -> String {
-    let end = format!("Init exited with {code}");
+    let end = format!("Init exited with code {code}");
     if said.is_empty() { end } else { format!("{end}: {said}") }
 }
 
@@ -191,8 +191,8 @@ mod tests {
 
     #[test]
     fn the_last_lines_are_told() {
-        assert_eq!(told(3, &last_lines(b"first\n\nwhy\n")), "Init exited with 3: first | why");
-        assert_eq!(told(3, &last_lines(b"")), "Init exited with 3");
+        assert_eq!(told(3, &last_lines(b"first\n\nwhy\n")), "Init exited with code 3: first | why");
+        assert_eq!(told(3, &last_lines(b"")), "Init exited with code 3");
         assert_eq!(last_lines(b"1\n2\n3\n4\n5\n6\n7"), "3 | 4 | 5 | 6 | 7");
         assert_eq!(timestamp("0001-01-01T00:00:00Z"), None);
         assert_eq!(timestamp("1970-01-01T00:00:01.5Z"), Some(Timestamp(1500)));

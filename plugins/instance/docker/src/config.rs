@@ -23,9 +23,11 @@ pub fn configure(
 ) -> Result<Config, String> {
     let host = options.get("host").map(|host| address(host)).transpose()?;
     if host.as_ref().is_some_and(|host| host.starts_with("tcp:")) && var("DOCKER_TLS_VERIFY").is_some() {
-        return Err("DOCKER_TLS_VERIFY is set, but the docker plugin speaks no TLS; \
-                    reach the engine through a unix socket, such as one that ssh forwards"
-            .to_owned());
+        return Err(
+            "DOCKER_TLS_VERIFY is set, but the docker plugin does not support TLS; connect to Docker \
+             Engine through a Unix socket, for example one forwarded by ssh"
+                .to_owned(),
+        );
     }
     let home = || var("HOME").map(|home| PathBuf::from(home).join(".docker"));
     let docker_config = var("DOCKER_CONFIG").map(PathBuf::from).or_else(home);
@@ -52,8 +54,8 @@ fn address(host: &str) -> Result<String, String> {
             let has_port = rest.rsplit(']').next().is_some_and(|end| end.contains(':'));
             Ok(if has_port { format!("tcp://{rest}") } else { format!("tcp://{rest}:{PORT}") })
         }
-        Some(("https", _)) => Err(format!("host: `{host}`: the docker plugin speaks no TLS; {known}")),
-        Some(_) | None => Err(format!("host: `{host}` is not the address of an engine; {known}")),
+        Some(("https", _)) => Err(format!("host: `{host}`: the docker plugin does not support TLS; {known}")),
+        Some(_) | None => Err(format!("host: `{host}` is not a valid Docker Engine address; {known}")),
     }
 }
 

@@ -67,7 +67,7 @@ pub(crate) async fn of(directory: Option<&Path>, registry: Option<&str>) -> Foun
     };
     // The message of a parser may quote what it read.
     let Ok(written) = serde_json::from_slice::<Written>(&text) else {
-        return Found::none_because(format!("{} is not as Docker writes it", path.display()));
+        return Found::none_because(format!("{} is not a valid Docker configuration file", path.display()));
     };
     let server = registry.unwrap_or(DOCKERS_OWN);
     let helper = written.cred_helpers.get(server).or(written.creds_store.as_ref());
@@ -118,15 +118,17 @@ fn read(entry: Entry, server: &str) -> Option<DockerCredentials> {
 async fn ask(program: &str, server: &str) -> Found {
     let output = match Runner::new(HELPER).input(server).run(Command::new(program).arg("get")).await {
         Ok(output) if output.status.success() => output.stdout,
-        Ok(output) => return Found::none_because(format!("`{program} get` gave none: {}", output.status)),
+        Ok(output) => {
+            return Found::none_because(format!("`{program} get` returned no credentials: {}", output.status));
+        }
         // Its standard error may contain the credentials.
         Err(RunError::TimedOut { .. }) => {
-            return Found::none_because(format!("`{program} get` did not end within {HELPER:?}"));
+            return Found::none_because(format!("`{program} get` timed out after {HELPER:?}"));
         }
         Err(error) => return Found::none_because(format!("`{program} get` {error}")),
     };
     let Ok(helped) = serde_json::from_slice::<Helped>(&output) else {
-        return Found::none_because(format!("`{program} get` answered in no known form"));
+        return Found::none_because(format!("`{program} get` returned output in an unknown format"));
     };
     let mut credentials =
         DockerCredentials { serveraddress: Some(server.to_owned()), ..DockerCredentials::default() };

@@ -41,14 +41,17 @@ impl Engine {
             return Ok(docker);
         }
         let absent = |why: String| {
-            let what = format!("docker: no engine answers at {}: {why}; it is asked again", self.host);
+            let what = format!(
+                "docker: cannot connect to Docker Engine at {}: {why}; the next call will try again",
+                self.host
+            );
             Error::new(Class::Unavailable, what)
         };
         let greeting = async { self.connect()?.negotiate_version().await };
         let docker = match tokio::time::timeout(GREETING, greeting).await {
             Ok(Ok(docker)) => docker,
             Ok(Err(fault)) => return Err(absent(message(&fault))),
-            Err(_) => return Err(absent(format!("no answer within {GREETING:?}"))),
+            Err(_) => return Err(absent(format!("no response within {GREETING:?}"))),
         };
         *self.connected.lock().expect("nobody panics while holding this") = Some(docker.clone());
         Ok(docker)

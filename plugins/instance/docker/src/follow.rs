@@ -56,7 +56,7 @@ async fn one_stream(engine: &Engine, states: &States, events: &Events) {
                 // What happened in between is told by nobody: `since` reaches back over 256 events, and
                 // over no restart of the engine.
                 states.forget_ends();
-                publish(events, "changed", String::new(), "look again");
+                publish(events, "changed", String::new(), "connected to the Docker event stream; earlier events may have been missed");
             }
             event = stream.next() => match event {
                 Some(Ok(event)) => tell(event, states, events),
@@ -117,7 +117,10 @@ mod tests {
         for streams in 1..4 {
             let event = tokio::time::timeout(Duration::from_secs(10), told.next()).await;
             let event = event.expect("it is told").expect("the stream goes on");
-            assert_eq!((event.kind.as_str(), event.message.as_str()), ("changed", "look again"));
+            assert_eq!(
+                (event.kind.as_str(), event.message.as_str()),
+                ("changed", "connected to the Docker event stream; earlier events may have been missed")
+            );
             assert_eq!(fake.asked("/events").len(), streams);
             // The engine is restarted.
             ends.add_permits(1);

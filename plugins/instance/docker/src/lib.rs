@@ -53,16 +53,18 @@ use stop::Stops;
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "docker",
-    summary: "containers, through the API of the Docker Engine",
+    summary: "runs instances as containers, using the Docker Engine API",
     options: &[
         KindOption {
             key: "host",
-            summary: "the engine: unix://PATH or tcp://HOST:PORT [default: unix:///var/run/docker.sock]",
+            summary: "address of Docker Engine: unix://PATH or tcp://HOST:PORT [default: \
+                      unix:///var/run/docker.sock]",
             variable: Some("DOCKER_HOST"),
         },
         KindOption {
             key: "namespace",
-            summary: "tags of every container, as KEY=VALUE,...; others are not listed",
+            summary: "tags added to every container, as KEY=VALUE,...; the plugin lists only containers \
+                      that have these tags",
             variable: Some("INFRAKIT_DOCKER_NAMESPACE_TAGS"),
         },
     ],
@@ -180,7 +182,9 @@ impl Instances for Containers {
             own.entry(tags::INTENT.to_owned()).or_insert_with(|| token.clone());
             turn = self.turns.turn(token, until).await;
             if turn.is_none() {
-                return Err(Error::unsure("docker: another call with this token has not ended"));
+                return Err(Error::unsure(
+                    "docker: another Provision call with the same idempotency token is still in progress",
+                ));
             }
             if let Some(known) = self.earlier(&docker, token).await? {
                 return Ok(known);
@@ -194,11 +198,11 @@ impl Instances for Containers {
             let made = maker.make(&docker, &spec, properties, own, until).await;
             if let Ok(id) = &made {
                 // Until now listings have said that it is being made.
-                follow::publish(&events, "changed", id.to_string(), "made");
+                follow::publish(&events, "changed", id.to_string(), "created");
             }
             made
         });
-        made.await.unwrap_or_else(|_| Err(Error::unsure("docker: the making was broken off")))
+        made.await.unwrap_or_else(|_| Err(Error::unsure("docker: creating the container was interrupted")))
     }
 
     async fn label(&self, instance: &InstanceId, added: &Tags, _: &Call) -> Result<(), Error> {
@@ -227,7 +231,8 @@ impl Instances for Containers {
         if let Some(code) = code {
             // The engine would say that it is started already.
             let why = format!(
-                "docker: `{instance}` restarts again and again and exits with {code}; it cannot be started"
+                "docker: cannot start `{instance}`: the container is in a restart loop and exits with \
+                 code {code}"
             );
             return Err(Error::new(Class::Conflict, why));
         }

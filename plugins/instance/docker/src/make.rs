@@ -82,8 +82,8 @@ fn body_of(
     kit::boot::require_script(&spec.init).map_err(|why| Error::invalid(format!("docker: {why}")))?;
     if !spec.init.is_empty() && host.readonly_rootfs == Some(true) {
         return Err(Error::invalid(
-            "docker: Init is written into the container, so that HostConfig.ReadonlyRootfs leaves no place \
-             for it; leave one of them away",
+            "docker: the Init script cannot be copied into a container that has \
+             HostConfig.ReadonlyRootfs set; remove Init or ReadonlyRootfs",
         ));
     }
     body.labels.get_or_insert_default().extend(tags);
@@ -137,7 +137,7 @@ async fn make_in(
         Err(error) => match engine::remove(docker, &id).await {
             Ok(()) => Err(error),
             Err(left) => Err(Error::unsure(format!(
-                "{error}; the half-made container `{}` cannot be removed: {left}",
+                "{error}; the partially created container `{}` could not be removed: {left}",
                 short(&id)
             ))),
         },
@@ -170,7 +170,7 @@ async fn finish(
         Boot::Runs { .. } | Boot::Ended { code: 0, .. } => Ok(()),
         Boot::Ended { code, said } => Err(Error::internal(format!("docker: {}", boot::told(code, &said)))),
         Boot::Never | Boot::CutOff => {
-            Err(Error::internal("docker: the container stopped before its Init ended"))
+            Err(Error::internal("docker: the container stopped before its Init script finished"))
         }
     }
 }

@@ -98,9 +98,9 @@ impl Networks {
             && networks.first().is_none_or(|network| is_predefined(&network.name))
         {
             return Err(Error::invalid(format!(
-                "docker: the logical id `{address}` is an address, and no network can give it: begin \
-                 NetworkAttachments with a network of your own whose subnet has it, or use a name as the \
-                 logical id"
+                "docker: the logical ID `{address}` is an IP address, which requires a user-defined \
+                 network; make the first entry of NetworkAttachments a network whose subnet contains the \
+                 address, or use a name as the logical ID"
             )));
         }
         let mut uses = self.uses.lock().await;
@@ -158,7 +158,7 @@ async fn clear(docker: &Docker, uses: &mut BTreeMap<String, Use>) {
             && let Err(error) = docker.remove_network(&id).await
         {
             // Somebody else may use it by now.
-            tracing::warn!(%name, error = engine::message(&error), "a network made for nobody stays");
+            tracing::warn!(%name, error = engine::message(&error), "cannot remove a network that was created for a container that failed to provision");
         }
     }
 }
@@ -191,7 +191,7 @@ fn fits(network: &Found, address: Option<IpAddr>) -> Result<(), Error> {
     if !subnets.is_empty() && !subnets.iter().any(|subnet| subnet.contains(address)) {
         let known: Vec<String> = subnets.iter().map(Range::to_string).collect();
         return Err(Error::invalid(format!(
-            "docker: the logical id `{address}` is outside of the network `{name}` ({})",
+            "docker: the logical ID `{address}` is outside the subnet of network `{name}` ({})",
             known.join(", ")
         )));
     }
@@ -205,8 +205,9 @@ fn fits(network: &Found, address: Option<IpAddr>) -> Result<(), Error> {
 
 fn in_range(name: &str, address: IpAddr, range: Range) -> Error {
     Error::invalid(format!(
-        "docker: the logical id `{address}` is in {range}, from which the network `{name}` gives dynamic \
-         addresses, so that it could be another's after a stop; choose one outside, or another IPRange"
+        "docker: the logical ID `{address}` is in {range}, the dynamic address range of network \
+         `{name}`, so another container could take the address while this one is stopped; choose an \
+         address outside the range, or change IPRange"
     ))
 }
 
@@ -215,14 +216,15 @@ fn request(network: &Network, address: Option<IpAddr>) -> Result<NetworkCreateRe
     let Network { name, driver, subnet, ip_range } = network;
     let range = |what: &str, text: &String| {
         Range::parse(text).ok_or(Error::invalid(format!(
-            "docker: the {what} `{text}` of the network `{name}` is not one; write it like 10.0.0.0/24"
+            "docker: the {what} `{text}` of network `{name}` is not valid CIDR notation; write it like \
+             10.0.0.0/24"
         )))
     };
     let subnet = subnet.as_ref().map(|text| range("Subnet", text)).transpose()?;
     let ip_range = ip_range.as_ref().map(|text| range("IPRange", text)).transpose()?;
     if let Some(range) = ip_range.filter(|range| !subnet.is_some_and(|subnet| subnet.contains(range.first))) {
         return Err(Error::invalid(format!(
-            "docker: the IPRange {range} of the network `{name}` is no part of its Subnet"
+            "docker: the IPRange {range} of network `{name}` is not inside the network's Subnet"
         )));
     }
     let ip_range = ip_range.or_else(|| subnet.and_then(Range::upper_half));
@@ -230,14 +232,15 @@ fn request(network: &Network, address: Option<IpAddr>) -> Result<NetworkCreateRe
         match subnet {
             None => {
                 return Err(Error::invalid(format!(
-                    "docker: the network `{name}` does not exist, and the logical id `{address}` needs one \
-                     whose subnet has it: create it, or give its Subnet in NetworkAttachments"
+                    "docker: network `{name}` does not exist, and the logical ID `{address}` needs a \
+                     subnet that contains it; create the network, or set its Subnet in \
+                     NetworkAttachments"
                 )));
             }
             Some(subnet) if !subnet.contains(address) || subnet.gateway() == address => {
                 return Err(Error::invalid(format!(
-                    "docker: the logical id `{address}` is outside of the network `{name}` ({subnet}), or \
-                     is its gateway"
+                    "docker: the logical ID `{address}` is outside the subnet of network `{name}` \
+                     ({subnet}), or is its gateway address"
                 )));
             }
             Some(_) => {}
@@ -296,8 +299,11 @@ pub(crate) async fn start(docker: &Docker, id: &str) -> Result<(), Error> {
         return Err(engine::failed(error));
     }
     let holders = holders(docker, id).await.unwrap_or_default();
-    let by =
-        if holders.is_empty() { "by whom the engine does not say".to_owned() } else { holders.join(", ") };
+    let by = if holders.is_empty() {
+        "Docker Engine does not report which container has the address".to_owned()
+    } else {
+        holders.join(", ")
+    };
     Err(Error::new(Class::Conflict, format!("docker: {}: {by}", engine::message(&error))))
 }
 
@@ -371,11 +377,11 @@ mod tests {
         assert_eq!(config.gateway.as_deref(), Some("10.0.0.1"));
         assert!(request(&network(None), None).expect("a network").ipam.is_none());
         for (subnet, address, said) in [
-            (None, "10.0.0.7", "create it, or give its Subnet"),
-            (Some("10.0.1.0/24"), "10.0.0.7", "is outside of the network `n` (10.0.1.0/24)"),
+            (None, "10.0.0.7", "create the network, or set its Subnet"),
+            (Some("10.0.1.0/24"), "10.0.0.7", "is outside the subnet of network `n` (10.0.1.0/24)"),
             (Some("10.0.0.0/24"), "10.0.0.1", "is its gateway"),
-            (Some("10.0.0.0/24"), "10.0.0.200", "gives dynamic addresses"),
-            (Some("10.0.0.0/24"), "fd00::7", "is outside of the network"),
+            (Some("10.0.0.0/24"), "10.0.0.200", "the dynamic address range"),
+            (Some("10.0.0.0/24"), "fd00::7", "is outside the subnet of network"),
             (Some("10.0.0.0"), "10.0.0.7", "write it like 10.0.0.0/24"),
         ] {
             let error = request(&network(subnet), Some(ip(address))).expect_err(said);

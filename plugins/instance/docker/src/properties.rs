@@ -17,38 +17,46 @@ pub(crate) struct Properties {
     pub(crate) networks: Vec<Network>,
 }
 
-/// A network to attach to; created if it does not exist.
+/// A Docker network to connect the container to. The network is created if it does not exist.
 #[derive(Deserialize, JsonSchema, Debug, Clone, Default)]
 pub(crate) struct Network {
-    /// Its name.
+    /// The name of the network.
     #[serde(rename = "Name")]
     pub(crate) name: String,
-    /// The driver to create it with; by default that of the engine.
+    /// The network driver, used only if the plugin creates the network. Defaults to Docker Engine's default
+    /// driver.
     #[serde(rename = "Driver", default)]
     pub(crate) driver: String,
-    /// The subnet to create it with; required where a logical id is an address.
+    /// The subnet in CIDR notation, such as `10.0.0.0/24`, used only if the plugin creates the network. In
+    /// that case it is required for the first network if logical IDs are IP addresses. By default, Docker
+    /// Engine chooses a subnet.
     #[serde(rename = "Subnet", default)]
     pub(crate) subnet: Option<String>,
-    /// The part of the subnet that dynamic addresses come from; its upper half by default.
+    /// The part of `Subnet` from which dynamic addresses are assigned, in CIDR notation, used only if the
+    /// plugin creates the network. Logical IDs that are IP addresses must be outside this range. Defaults to
+    /// the upper half of `Subnet`.
     #[serde(rename = "IPRange", default)]
     pub(crate) ip_range: Option<String>,
 }
 
-/// A container, as the API of the Docker Engine creates it.
+/// The container to create for each instance, in the format of the Docker Engine API.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Written {
-    /// Labels of every container, beside those of its group.
+    /// Labels to add to every container. The group's tags override labels with the same key.
     #[serde(rename = "Tags", default)]
     tags: Option<BTreeMap<String, String>>,
-    /// What runs in the container: its image, command, environment and labels.
+    /// The container configuration, with the fields of the Docker Engine API's create-container request, such
+    /// as `Image`, `Cmd`, `Env` and `Labels`. `Image` is required, and is pulled if it is not on the host.
     #[serde(rename = "Config")]
     #[schemars(schema_with = "crate::reflect::config")]
     config: ContainerCreateBody,
-    /// What the engine gives it: memory, mounts, ports and a policy for restarts.
+    /// The host configuration, with the fields of `HostConfig` in the Docker Engine API, such as `Memory`,
+    /// `Binds`, `PortBindings` and `RestartPolicy`. Omitted fields have Docker Engine's defaults.
     #[serde(rename = "HostConfig", default)]
     #[schemars(schema_with = "crate::reflect::host_config")]
     host_config: Option<HostConfig>,
-    /// Its networks. Where a member has an address as its logical id, it has that in the first.
+    /// Networks to connect the container to. Missing networks are created. If a member's logical ID is an IP
+    /// address, the container gets that address on the first network in this list.
     #[serde(rename = "NetworkAttachments", default)]
     networks: Option<Vec<Network>>,
 }
@@ -60,7 +68,9 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
         .map_err(|problems| Error::in_properties("docker properties", problems))?;
     if written.config.host_config.is_some() {
         return Err(refused(
-            "Config.HostConfig: it belongs beside `Config`, and would be ignored in it".to_owned(),
+            "Config.HostConfig: `HostConfig` would be ignored inside `Config`; move it to the top level, \
+             next to `Config`"
+                .to_owned(),
         ));
     }
     if written.config.image.as_deref().is_none_or(str::is_empty) {
@@ -68,7 +78,7 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
     }
     let networks = written.networks.unwrap_or_default();
     if networks.iter().any(|network| network.name.is_empty()) {
-        return Err(Error::invalid("docker: a network attachment needs a Name"));
+        return Err(Error::invalid("docker: every entry of NetworkAttachments needs a Name"));
     }
     Ok(Properties {
         tags: written.tags.unwrap_or_default(),
@@ -90,9 +100,9 @@ fn place(path: &str, field: &str) -> Option<String> {
     }
     let (home, _) = homes.iter().find(|(home, fields)| *home != path && fields.contains(&field))?;
     Some(if home.is_empty() {
-        format!("it belongs beside `{path}`")
+        format!("move it to the top level, next to `{path}`")
     } else {
-        format!("it belongs in `{home}`")
+        format!("move it into `{home}`")
     })
 }
 
@@ -115,11 +125,11 @@ mod tests {
             (r#"{"Config":{"Image":"x"},"NetworkAttachments":[{"Name":""}]}"#, "needs a Name"),
             (
                 r#"{"Config":{"Image":"x","HostConfig":{"Memory":67108864}}}"#,
-                "Config.HostConfig: it belongs beside `Config`",
+                "Config.HostConfig: `HostConfig` would be ignored inside `Config`",
             ),
             (
                 r#"{"Config":{"Image":"x","Enviroment":["A=b"]}}"#,
-                "Config.Enviroment: unknown field `Enviroment`; no field has a name like it",
+                "Config.Enviroment: unknown field `Enviroment`; remove it; no known field has a similar name",
             ),
             (
                 r#"{"Config":{"Image":"x","Enf":["A=b"]}}"#,
@@ -127,13 +137,13 @@ mod tests {
             ),
             (
                 r#"{"Config":{"Image":"x","Memory":1}}"#,
-                "Config.Memory: unknown field `Memory`; it belongs in `HostConfig`",
+                "Config.Memory: unknown field `Memory`; move it into `HostConfig`",
             ),
             (
                 r#"{"Config":{"Image":"x"},"HostConfig":{"Env":[]}}"#,
-                "HostConfig.Env: unknown field `Env`; it belongs in `Config`",
+                "HostConfig.Env: unknown field `Env`; move it into `Config`",
             ),
-            (r#"{"Config":{"Image":"x"},"Env":[]}"#, "Env: unknown field `Env`; it belongs in `Config`"),
+            (r#"{"Config":{"Image":"x"},"Env":[]}"#, "Env: unknown field `Env`; move it into `Config`"),
             (r#"{"Config":{"Image":"x"},"HostConfig":{"memry":1}}"#, "did you mean `Memory`?"),
             (
                 r#"{"Config":{"Image":"x"},"HostConfig":{"RestartPolicy":{"Nam":"always"}}}"#,

@@ -51,7 +51,7 @@ impl Pulls {
         let mut pull = self.join(docker, image);
         let ended = async {
             let ended = pull.wait_for(|step| !matches!(step, Step::Running { .. })).await;
-            ended.map_or(Step::Failed("the pull was broken off".to_owned()), |step| step.clone())
+            ended.map_or(Step::Failed("the pull was interrupted".to_owned()), |step| step.clone())
         };
         let ended = tokio::time::timeout_at(until, ended).await;
         let step = ended.unwrap_or_else(|_| pull.borrow().clone());
@@ -59,7 +59,7 @@ impl Pulls {
         match step {
             Step::Running { percent, failed_before } => {
                 let percent = percent.map_or(String::new(), |percent| format!(", {percent} %"));
-                let before = failed_before.map_or(String::new(), |why| format!(" (again, after: {why})"));
+                let before = failed_before.map_or(String::new(), |why| format!(" (retrying after: {why})"));
                 refused(format!("pulling {}{percent}{before}", Reference::of(image).full()))
             }
             Step::Done => {
@@ -91,7 +91,7 @@ impl Pulls {
             told.send_replace(match ended {
                 Ok(()) => Step::Done,
                 Err(why) => Step::Failed(match found.note {
-                    Some(note) => format!("{why} (asked without credentials: {note})"),
+                    Some(note) => format!("{why} (tried without credentials: {note})"),
                     None => why,
                 }),
             });
@@ -120,7 +120,8 @@ impl Pulls {
         };
         match tokio::time::timeout(REGISTRY, asked).await {
             Ok(Err(error)) if is_denied(&error) => Err(Error::invalid(format!(
-                "docker: the image `{image}` is not on this engine, and its registry has none to give: {}",
+                "docker: the image `{image}` is not on the Docker host, and its registry does not have \
+                 it or denies access: {}",
                 engine::message(&error)
             ))),
             Ok(Ok(()) | Err(_)) | Err(_) => Ok(()),
@@ -156,7 +157,7 @@ async fn pull_one(
             }
             Ok(Some(Err(error))) => return Err(engine::message(&error)),
             Ok(None) => return Ok(()),
-            Err(_) => return Err(format!("the engine said nothing for {SILENCE:?}")),
+            Err(_) => return Err(format!("Docker Engine reported no progress for {SILENCE:?}")),
         }
     }
 }

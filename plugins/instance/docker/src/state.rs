@@ -50,33 +50,39 @@ fn of(status: Status, making: bool, facts: Facts) -> InstanceState {
         error => say(status, &format!("{message}: {error}")),
     };
     match status {
-        Status::CREATED | Status::RUNNING if making => say(RunStatus::Starting, "it is being made"),
-        Status::CREATED if boot.is_some() => {
-            say(RunStatus::Failed, "it is half made: it was not started, and its Init has not run")
+        Status::CREATED | Status::RUNNING if making => {
+            say(RunStatus::Starting, "the container is being created")
         }
-        Status::CREATED => ended(RunStatus::Stopped, "it was not started"),
+        Status::CREATED if boot.is_some() => say(
+            RunStatus::Failed,
+            "provisioning was interrupted: the container was never started and its Init script has \
+                 not run",
+        ),
+        Status::CREATED => ended(RunStatus::Stopped, "the container was never started"),
         Status::RUNNING | Status::STOPPING => booted(boot),
         Status::PAUSED => say(RunStatus::Paused, ""),
-        Status::RESTARTING => ended(RunStatus::Failed, "it restarts again and again"),
+        Status::RESTARTING => ended(RunStatus::Failed, "the container is in a restart loop"),
         Status::EXITED => match (exit_code, boot) {
             (_, Some(Boot::Never | Boot::Runs { .. } | Boot::CutOff)) => {
-                ended(RunStatus::Failed, "it ended before its Init did")
+                ended(RunStatus::Failed, "the container exited before its Init script finished")
             }
             (_, Some(Boot::Ended { code, said })) if code != 0 => {
                 say(RunStatus::Failed, &boot::told(code, &said))
             }
             (Some(0), _) => ended(RunStatus::Stopped, ""),
             (Some(code), _) => {
-                let failed = ended(RunStatus::Failed, &format!("it exited with {code}"));
+                let failed = ended(RunStatus::Failed, &format!("exited with code {code}"));
                 InstanceState { ended: true, ..failed }
             }
-            (None, _) => say(RunStatus::Unknown, "it has ended, and the engine does not say how"),
+            (None, _) => {
+                say(RunStatus::Unknown, "the container exited, but Docker Engine reports no exit code")
+            }
         },
-        Status::REMOVING => say(RunStatus::Failed, "it is being removed"),
+        Status::REMOVING => say(RunStatus::Failed, "the container is being removed"),
         Status::DEAD => {
-            ended(RunStatus::Failed, "its removal failed halfway; it only remains to destroy it again")
+            ended(RunStatus::Failed, "the container is dead after a failed removal; destroy it again")
         }
-        Status::EMPTY => say(RunStatus::Unknown, "the engine does not say what it does"),
+        Status::EMPTY => say(RunStatus::Unknown, "Docker Engine reports no state for the container"),
     }
 }
 
@@ -93,7 +99,9 @@ fn booted(boot: Option<Boot>) -> InstanceState {
         None | Some(Boot::Ended { code: 0, .. }) => say(RunStatus::Running, String::new()),
         Some(Boot::Runs { since }) => {
             let at = since.and_then(|at| jiff::Timestamp::from_millisecond(at.0.try_into().ok()?).ok());
-            let message = at.map_or("Init runs".to_owned(), |at| format!("Init runs since {at:.0}"));
+            let message = at.map_or("the Init script is running".to_owned(), |at| {
+                format!("the Init script has been running since {at:.0}")
+            });
             InstanceState { since, ..say(RunStatus::Starting, message) }
         }
         Some(Boot::Ended { code, said }) => {
@@ -101,9 +109,12 @@ fn booted(boot: Option<Boot>) -> InstanceState {
         }
         Some(Boot::CutOff) => say(
             RunStatus::Failed,
-            "the container stopped before its Init ended; it never ran whole".to_owned(),
+            "the container stopped before its Init script finished, so the script ran only in part"
+                .to_owned(),
         ),
-        Some(Boot::Never) => say(RunStatus::Failed, "it is half made: its Init has not run".to_owned()),
+        Some(Boot::Never) => {
+            say(RunStatus::Failed, "provisioning was interrupted: the Init script has not run".to_owned())
+        }
     }
 }
 
@@ -213,7 +224,7 @@ impl States {
         facts.since = at.as_deref().and_then(boot::timestamp);
         facts.error = match (end.error.unwrap_or_default(), end.oom_killed) {
             (error, _) if !error.is_empty() => error,
-            (_, Some(true)) => "it used more memory than it may".to_owned(),
+            (_, Some(true)) => "out of memory (OOM-killed)".to_owned(),
             (error, _) => error,
         };
         Ok(facts)
@@ -342,25 +353,41 @@ mod tests {
         for (status, making, exit_code, boot, state, code, said) in [
             (Status::RUNNING, false, 0, None, Running, None, ""),
             (Status::RUNNING, false, 0, done(), Running, None, ""),
-            (Status::RUNNING, false, 0, runs(), Starting, None, "Init runs since 1970-01-01T00:00:01Z"),
-            (Status::RUNNING, true, 0, None, Starting, Some(0), "it is being made"),
-            (Status::RUNNING, false, 0, failed(), Failed, Some(4), "Init exited with 4: why"),
-            (Status::RUNNING, false, 0, Some(Boot::CutOff), Failed, None, "before its Init ended"),
-            (Status::RUNNING, false, 0, Some(Boot::Never), Failed, None, "half made"),
-            (Status::CREATED, true, 0, None, Starting, Some(0), "it is being made"),
-            (Status::CREATED, false, 0, None, Stopped, Some(0), "it was not started"),
-            (Status::CREATED, false, 0, Some(Boot::Never), Failed, Some(0), "half made"),
+            (
+                Status::RUNNING,
+                false,
+                0,
+                runs(),
+                Starting,
+                None,
+                "the Init script has been running since 1970-01-01T00:00:01Z",
+            ),
+            (Status::RUNNING, true, 0, None, Starting, Some(0), "the container is being created"),
+            (Status::RUNNING, false, 0, failed(), Failed, Some(4), "Init exited with code 4: why"),
+            (Status::RUNNING, false, 0, Some(Boot::CutOff), Failed, None, "before its Init script finished"),
+            (Status::RUNNING, false, 0, Some(Boot::Never), Failed, None, "provisioning was interrupted"),
+            (Status::CREATED, true, 0, None, Starting, Some(0), "the container is being created"),
+            (Status::CREATED, false, 0, None, Stopped, Some(0), "the container was never started"),
+            (Status::CREATED, false, 0, Some(Boot::Never), Failed, Some(0), "provisioning was interrupted"),
             (Status::EXITED, false, 0, None, Stopped, Some(0), ""),
             (Status::EXITED, false, 0, done(), Stopped, Some(0), ""),
-            (Status::EXITED, false, 3, None, Failed, Some(3), "it exited with 3"),
-            (Status::EXITED, false, 3, done(), Failed, Some(3), "it exited with 3"),
-            (Status::EXITED, false, 0, Some(Boot::CutOff), Failed, Some(0), "before its Init did"),
-            (Status::EXITED, false, 0, failed(), Failed, Some(0), "Init exited with 4: why"),
+            (Status::EXITED, false, 3, None, Failed, Some(3), "exited with code 3"),
+            (Status::EXITED, false, 3, done(), Failed, Some(3), "exited with code 3"),
+            (
+                Status::EXITED,
+                false,
+                0,
+                Some(Boot::CutOff),
+                Failed,
+                Some(0),
+                "exited before its Init script finished",
+            ),
+            (Status::EXITED, false, 0, failed(), Failed, Some(0), "Init exited with code 4: why"),
             (Status::PAUSED, false, 0, done(), Paused, Some(0), ""),
-            (Status::RESTARTING, false, 3, None, Failed, Some(3), "it restarts again and again"),
-            (Status::REMOVING, false, 0, None, Failed, Some(0), "it is being removed"),
+            (Status::RESTARTING, false, 3, None, Failed, Some(3), "the container is in a restart loop"),
+            (Status::REMOVING, false, 0, None, Failed, Some(0), "the container is being removed"),
             (Status::DEAD, false, 0, None, Failed, Some(0), "destroy it again"),
-            (Status::EMPTY, false, 0, None, Unknown, Some(0), "does not say"),
+            (Status::EMPTY, false, 0, None, Unknown, Some(0), "reports no state"),
         ] {
             let found = of(status, making, facts(exit_code, boot));
             assert_eq!(found.status, state, "{status} {found:?}");
@@ -370,6 +397,6 @@ mod tests {
         }
         let error = Facts { error: "no such file".to_owned(), ..facts(127, None) };
         let found = of(Status::EXITED, false, error);
-        assert_eq!(found.message, "it exited with 127: no such file");
+        assert_eq!(found.message, "exited with code 127: no such file");
     }
 }

@@ -34,10 +34,12 @@ impl Stops {
         let mut outcome = self.join(docker, id);
         match tokio::time::timeout_at(until, outcome.wait_for(Option::is_some)).await {
             Ok(Ok(ended)) => ended.clone().unwrap_or(Ok(())),
-            Ok(Err(_)) => Err(Error::unsure("docker: the removal was broken off")),
+            Ok(Err(_)) => Err(Error::unsure("docker: removing the container was interrupted")),
             Err(_) => {
                 let short = id.get(..12).unwrap_or(id);
-                Err(Error::unsure(format!("docker: `{short}` is still stopping; it is removed when it has")))
+                Err(Error::unsure(format!(
+                    "docker: container `{short}` is still stopping; it will be removed once it has stopped"
+                )))
             }
         }
     }
@@ -101,7 +103,11 @@ async fn stop(docker: &Docker, id: &str, seconds: i64) {
         Err(error) if engine::status(&error) == Some(404) => {}
         // Removing it by force kills it.
         Err(error) => {
-            tracing::warn!(id, error = engine::message(&error), "it cannot be stopped; it is killed")
+            tracing::warn!(
+                id,
+                error = engine::message(&error),
+                "cannot stop the container gracefully; killing it"
+            )
         }
     }
 }

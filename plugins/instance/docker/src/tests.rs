@@ -207,7 +207,7 @@ async fn what_an_attempt_left_half_made_is_made_again_under_the_same_token() {
             network::start(&bench.docker, &half).await.expect("it starts");
         }
         let state = bench.state(&listing::short(&half)).await;
-        assert!(state.message.contains("half made"), "{state:?}");
+        assert!(state.message.contains("provisioning was interrupted"), "{state:?}");
         let id = bench.provision(&whole).await.expect("a container");
         assert_ne!(id, listing::short(&half));
         assert_eq!(bench.output(&id, &["cat", "/ran"]).await, "ran\n");
@@ -244,7 +244,11 @@ async fn events_tell_of_containers_that_come_and_go_and_of_a_new_look() {
     let _running = spi::serve(dir.path(), "docker", made).expect("served");
     let client = spi::Directory::new(dir.path()).find(&"docker".into()).expect("found").client();
     let mut events = std::pin::pin!(client.events("").await.expect("a stream"));
-    let look = async { while events.next().await.is_some_and(|event| event.message != "look again") {} };
+    let look = async {
+        while events.next().await.is_some_and(|event| {
+            event.message != "connected to the Docker event stream; earlier events may have been missed"
+        }) {}
+    };
     tokio::time::timeout(Duration::from_secs(10), look).await.expect("a full look is asked for");
     let id =
         bench.provision(&InstanceSpec { init: "sleep 1".into(), ..spec("") }).await.expect("a container");
@@ -283,7 +287,7 @@ async fn an_engine_that_is_not_there_is_waited_for() {
     let instances = client.instances("");
     let error = instances.describe(&Tags::new(), true).await.expect_err("no engine");
     assert_eq!(error.class, Class::Unavailable);
-    assert!(error.message.contains("no engine answers at unix://"), "{error}");
+    assert!(error.message.contains("cannot connect to Docker Engine at unix://"), "{error}");
     let error = instances.provision(&spec(""), &Call::default()).await.expect_err("no engine");
     assert_eq!(error.class, Class::Unavailable);
     instances.validate(&spec("").properties).await.expect("nothing is wrong with the properties");

@@ -12,7 +12,7 @@ use crate::interface::instance::{Attachment, InstanceSpec, instance_spec_to_json
 /// Tests the flavor plugin at `subtype`, with these properties.
 pub async fn flavors(client: &Client, subtype: &str, properties: &Opaque) -> Report {
     let mut run = Run { report: Report::default(), tell: &|_, _| () };
-    if run.open(client, "it serves Flavor/0.1.1", interface::FLAVOR, subtype).await.is_none() {
+    if run.open(client, "the plugin implements Flavor/0.1.1", interface::FLAVOR, subtype).await.is_none() {
         return run.report;
     }
     let flavor = client.flavors(subtype);
@@ -26,7 +26,10 @@ pub async fn flavors(client: &Client, subtype: &str, properties: &Opaque) -> Rep
         valid = Ok(());
     }
     run.note("Validate accepts the properties", valid.map_err(|error| error.message));
-    run.note("Prepare keeps what it does not change", prepare_keeps(&flavor, properties, &allocation).await);
+    run.note(
+        "Prepare preserves the existing fields of the instance spec",
+        prepare_keeps(&flavor, properties, &allocation).await,
+    );
     let instance = Description {
         id: "no-such-instance".into(),
         logical_id: None,
@@ -36,7 +39,7 @@ pub async fn flavors(client: &Client, subtype: &str, properties: &Opaque) -> Rep
     };
     let verdict = flavor.healthy(properties, &instance).await;
     let answered = verdict.map(|_| ()).map_err(|error| error.message);
-    run.note("Healthy answers for any instance", answered);
+    run.note("Healthy returns a result for an unknown instance", answered);
     let drained = flavor.drain(properties, &instance).await.map_err(|error| error.message);
     run.note("Drain of an unknown instance succeeds", drained);
     run.report
@@ -61,16 +64,20 @@ async fn prepare_keeps<F: Flavors>(
         .map_err(|error| format!("Prepare: {error}"))?;
     let lost = spec.tags.keys().find(|key| !prepared.tags.contains_key(*key));
     if let Some(lost) = lost {
-        return Err(format!("the tag {lost} is missing"));
+        return Err(format!("Prepare dropped the tag {lost}"));
     }
     if prepared.properties != spec.properties || prepared.logical_id != spec.logical_id {
-        return Err(format!("{} became {}", instance_spec_to_json(&spec), instance_spec_to_json(&prepared)));
+        return Err(format!(
+            "Prepare changed Properties or LogicalID: {} became {}",
+            instance_spec_to_json(&spec),
+            instance_spec_to_json(&prepared)
+        ));
     }
     if !prepared.init.contains("echo base") {
-        return Err(format!("the base Init is missing: {:?}", prepared.init));
+        return Err(format!("Prepare dropped the existing Init script: {:?}", prepared.init));
     }
     if prepared.attachments.iter().filter(|it| it.id == "v").count() != 1 {
-        return Err("the attachment is missing or repeated".into());
+        return Err("Prepare dropped or duplicated the existing attachment".into());
     }
     Ok(())
 }

@@ -73,7 +73,7 @@ impl Served {
     pub(super) async fn change(&self, it: Change, pretend: bool) -> rpc::Result {
         let Change { name, operation, spec } = it;
         if !matches!(spec.kind.as_str(), KIND | "") {
-            return Err(Fault::new(format!("there is no controller here for the kind `{}`", spec.kind)));
+            return Err(Fault::new(format!("this plugin has no controller for the kind `{}`", spec.kind)));
         }
         let id = spec.metadata.name.rsplit('/').next().unwrap_or_default();
         let id = GroupId::check(id).map_err(|why| Fault::new(why.to_string()))?;
@@ -86,7 +86,9 @@ impl Served {
             1 if there.is_none() => return Err(group::not_watched(&id).into()),
             1 if pretend => "Destroying the group and its instances".to_owned(),
             1 => self.0.destroy(&id).await.map(|()| String::new())?,
-            other => return Err(Fault::new(format!("{other} is neither enforce (0) nor destroy (1)"))),
+            other => {
+                return Err(Fault::new(format!("unknown operation {other}; use 0 (enforce) or 1 (destroy)")));
+            }
         };
         let object = match there {
             Some(there) => there,
@@ -140,7 +142,8 @@ impl Object for Served {
                 let names_one = it.metadata.as_ref().is_some_and(|it| !it.name.is_empty());
                 if !names_one && super::metadata::meant(&names(&*self.0), &it.name).is_err() {
                     return Err(Fault::new(format!(
-                        "`{}` means all groups; free one, or say group/{ALL}",
+                        "`{}` refers to all groups; name one group to free, or use group/{ALL} to free \
+                         them all",
                         it.name
                     )));
                 }

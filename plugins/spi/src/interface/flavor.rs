@@ -120,7 +120,7 @@ pub trait Flavors: Send + Sync + 'static {
     /// it can. Idempotent: it is repeated until it succeeds.
     async fn update(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
         let _ = properties;
-        Err(Error::new(Class::InvalidSpec, format!("this flavor cannot update `{}`", instance.id)))
+        Err(Error::new(Class::InvalidSpec, format!("this flavor cannot update `{}` in place", instance.id)))
     }
 
     /// Moves the work of an instance away, which stays: ends when it has none. Idempotent: it is repeated until it succeeds.
@@ -145,7 +145,13 @@ pub trait Flavors: Send + Sync + 'static {
 }
 
 fn no_maintenance(instance: &Description) -> Error {
-    Error::new(Class::InvalidSpec, format!("this flavor does not move the work of `{}` away", instance.id))
+    Error::new(
+        Class::InvalidSpec,
+        format!(
+            "this flavor does not support maintenance mode, so it cannot move workloads off `{}`",
+            instance.id
+        ),
+    )
 }
 
 /// A flavor plugin, as it is served.

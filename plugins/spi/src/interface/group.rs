@@ -238,7 +238,8 @@ impl Groups for Remote {
 
     async fn size(&self, id: &GroupId) -> Result<u32, Error> {
         let reply: Sized = self.ask("Group.Size", &self.about_group(id)).await?;
-        u32::try_from(reply.size).map_err(|_| Error::unsure(format!("{} is not a size", reply.size)))
+        u32::try_from(reply.size)
+            .map_err(|_| Error::unsure(format!("the plugin returned an invalid group size: {}", reply.size)))
     }
 
     async fn set_size(&self, id: &GroupId, size: u32) -> Result<(), Error> {

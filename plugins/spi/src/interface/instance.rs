@@ -190,7 +190,10 @@ pub trait Instances: Send + Sync + 'static {
     /// applies the replies has what [`describe`](Self::describe) lists. Only for plugins that list `Changes/0.1.0`, for
     /// which a [`Journal`](crate::Journal) does the work; callers use a [`Follower`].
     async fn changes(&self, _cursor: &str) -> Result<Changes, Error> {
-        Err(Error::new(Class::InvalidSpec, "this plugin cannot tell what changed"))
+        Err(Error::new(
+            Class::InvalidSpec,
+            "this plugin does not support incremental listings (DescribeChanges)",
+        ))
     }
 }
 
@@ -302,7 +305,8 @@ impl Instances for Remote {
             .await
             // Many plugins create before they fail.
             .map_err(|fault| fault.into_error(Class::Unsure))?;
-        bounds::id(reply.id.unwrap_or_default()).map_err(|why| Error::unsure(format!("the reply: {why}")))
+        bounds::id(reply.id.unwrap_or_default())
+            .map_err(|why| Error::unsure(format!("invalid Provision reply: {why}")))
     }
 
     async fn label(&self, instance: &InstanceId, labels: &Tags, call: &Call) -> Result<(), Error> {
@@ -458,7 +462,7 @@ impl ReadDescriptions {
     /// An empty listing proves something, and a reply to another question does not.
     fn items(self) -> Result<Vec<Box<RawValue>>, Error> {
         self.descriptions
-            .ok_or_else(|| Error::unsure("the reply has no Descriptions, so it is not a listing"))
+            .ok_or_else(|| Error::unsure("invalid instance list: the reply has no Descriptions field"))
     }
 }
 
@@ -564,7 +568,7 @@ pub fn descriptions_from_json(items: &[String]) -> Result<Vec<Description>, Erro
     let items: Result<Vec<_>, _> = items.iter().map(|item| RawValue::from_string(item.clone())).collect();
     let listed = listing::read(&items.map_err(Error::internal)?);
     match listed.without_id.into_iter().next() {
-        Some(why) => Err(Error::internal(format!("an instance is listed without a usable id: {why}"))),
+        Some(why) => Err(Error::internal(format!("an instance is listed without a valid ID: {why}"))),
         None => Ok(listed.known),
     }
 }

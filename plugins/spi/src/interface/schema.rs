@@ -135,11 +135,12 @@ impl Client {
         match (&version, first.and_then(|it| it.parse::<u32>().ok())) {
             (_, Some(other)) if other == major => Ok(()),
             (Some(version), Some(other)) => Err(Error::invalid(format!(
-                "it has version {version}, and the spec requires {major}; start version {major} of it, or write `@{other}` and \
-                 the properties that this version takes"
+                "the plugin has version {version}, but the spec requires version {major}; run version \
+                 {major} of the plugin, or write `@{other}` and adapt the properties to that version"
             ))),
             _ => Err(Error::invalid(format!(
-                "it tells no version, and the spec requires {major}; leave out `@{major}`"
+                "the plugin reports no version, but the spec requires version {major}; remove `@{major}` \
+                 from the plugin name"
             ))),
         }
     }
@@ -270,7 +271,10 @@ mod tests {
         assert_eq!(hello.version(), Some("2.1.0"));
         assert_eq!(lamps.has_major(2).await, Ok(()));
         let other = lamps.has_major(1).await.expect_err("it is another");
-        assert!(other.message.starts_with("it has version 2.1.0, and the spec requires 1; start"), "{other}");
+        assert!(
+            other.message.starts_with("the plugin has version 2.1.0, but the spec requires version 1; run"),
+            "{other}"
+        );
         let told = lamps.described().await.expect("it answers");
         let schema = json!({
             "$schema": "https://json-schema.org/draft/2020-12/schema",

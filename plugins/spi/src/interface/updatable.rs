@@ -73,7 +73,9 @@ impl Object for Served {
             "Commit" => {
                 let asked: Commit<Value> = request.params()?;
                 if !asked.proposed.is_object() {
-                    return Err(Fault::new("`Proposed` must be the whole tree, as `Changes` answered it"));
+                    return Err(Fault::new(
+                        "`Proposed` must be the whole metadata tree, as returned by `Changes`",
+                    ));
                 }
                 if asked.cas != version || !self.0.store(tree, &asked.proposed, &version).await? {
                     return Err(Fault::new("cas mismatch"));
@@ -93,8 +95,8 @@ fn fits(proposed: &Value) -> Result<(), Fault> {
     }
     let (whole, most) = (size.div_ceil(1 << 20), arrival::LARGEST >> 20);
     Err(Fault::new(format!(
-        "the whole tree would have {whole} MiB, and to change one value all of it is sent, at most {most} MiB: change this \
-         value in another way; nothing was changed"
+        "the metadata tree would be {whole} MiB, but this API sends the whole tree for every change and \
+         allows at most {most} MiB; nothing was changed, so set this value another way"
     )))
 }
 
@@ -109,7 +111,7 @@ pub fn put(tree: &mut Value, path: &str, value: Value) -> Result<(), Error> {
         is_root = false;
         if part.ends_with(']') {
             return Err(Error::invalid(format!(
-                "`{path}`: an item of a list cannot be changed alone; write the whole list"
+                "`{path}`: a single list item cannot be changed; set the whole list"
             )));
         }
         if !here.is_object() {

@@ -164,10 +164,10 @@ async fn a_plugin_that_claims_to_know_tokens_and_does_not_is_found_out() {
         assert_eq!(matches!(tokens, crate::conformance::Outcome::Failed(_)), claims, "{tokens:?}");
         // The gate stands before every plugin that is served with this library.
         let deposed =
-            outcome("a call of a deposed leader is rejected and creates nothing").expect("it is checked");
+            outcome("a call from a former leader is rejected and creates nothing").expect("it is checked");
         assert_eq!(deposed == crate::conformance::Outcome::Passed, claims, "{deposed:?}");
         assert_eq!(
-            outcome("destroying everything leaves nothing"),
+            outcome("no test instances remain after Destroy"),
             Some(crate::conformance::Outcome::Passed)
         );
     }

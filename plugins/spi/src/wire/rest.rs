@@ -96,7 +96,7 @@ pub(super) fn answer(method: &str, status: StatusCode, body: &[u8]) -> Answer {
     }
     if !status.is_success() {
         let is_foreign = status == StatusCode::NOT_FOUND && failed.is_err();
-        let why = failed.unwrap_or_else(|_| format!("the plugin answers {status}"));
+        let why = failed.unwrap_or_else(|_| format!("the plugin returned HTTP {status}"));
         return Answer { body: refused(&why), is_foreign };
     }
     let result = match method {

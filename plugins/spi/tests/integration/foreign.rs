@@ -238,8 +238,7 @@ async fn a_state_in_another_form_fails_the_conformance_tests() {
             r#"{{"result":{{"Objects":{{"Instance/0.6.1":[{{"Name":"."}}]}},"ID":"i","Descriptions":[{{"ID":"i"{state}}}]}}}}"#
         );
         let report = with(body, async |client| instances(&client, "", &Opaque::null()).await).await;
-        let check =
-            report.checks.into_iter().find(|(check, _)| *check == "State has the form of the contract");
+        let check = report.checks.into_iter().find(|(check, _)| *check == "State has the required format");
         let found = match check.expect("it is checked").1 {
             Outcome::Passed => Some(true),
             Outcome::Failed(_) => Some(false),
@@ -359,9 +358,12 @@ async fn changes_that_do_not_add_up_are_no_listing_and_it_begins_again() {
         (r#"{"Descriptions":[{"ID":"a"},{"ID":"b"}],"Cursor":"1","Total":2}"#, "a b"),
         (r#"{"Descriptions":[{"ID":"c"}],"Gone":["a","x"],"Cursor":"2","Total":2}"#, "b c"),
         (r#"{"Reset":true,"Descriptions":[{"ID":"d"}],"Cursor":"3","Total":1}"#, "d"),
-        (r#"{"Cursor":"4","Total":2}"#, "its changes come to 1 instances, but it has 2"),
+        (
+            r#"{"Cursor":"4","Total":2}"#,
+            "the plugin's changes add up to 1 instances, but it reports a total of 2",
+        ),
         (r#"{"Descriptions":[{"ID":"e"}],"Cursor":"5","Total":1}"#, "e"),
-        ("{}", "the reply has no Total, so it is not a listing"),
+        ("{}", "invalid DescribeChanges reply: the Total field is missing"),
     ] {
         let told =
             with(format!(r#"{{"result":{reply}}}"#), async |it| follower.catch_up(&it, "").await).await;

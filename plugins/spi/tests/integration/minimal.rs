@@ -48,7 +48,7 @@ async fn keeps_the_contract(program: &str) {
     assert_eq!(wrong.status.code(), Some(64));
     assert!(
         String::from_utf8_lossy(&wrong.stderr)
-            .contains("unknown option `size` of minimal; known: it has none")
+            .contains("unknown option `size` for minimal; valid options: none")
     );
 
     let mut running = Running(start(&["store"]).spawn().expect("it runs"));

@@ -16,12 +16,12 @@ async fn init_arrives_byte_for_byte_and_runs_inside() {
     assert_eq!(bench.state(&id).await.status, Running);
     let failing = InstanceSpec { init: "echo first; echo why >&2; exit 3".into(), ..spec("") };
     let error = bench.provision(&failing).await.expect_err("Init fails");
-    assert_eq!(error.message, "docker: Init exited with 3: first | why");
+    assert_eq!(error.message, "docker: Init exited with code 3: first | why");
     assert!(error.class.is_refusal());
     assert_eq!(bench.all().await.len(), 1, "the failed one was removed");
     let ending = InstanceSpec { init: "sleep 5".into(), ..running("sleep 1; exit 7", "") };
     let error = bench.provision(&ending).await.expect_err("the container ends before Init");
-    assert_eq!(error.message, "docker: the container stopped before its Init ended");
+    assert_eq!(error.message, "docker: the container stopped before its Init script finished");
     let sealed = InstanceSpec { init: "true".into(), ..spec(r#","HostConfig":{"ReadonlyRootfs":true}"#) };
     let error = bench.provision(&sealed).await.expect_err("nowhere to write Init to");
     assert_eq!(error.class, Class::InvalidSpec);
@@ -39,7 +39,7 @@ async fn init_runs_as_whoever_the_container_runs_as() {
     assert_eq!(bench.output(&id, &["cat", "/var/lib/infrakit/init.log"]).await, "out\n");
     let error =
         bench.provision(&InstanceSpec { init: "exit 4".into(), ..other }).await.expect_err("it fails");
-    assert_eq!(error.message, "docker: Init exited with 4");
+    assert_eq!(error.message, "docker: Init exited with code 4");
     bench.clear().await;
 }
 
@@ -54,7 +54,10 @@ async fn init_outlives_the_call_and_the_plugin() {
     let good = bench.containers.provision(&slow("exit 0", "good"), &soon).await.expect("an id");
     let state = bench.state(&good).await;
     assert_eq!(state.status, Starting);
-    assert!(state.message.starts_with("Init runs since 20") && state.since.is_some(), "{state:?}");
+    assert!(
+        state.message.starts_with("the Init script has been running since 20") && state.since.is_some(),
+        "{state:?}"
+    );
     let soon = within(REST + Duration::from_secs(1));
     let bad = bench.containers.provision(&slow("exit 6", "bad"), &soon).await.expect("an id");
     let cut = bench.containers.provision(&slow("exit 0", "cut"), &soon).await.expect("an id");
@@ -65,9 +68,9 @@ async fn init_outlives_the_call_and_the_plugin() {
     assert_eq!(bench.provision(&slow("exit 0", "good")).await.expect("the same"), good);
     assert_eq!(bench.until(&good, Running).await.message, "");
     let state = bench.until(&bad, Failed).await;
-    assert_eq!((state.exit_code, state.message.as_str()), (Some(6), "Init exited with 6: late"));
+    assert_eq!((state.exit_code, state.message.as_str()), (Some(6), "Init exited with code 6: late"));
     let state = bench.until(&cut, Failed).await;
-    assert!(state.message.contains("stopped before its Init ended"), "{state:?}");
+    assert!(state.message.contains("stopped before its Init script finished"), "{state:?}");
     for (name, end, id) in [("good", "exit 0", &good), ("bad", "exit 6", &bad), ("cut", "exit 0", &cut)] {
         assert_eq!(bench.provision(&slow(end, name)).await.expect("the same"), *id, "{name}");
     }
@@ -108,12 +111,15 @@ async fn a_listing_tells_the_state_of_every_container() {
     let created = bench.made_by_hand(&spec(""), &[(&plain[0].0, &plain[0].1)]).await;
     assert!(bench.until(&stopped, Stopped).await.since.is_some());
     let state = bench.until(&failed, Failed).await;
-    assert_eq!((state.exit_code, state.message.as_str()), (Some(3), "it exited with 3"));
+    assert_eq!((state.exit_code, state.message.as_str()), (Some(3), "exited with code 3"));
     let looping = bench.until(&loops, Failed).await;
-    assert_eq!((looping.exit_code, looping.message.as_str()), (Some(9), "it restarts again and again"));
+    assert_eq!(
+        (looping.exit_code, looping.message.as_str()),
+        (Some(9), "the container is in a restart loop")
+    );
     assert_eq!(bench.state(&paused).await.status, Paused);
     let state = bench.state(&listing::short(&created)).await;
-    assert_eq!((state.status, state.message.as_str()), (Stopped, "it was not started"));
+    assert_eq!((state.status, state.message.as_str()), (Stopped, "the container was never started"));
     // Also in the moments in which it runs.
     for _ in 0..30 {
         let again = bench.state(&loops).await;
@@ -125,7 +131,7 @@ async fn a_listing_tells_the_state_of_every_container() {
     }
     for _ in 0..20 {
         let error = bench.containers.start(&loops).await.expect_err("it cannot be started");
-        assert!(error.message.contains("restarts again and again and exits with 9"), "{error}");
+        assert!(error.message.contains("is in a restart loop and exits with code 9"), "{error}");
         assert_eq!(error.class, Class::Conflict);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

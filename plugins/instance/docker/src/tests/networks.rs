@@ -34,11 +34,11 @@ async fn an_address_needs_a_network_that_has_it() {
     let plain = InstanceSpec { logical_id: Some(seven.as_str().into()), ..spec("") };
     let far = format!("{three}.200");
     for (spec, said) in [
-        (plain, "begin NetworkAttachments with a network of your own"),
-        (pet(&seven, "bridge", None), "begin NetworkAttachments with a network of your own"),
-        (pet(&seven, &net, None), "create it, or give its Subnet"),
-        (pet("192.168.250.9", &net, Some(&cidr)), "is outside of the network"),
-        (pet(&far, &net, Some(&cidr)), "gives dynamic addresses"),
+        (plain, "make the first entry of NetworkAttachments a network whose subnet"),
+        (pet(&seven, "bridge", None), "make the first entry of NetworkAttachments a network whose subnet"),
+        (pet(&seven, &net, None), "create the network, or set its Subnet"),
+        (pet("192.168.250.9", &net, Some(&cidr)), "is outside the subnet of network"),
+        (pet(&far, &net, Some(&cidr)), "the dynamic address range"),
     ] {
         let error = bench.provision(&spec).await.expect_err(said);
         assert!(error.message.contains(said) && error.class == Class::InvalidSpec, "{error}");
@@ -55,7 +55,7 @@ async fn an_address_needs_a_network_that_has_it() {
     bench.provision(&failing).await.expect_err("Init fails");
     assert!(bench.has_network(&net).await, "somebody is in it");
     let error = bench.provision(&pet("192.168.250.9", &net, None)).await.expect_err("outside");
-    assert!(error.message.contains(&format!("is outside of the network `{net}` ({cidr})")), "{error}");
+    assert!(error.message.contains(&format!("is outside the subnet of network `{net}` ({cidr})")), "{error}");
     bench.destroy(&first).await;
     bench.docker.remove_network(&net).await.expect("the network goes");
 }

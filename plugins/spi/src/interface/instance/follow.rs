@@ -115,11 +115,14 @@ impl Follower {
                 return Ok(self.items.clone());
             }
         }
-        Err(Error::unsure(format!("its changes did not end within {:?}", client.deadline)))
+        Err(Error::unsure(format!(
+            "fetching the plugin's instance changes timed out after {:?}",
+            client.deadline
+        )))
     }
 
     fn apply(&mut self, reply: Changed<Box<RawValue>>) -> Result<(), String> {
-        let total = reply.total.ok_or("the reply has no Total, so it is not a listing")?;
+        let total = reply.total.ok_or("invalid DescribeChanges reply: the Total field is missing")?;
         if total.max(reply.descriptions.len()) > MOST_LISTED {
             return Err(too_many());
         }
@@ -130,7 +133,8 @@ impl Follower {
             self.bytes -= self.items.remove(&InstanceId::from(id)).map_or(0, bytes_of);
         }
         for item in &reply.descriptions {
-            let item = listing::instance(item).map_err(|why| format!("a change cannot be read: {why}"))?;
+            let item = listing::instance(item)
+                .map_err(|why| format!("invalid instance in the DescribeChanges reply: {why}"))?;
             let neighbour = self.items.get_prev(&item.id).or_else(|| self.items.get_next(&item.id));
             let item = shared(item.pack_like(neighbour.map(|(_, it)| &**it)), &self.earlier);
             self.bytes += bytes_of(item.clone());
@@ -142,9 +146,9 @@ impl Follower {
                 *self = Self::default();
                 Err(too_many())
             }
-            known if known != total && !reply.more => {
-                Err(format!("its changes come to {known} instances, but it has {total}"))
-            }
+            known if known != total && !reply.more => Err(format!(
+                "the plugin's changes add up to {known} instances, but it reports a total of {total}"
+            )),
             _ => Ok(()),
         }
     }
@@ -161,7 +165,8 @@ fn bytes_of(item: Arc<Item>) -> usize {
 
 fn too_many() -> String {
     format!(
-        "it lists more than {MOST_LISTED} instances or {} MiB; limit it to a project or region, with a plugin for each",
+        "the plugin lists more than {MOST_LISTED} instances or {} MiB; run a separate plugin for each \
+         project or region",
         LARGEST_ANSWER >> 20
     )
 }
@@ -220,7 +225,7 @@ impl<'a> Reader<'a> {
             None => {
                 let text = String::from_utf8_lossy(text);
                 let raw = serde_json::from_str(&text)
-                    .map_err(|error| format!("the answer is not JSON-RPC: {error}"))?;
+                    .map_err(|error| format!("the reply is not valid JSON-RPC: {error}"))?;
                 listing::instance(raw)
                     .map(|it| shared(it.pack_like(self.last.as_deref()), &self.before.items))
             }

@@ -95,28 +95,28 @@ pub(super) fn instance(item: &RawValue) -> Result<Description, String> {
         return Ok(plain);
     }
     let read: ReadDescribed<'_> = json::read_raw(item).map_err(|error| error.to_string())?;
-    let id = bounds::id(read.id.0.map_err(|error| format!("its ID cannot be read: {error}"))?)?;
+    let id = bounds::id(read.id.0.map_err(|error| format!("invalid ID: {error}"))?)?;
     let mut unreadable = Vec::new();
     let logical_id = match read.logical_id.0.map(|it| it.filter(|id| !id.is_empty())) {
         Ok(Some(id)) if id.len() > bounds::LONGEST_ID => {
-            unreadable.push(format!("its LogicalID has {} bytes", id.len()));
+            unreadable.push(format!("LogicalID is too long ({} bytes)", id.len()));
             None
         }
         Ok(logical_id) => logical_id,
         Err(why) => {
-            unreadable.push(format!("its LogicalID cannot be read: {why}"));
+            unreadable.push(format!("invalid LogicalID: {why}"));
             None
         }
     };
     let mut tags = read.tags.0.unwrap_or_else(|why| {
-        unreadable.push(format!("its Tags cannot be read: {why}"));
+        unreadable.push(format!("invalid Tags: {why}"));
         Tags::new()
     });
     // InfraKit's own tags are ids, which may be recorded; the others are only compared.
     tags.retain(|key, value| {
         let fits = !key.starts_with("infrakit.") || key.len().max(value.len()) <= bounds::LONGEST_ID;
         if !fits {
-            unreadable.push(format!("its tag {:.40} has {} bytes", key, value.len()));
+            unreadable.push(format!("the tag {:.40} is too long (its value has {} bytes)", key, value.len()));
         }
         fits
     });

@@ -75,11 +75,11 @@ pub(super) fn write(description: &Description) -> Any {
 pub(super) fn check(state: &RawValue) -> Result<(), String> {
     let read: State = serde_json::from_str(state.get()).map_err(|error| error.to_string())?;
     if STATUSES.iter().all(|status| status.as_str() != read.status) {
-        return Err(format!("its Status is none of {}", STATUSES.map(RunStatus::as_str).join(", ")));
+        return Err(format!("State.Status must be one of {}", STATUSES.map(RunStatus::as_str).join(", ")));
     }
     match &read.since {
         Some(since) if since.parse::<jiff::Timestamp>().is_err() => {
-            Err("its Since is not a time, such as 2030-01-31T12:00:00Z".into())
+            Err("State.Since must be an RFC 3339 timestamp, such as 2030-01-31T12:00:00Z".into())
         }
         Some(_) | None => Ok(()),
     }

@@ -39,7 +39,7 @@ async fn a_path_leads_to_the_plugin_of_that_name_and_to_no_other() {
         ("GET", "/shelf/", "", 405, "POST method required"),
         ("GET", "/shelf/info/api.json?x=y", "", 200, "\"Name\":\"Instance\""),
         ("GET", "/shelf/info/functions.json", "", 200, "{}"),
-        ("POST", "/self/", "", 508, "`self` leads back here"),
+        ("POST", "/self/", "", 508, "`self` points back to this mux"),
         ("POST", "/shelf/", "Origin: http://evil.example\r\n", 403, "web pages"),
     ] {
         let (found, body) = place.ask(&request(method, path, headers, HELLO)).await;
