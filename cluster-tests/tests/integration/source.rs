@@ -2,5 +2,5 @@
 
 mod architecture;
 mod circles;
+mod glossary;
 mod provider_selection;
-mod words;
