@@ -1,4 +1,12 @@
-//! Gives each manager the role in the state: a new one becomes a learner, and a voter once it has caught up.
+//! Changes the Raft membership to match the roles in the state. A new manager becomes a learner, and a voter
+//! once it has caught up.
+//!
+//! The leader makes one joint-consensus change at a time, and first completes a change that an earlier leader
+//! began. A step is retried if too few managers are reachable.
+//!
+//! A leader never removes its own vote. It transfers leadership, and the next leader removes the vote. For a
+//! transfer, the leader closes the call gate, waits for open plugin calls and gives up its lease. The
+//! successor can then be elected without waiting for the lease to expire.
 
 mod announce;
 mod retire;

@@ -1,4 +1,7 @@
-//! The port of the mux: on this machine for whoever is there, and elsewhere with the certificates of the API.
+//! Serves the mux port. A loopback address accepts every local user. Any other address requires an admin's
+//! certificate.
+//!
+//! Requests pass the authentication layer, and then go to the leader's mux in `service/mux.rs`.
 
 use std::convert::Infallible;
 

@@ -1,5 +1,7 @@
-//! Notices that no leader leads, tells it once, and finds out who is missing: all that a manager without a quorum can
-//! do for those who ask.
+//! Detects that the cluster has no leader, reports it once, and finds out which managers are unreachable.
+//!
+//! Without a quorum, a manager can answer a status request from this local knowledge. The reply is marked as
+//! an outage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

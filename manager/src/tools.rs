@@ -1,5 +1,8 @@
-//! The socket `group` in the plugin directory: by it the tools and scripts of Docker's InfraKit drive the cluster.
-//! Whatever is asked is asked of this manager's own API, which passes it on to the leader.
+//! Serves the socket `group` in the plugin directory, through which the tools of Docker's InfraKit control
+//! the cluster.
+//!
+//! Requests become calls to this manager's own API, which forwards them to the leader. The handshake is
+//! answered from the local state, because those clients send it several times per call.
 
 mod events;
 mod variables;

@@ -1,5 +1,5 @@
-//! The port to the outside: look, perform, ask. It belongs to the reconciler; the plugins stand
-//! behind it.
+//! The reconciler's interface to the plugins: listings, intents, health checks and maintenance actions. The
+//! simulation has its own implementation.
 
 #[cfg(test)]
 pub(crate) mod tabletop;

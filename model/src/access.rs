@@ -1,4 +1,9 @@
 //! Access control: roles, tokens, and the certificate authority of the cluster.
+//!
+//! The authority is rotated in three replicated steps: the new authority is trusted, then it signs, and then
+//! the old authority is dropped. Each step waits until every manager has applied the previous one. Until the
+//! last step, servers also present the new authority's certificate signed by the old one, for peers that
+//! trust only the old one.
 
 use std::fmt;
 use std::str::FromStr;

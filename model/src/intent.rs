@@ -1,4 +1,8 @@
-//! A record written before a side effect, so that no crash can hide one.
+//! Intents: replicated records that are written before a plugin call, so that a crash cannot hide the call.
+//!
+//! Every attempt of an intent uses the same token. The placement is fixed when the intent is admitted, so
+//! every attempt also goes to the same zone. A slot moves to another zone only through a new intent. A drain
+//! is part of the intent to destroy.
 
 use crate::ids::{Generation, InstanceId, InstanceRef, IntentId, LogIndex, Revision, Slot, Term};
 use crate::limits::LONGEST_CALL;

@@ -1,5 +1,11 @@
-//! What an instance needs to join the cluster as a manager. A group that gives it to its instances makes managers, and has
-//! them leave the cluster before it destroys them.
+//! Groups whose members run managers.
+//!
+//! A group is of this kind if its properties contain `infrakit://join-token`. The leader replaces that
+//! reference with a join token just before it calls the instance plugin. The token is bound to the instance's
+//! slot and generation, so the state knows which instance each manager runs on.
+//!
+//! A member of such a group is healthy only while its manager responds. Before the member is destroyed, the
+//! plan asks for its manager to leave the cluster (`Plan::retire`). The leader's machine is replaced last.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! Who has to act so that a group moves on, and what an operator types for that.
+//! Maps each wait reason to who must act, and to the command that an operator should run.
 
 use crate::ids::{GroupId, PluginName};
 use crate::plan::Wait;

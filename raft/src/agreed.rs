@@ -1,8 +1,11 @@
-//! What each member is known to have agreed to: committed entries that it has acknowledged. It must have them for ever,
-//! so a member that lacks one has lost something of its disk, such as by the snapshot of a machine that was set back.
+//! Detects a manager that has lost log entries, for example because its disk was reverted to a snapshot.
 //!
-//! Every manager learns it from the leader, so that the next leader knows it too. Only in memory: what everybody has
-//! forgotten is not noticed.
+//! The leader tracks the committed entries that each manager has acknowledged, and shares this with all
+//! managers so that the next leader knows it too. A manager that lacks such an entry stops participating. Its
+//! reply never reaches openraft, which requires that a follower's progress does not go backwards.
+//!
+//! This record is held only in memory. A loss goes undetected if every manager has restarted since the
+//! acknowledgement.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};

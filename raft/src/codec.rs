@@ -1,5 +1,8 @@
-//! The written form of openraft's and our own values: protobuf, with a format version, and one hook
-//! through which everything that rests on a disk passes.
+//! The protobuf encoding of openraft's values and ours, with a format version.
+//!
+//! Entries and snapshots use the format of the cluster's feature level (`format_at`). The state must hold
+//! nothing above that level, because a replica that replays the log must equal a replica that received a
+//! snapshot. A replica stops at an entry that it cannot decode.
 
 mod access;
 mod answer;

@@ -1,7 +1,9 @@
-//! The failure detector: when a follower takes its leader for dead, and when a leader steps aside.
+//! The failure detector, which decides when a follower considers its leader dead and when a leader steps
+//! down. Its timeout adapts to how late recent heartbeats were.
 //!
-//! It decides only *when* an election is asked for. No lease rests on it: voters refuse every vote for
-//! [`Profile::loyalty`] after they heard their leader, whatever a detector says.
+//! The detector only decides *when* to request an election, so leases do not depend on it. Voters refuse
+//! every vote for [`Profile::loyalty`] after they last heard from their leader, and the lease is shorter than
+//! that.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};

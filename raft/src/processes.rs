@@ -1,8 +1,10 @@
-//! Which processes speak as each member. A process draws a number when it starts, and says it with what it says, and for
-//! how long it has run. One that goes on speaking after a younger one has begun runs beside it: one of the two is on a
-//! copy of the other's disk. The younger one gets no vote any more, and stops when it asks for one.
+//! Detects two processes that run as the same manager, which happens when a data directory is copied.
 //!
-//! A process that was copied with its memory has the number of the original, and is not noticed here.
+//! Each process picks a random number at startup, and sends it together with its uptime. If an older process
+//! keeps sending after a younger one has started, both are running. The younger process then gets no votes,
+//! and stops when it requests one.
+//!
+//! A process that was cloned with its memory has the same number as the original, and is not detected here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

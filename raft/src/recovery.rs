@@ -1,4 +1,7 @@
-//! Reads the disk of a stopped replica, and makes it the first of a new lineage after the loss of a majority.
+//! Reads the data directory of a stopped replica, and rewrites it as the only manager of a new lineage.
+//!
+//! The rewrite is a single write. The log continues 1,000 entries later, so that IDs derived from log indexes
+//! are not reused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,7 +1,12 @@
-//! A whole cluster in one thread and in simulated time: the real reconciler, the real state machine and
-//! the real Raft, with a network, disks, clocks and a provider that fail as a seed says.
+//! Runs a whole cluster in one thread with simulated time. The reconciler, the state machine and Raft are the
+//! production code. The network, disks, clocks and provider are simulated, and a seed chooses their faults.
 //!
-//! A run is repeated exactly by its seed, and judged by what the provider itself recorded.
+//! A seed reproduces its run exactly. This requires that every `select!` is biased, and that tokio's own
+//! random choices are seeded, which needs `tokio_unstable` in `.cargo/config.toml`.
+//!
+//! Runs are checked against the provider's own record. With `--ground-truth`, the provider also knows which
+//! instances really serve and which disk holds which data, so the checks do not depend on what the managers
+//! believe.
 
 mod cloud;
 mod cluster;

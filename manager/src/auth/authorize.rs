@@ -1,4 +1,9 @@
-//! Whether a caller may make a call, and as whom: a function of the state, the certificate and the path.
+//! Decides whether a caller may make a call, and under which identity, from the state, the certificate and
+//! the path.
+//!
+//! A connection is authenticated once, but each request is authorized against the current state, because a
+//! login can be revoked before its certificate expires. A path that is not in the `.proto` files requires the
+//! admin role.
 
 use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};

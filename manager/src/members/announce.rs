@@ -1,4 +1,7 @@
-//! Says where this manager is, and what it is: to whoever leads.
+//! Announces this manager's address and details to the leader.
+//!
+//! A manager that no leader is contacting keeps announcing itself, because its peers may have an outdated
+//! address for it.
 
 use std::time::Duration;
 

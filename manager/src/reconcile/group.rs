@@ -1,4 +1,7 @@
-//! Reconciles one group: observe, plan, claim, act, report, and again.
+//! Reconciles one group in a loop: observe, plan, claim, act, report.
+//!
+//! A wake-up only means "reconcile again". Decisions use the current state and observations, never the cause
+//! of the wake-up. An empty report is not proposed.
 
 mod outcomes;
 mod side_work;

@@ -1,5 +1,11 @@
-//! Lists the instances of plugins: one listing at a time for each, shared by all groups, often while actions are
-//! under way and rarely at rest.
+//! Lists the instances of each plugin. One listing runs at a time per plugin, and all groups share it.
+//!
+//! The interval is about one second while a group is changing, and grows to ten seconds when idle. A plugin
+//! event or a group's request shortens it.
+//!
+//! After a listing, the observer pauses for nine times the listing's duration, which limits listing to a
+//! tenth of the time. While a group is changing, that pause is capped at three seconds or the listing's
+//! duration, whichever is longer. A slow plugin is then listed up to half of the time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};

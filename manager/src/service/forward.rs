@@ -1,4 +1,5 @@
-//! Forwards calls to the leader, as they are: in a layer before the services.
+//! Forwards calls to the leader unchanged, together with the caller's identity. This layer runs before the
+//! services. Methods with the option `anywhere` in their `.proto` file are answered locally.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -1,4 +1,5 @@
-//! Terraform's states: by the API for people, and by HTTP for Terraform's own `http` backend.
+//! Serves Terraform states from the replicated state: to users through the gRPC API, and to Terraform's
+//! `http` backend at the mux path `/state/NAME`.
 
 use std::io::{Read, Write};
 

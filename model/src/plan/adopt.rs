@@ -1,4 +1,8 @@
-//! Instances that carry this group's tag and hold no slot: adopted, reported, destroyed, or left alone.
+//! Handles instances that have this group's tag but no slot: adopts, reports, destroys or ignores them.
+//!
+//! An instance is adopted only from a listing that began after the last change of the roster. A provider may
+//! list tags later than their instance, so an instance with incomplete tags is not judged until the listing
+//! lag has passed. Until then, a group with logical IDs creates no member that could duplicate that instance.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;

@@ -1,4 +1,8 @@
 //! Detects members with exclusive attachments, whose successors must not be created while they exist.
+//!
+//! The managers do not interpret plugin properties, so they learn of these attachments from tags in listings.
+//! The result is replicated as `GroupState::stop_first`, which sets the surge to 0 for both the planner and
+//! admission.
 
 use super::planner::Planner;
 use crate::failpoints::{Protection, is_left_out};

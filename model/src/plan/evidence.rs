@@ -1,4 +1,14 @@
-//! What looks prove: who is missing from how many of them, and which are to be doubted.
+//! Tracks which members are missing from which listings, and which listings look unreliable.
+//!
+//! Each listing carries the log index that was applied when it began. It says nothing about a member that was
+//! recorded after that index, a member that is younger than the plugin's listing lag and was never listed, or
+//! a member in an unreachable zone. A failed listing restarts the count of listings that lack a member.
+//!
+//! Anything that an earlier leader recorded is treated as being as old as the current leadership, so the
+//! clocks of two managers are never compared.
+//!
+//! A group that is declared again after it was freed has no record of its instances. It creates nothing until
+//! listings that began after the plugin's listing lag have shown what exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

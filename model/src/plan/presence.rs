@@ -1,4 +1,8 @@
 //! Decides which members exist and which are gone, as far as listings prove it.
+//!
+//! A member exists if its ID is listed, whatever its tags are. It is gone when two consecutive listings lack
+//! it and `Healing.AbsentFor` has passed, or when the plugin reports its removal in an event. If a listing is
+//! empty or lacks many members, three listings over five seconds must agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 

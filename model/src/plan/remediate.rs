@@ -1,4 +1,8 @@
 //! Healing: restarts or replaces members that stay unhealthy, and carries out operators' orders for single members.
+//!
+//! A replacement counts against the same limits as one in a rollout. A restart creates and destroys nothing,
+//! so it has no intent and does not pass admission. Only the planner limits restarts
+//! (`Observed::restarting`).
 
 use std::collections::BTreeSet;
 

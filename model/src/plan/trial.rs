@@ -1,4 +1,7 @@
-//! How many more members an unproven target template may get, and which empty slots are the rollout's.
+//! Computes how many more members an unproven target template may get, and which empty slots belong to the
+//! rollout.
+//!
+//! Admission enforces the same limit, and denies further claims with `Denial::TrialFull`.
 
 use super::planner::Planner;
 use super::steps::Action;

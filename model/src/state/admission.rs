@@ -1,4 +1,17 @@
-//! The rules that no leader gets past, not even a faulty or deposed one: they are applied on every replica alike.
+//! Admission: the rules by which every replica grants or denies a claim. A faulty leader cannot bypass them.
+//!
+//! * A slot has one running or pending instance, plus one successor during a start-first replacement. Groups
+//!   with logical IDs have no successors.
+//! * A group has at most its size plus `MaxSurge` instances, including those that are being destroyed.
+//! * A member that has a successor is destroyed for a replacement only when the successor is ready. Without a
+//!   successor, the destroy must respect `MaxUnavailable`, unless an operator ordered it.
+//! * Healing requires that the member is not ready, that the circuit breaker is closed, and that the slot has
+//!   not been replaced too often.
+//! * An unproven target template gets only as many members as its trial allows.
+//! * The machine of a manager is never destroyed.
+//! * Open intents, the cluster's instances and the creation rate stay within the bounds in `limits.rs`.
+//!
+//! The planner applies the same limits beforehand, so that it reports a wait reason instead of being denied.
 
 use std::sync::Arc;
 

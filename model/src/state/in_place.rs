@@ -1,4 +1,8 @@
-//! Members that get another template while they run: their flavor brings it to them, and none is made in their place.
+//! In-place updates: the flavor applies a new template to a running member, which is not replaced.
+//!
+//! This is possible when the templates differ only in the flavor's properties. The member counts as having
+//! the new template from the entry with `Fact::Updating`, and the flavor is called until the update succeeds.
+//! An in-place update has no intent.
 
 use super::context::Context;
 use super::group::{GroupState, Lifecycle};

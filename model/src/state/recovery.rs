@@ -1,4 +1,8 @@
-//! A cluster that lost its majority goes on from what one disk holds, or from a backup.
+//! Converts the state from one surviving disk, or from a backup, into the first state of a new lineage.
+//!
+//! An open intent keeps its original lineage, and therefore its token. An instance with an unknown token of
+//! an earlier lineage may have been created after the recovered state was written. The planner adopts such an
+//! instance in preference to repeating an old intent, and never destroys it automatically.
 
 use super::State;
 use crate::command::Manager;

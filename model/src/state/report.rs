@@ -1,4 +1,7 @@
 //! Applies the report of a reconciler: facts first, then claims.
+//!
+//! A report from another Raft term is ignored. A report also names the revision and the size for which it was
+//! planned, and its claims are denied if either has changed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

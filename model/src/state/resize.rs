@@ -1,4 +1,8 @@
 //! Changes the size of a group outside its revision history.
+//!
+//! The size in the stored spec changes, and the revision stays the same. Every replica checks the size
+//! against `Allocation.Min` and `Allocation.Max`. Below feature level 3, the manager scales a group by
+//! committing a new revision instead.
 
 use std::sync::Arc;
 

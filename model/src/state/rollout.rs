@@ -1,4 +1,8 @@
-//! A rollout as the managers agree on it: what the leader found out, and what operators do to it.
+//! Changes the replicated phase of a rollout, in response to the leader's findings and to operator commands.
+//!
+//! A rollback is a new revision. It is recognized by content: a commit whose template has the fingerprint of
+//! the stable template is a rollback, whichever command made it. A rollout restart is also a new revision,
+//! with an unchanged template. The revision number then distinguishes old members from new ones.
 
 use super::context::Context;
 use super::group::{GroupState, Lifecycle};

@@ -1,4 +1,5 @@
-//! The slots of a group.
+//! The slots of a group. Counts over the slots are updated with every change, so the cost of admission does
+//! not depend on the size of the group.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

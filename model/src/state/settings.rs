@@ -1,4 +1,5 @@
-//! Cluster settings, and the limits that they and the state of the whole cluster set for each group.
+//! Cluster settings, which are the variables whose names begin with `infrakit/`, and the limits for each
+//! group that follow from them and from the state of the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

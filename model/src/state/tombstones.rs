@@ -2,6 +2,9 @@
 //!
 //! A group that was freed may have left instances behind, so a new group of its name first waits for listings that show them. A
 //! tombstone proves that nothing was left, and lets the new group start immediately.
+//!
+//! The state holds at most `MAX_TOMBSTONES` tombstones. The oldest is dropped together with its revision
+//! counter, so group names that are used only once do not accumulate.
 
 use super::State;
 use super::context::Context;

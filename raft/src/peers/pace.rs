@@ -1,6 +1,7 @@
-//! When requests go to a follower: at once if a commit waits for them, otherwise together with the next ones.
+//! Decides when to send entries to a follower: immediately if a commit is waiting for that follower, and
+//! otherwise in a batch with later entries.
 //!
-//! Nothing here bears on safety: it delays messages, as any network may.
+//! This does not affect safety. It only delays messages, which any network may do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! The table of ARCHITECTURE.md, held against what the crates really import.
+//! Checks the imports of the crates against a copy of the dependency table in ARCHITECTURE.md.
 
 use std::collections::BTreeSet;
 
