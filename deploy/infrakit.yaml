@@ -1,59 +1,62 @@
-# Configuration of a manager, for `infrakit manager start --config FILE`.
+# Example manager configuration. Use it with `infrakit manager start --config FILE`.
 #
-# Options have the names of their flags, which `infrakit manager start --help` describes. The command line and the
-# environment (INFRAKIT_PLUGINS_DIR and others) take precedence over this file. Lines that are commented out show the
-# default, or an example.
+# Each option has the same name as its flag in `infrakit manager start --help`. Flags and environment variables
+# override this file. Commented-out options show the default or an example value.
 
 # The name of this manager, unique in the cluster. Required, here or as --name.
 name: m1
 
-# Directory of its log and state and of their encryption key, readable by this user only.
+# Directory for the Raft log, the state and their encryption key. Only the manager's user can read it.
 data-dir: /var/lib/infrakit
 
-# Address to listen on, for peers and clients, and address at which others reach it.
+# The address to listen on, and the address that other managers and clients use to reach this manager.
 listen: 0.0.0.0:7701
 advertise: m1.example:7701
 
-# The first manager bootstraps the cluster, the others join it. Both options are ignored once the data directory
-# belongs to a cluster.
+# Set `bootstrap` on the first manager and `join` on the others. Both are ignored once the data directory belongs to a
+# cluster. With `bootstrap`, `adopt` names a lost cluster whose instances to take over, or is `none` to ignore them.
 # bootstrap: true
 # adopt: none
 # join: [m1.example:7701, m2.example:7701]
 
-# The join token, from `infrakit token create --role manager`: in a file, or here.
+# The join token from `infrakit token create --role manager`, either in a file or inline.
 # token-file: /etc/infrakit/token
 # token: IKTKN-1-...
 
-# The unlock key, if `infrakit manager lock` has locked its data directory. With systemd: LoadCredential=unlock:FILE in
-# the unit, and here
+# File with the unlock key, if you locked the data directory with `infrakit manager lock`. With systemd, add
+# LoadCredential=unlock:FILE to the unit and use this path.
 # unlock-key-file: /run/credentials/infrakit.service/unlock
 
-# Addresses of the other managers, the same list on each: whoever has lost its disk asks there before it bootstraps a
-# second cluster, and members that have moved are looked for there.
+# Addresses of all managers. Use the same list on each. A manager with an empty data directory checks them so that it
+# does not bootstrap a second cluster. They are also used to find managers whose address has changed.
 # peers: [10.0.0.1:7701, 10.0.0.2:7701, 10.0.0.3:7701]
-# The id of the instance it runs on, if the cluster itself manages that instance: it is then never destroyed.
+
+# The ID of the instance that this manager runs on, if the cluster manages that instance. The instance is not destroyed
+# while this manager belongs to the cluster.
 # instance: i-0123456789
-# The plugin of that instance, where several plugins may have one with this id.
+# The plugin of that instance. Needed only if several plugins could use the same ID.
 # instance-plugin: docker
 
-# Election timing: default (0.6 to 1.6 s), fast (0.2 to 0.5 s) or wan (5 to 13 s).
+# Election timeout: default (0.6 to 1.6 s), fast (0.2 to 0.5 s) or wan (5 to 13 s).
 # profile: default
 
-# Do not restart the machines of other managers while there is no leader.
+# Do not restart the stopped machines of other managers while the cluster has no leader.
 # no-restart-managers: true
 
-# Directory of the plugin sockets, and timeout of a plugin call.
+# The directory that contains the plugin sockets, and the timeout for each plugin call.
 plugins-dir: /run/infrakit/plugins
 # plugin-timeout: 15s
-# Built-in plugins to serve in the process of the manager, and their options: KEY=VALUE for all that take it, or NAME.KEY=VALUE.
-# With systemd, mask infrakit-plugins.service then, or let it serve others.
+
+# Built-in plugins to run in the manager's process, and their options. KEY=VALUE applies to every plugin that supports
+# the key, and NAME.KEY=VALUE to one plugin. With systemd, mask infrakit-plugins.service or make it run other plugins.
 # plugin: [docker, swarm, vanilla, combo]
 # set: [docker.host=unix:///var/run/docker.sock]
-# Do not serve the socket `group` there, by which the tools of Docker's InfraKit find a manager.
+
+# Do not create the socket `group` in the plugin directory. The tools of Docker's InfraKit connect to that socket.
 # no-tools-socket: true
 
-# One HTTP port in front of all plugins, for the tools of Docker's InfraKit. At an address of this machine alone, all its
-# users may do everything there; any other address takes the certificates of admins only.
+# An HTTP proxy to all plugins, for the tools of Docker's InfraKit. On a loopback address, every local user has full
+# access. On any other address, clients need an admin certificate.
 # mux: 127.0.0.1:24864
 
 # Address for metrics and health endpoints (plain HTTP): /metrics, /healthz and /readyz.

@@ -1,5 +1,5 @@
-# Three containers with names of their own, replaced one at a time, each healthy for five seconds
-# before the next. Needs the docker plugin and an image that listens on port 8080.
+# Three containers with fixed logical IDs. A rollout replaces them one at a time, and continues when the new
+# container has been healthy for five seconds. Requires the docker plugin and an image that listens on port 8080.
 kind: group
 metadata:
   name: database
@@ -12,7 +12,7 @@ properties:
       Config:
         Image: infrakit-test:busybox
         Cmd: [/bin/httpd, -f, -p, "8080", -h, /bin]
-        # As the first process of its container it ignores TERM.
+        # httpd runs as PID 1 and ignores SIGTERM.
         StopSignal: SIGKILL
   Flavor:
     Plugin: vanilla

@@ -1,4 +1,5 @@
-# Three machines by Terraform. Each is a file in /tmp here; docs/plugins/terraform.md says how they become those of a provider.
+# Three placeholder machines managed by Terraform, each represented by a file in /tmp.
+# To use a real provider, see docs/plugins/terraform.md.
 kind: group
 metadata:
   name: machines

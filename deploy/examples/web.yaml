@@ -1,4 +1,4 @@
-# Five interchangeable members in the simulator.
+# Five interchangeable members, created by the simulator plugin.
 kind: group
 metadata:
   name: web

@@ -1,4 +1,4 @@
-# Six members in three zones, two in each. docs/plugins.md says how to start the plugins.
+# Six members, spread evenly over three zones. Requires the selector plugin and one instance plugin per zone.
 kind: group
 metadata:
   name: zones

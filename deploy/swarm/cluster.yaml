@@ -1,7 +1,10 @@
-# Three managers and some workers of one Docker Swarm; each is a container. The managers are those of infrakit, too:
-# they make, check, update and replace all of them, one another included. `deploy/swarm-demo` gives the variables:
-# `network`, the first three parts of all addresses; `workers`, their number; `socket`, that of the engine whose
-# containers they are.
+# A Docker Swarm with three managers and a group of workers. Containers act as the machines. Each manager machine also
+# runs an InfraKit manager, so the cluster creates, heals and updates its own machines.
+#
+# `deploy/swarm-demo` sets these variables:
+#   network  the first three octets of every IP address
+#   workers  the number of workers
+#   socket   the socket of the Docker engine that runs the containers
 {{ $network := var "network" }}
 kind: group
 metadata:
@@ -16,7 +19,7 @@ properties:
         Image: infrakit-swarm-demo
         Volumes: {/var/lib/docker: {}}
       HostConfig:
-        # What a Docker engine needs within a container; `--privileged` is more.
+        # The permissions that Docker needs inside a container. They are narrower than `--privileged`.
         NetworkMode: infrakit-swarm-demo
         Init: true
         CapAdd: [ALL]
@@ -34,7 +37,7 @@ properties:
       - Plugin: vanilla
         Properties:
           Init:
-            # infrakit fills in the addresses of the managers, and a token with which this machine may join, once.
+            # InfraKit fills in the managers' addresses and a single-use join token for this machine.
             - |
               mkdir -p /etc/infrakit
               (umask 077; echo infrakit://join-token >/etc/infrakit/token)
@@ -49,11 +52,11 @@ properties:
               token-file: /etc/infrakit/token
               CONFIG
               machine manager
-            # An image for services, as no registry is asked.
+            # Create a local image for Swarm services, so that the demo needs no registry.
             - tar -C / -hc bin/busybox | docker import - busybox
   Healing:
-    Start: true                  # a machine that has stopped is started again
-    AbsentFor: 5s                # one that the provider's engine does not list is gone, and another takes its place
+    Start: true                  # start a machine that has stopped
+    AbsentFor: 5s                # replace a machine that Docker has not listed for this long
 ---
 kind: group
 metadata:

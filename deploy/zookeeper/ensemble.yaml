@@ -1,5 +1,9 @@
-# A ZooKeeper ensemble whose members are containers. `deploy/zookeeper-demo` gives the variables: `network`, the first
-# three parts of all addresses, `members`, their number, and `plugin`: docker or vagrant.
+# A ZooKeeper ensemble whose members are containers.
+#
+# `deploy/zookeeper-demo` sets these variables:
+#   network  the first three octets of every IP address
+#   members  the number of members
+#   plugin   the instance plugin, docker or vagrant
 {{ $network := var "network" }}
 kind: group
 metadata:
@@ -18,7 +22,7 @@ properties:
       {{- else }}
       Config:
         Image: infrakit-test:zookeeper
-        # What is configured runs again when the container does.
+        # When the container restarts, start ZooKeeper if it is already configured.
         Cmd: [sh, -c, "[ ! -e /var/lib/zookeeper/zoo.cfg ] || /etc/init.d/zookeeper start; exec sleep infinity"]
       HostConfig: {Init: true, NetworkMode: infrakit-zookeeper-demo}
       NetworkAttachments: [{Name: infrakit-zookeeper-demo}]
@@ -29,4 +33,4 @@ properties:
       Type: member
       Password: secret://zookeeper
   Healing:
-    AbsentFor: 5s                # a container that the engine does not list is gone, and another takes its place
+    AbsentFor: 5s                # replace a container that Docker has not listed for this long
