@@ -2,7 +2,8 @@
 //!
 //! * A slot has one running or pending instance, plus one successor during a start-first replacement. Groups
 //!   with logical IDs have no successors.
-//! * A group has at most its size plus `MaxSurge` instances, including those that are being destroyed.
+//! * A group gets no more members than its size. A successor is admitted only while the group has fewer than
+//!   its size plus `MaxSurge` instances, including those that are being destroyed.
 //! * A member that has a successor is destroyed for a replacement only when the successor is ready. Without a
 //!   successor, the destroy must respect `MaxUnavailable`, unless an operator ordered it.
 //! * Healing requires that the member is not ready, that the circuit breaker is closed, and that the slot has
