@@ -63,8 +63,8 @@ impl Addresses {
         }
         let address = |part: &String| {
             Self::of_part(part).ok_or_else(|| {
-                Error::new(Code::Invalid, format!("`{part}` is not a manager address"))
-                    .remedy("write HOST:PORT[,HOST:PORT...], such as 127.0.0.1:7701")
+                Error::new(Code::Invalid, format!("`{part}` is not a valid manager address"))
+                    .remedy("use HOST:PORT[,HOST:PORT...], such as 127.0.0.1:7701")
             })
         };
         parts.iter().map(address).collect::<Result<_, _>>().map(Self)
@@ -119,7 +119,7 @@ impl Client {
     /// A client that connects on first use. Without credentials it can only reach managers on this machine.
     pub fn new(addresses: &Addresses, credentials: Option<&Credentials>) -> Result<Self, Error> {
         let unusable = |error| {
-            Error::new(Code::Forbidden, "the saved credentials cannot be used").cause(format!("{error}"))
+            Error::new(Code::Forbidden, "the saved credentials are invalid").cause(format!("{error}"))
         };
         let config: Option<Arc<ClientConfig>> = credentials.map(tls::client).transpose().map_err(unusable)?;
         Self::with_tls(addresses, config)
@@ -165,7 +165,7 @@ impl Client {
         call: impl AsyncFn(Services) -> Result<tonic::Response<T>, tonic::Status>,
     ) -> Result<T, Error> {
         self.is_one_cluster.get_or_try_init(async || self.check_clusters().await).await?;
-        let mut last = Error::new(Code::Unavailable, "no manager answers");
+        let mut last = Error::new(Code::Unavailable, "no manager is responding");
         let began = Instant::now();
         let mut pause = FIRST_PAUSE;
         let ask_all = async {
@@ -236,10 +236,10 @@ impl Client {
             return Ok(());
         }
         let each =
-            told.iter().map(|(address, cluster)| format!("{address} is of cluster {}", cluster.short()));
-        Err(Error::new(Code::Conflict, "these are addresses of different clusters")
+            told.iter().map(|(address, cluster)| format!("{address} belongs to cluster {}", cluster.short()));
+        Err(Error::new(Code::Conflict, "the manager addresses belong to different clusters")
             .cause(each.collect::<Vec<_>>().join(", "))
-            .remedy("name the managers of one cluster with --host; nothing was changed"))
+            .remedy("pass only the managers of one cluster to --host; nothing was changed"))
     }
 
     /// The status of the cluster: from its leader; or, if there has been none for longer than an election takes, the
@@ -277,7 +277,8 @@ impl Client {
         Error {
             what: format!("no manager answered within {waited:?}"),
             cause: format!("tried {}; last error: {}", asked.join(", "), last.cause),
-            remedy: "start a majority of the managers, or name running ones with --host".into(),
+            remedy: "start a majority of the managers, or pass the addresses of running managers with --host"
+                .into(),
             ..last
         }
     }
@@ -379,7 +380,7 @@ fn channel(
     is_connected: Arc<AtomicBool>,
 ) -> Result<Channel, Error> {
     let wrong = |error: tonic::transport::Error| {
-        Error::new(Code::Invalid, format!("`{address}` is not an address")).cause(error.to_string())
+        Error::new(Code::Invalid, format!("`{address}` is not a valid address")).cause(error.to_string())
     };
     let endpoint = if address.contains('/') {
         Endpoint::from_static("http://local")

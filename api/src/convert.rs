@@ -27,7 +27,7 @@ pub fn request_id(bytes: &[u8]) -> Result<RequestId, Error> {
         return Ok(RequestId(rand::random()));
     }
     let bytes: [u8; 16] =
-        bytes.try_into().map_err(|_| Error::new(Code::Invalid, "the request id does not have 16 bytes"))?;
+        bytes.try_into().map_err(|_| Error::new(Code::Invalid, "the request ID must be 16 bytes long"))?;
     Ok(RequestId(u128::from_be_bytes(bytes)))
 }
 
@@ -112,7 +112,7 @@ pub fn spec_from(spec: Option<pb::Spec>) -> Result<GroupSpec, Error> {
         let (plugin, major) = PluginName::with_major(&part.plugin).map_err(|why| wrong(why.to_string()))?;
         let json = if part.properties.is_empty() { "null" } else { &part.properties };
         if serde_json::from_str::<serde::de::IgnoredAny>(json).is_err() {
-            let what = format!("the properties of the {which} are not valid JSON");
+            let what = format!("the {which} properties are not valid JSON");
             return Err(wrong(format!("group `{}`: {what}", spec.id)));
         }
         Ok((Part { plugin, properties: Opaque::from_json(json) }, major))
@@ -144,7 +144,7 @@ pub fn spec_from(spec: Option<pb::Spec>) -> Result<GroupSpec, Error> {
         progress_deadline: spec.progress_deadline_ms.map(Millis),
         max_failures: match spec.max_failures {
             Some(share) if share > 1000 => {
-                return Err(wrong(format!("group `{}`: MaxFailureRatio: more than all", spec.id)));
+                return Err(wrong(format!("group `{}`: MaxFailureRatio: must be at most 1", spec.id)));
             }
             share => share,
         },
@@ -153,7 +153,7 @@ pub fn spec_from(spec: Option<pb::Spec>) -> Result<GroupSpec, Error> {
             "" => OnFailure::default(),
             name => OnFailure::ALL.into_iter().find(|it| it.as_str() == name).ok_or_else(|| {
                 wrong(format!(
-                    "group `{}`: OnFailure: `{name}` is none of Pause, Continue, Rollback",
+                    "group `{}`: OnFailure: `{name}` is not one of Pause, Continue or Rollback",
                     spec.id
                 ))
             })?,
@@ -170,11 +170,12 @@ pub fn spec_from(spec: Option<pb::Spec>) -> Result<GroupSpec, Error> {
 fn windows(spec: &pb::Spec) -> Result<Windows, Error> {
     let wrong = |what: String| {
         let error = Error::new(Code::Invalid, format!("group `{}`: Windows: {what}", spec.id));
-        error.remedy("write each as in `Mon-Fri 22:00-04:00`, in UTC; nothing was changed")
+        error.remedy("write each window in UTC, in the form `Mon-Fri 22:00-04:00`; nothing was changed")
     };
     let all = spec.windows.iter().map(|it| it.parse().map_err(wrong)).collect::<Result<Vec<Window>, _>>()?;
     let most = Windows::MOST;
-    Windows::new(&all).ok_or_else(|| wrong(format!("{} are more than {most}", all.len())))
+    Windows::new(&all)
+        .ok_or_else(|| wrong(format!("{} windows are given, but at most {most} are allowed", all.len())))
 }
 
 /// A group's status as a message.

@@ -145,7 +145,7 @@ fn attribute<'a>(name: &'a X509Name<'a>, kind: [u64; 4]) -> Option<&'a str> {
 impl CertificateRequest {
     /// Generates a key.
     pub fn new() -> Result<Self, BadCertificate> {
-        let bad = |error: rcgen::Error| BadCertificate::new("a key could not be generated", error);
+        let bad = |error: rcgen::Error| BadCertificate::new("cannot generate a key", error);
         let key = KeyPair::generate().map_err(bad)?;
         let mut params = CertificateParams::default();
         // The signer sets the subject; the one in the request is ignored.
@@ -183,13 +183,13 @@ pub fn named(certificate: &CertificateDer<'_>) -> Result<Vec<u8>, BadCertificate
 
 fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<(&'a [u8], X509Certificate<'a>), BadCertificate> {
     X509Certificate::from_der(certificate)
-        .map_err(|error| BadCertificate::new("a certificate cannot be read", error))
+        .map_err(|error| BadCertificate::new("cannot parse the certificate", error))
 }
 
 /// Parses a certificate signing request and verifies its proof of possession.
 pub fn read_request(der: &[u8]) -> Result<CertificateSigningRequestParams, BadCertificate> {
     CertificateSigningRequestParams::from_der(&CertificateSigningRequestDer::from(der))
-        .map_err(|error| BadCertificate::new("the certificate signing request cannot be read", error))
+        .map_err(|error| BadCertificate::new("cannot parse the certificate signing request", error))
 }
 
 /// The SHA-256 of the public key of a certificate signing request: a repeated request has the same.
@@ -236,7 +236,7 @@ impl Credentials {
 
     /// Parses what [`Credentials::to_pem`] has written.
     pub fn from_pem(text: &str) -> Result<Self, BadCertificate> {
-        let bad = |why: &dyn fmt::Display| BadCertificate::new("not valid credentials", why);
+        let bad = |why: &dyn fmt::Display| BadCertificate::new("invalid credentials", why);
         let key = PrivatePkcs8KeyDer::from_pem_slice(text.as_bytes()).map_err(|error| bad(&error))?;
         let mut certificates = CertificateDer::pem_slice_iter(text.as_bytes());
         let certificate = certificates

@@ -159,10 +159,14 @@ impl From<Status> for Error {
             return why;
         }
         if status.code() == tonic::Code::Unimplemented {
-            return Error::new(Code::Conflict, "not supported by the program of the manager that was asked")
-                .cause("it, or the leader that it passes calls on to, is of another version than this one")
+            return Error::new(Code::Conflict, "this request is not supported by the manager's version")
+                .cause(
+                    "the manager, or the leader that it forwards requests to, runs a different version \
+                     than this client",
+                )
                 .remedy(
-                    "upgrade every manager, or ask the leader with the program of its version; nothing was changed",
+                    "upgrade every manager, or use a client with the same version as the leader; nothing \
+                     was changed",
                 );
         }
         let code = match status.code() {
@@ -181,13 +185,13 @@ impl From<Status> for Error {
             }
             _ => Code::Internal,
         };
-        Error::new(code, "the call failed").cause(status.message())
+        Error::new(code, "the request failed").cause(status.message())
     }
 }
 
 /// What to do about a call that was not authenticated.
-pub const LOG_IN: &str = "log in with `infrakit login` and a token of the cluster; on the machine of a \
-                          manager, run the command as its user, or with --host DATA_DIR/manager.sock";
+pub const LOG_IN: &str = "log in with `infrakit login` and a token for this cluster; on a manager's \
+    machine, you can instead run the command as the manager's user, or pass --host DATA_DIR/manager.sock";
 
 /// Whether a stream that ended so may go on at another manager: the one that was asked is gone, or was not read fast
 /// enough.
@@ -234,28 +238,33 @@ fn untrusted(error: &rustls::Error) -> Error {
             | Alert::CertificateRequired
             | Alert::AccessDenied),
         ) => (
-            "the manager does not accept these credentials",
+            "the manager rejected the client certificate",
             match alert {
                 Alert::CertificateExpired => {
-                    "they have expired, or are not valid yet by the manager's clock".to_owned()
+                    "the certificate has expired or is not yet valid, according to the manager's clock"
+                        .to_owned()
                 }
                 Alert::UnknownCA | Alert::DecryptError => {
-                    "they are for another cluster, or its authority was replaced since".to_owned()
+                    "the certificate is for another cluster, or the cluster's certificate authority has \
+                     been rotated"
+                        .to_owned()
                 }
-                other => format!("its TLS alert is {other:?}"),
+                other => format!("the manager sent the TLS alert {other:?}"),
             },
             LOG_IN,
         ),
         rustls::Error::InvalidCertificate(why) => {
             let cause = match why {
                 Bad::UnknownIssuer | Bad::BadSignature => {
-                    "it belongs to another cluster, or its authority was replaced since".to_owned()
+                    "the manager belongs to another cluster, or the cluster's certificate authority has \
+                     been rotated"
+                        .to_owned()
                 }
                 Bad::Expired | Bad::ExpiredContext { .. } => {
-                    "its certificate has expired by the clock of this machine".to_owned()
+                    "the certificate has expired, according to this machine's clock".to_owned()
                 }
                 Bad::NotValidYet | Bad::NotValidYetContext { .. } => {
-                    "its certificate is not valid yet by the clock of this machine".to_owned()
+                    "the certificate is not yet valid, according to this machine's clock".to_owned()
                 }
                 other => other.to_string(),
             };
@@ -263,15 +272,15 @@ fn untrusted(error: &rustls::Error) -> Error {
                 why,
                 Bad::Expired | Bad::ExpiredContext { .. } | Bad::NotValidYet | Bad::NotValidYetContext { .. }
             );
-            let remedy = if clocks { "compare the clocks of both machines" } else { LOG_IN };
-            ("these credentials do not accept the manager", cause, remedy)
+            let remedy = if clocks { "check that the clocks of both machines are correct" } else { LOG_IN };
+            ("cannot verify the manager's certificate", cause, remedy)
         }
         rustls::Error::AlertReceived(_) | rustls::Error::InvalidMessage(_) => (
-            "what listens at this address is no manager",
+            "the server at this address is not an infrakit manager",
             error.to_string(),
-            "name the address of a manager with --host",
+            "pass a manager's address with --host",
         ),
-        other => ("the connection is not trusted", other.to_string(), LOG_IN),
+        other => ("cannot establish a trusted TLS connection", other.to_string(), LOG_IN),
     };
     Error::new(Code::Forbidden, what).cause(cause).remedy(remedy)
 }

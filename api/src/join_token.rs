@@ -79,7 +79,7 @@ impl TokenFrom {
                     Some("-") => read_text(std::io::stdin()),
                     _ => File::open(path).and_then(read_text),
                 };
-                read.map_err(|error| format!("{} cannot be read: {error}", path.display()))?
+                read.map_err(|error| format!("cannot read {}: {error}", path.display()))?
             }
         };
         if text.trim().is_empty() { Ok(None) } else { text.parse().map(Some) }

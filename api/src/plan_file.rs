@@ -80,7 +80,7 @@ impl PlanFile {
     ///
     /// It is something else, of a later format, damaged, or edited.
     pub fn read(file: &str, bytes: &[u8]) -> Result<Self, Error> {
-        let again = "plan again with `infrakit group plan FILE --out PLAN`; nothing was changed";
+        let again = "create a new plan with `infrakit group plan FILE --out PLAN`; nothing was changed";
         let wrong = |what: String| Error::new(Code::Invalid, format!("{file}{what}")).remedy(again);
         let place = |error: &serde_json::Error| match error.line() {
             0 => String::new(),
@@ -98,14 +98,19 @@ impl PlanFile {
             return Err(wrong(": not a plan file".to_owned()).cause(cause));
         }
         if head.format > FORMAT {
-            return Err(wrong(": written by a newer program".to_owned())
-                .cause(format!("format {}; this program reads up to {FORMAT}", head.format))
+            return Err(wrong(": written by a newer version of infrakit".to_owned())
+                .cause(format!(
+                    "the file has format {}; this version supports formats up to {FORMAT}",
+                    head.format
+                ))
                 .remedy(format!("commit it with infrakit {}; nothing was changed", head.program)));
         }
         let read: PlanFile = serde_json::from_slice(bytes).map_err(unreadable)?;
         if read.digest != read.digest_of_all_else() {
-            return Err(wrong(": damaged or edited since it was written".to_owned())
-                .cause("its digest is that of another content: only what was planned can be committed"));
+            return Err(wrong(": damaged or edited since it was written".to_owned()).cause(
+                "the file's checksum does not match its content; only an unmodified plan can be \
+                     committed",
+            ));
         }
         Ok(read)
     }
@@ -170,7 +175,7 @@ mod tests {
     fn what_is_something_else_or_of_a_later_format_says_so() {
         let written = String::from_utf8(file().write()).expect("it is text");
         for (bytes, what) in [
-            (written.replace("\"format\": 1", "\"format\": 2"), "written by a newer program"),
+            (written.replace("\"format\": 1", "\"format\": 2"), "written by a newer version"),
             ("{\"kind\": \"group\"}".to_owned(), "not a plan file"),
             ("kind: group".to_owned(), "p:1:1: not a plan file"),
             (written.replace("\"lineage\"", "\"lineages\""), "not a plan file"),

@@ -132,7 +132,9 @@ pub async fn who_is(address: &str) -> io::Result<Subject> {
 /// The certificate that the other side of a connection presents.
 pub fn shown(stream: &BufReader<TlsStream<TcpStream>>) -> io::Result<CertificateDer<'static>> {
     let shown = stream.get_ref().get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    shown.map(|it| it.clone().into_owned()).ok_or_else(|| io::Error::other("it presents no certificate"))
+    shown
+        .map(|it| it.clone().into_owned())
+        .ok_or_else(|| io::Error::other("the server presented no certificate"))
 }
 
 /// A client configuration without credentials, for whoever has only a token: it pins the authority.
@@ -202,7 +204,10 @@ impl ServerCertVerifier for Verifier {
             Trust::Anybody => return Ok(ServerCertVerified::assertion()),
         };
         let meant = chain.iter().find(|it| Fingerprint::of(it) == *authority).ok_or_else(|| {
-            rustls::Error::General("the token is for another cluster, or the authority was rotated".into())
+            rustls::Error::General(
+                "the token is for another cluster, or the cluster's certificate authority has been rotated"
+                    .into(),
+            )
         })?;
         let mut roots = RootCertStore::empty();
         roots.add(meant.clone().into_owned())?;

@@ -45,13 +45,13 @@ pub(crate) fn read(file: &Path) -> Result<Option<Hosts>, Failure> {
     let bytes = match spi::read_limited(file, draft::LARGEST_FILE) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(invalid(format!("{name} cannot be read")).cause(error.to_string())),
+        Err(error) => return Err(invalid(format!("cannot read {name}")).cause(error.to_string())),
     };
     let json = draft::to_json(&name, &bytes, Yaml::V1_2)?.json;
     serde_json::from_str(&json).map(Some).map_err(|error| {
-        invalid(format!("{name} has no hosts"))
+        invalid(format!("{name} is not a valid hosts file"))
             .cause(error.to_string())
-            .remedy("write `NAME: {Endpoints: \"HOST:PORT\"}`")
+            .remedy("write each entry as `NAME: {Endpoints: \"HOST:PORT\"}`")
     })
 }
 
@@ -61,7 +61,8 @@ pub(crate) fn all() -> Result<Hosts, Failure> {
 }
 
 pub(crate) fn save(hosts: &Hosts) -> Result<(), Failure> {
-    let file =
-        file().ok_or_else(|| Failure::new("this user has no home directory").remedy("set INFRAKIT_HOME"))?;
+    let file = file().ok_or_else(|| {
+        Failure::new("cannot find the current user's home directory").remedy("set INFRAKIT_HOME")
+    })?;
     contexts::write_privately(&file, &format!("{}\n", yaml::write(&json!(hosts)).trim_end()))
 }

@@ -21,9 +21,11 @@ pub(crate) fn complete(command: fn() -> Command) {
 pub(crate) fn completion(mut command: Command, shell: Shell, is_dynamic: bool) -> Result<u8, Failure> {
     let mut script = Vec::new();
     if is_dynamic {
-        let failed = |why: &str| Failure::new(format!("{shell} cannot ask for completions")).cause(why);
+        let failed =
+            |why: &str| Failure::new(format!("dynamic completion is not available for {shell}")).cause(why);
         let shells = Shells::builtins();
-        let asking = shells.completer(&shell.to_string()).ok_or_else(|| failed("it is not known"))?;
+        let asking =
+            shells.completer(&shell.to_string()).ok_or_else(|| failed("the shell is not supported"))?;
         asking
             .write_registration(ASKED_BY, "infrakit", "infrakit", "infrakit", &mut script)
             .map_err(|error| failed(&error.to_string()))?;
@@ -39,8 +41,8 @@ pub(crate) fn pages(command: Command, directory: &Path) -> Result<u8, Failure> {
     let written =
         std::fs::create_dir_all(directory).and_then(|()| clap_mangen::generate_to(command, directory));
     written.map_err(|error| {
-        Failure::new(format!("{} cannot be written", directory.display())).cause(error.to_string())
+        Failure::new(format!("cannot write {}", directory.display())).cause(error.to_string())
     })?;
-    output::line(&format!("the manual pages are in {}: read them with man -l", directory.display()))?;
+    output::line(&format!("man pages written to {}; view one with `man -l FILE`", directory.display()))?;
     Ok(0)
 }

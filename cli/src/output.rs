@@ -35,7 +35,7 @@ pub(crate) fn raw(text: &[u8]) -> Result<(), Failure> {
     match out.write_all(text).and_then(|()| out.flush()) {
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
         result => {
-            result.map_err(|error| Failure::new("the output cannot be written").cause(error.to_string()))
+            result.map_err(|error| Failure::new("cannot write to standard output").cause(error.to_string()))
         }
     }
 }

@@ -41,6 +41,6 @@ pub(crate) fn report_stopping() {
 
 fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
-        tracing::debug!(%error, "the service manager could not be notified");
+        tracing::debug!(%error, "cannot notify systemd");
     }
 }

@@ -36,33 +36,36 @@ pub(crate) struct BootstrapArgs {
     named: Named,
     #[command(flatten)]
     reading: Reading,
-    /// The logical id of this machine [default: the one that is an address of it]
+    /// Logical ID of this machine in the manager group [default: the ID that is one of its IP addresses]
     #[arg(long, value_name = "ID")]
     logical_id: Option<String>,
-    /// Addresses at which a manager may answer already: HOST:PORT[,HOST:PORT...] [default: the logical ids that are
-    /// addresses, with port 7701]
+    /// Addresses to check for an existing cluster (comma-separated)
     ///
-    /// If a cluster answers there, none is bootstrapped.
-    #[arg(long, value_delimiter = ',')]
+    /// If a cluster responds at one of them, no new cluster is created. Defaults to port 7701 on each of the
+    /// manager group's logical IDs that is an IP address.
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     peers: Vec<String>,
-    /// Let the managers replace this machine when all are ready
+    /// Replace this machine with a newly provisioned one once all members are ready
     #[arg(long)]
     disposable_seed: bool,
-    /// This machine is no member: a manager runs on it until those of the group can do without, and leaves with everything
-    /// that it knows
+    /// Bootstrap from a machine that will not be part of the cluster
+    ///
+    /// A temporary manager runs on this machine until the group's managers have joined. It then transfers
+    /// leadership and leaves the cluster.
     #[arg(long, conflicts_with_all = ["logical_id", "disposable_seed"])]
     outside: bool,
-    /// With --outside: the address at which the members reach this machine, as HOST:PORT [default: the one that leads to
-    /// them, with port 7701]
+    /// With --outside: address that the new managers use to reach this machine
+    ///
+    /// Defaults to port 7701 on the local address that routes to them.
     #[arg(long, value_name = "HOST:PORT", requires = "outside")]
     advertise: Option<String>,
-    /// Directory of what is done already, and of the log of the boot script
+    /// Directory for the bootstrap progress and the boot script's log
     #[arg(long, value_name = "DIR", default_value = "/var/lib/infrakit-bootstrap")]
     state_dir: PathBuf,
-    /// An option for every built-in plugin that this starts and that supports it, as KEY=VALUE
+    /// Set an option for every built-in plugin that this command starts and that supports it
     #[arg(long = "set", value_name = "KEY=VALUE")]
     options: Vec<String>,
-    /// How long to wait, such as 30s or 10m, before exiting with 3
+    /// How long to wait before exiting with code 3, such as 30s or 10m
     #[arg(long, default_value = "30m", value_name = "TIME")]
     timeout: String,
 }
@@ -80,16 +83,17 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
     let boot = Boot::open(&args.state_dir, &mut steps).await?;
     let client = on_this_machine(global)?;
     if !boot.is_done() && !has_groups(&client).await {
-        steps.waits("the boot script of this machine runs", "");
+        steps.waits("running the boot script on this machine", "");
         let prepared = boot::prepared(&seat, 0, &args.options, global).await?;
         boot::validate(&declared.specs, &seat, &args.options, global).await?;
         boot.run(&prepared, &seat.peers(&args.peers)).await?;
-        steps.done("the boot script of this machine has run");
+        steps.done("the boot script finished");
     }
     let no_manager = || {
         format!(
-            "the boot script has to start one, which finds its token and its peers there; its output is in {}. A manager that \
-             refuses to start, as over the instances of another cluster, says why in its own log. If it listens elsewhere, give \
+            "the boot script must start a manager and pass it the join token and peer addresses; check \
+             the script's output in {} and the manager's own log (for example, a manager refuses to start \
+             if it finds instances of another cluster). If the manager listens on another address, pass \
              --host",
             boot.log().display()
         )
@@ -102,14 +106,17 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
     if missing.specs.iter().any(|spec| spec.id == seat.group.id) {
         // Whose boot script was not run by this command is of a cluster that was there before.
         let me = me.as_ref().filter(|_| boot.is_done()).ok_or_else(|| {
-            Failure::new("another cluster answers on this machine")
-                .cause(format!("it has groups, and `{}` is none of them", seat.group.id))
-                .remedy("declare the groups with `infrakit group commit`")
+            Failure::new("a different cluster is already running on this machine")
+                .cause(format!("that cluster has groups, but not `{}`", seat.group.id))
+                .remedy("to add the groups to that cluster, use `infrakit group commit`")
                 .exit(report::CONFLICT)
         })?;
-        steps.done(&format!("manager `{}` leads cluster {:.8}", me.name, status.cluster));
+        steps.done(&format!("manager `{}` is the leader of cluster {:.8}", me.name, status.cluster));
         adopt(me, &seat, &boot.tags()?, global).await?;
-        steps.done(&format!("this machine, instance {}, is a member of `{}`", me.instance, seat.group.id));
+        steps.done(&format!(
+            "adopted this machine (instance {}) as a member of `{}`",
+            me.instance, seat.group.id
+        ));
     }
     declare(&missing, &client, &mut steps).await?;
 
@@ -124,10 +131,10 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
             ..Default::default()
         };
         client.call(async |c| c.members().order(request.clone()).await).await?;
-        steps.done("the others replace this machine; it is destroyed as soon as they can do without");
+        steps.done("this machine will be replaced, and destroyed as soon as that is safe for the quorum");
     }
     drop(steps);
-    output::done(global.output, "the cluster manages itself; `infrakit status` shows it")?;
+    output::done(global.output, "the cluster is self-managing; check it with `infrakit status`")?;
     Ok(0)
 }
 
@@ -136,7 +143,7 @@ pub(super) async fn init_of(group: &GroupSpec, sequence: u32, global: &Global) -
     let logical_id = group.allocation.logical_ids().map(|all| {
         all.get(sequence as usize).ok_or_else(|| {
             Failure::usage(format!(
-                "--sequence {sequence}: `{}` has {} members, from 0 on",
+                "--sequence {sequence} is out of range: group `{}` has {} members, numbered from 0",
                 group.id,
                 all.len()
             ))
@@ -162,10 +169,11 @@ async fn has_groups(client: &Client) -> bool {
 async fn adopt(me: &pb::Node, seat: &Seat<'_>, tags: &Tags, global: &Global) -> Result<(), Failure> {
     let group = &seat.group.id;
     if me.instance.is_empty() {
-        return Err(Failure::new(format!("manager `{}` does not say on which instance it runs", me.name))
-            .cause(format!("without it, `{group}` would make another instance in its place"))
+        return Err(Failure::new(format!("manager `{}` does not report which instance it runs on", me.name))
+            .cause(format!("without the instance ID, group `{group}` would provision a duplicate instance"))
             .remedy(
-                "give `instance` in its configuration, as the boot script writes it, and run this again",
+                "make the boot script set `instance` in the manager's configuration, then run this \
+                 command again",
             ));
     }
     let plugin = match me.instance_plugin.as_str() {
@@ -178,13 +186,13 @@ async fn adopt(me: &pb::Node, seat: &Seat<'_>, tags: &Tags, global: &Global) -> 
     let all = instances.describe(&Tags::new(), false).await?;
     let found = all.into_iter().find(|it| it.id == id).ok_or_else(|| {
         Failure::new(format!("plugin `{plugin}` has no instance `{id}`"))
-            .cause(format!("manager `{}` says that it runs on it", me.name))
-            .remedy(format!("`infrakit instance ls {plugin}` lists those there are"))
+            .cause(format!("manager `{}` reports that it runs on that instance", me.name))
+            .remedy(format!("run `infrakit instance ls {plugin}` to list the plugin's instances"))
             .exit(report::NOT_FOUND)
     })?;
     if let Some(other) = found.tags.get(model::tags::GROUP).filter(|it| *it != group.as_str()) {
-        return Err(Failure::new(format!("instance `{id}` is a member of group `{other}`"))
-            .remedy(format!("free it there, or bootstrap another machine for `{group}`"))
+        return Err(Failure::new(format!("instance `{id}` is already a member of group `{other}`"))
+            .remedy(format!("remove the instance from that group, or bootstrap `{group}` on another machine"))
             .exit(report::CONFLICT));
     }
     if tags.iter().all(|(key, value)| found.tags.get(key) == Some(value)) {
@@ -192,8 +200,8 @@ async fn adopt(me: &pb::Node, seat: &Seat<'_>, tags: &Tags, global: &Global) -> 
     }
     instances.label(&id, tags, &Call::default()).await.map_err(|error| {
         let wanted: Vec<String> = tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
-        Failure::from(error).cause(format!("`{group}` knows its members by their tags")).remedy(format!(
-            "give the instance these tags by the means of its provider, and run this again: {}",
+        Failure::from(error).cause(format!("cannot set the member tags of `{group}`")).remedy(format!(
+            "add these tags to the instance with the provider's own tools, then run this command again: {}",
             wanted.join(", ")
         ))
     })

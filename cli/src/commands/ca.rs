@@ -11,12 +11,13 @@ use crate::report::Failure;
 
 #[derive(Subcommand)]
 pub(crate) enum CaVerb {
-    /// Show the active authority and the progress of a rotation
+    /// Show the active certificate authority (CA) and the progress of any rotation
     Show,
-    /// Rotate the authority: the new one is trusted, then signs, then the old one is no longer trusted
+    /// Replace the cluster's certificate authority (CA)
     ///
-    /// Managers renew their certificates automatically, and requests keep working. Existing tokens and logins
-    /// are invalid once the old authority is no longer trusted.
+    /// The managers first trust the new CA, then sign certificates with it, and finally stop trusting the old
+    /// CA. They renew their certificates automatically, without downtime. Existing tokens and logins stop
+    /// working when the old CA is no longer trusted.
     Rotate,
 }
 

@@ -18,19 +18,20 @@ pub(crate) enum ContextVerb {
     /// Remove a saved context and its certificate
     #[command(aliases = ["delete", "remove"])]
     Rm {
-        /// Its name
+        /// Context name
         name: String,
     },
-    /// Name the mux of other machines, for `infrakit local` and the tools of Docker's InfraKit
+    /// Save a name for a remote plugin proxy (mux), for `infrakit local` and the tools of Docker's InfraKit
     ///
-    /// It is written to their hosts file. All other commands need `infrakit login`.
+    /// The entry is written to the hosts file of Docker's InfraKit. To use any other command with a remote
+    /// cluster, run `infrakit login` instead.
     Set {
-        /// Its name, for --host
+        /// Name to pass to --host
         name: String,
-        /// HOST:PORT[,HOST:PORT...]
+        /// Proxy addresses, as HOST:PORT[,HOST:PORT...]
         endpoints: String,
     },
-    /// Print what commands are sent to
+    /// Print the context or host that commands connect to
     Current,
 }
 
@@ -63,7 +64,10 @@ pub(crate) fn run(verb: ContextVerb, global: &Global) -> Result<u8, Failure> {
             let mut all = hosts::all()?;
             all.insert(name.clone(), Host { endpoints, ..Host::default() });
             hosts::save(&all)?;
-            output::done(global.output, &format!("`infrakit --host {name} local` drives the plugins there"))?;
+            output::done(
+                global.output,
+                &format!("saved; call the remote plugins with `infrakit --host {name} local`"),
+            )?;
         }
         ContextVerb::Current => {
             let usual = if contexts::load(contexts::DEFAULT)?.is_some() { contexts::DEFAULT } else { LOCAL };
@@ -78,15 +82,15 @@ pub(crate) fn run(verb: ContextVerb, global: &Global) -> Result<u8, Failure> {
             let mut all = hosts::all()?;
             all.remove(&name);
             hosts::save(&all)?;
-            output::done(global.output, &format!("`{name}` is removed from the hosts file"))?;
+            output::done(global.output, &format!("removed `{name}` from the hosts file"))?;
         }
         ContextVerb::Rm { name } => {
             if !contexts::remove(&name)? {
                 return Err(Failure::new(format!("context `{name}` not found"))
                     .exit(NOT_FOUND)
-                    .remedy("`infrakit context ls` lists them"));
+                    .remedy("run `infrakit context ls` to list the contexts"));
             }
-            output::done(global.output, &format!("context `{name}` and its certificate are removed"))?;
+            output::done(global.output, &format!("removed context `{name}` and its certificate"))?;
         }
     }
     Ok(0)

@@ -15,15 +15,15 @@ use crate::report::Failure;
 
 #[derive(Args)]
 pub(crate) struct EventsArgs {
-    /// Only events of this group
+    /// Show only this group's events
     pub(crate) group: Option<String>,
     /// Keep printing new events
     #[arg(short, long)]
     pub(crate) follow: bool,
-    /// Only the last events
+    /// Show only the last N events
     #[arg(short = 'n', long, value_name = "N")]
     pub(crate) last: Option<usize>,
-    /// Only events of the last time, such as 10m
+    /// Show only events newer than this duration, such as 10m
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
 }

@@ -17,15 +17,15 @@ use crate::report::Failure;
 
 #[derive(Args)]
 pub(crate) struct FlavorArgs {
-    /// NAME or NAME/TYPE
+    /// Flavor plugin, as NAME or NAME/TYPE
     pub(crate) plugin: String,
-    /// The flavor's properties, in JSON or YAML: a file, a URL, or `-`
+    /// Flavor properties in JSON or YAML: a file, a URL, or `-` for standard input
     pub(crate) file: PathBuf,
-    /// The size of the group
+    /// Group size to pass to the plugin
     #[arg(long, default_value_t = 1, conflicts_with = "logical_ids")]
     pub(crate) size: u32,
-    /// The logical ids of the group
-    #[arg(long, value_delimiter = ',')]
+    /// Logical IDs to pass to the plugin instead of a size (comma-separated)
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
     pub(crate) logical_ids: Vec<String>,
     #[command(flatten)]
     pub(crate) reading: Reading,
@@ -33,23 +33,24 @@ pub(crate) struct FlavorArgs {
 
 #[derive(Subcommand)]
 pub(crate) enum FlavorVerb {
-    /// Validate the properties for a flavor
+    /// Validate flavor properties with a plugin
     Validate(FlavorArgs),
-    /// Show the instance spec that a flavor prepares
+    /// Print the instance spec that a flavor plugin would prepare for a new member
     Prepare {
         #[command(flatten)]
         flavor: FlavorArgs,
-        /// Print the boot script and nothing else
+        /// Print only the boot script
         #[arg(long)]
         init: bool,
     },
-    /// Ask a flavor about the health of an instance
+    /// Run a flavor plugin's health check on an instance
+    #[command(visible_alias = "health-check")]
     Healthy {
         #[command(flatten)]
         flavor: FlavorArgs,
-        /// The plugin of the instance
+        /// Instance plugin that owns the instance, as NAME or NAME/TYPE
         instance_plugin: String,
-        /// The id of the instance
+        /// Instance ID
         id: String,
     },
 }

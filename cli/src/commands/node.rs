@@ -16,35 +16,36 @@ pub(crate) enum NodeVerb {
     /// List the managers
     #[command(alias = "list")]
     Ls,
-    /// Show one manager: its role, its certificate, its disk, and how far its log is
+    /// Show a manager's role, certificate, disk usage and Raft log position
     #[command(aliases = ["get", "describe", "show"])]
     Inspect {
-        /// Its name or id
+        /// Manager name or ID
         manager: String,
     },
-    /// Promote managers to voters, as soon as they have caught up
+    /// Promote learners to voters once they have caught up with the leader
     Promote {
-        /// Their names or ids
-        #[arg(required = true)]
+        /// Manager names or IDs
+        #[arg(required = true, value_name = "MANAGER")]
         managers: Vec<String>,
     },
-    /// Demote managers to learners, which receive the log and do not vote
+    /// Demote voters to learners, which replicate the log but do not vote
     Demote {
-        /// Their names or ids
-        #[arg(required = true)]
+        /// Manager names or IDs
+        #[arg(required = true, value_name = "MANAGER")]
         managers: Vec<String>,
         /// Proceed even if fault tolerance decreases
         #[arg(long)]
         force: bool,
     },
-    /// Remove managers permanently; their data directories cannot join again
+    /// Remove managers from the cluster permanently
     ///
-    /// Name all failed managers at once: the change is checked and made as one. A leader transfers leadership
-    /// first.
+    /// A removed manager cannot rejoin with its old data directory. Pass all failed managers in one command,
+    /// so that their removal is checked and applied as a single change. If you remove the leader, it
+    /// transfers leadership first.
     #[command(aliases = ["delete", "remove"])]
     Rm {
-        /// Their names or ids
-        #[arg(required = true)]
+        /// Manager names or IDs
+        #[arg(required = true, value_name = "MANAGER")]
         managers: Vec<String>,
         /// Proceed even if fault tolerance decreases
         #[arg(long)]
@@ -56,7 +57,7 @@ pub(crate) enum NodeVerb {
     /// Transfer leadership to another voter
     #[command(visible_alias = "transfer-leader")]
     TransferLeadership {
-        /// Its name or id [default: the most up-to-date voter]
+        /// Name or ID of the new leader [default: the most up-to-date voter]
         manager: Option<String>,
     },
 }
@@ -122,8 +123,10 @@ async fn set_member_role(
     let request = pb::SetMemberRoleRequest { request_id: request_id(), managers, role: role.into(), force };
     let reply = client(global)?.call(async |c| c.nodes().set_role(request.clone()).await).await?;
     let (is, will) = match role {
-        pb::MemberRole::Voter => ("is a voter", "becomes a voter as soon as it has caught up"),
-        pb::MemberRole::Learner => ("is a learner", "becomes a learner as soon as another manager leads"),
+        pb::MemberRole::Voter => ("is a voter", "will become a voter once it has caught up"),
+        pb::MemberRole::Learner => {
+            ("is a learner", "will become a learner once another manager is the leader")
+        }
         pb::MemberRole::Removed => ("is removed", "will be removed as soon as that is safe for the quorum"),
     };
     let mut told = Vec::new();
@@ -138,7 +141,7 @@ async fn transfer(to: Option<String>, global: &Global) -> Result<u8, Failure> {
     let request = pb::TransferLeadershipRequest { to: to.unwrap_or_default() };
     let client = client(global)?.one_at_a_time();
     let reply = client.call(async |c| c.nodes().transfer_leadership(request.clone()).await).await?;
-    output::done(global.output, &format!("{} leads", reply.leader))?;
+    output::done(global.output, &format!("{} is the leader", reply.leader))?;
     Ok(0)
 }
 
@@ -149,7 +152,7 @@ async fn inspect(manager: &str, global: &Global) -> Result<u8, Failure> {
     let Some(node) = found else {
         return Err(Failure::new(format!("manager `{manager}` not found"))
             .exit(NOT_FOUND)
-            .remedy("`infrakit node ls` lists the managers"));
+            .remedy("run `infrakit node ls` to list the managers"));
     };
     let request = pb::InspectNodeRequest { manager: node.id.to_string() };
     let details = client(global)?.call(async |c| c.nodes().inspect(request.clone()).await).await;
@@ -172,7 +175,7 @@ async fn inspect(manager: &str, global: &Global) -> Result<u8, Failure> {
         }
     }
     if let Err(error) = details {
-        report::warn(&format!("manager `{}` does not describe itself: {}", node.name, error.what));
+        report::warn(&format!("cannot get details from manager `{}`: {}", node.name, error.what));
     }
     Ok(0)
 }
@@ -195,7 +198,7 @@ fn details_lines(it: &pb::NodeDetails) -> Vec<(&'static str, String)> {
         None => format!("expired at {}", output::rfc3339(at)),
     });
     let disk = match (it.disk_free_bytes, it.disk_bytes) {
-        (Some(free), Some(all)) => format!("; {} of {} are free", HumanBytes(free), HumanBytes(all)),
+        (Some(free), Some(all)) => format!("; {} of {} free", HumanBytes(free), HumanBytes(all)),
         _ => String::new(),
     };
     vec![

@@ -9,29 +9,29 @@ use crate::report::Failure;
 
 #[derive(Subcommand)]
 pub(crate) enum OperatorVerb {
-    #[command(subcommand, about = "Peers, leadership, snapshots")]
+    #[command(subcommand, about = "Manage Raft peers, leadership and snapshots")]
     Raft(RaftVerb),
 }
 
 #[derive(Subcommand)]
 pub(crate) enum RaftVerb {
-    /// Same as `node ls`
+    /// List the managers (same as `node ls`)
     #[command(visible_alias = "peers")]
     ListPeers,
-    /// Same as `node rm`
+    /// Remove a manager from the cluster permanently (same as `node rm`)
     RemovePeer {
-        /// Its name or id
+        /// Manager name or ID
         manager: String,
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },
-    /// Same as `node transfer-leadership`
+    /// Transfer leadership to another voter (same as `node transfer-leadership`)
     TransferLeader {
-        /// Its name or id [default: the most up-to-date voter]
+        /// Name or ID of the new leader [default: the most up-to-date voter]
         manager: Option<String>,
     },
-    /// Same as `backup`
+    /// Back up the cluster state to an encrypted file (same as `backup`)
     Snapshot(BackupArgs),
 }
 

@@ -16,7 +16,8 @@ pub(super) fn tell_outage(status: &pb::ClusterStatus) -> u8 {
     let Some(outage) = &status.outage else { return 0 };
     let answered = status.nodes.iter().find(|node| node.id == status.answered_by);
     report::warn(&format!(
-        "{}; this is what manager `{}` knows, up to entry {}, and no group is acted on; {NO_LEADER}",
+        "{}. The output is the last state known to manager `{}` (log entry {}), and groups are not being \
+         managed. To fix this, {NO_LEADER}",
         describe_outage(outage),
         answered.map_or("", |node| node.name.as_str()),
         status.applied_index
@@ -27,7 +28,7 @@ pub(super) fn tell_outage(status: &pb::ClusterStatus) -> u8 {
 /// For how long there has been no leader, and what is missing for one.
 pub(crate) fn describe_outage(outage: &pb::Outage) -> String {
     format!(
-        "no leader for {} s: {} of {} voters answer, and {} are needed",
+        "no leader for {} s: {} of {} voters are reachable, and a quorum needs {}",
         outage.for_ms / 1000,
         outage.reached,
         outage.voters,
@@ -36,8 +37,8 @@ pub(crate) fn describe_outage(outage: &pb::Outage) -> String {
 }
 
 /// What to do without a leader.
-pub(crate) const NO_LEADER: &str = "start the managers that are missing, with their old commands; if a majority of them \
-                                    is permanently lost, `infrakit recover` on the disk of a survivor";
+pub(crate) const NO_LEADER: &str = "restart the missing managers with their usual commands; if a majority \
+    is permanently lost, run `infrakit recover` on a surviving manager's data directory";
 
 pub(super) fn outage_json(outage: &pb::Outage) -> Value {
     json!({

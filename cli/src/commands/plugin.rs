@@ -116,10 +116,11 @@ pub(super) async fn start(
 /// The built-in kinds and their options, for the help.
 pub(crate) fn kinds() -> String {
     let mut text = "Start plugins in this process, in the foreground\n\n\
-                    KIND is one of the built-in kinds below, and NAME defaults to KIND. For any other KIND, the external \
-        program infrakit-plugin-KIND is run; it receives the --set options that none of the started built-in \
-        plugins accepts. Each kind is listed with its options for --set.\n\n\
-        manager: a single-manager cluster that stores its state in $INFRAKIT_HOME/manager\n"
+                    KIND is one of the built-in kinds below, and NAME defaults to KIND. For any other KIND, \
+                    the external program infrakit-plugin-KIND is run; it receives the --set options that \
+                    none of the started built-in plugins accepts. Each kind is listed with its options for \
+                    --set.\n\n\
+                    manager: a single-manager cluster that stores its state in $INFRAKIT_HOME/manager\n"
         .to_owned();
     for kind in builtin::KINDS {
         text.push_str(&format!("\n{}: {}\n", kind.name, kind.summary));

@@ -16,16 +16,17 @@ use crate::report::{self, Failure, REFUSED};
 
 #[derive(Args)]
 pub(crate) struct RecoverArgs {
-    /// The data directory of a survivor; several are compared
+    /// Data directory of a surviving manager; repeat the flag to recover from the newest of several
     #[arg(long = "data-dir", required = true, value_name = "DIR")]
     pub(crate) data_dirs: Vec<PathBuf>,
-    /// File with the unlock key, if they are locked; `-` reads the standard input [or: $INFRAKIT_UNLOCK_KEY]
+    /// File containing the unlock key of locked data directories; `-` for standard input [or:
+    /// $INFRAKIT_UNLOCK_KEY]
     #[arg(long, value_name = "FILE")]
     pub(crate) unlock_key_file: Option<PathBuf>,
-    /// Only show what the data directories hold
+    /// Show what each data directory contains, without changing anything
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Proceed even if other managers still answer; they stop when they learn of the new lineage
+    /// Recover even if other managers are still reachable; they shut down when they detect the recovery
     #[arg(long)]
     pub(crate) force: bool,
     /// Do not ask for confirmation
@@ -78,10 +79,13 @@ pub(crate) async fn run(args: RecoverArgs, global: &Global) -> Result<u8, Failur
     }
     let survivor = newest(survivors);
     let Some(me) = survivor.manager() else {
-        return Err(Failure::new(format!("{} does not belong to a member", survivor.dir.display()))
-            .cause("its manager was removed from the cluster")
-            .remedy(format!("recover from another survivor; {NOTHING}"))
-            .exit(REFUSED));
+        return Err(Failure::new(format!(
+            "{} does not belong to a current manager of the cluster",
+            survivor.dir.display()
+        ))
+        .cause("its manager was removed from the cluster")
+        .remedy(format!("recover from another surviving manager's data directory; {NOTHING}"))
+        .exit(REFUSED));
     };
     if !args.force {
         check_nobody_answers(&survivor).await?;
@@ -94,8 +98,8 @@ pub(crate) async fn run(args: RecoverArgs, global: &Global) -> Result<u8, Failur
     let code = print_next(&identity, &dir, global)?;
     if has_swarm {
         report::note(
-            "if the Swarm has lost its majority, too, run `docker swarm init --force-new-cluster` on this machine \
-             first: no node can join it before",
+            "if the Docker Swarm has also lost its quorum, run `docker swarm init --force-new-cluster` on \
+             this machine first; until then, no node can join the Swarm",
         );
     }
     Ok(code)
@@ -144,7 +148,7 @@ fn check_same_cluster(survivors: &[Survivor]) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::new("the data directories belong to different clusters")
-        .remedy(format!("name the survivors of one cluster; {NOTHING}"))
+        .remedy(format!("pass only data directories of the same cluster; {NOTHING}"))
         .exit(REFUSED))
 }
 
@@ -162,12 +166,12 @@ async fn check_nobody_answers(survivor: &Survivor) -> Result<(), Failure> {
         return Ok(());
     }
     let majority = held.voters.len() / 2 + 1;
-    Err(Failure::new(format!("managers of cluster {} still answer", held.identity.cluster.short()))
-        .cause(format!("{}; {majority} of {} are a majority", answering.join(", "), held.voters.len()))
+    Err(Failure::new(format!("managers of cluster {} are still reachable", held.identity.cluster.short()))
+        .cause(format!("{}; a quorum needs {majority} of {} voters", answering.join(", "), held.voters.len()))
         .remedy(format!(
-            "if {majority} can run, start this manager with its old command; otherwise stop the others first, \
-             because one of them may be newer; with --force they stop when they learn of the new lineage; \
-             {NOTHING}"
+            "if {majority} managers can run, no recovery is needed: restart this manager with its usual \
+             command. Otherwise, stop the other managers first, because one of them may have newer data, \
+             or pass --force to make them shut down when they detect the recovery; {NOTHING}"
         ))
         .exit(REFUSED))
 }
@@ -183,8 +187,8 @@ fn recovery_effect(survivor: &Survivor, name: &str) -> String {
         .map(|(_, it)| it.name.as_str())
         .collect();
     format!(
-        "This makes `{name}` the only manager of cluster {}, as of entry {}; permanently removed: {}; entries that only \
-         they have are lost",
+        "This makes `{name}` the only manager of cluster {}, as of log entry {}. Managers permanently \
+         removed: {}. Log entries stored only on those managers are lost",
         held.identity.cluster.short(),
         held.last.index,
         if others.is_empty() { "none".to_owned() } else { others.join(", ") }

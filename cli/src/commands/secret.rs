@@ -15,22 +15,25 @@ use crate::report::{self, Failure};
 
 #[derive(Subcommand)]
 pub(crate) enum SecretVerb {
-    /// Store or replace a secret; existing members keep the old value until they are replaced
+    /// Create or update a secret
+    ///
+    /// Existing members keep the old value until they are replaced.
     Set {
-        /// Letters, digits, `-`, `_` and `.`
+        /// Secret name: letters, digits, `-`, `_` and `.`
         name: String,
-        /// The file with the value; `-` reads the standard input, and asks on a terminal. One line ending at its end is
-        /// removed
+        /// File containing the value; `-` reads standard input, or prompts in a terminal
+        ///
+        /// One trailing newline is removed from the value.
         #[arg(long, value_name = "FILE", default_value = "-")]
         file: PathBuf,
     },
-    /// List the names of the secrets
+    /// List secrets, without their values
     #[command(alias = "list")]
     Ls,
     /// Remove a secret that no group references
     #[command(aliases = ["delete", "remove"])]
     Rm {
-        /// Its name
+        /// Secret name
         name: String,
         /// Do not ask for confirmation
         #[arg(short, long)]
@@ -42,7 +45,9 @@ pub(crate) async fn run(verb: SecretVerb, global: &Global) -> Result<u8, Failure
     match verb {
         SecretVerb::Set { name, file } => {
             let value = read_value(&file, &name).await?;
-            let done = format!("secret `{name}` is set; members get it when they are replaced");
+            let done = format!(
+                "secret `{name}` is set; existing members receive the new value when they are replaced"
+            );
             let request = pb::SetSecretRequest { request_id: request_id(), name, value };
             client(global)?.call(async |c| c.secrets().set(request.clone()).await).await?;
             output::done(global.output, &done)?;
@@ -59,7 +64,7 @@ pub(crate) async fn run(verb: SecretVerb, global: &Global) -> Result<u8, Failure
         }
         SecretVerb::Rm { name, yes } => {
             confirm(yes, &format!("This removes the secret `{name}` permanently"), &name).await?;
-            let done = format!("secret `{name}` is removed");
+            let done = format!("removed secret `{name}`");
             let request = pb::RemoveSecretRequest { request_id: request_id(), name };
             client(global)?.call(async |c| c.secrets().remove(request.clone()).await).await?;
             output::done(global.output, &done)?;
@@ -83,7 +88,7 @@ const LONGEST_LINE: usize = 4096;
 /// What is typed without being shown.
 #[allow(clippy::print_stderr)]
 pub(super) async fn typed(prompt: String) -> Result<Vec<u8>, Failure> {
-    let cannot = |why: std::io::Error| Failure::new("the terminal cannot be read").cause(why.to_string());
+    let cannot = |why: std::io::Error| Failure::new("cannot read from the terminal").cause(why.to_string());
     let interrupted = interrupted()?;
     let _silence = Silence::begin().map_err(cannot)?;
     eprint!("{prompt}");
@@ -99,9 +104,11 @@ pub(super) async fn typed(prompt: String) -> Result<Vec<u8>, Failure> {
     };
     eprintln!();
     match line? {
-        line if line.is_empty() => Err(Failure::new("the input has ended; nothing was changed")),
-        line if line.len() >= LONGEST_LINE => Err(Failure::new("the value is too long for a terminal")
-            .remedy("give it through a pipe; nothing was changed")),
+        line if line.is_empty() => Err(Failure::new("no value was entered; nothing was changed")),
+        line if line.len() >= LONGEST_LINE => {
+            Err(Failure::new("the value is too long to enter in a terminal")
+                .remedy("pipe the value to the command instead; nothing was changed"))
+        }
         line => Ok(without_line_ending(line)),
     }
 }

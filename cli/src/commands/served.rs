@@ -34,7 +34,9 @@ impl Served {
         let all = plugin_options(options)?;
         let (own, unused) = share(&all, desired)?;
         if let Some(key) = unused.first() {
-            return Err(Failure::usage(format!("--set {key}: no plugin started here has this option")));
+            return Err(Failure::usage(format!(
+                "--set {key}: none of the plugins being started has this option"
+            )));
         }
         let mut served = Self::default();
         for (entry, own) in desired.iter().zip(own) {
@@ -44,7 +46,7 @@ impl Served {
                 served.others.spawn(beside(kind.to_owned(), name.to_owned(), command, stop));
                 continue;
             };
-            let cannot_start = || format!("plugin `{name}` cannot start");
+            let cannot_start = || format!("cannot start plugin `{name}`");
             let made = kind.plugin(name, directory, own, |name| std::env::var(name).ok()).await;
             let plugin = made.map_err(|error| match error {
                 NotMade::Options(why) => Failure::usage(why),
@@ -96,9 +98,11 @@ pub(super) fn fit_a_manager(desired: &[String]) -> Result<(), Failure> {
         [("INFRAKIT_UNLOCK_KEY", "--unlock-key-file"), ("INFRAKIT_TOKEN", "--token-file")]
     {
         if is_set(variable) {
-            return Err(Failure::usage(format!("--plugin does not go with {variable}"))
-                .cause("every program that a plugin runs would get it")
-                .remedy(format!("give {option} instead")));
+            return Err(Failure::usage(format!("--plugin cannot be used while {variable} is set"))
+                .cause(
+                    "every program that a plugin runs would inherit the secret in this environment variable",
+                )
+                .remedy(format!("unset the variable and use {option} instead")));
         }
     }
     for entry in desired {
@@ -106,7 +110,7 @@ pub(super) fn fit_a_manager(desired: &[String]) -> Result<(), Failure> {
         if builtin::kind(kind).is_none() {
             return Err(Failure::usage(format!("--plugin {entry}: the kind `{kind}` is not built in"))
                 .cause(format!("the built-in kinds are {}", names()))
-                .remedy("run any other in a process of its own, with `infrakit plugin start`"));
+                .remedy("run external plugins in a separate process with `infrakit plugin start`"));
         }
     }
     Ok(())

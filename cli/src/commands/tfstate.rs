@@ -11,30 +11,30 @@ use crate::report::Failure;
 
 #[derive(Subcommand)]
 pub(crate) enum TfstateVerb {
-    /// List the states, with the lock of whoever changes one
+    /// List the stored Terraform states and their locks
     #[command(alias = "list")]
     Ls,
-    /// Print a state as Terraform wrote it, with the passwords that are in it
+    /// Print a Terraform state, including any passwords that it contains
     Get {
-        /// Its name
+        /// State name
         name: String,
-        /// An older version, by the index that `tfstate ls -o json` shows
+        /// Print an older version, selected by its index in `tfstate ls -o json` [default: the latest]
         #[arg(long, default_value_t = 0, hide_default_value = true)]
         index: u64,
     },
-    /// Take the lock of a Terraform away that was killed
+    /// Force-release a state lock, for example after Terraform was killed
     ///
-    /// Whoever still runs with it cannot write the state any more.
+    /// If the Terraform process that holds the lock is still running, it can no longer write the state.
     Unlock {
-        /// The name of the state
+        /// State name
         name: String,
-        /// The id of the lock
+        /// Lock ID, as shown by `tfstate ls`
         id: String,
     },
-    /// Remove a state and all its versions; what Terraform made stays
+    /// Remove a state and all its versions, without destroying the resources that it tracks
     #[command(aliases = ["delete", "remove"])]
     Rm {
-        /// Its name
+        /// State name
         name: String,
         /// Do not ask for confirmation
         #[arg(short, long)]
@@ -51,17 +51,18 @@ pub(crate) async fn run(verb: TfstateVerb, global: &Global) -> Result<u8, Failur
             output::raw(&got.content)?;
         }
         TfstateVerb::Unlock { name, id } => {
-            let done = format!("the Terraform state `{name}` is not locked by {id}");
+            let done = format!("released lock {id} on Terraform state `{name}`");
             let request = pb::UnlockTerraformStateRequest { request_id: request_id(), name, id };
             client(global)?.call(async |c| c.terraform_states().unlock(request.clone()).await).await?;
             output::done(global.output, &done)?;
         }
         TfstateVerb::Rm { name, yes } => {
             let what = format!(
-                "This removes the Terraform state `{name}`, and Terraform forgets all that it made with it"
+                "This removes the Terraform state `{name}`; Terraform will no longer track the resources \
+                 in it"
             );
             confirm(yes, &what, &name).await?;
-            let done = format!("the Terraform state `{name}` is removed");
+            let done = format!("removed Terraform state `{name}`");
             let request = pb::RemoveTerraformStateRequest { request_id: request_id(), name };
             client(global)?.call(async |c| c.terraform_states().remove(request.clone()).await).await?;
             output::done(global.output, &done)?;

@@ -13,50 +13,57 @@ use crate::report::Failure;
 
 #[derive(Subcommand)]
 pub(crate) enum TokenVerb {
-    /// Create a token and print it; it cannot be shown again
+    /// Create a token and print it
+    ///
+    /// The token is printed only once and cannot be retrieved later.
     Create {
-        /// viewer: read only; operator: declare groups; admin: everything; manager: join as a manager
+        /// Role to grant: viewer (read-only), operator (manage groups), admin (full access) or manager (join
+        /// as a manager)
         #[arg(long)]
         role: model::Role,
-        /// Validity of the token, such as 24h; `never` for no expiry
+        /// How long the token is valid, such as 24h, or `never` for no expiry
         #[arg(long, default_value = "24h", value_name = "TIME|never")]
         expires: String,
-        /// Valid for a single use
+        /// Allow the token to be used only once
         #[arg(long)]
         once: bool,
-        /// Only for the manager that is started with this --instance
+        /// Restrict the token to the manager that is started with this --instance ID
         #[arg(long, value_name = "ID")]
         instance: Option<String>,
-        /// The user name of every login with this token, as events record it [default: the user chooses one]
+        /// User name to record in events for every login with this token [default: chosen by the user at
+        /// login]
         #[arg(long)]
         name: Option<String>,
-        /// How long a login with this token is valid, at most 2160h [default: 2160h]
+        /// How long each login with this token is valid; at most 2160h (90 days) [default: 2160h]
         #[arg(long, value_name = "TIME")]
         login_expires: Option<String>,
     },
-    /// List the logins that have not expired, with their tokens
+    /// List unexpired logins and the tokens that they used
     Logins,
-    /// List the tokens
+    /// List tokens
     #[command(alias = "list")]
     Ls,
-    /// Replace a token: revoke it, with the sessions issued with it, and print a new one
+    /// Revoke a token and its logins, and print a replacement token
     Rotate {
-        /// Its id, or a prefix of it
+        /// Token ID, or a prefix of it
         id: String,
     },
-    /// Revoke a token and the sessions issued with it
+    /// Revoke a token and all logins that used it
     Revoke {
-        /// Its id, or a prefix of it
+        /// Token ID, or a prefix of it
         id: String,
     },
 }
 
 #[derive(Args)]
 pub(crate) struct TokenArg {
-    /// The token to authenticate with; not needed by the same user on the same machine
+    /// Token to authenticate with
+    ///
+    /// A joining manager needs no token if it runs on the same machine, and as the same user, as the manager
+    /// that it joins.
     #[arg(long, env = "INFRAKIT_TOKEN", hide_env_values = true, conflicts_with = "token_file")]
     token: Option<String>,
-    /// Read the token from a file, which keeps it out of process listings; `-` reads the standard input
+    /// Read the token from a file, which keeps it out of process listings; `-` for standard input
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }
@@ -94,7 +101,7 @@ pub(crate) async fn run(verb: TokenVerb, global: &Global) -> Result<u8, Failure>
             create(pb::CreateTokenRequest { replaces: id, ..pb::CreateTokenRequest::default() }, global).await
         }
         TokenVerb::Revoke { id } => {
-            let done = format!("token {id} is revoked, with the sessions issued with it");
+            let done = format!("revoked token {id} and all logins that used it");
             let request = pb::RevokeTokenRequest { request_id: request_id(), id };
             client(global)?.call(async |c| c.access().revoke_token(request.clone()).await).await?;
             output::done(global.output, &done)?;
@@ -115,8 +122,10 @@ pub(super) async fn draw(request: pb::CreateTokenRequest, client: &Client) -> Re
     if !reply.knows_login_rules && (!request.name.is_empty() || request.login_lifetime_ms.is_some()) {
         let request = pb::RevokeTokenRequest { request_id: request_id(), id: request.id };
         client.call(async |c| c.access().revoke_token(request.clone()).await).await?;
-        return Err(Failure::new("the leader does not know --name and --login-expires; no token was issued")
-            .remedy("upgrade all managers to 0.4.0, or leave these options out"));
+        return Err(Failure::new(
+            "the leader's version does not support --name and --login-expires; no token was issued",
+        )
+        .remedy("upgrade all managers to 0.4.0 or later, or omit these options"));
     }
     token.authority = Fingerprint::of(&reply.authority.into());
     Ok(token)
@@ -154,7 +163,7 @@ async fn list(global: &Global) -> Result<u8, Failure> {
     }
     let row = |token: &pb::Token| {
         let uses = match (token.once, token.used.as_str()) {
-            (false, _) => "any number",
+            (false, _) => "unlimited",
             (true, "") => "once",
             (true, _) => "used",
         };

@@ -19,23 +19,26 @@ use crate::report::{self, Failure};
 
 #[derive(Subcommand)]
 pub(crate) enum UtilVerb {
-    /// Print the boot script of the first machine of a cluster, for cloud-init or a shell
+    /// Print a boot script that bootstraps a cluster on its first machine
     ///
-    /// It has the groups of the files in it, and runs `infrakit bootstrap` with them. The machine needs this program.
+    /// Use the script as cloud-init user data, or run it in a shell. It embeds the given spec files and runs
+    /// `infrakit bootstrap` on them. The infrakit binary must be installed on the machine.
     Init(InitArgs),
-    /// Publish events of instance plugins that have none, as a plugin of its own
+    /// Poll instance plugins and publish an event when an instance appears or disappears
     ///
-    /// It lists their instances again and again. Its topics are `PLUGIN/found`, `PLUGIN/lost` and `PLUGIN/error`, which
-    /// `infrakit local track tail` prints.
+    /// Runs as an event plugin, for instance plugins that publish no events themselves. The topics are
+    /// `PLUGIN/found`, `PLUGIN/lost` and `PLUGIN/error`. Print the events with `infrakit local track tail`.
     Track(track::TrackArgs),
-    /// Serve the files of a folder over HTTP, such as scripts and images for machines that boot
+    /// Serve a directory over HTTP, for example to provide boot scripts and images
     ///
-    /// To whoever reaches the address, without a login. What links lead to outside of the folder is not served.
+    /// There is no authentication: anyone who can reach the address can read the files. Symbolic links that
+    /// point outside the directory are not followed.
     Fileserver(fileserver::FileserverArgs),
-    /// Serve all plugins of a directory at one port of this machine, for the tools of Docker's InfraKit
+    /// Serve all local plugins through one HTTP proxy, for the tools of Docker's InfraKit
     ///
-    /// `manager start --mux` does the same for the plugins of a cluster, and for other machines. All users of this machine may do
-    /// everything there.
+    /// The proxy listens on a loopback address only and has no authentication, so every local user has full
+    /// access to the plugins. To reach a cluster's plugins from other machines, use `manager start --mux`.
+    #[command(visible_alias = "proxy")]
     Mux {
         /// Address to listen on
         #[arg(short, long, value_name = "HOST:PORT", env = "INFRAKIT_MUX_LISTEN", hide_env_values = true,
@@ -50,13 +53,13 @@ pub(crate) struct InitArgs {
     named: Named,
     #[command(flatten)]
     reading: Reading,
-    /// Let the managers replace the first machine when all are ready
+    /// Replace the first machine with a newly provisioned one once all members are ready
     #[arg(long)]
     disposable_seed: bool,
-    /// Print only what the flavor of this group makes for a member, as Docker's InfraKit did
+    /// Print only the boot script that this group's flavor generates for a member, as Docker's InfraKit did
     #[arg(long, value_name = "GROUP", conflicts_with = "disposable_seed")]
     group_id: Option<String>,
-    /// With --group-id: the number of that member, from 0 on
+    /// With --group-id: index of the member, starting at 0
     #[arg(long, value_name = "N", default_value_t = 0, requires = "group_id")]
     sequence: u32,
 }
@@ -82,16 +85,21 @@ async fn mux(listen: &str, global: &Global) -> Result<u8, Failure> {
     };
     let addresses: Vec<SocketAddr> = tokio::net::lookup_host(listen).await.map_err(cannot)?.collect();
     if !addresses.iter().all(|it| it.ip().is_loopback()) {
-        return Err(Failure::usage(format!("the mux does not listen on {listen}"))
-            .cause("whoever reaches that address could do everything that the plugins can")
-            .remedy(format!(
-                "listen on {}, or start a manager with `--mux {listen}`: it has certificates, and asks for them",
-                spi::mux::ADDRESS
-            )));
+        return Err(Failure::usage(format!(
+            "refusing to listen on {listen}, which is not a loopback address"
+        ))
+        .cause(
+            "the proxy has no authentication, so anyone who can reach the address would have full \
+                 access to the plugins",
+        )
+        .remedy(format!(
+            "listen on {}, or start a manager with `--mux {listen}`, which requires client certificates",
+            spi::mux::ADDRESS
+        )));
     }
     let listener = TcpListener::bind(&addresses[..]).await.map_err(cannot)?;
     let plugins = Directory::new(plugins_dir(global)?);
-    tracing::info!("the plugins in {} are served at {listen}", plugins.path().display());
+    tracing::info!("serving the plugins in {} on {listen}", plugins.path().display());
     tokio::select! {
         () = Mux::new(plugins).serve(listener) => {}
         () = spi::stop_signal() => {}
@@ -105,11 +113,14 @@ async fn init(args: InitArgs, global: &Global) -> Result<u8, Failure> {
     let declared = Declared::in_texts(&texts, &args.reading)?;
     if let Some(id) = &args.group_id {
         let group = declared.specs.iter().find(|it| it.id.as_str() == id);
-        let group = group
-            .ok_or_else(|| Failure::new(format!("the files have no group `{id}`")).exit(report::NOT_FOUND))?;
+        let group = group.ok_or_else(|| {
+            Failure::new(format!("the files do not define group `{id}`")).exit(report::NOT_FOUND)
+        })?;
         if group.template.makes_managers() {
-            return Err(Failure::usage(format!("the boot script of `{id}` needs a token of its cluster"))
-                .remedy("leave --group-id out for the script of the first machine"));
+            return Err(Failure::usage(format!(
+                "the boot script of group `{id}` needs a join token from a running cluster"
+            ))
+            .remedy("omit --group-id to print the script for the cluster's first machine"));
         }
         return output::raw(bootstrap::init_of(group, args.sequence, global).await?.as_bytes()).map(|()| 0);
     }
@@ -118,7 +129,8 @@ async fn init(args: InitArgs, global: &Global) -> Result<u8, Failure> {
     let script = script(&documents, args.disposable_seed);
     if script.len() > LARGEST {
         report::warn(&format!(
-            "the script has {} bytes, and some providers take 16384 at most: compress it with gzip, which cloud-init reads",
+            "the script is {} bytes, but some providers limit user data to 16384 bytes; compress it with \
+             gzip, which cloud-init supports",
             script.len()
         ));
     }
@@ -131,7 +143,7 @@ fn script(documents: &[String], disposable: bool) -> String {
     let end = ends.find(|end| !documents.iter().any(|it| it.contains(end.as_str()))).unwrap_or_default();
     let disposable = if disposable { " --disposable-seed" } else { "" };
     let mut script =
-        "#!/bin/sh\n# Makes this machine the first manager of a cluster, which makes all others.\nset -eu\n\
+        "#!/bin/sh\n# Bootstraps a self-managing cluster with this machine as its first manager.\nset -eu\n\
                       umask 077\nmkdir -p /etc/infrakit/groups\n"
             .to_owned();
     for (n, text) in documents.iter().enumerate() {

@@ -11,42 +11,44 @@ use crate::report::Failure;
 
 #[derive(Subcommand)]
 pub(crate) enum VarVerb {
-    /// List the variables, and the cluster settings with their defaults
+    /// List variables and cluster settings, including default values
     #[command(alias = "list")]
     Ls,
-    /// Print a variable
+    /// Print a variable's value
     #[command(alias = "show")]
     Get {
-        /// Its name
+        /// Variable name
         key: String,
     },
-    /// Remove a variable; a cluster setting gets its default again
+    /// Remove a variable, or reset a cluster setting to its default
     #[command(aliases = ["delete", "remove", "unset"])]
     Rm {
-        /// Its name
+        /// Variable name
         key: String,
         #[command(flatten)]
         only: OnlyIf,
     },
-    /// Store a variable
+    /// Set a variable or a cluster setting
     ///
     /// Names that begin with `infrakit/` are cluster settings:
     ///
-    /// infrakit/max-instances (a number or `none`): limit on the instances of all groups together.
+    /// infrakit/max-instances (a number or `none`): maximum number of instances across all groups.
     ///
-    /// infrakit/dead-manager-after (300s, or `never`): autopilot removes a voter that has been unreachable
-    /// for this long.
+    /// infrakit/dead-manager-after (default 300s, or `never`): how long a voter can be unreachable before it
+    /// is removed automatically.
     ///
-    /// infrakit/start-managers-after (30s, or `never`): without a leader for this long, the machines of
-    /// managers are restarted.
+    /// infrakit/start-managers-after (default 30s, or `never`): how long the cluster can be without a leader
+    /// before stopped manager machines are restarted.
     ///
-    /// infrakit/certificate-life (2592000s): validity of the managers' certificates.
+    /// infrakit/certificate-life (default 2592000s, or 30 days): how long the managers' certificates are
+    /// valid.
     ///
-    /// infrakit/plugin/NAME/class (C, D or `none`): class of a plugin that does not report one.
+    /// infrakit/plugin/NAME/class (C, D or `none`): the class to assume for a plugin that does not report
+    /// one. The class determines whether a provision call with an unknown outcome can be retried.
     Set {
-        /// Its name
+        /// Variable name
         key: String,
-        /// Its value
+        /// Value to store
         value: String,
         #[command(flatten)]
         only: OnlyIf,
@@ -56,7 +58,9 @@ pub(crate) enum VarVerb {
 /// For whoever changes what others change, too.
 #[derive(clap::Args)]
 pub(crate) struct OnlyIf {
-    /// Only while the variable has this index, as `var get -o json` shows it; 0 while it is not set. Exit code 5 otherwise
+    /// Fail with exit code 5 unless the variable's index is INDEX (compare-and-swap)
+    ///
+    /// `var get -o json` shows the current index. Use 0 to require that the variable is not set.
     #[arg(long, value_name = "INDEX")]
     if_index: Option<u64>,
 }

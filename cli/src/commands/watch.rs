@@ -20,7 +20,7 @@ use crate::screen;
 
 #[derive(Args)]
 pub(crate) struct WatchArgs {
-    /// The name of the group
+    /// Group name
     name: String,
 }
 
@@ -99,7 +99,7 @@ fn is_screen() -> bool {
 
 /// One line, if it is another than the last.
 fn print_change(group: &pb::Group, last: &mut String) -> Result<(), Failure> {
-    let waits = group.waits.first().map(|it| format!("; waits: {}", it.message)).unwrap_or_default();
+    let waits = group.waits.first().map(|it| format!("; pending: {}", it.message)).unwrap_or_default();
     let text = format!("{} ({}): {}{waits}", group.id, group.state, group.summary);
     if text != *last {
         let now = jiff::Timestamp::now().as_millisecond() as u64;

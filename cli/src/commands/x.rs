@@ -15,18 +15,20 @@ use crate::report::{self, Failure};
 
 #[derive(Subcommand)]
 pub(crate) enum XVerb {
-    /// Replace the members of a group that are older than a limit, one at a time, until it is stopped
+    /// Keep replacing the members of a group that exceed a maximum age
     ///
-    /// The oldest is replaced first, as by `infrakit instance replace`, and the next one when the group has converged: so it
-    /// costs no more than the group allows for disruptions. Protected members stay.
+    /// Runs until interrupted. Members are replaced one at a time, oldest first, as with `infrakit instance
+    /// replace`. The group must converge before the next replacement, so its disruption limits are respected.
+    /// Protected members are skipped.
+    #[command(visible_alias = "max-age")]
     Maxlife(MaxlifeArgs),
 }
 
 #[derive(Args)]
 pub(crate) struct MaxlifeArgs {
-    /// The name of the group
+    /// Group name
     group: String,
-    /// How old a member may get, such as 12h or 720h
+    /// Maximum age of a member, such as 12h or 720h
     age: String,
 }
 
@@ -39,7 +41,10 @@ pub(crate) async fn run(verb: XVerb, global: &Global) -> Result<u8, Failure> {
     let XVerb::Maxlife(args) = verb;
     let limit = duration(&args.age)?;
     if limit.is_zero() {
-        return Err(Failure::usage(format!("`{}`: every member is older than that", args.age)));
+        return Err(Failure::usage(format!(
+            "the maximum age must be greater than zero, but is `{}`",
+            args.age
+        )));
     }
     let client = client(global)?;
     // Who is there now is asked for without patience, so that a wrong name is noticed.
@@ -52,7 +57,7 @@ pub(crate) async fn run(verb: XVerb, global: &Global) -> Result<u8, Failure> {
             for slot in older(&group, limit) {
                 match replace(&client, &slot.instance).await {
                     Ok(()) => {
-                        let what = format!("{}/{}: {} is replaced", args.group, slot.slot, slot.instance);
+                        let what = format!("{}/{}: replacing {}", args.group, slot.slot, slot.instance);
                         output::done(global.output, &what)?;
                         leaving = Some(slot.instance.clone());
                         break;
@@ -60,7 +65,7 @@ pub(crate) async fn run(verb: XVerb, global: &Global) -> Result<u8, Failure> {
                     Err(error) if is_passing(&error) => break,
                     Err(error) => {
                         if refused.insert(slot.instance.clone()) {
-                            report::warn(&format!("{} stays: {}", slot.instance, error.what));
+                            report::warn(&format!("cannot replace {}: {}", slot.instance, error.what));
                         }
                     }
                 }

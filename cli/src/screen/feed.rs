@@ -56,7 +56,7 @@ async fn in_one_form(
         }
         let _ = news.send(News::Group(Box::new(group))).await;
     }
-    Err(api::Error::new(Code::Unavailable, "the manager ended the call"))
+    Err(api::Error::new(Code::Unavailable, "the manager closed the stream"))
 }
 
 /// Follows the events of a group until that is not possible any more.

@@ -15,19 +15,19 @@ use crate::commands::group::waits_in_order;
 use crate::output::span;
 
 /// What the keys do; it fits 60 columns.
-const KEYS: &str = "p pause  r resume  m promote  a abort  ? help  q leave";
+const KEYS: &str = "p pause  r resume  m promote  a abort  ? help  q quit";
 const HELP: &str = "\
-p   pause the rollout: no further member is replaced
-r   resume what is paused, the rollout or the group
-m   promote the canaries: the other members follow
-a   abort the rollout: take it back
-q   leave; the managers go on
+p   pause the rollout
+r   resume the paused rollout or group
+m   promote the canaries and update the remaining members
+a   abort the rollout and roll back
+q   quit (does not affect the rollout)
 
-Each of the first four is done after a second key, y.
+Confirm p, r, m and a by pressing y.
 
-A member is a symbol and a letter. The symbol is its template:
-■ the latest  □ an older one  + it is to take the slot over
-The letter is its state; the line below the members names them.";
+Each member is shown as a symbol and a letter.
+■ latest template  □ older template  + incoming replacement
+The letter is its state; see the legend below the members.";
 
 /// The rows of the plot: two for each number, and one for the time.
 const PLOT: u16 = 7;
@@ -100,10 +100,10 @@ fn footer(screen: &GroupScreen, width: usize, look: Look) -> Vec<Line<'static>> 
     let name = &screen.group.id;
     let line = match (screen.mode, &screen.notice) {
         (Mode::Confirming(order), _) => {
-            Line::from(bold(format!("{}?  y: do it, any other key: do not", order.command(name))))
+            Line::from(bold(format!("{}?  y: confirm, other keys: cancel", order.command(name))))
         }
         (Mode::Ordering(order), _) => Line::from(format!("{} ...", order.command(name))),
-        (Mode::Helping, _) => Line::from("any key: back"),
+        (Mode::Helping, _) => Line::from("press any key to go back"),
         (Mode::Watching, Some(notice)) => {
             let colour = if notice.is_error { Color::Red } else { Color::Green };
             let lines = wrapped(&notice.text, width, 3).into_iter();
@@ -117,7 +117,7 @@ fn footer(screen: &GroupScreen, width: usize, look: Look) -> Vec<Line<'static>> 
 /// What the group waits for, in at most six lines.
 fn waits(screen: &GroupScreen, now: u64, width: usize) -> Vec<Line<'static>> {
     if let Some(why) = &screen.lost {
-        let what = format!("no manager that leads answers: {why}; what follows may have changed since");
+        let what = format!("cannot reach the leader: {why}; the information below may be out of date");
         return wrapped(&what, width, 3);
     }
     let group = &screen.group;
@@ -126,15 +126,15 @@ fn waits(screen: &GroupScreen, now: u64, width: usize) -> Vec<Line<'static>> {
         return wrapped(condition.map_or(&group.summary, |it| &it.message), width, 3);
     };
     let left = first.until_ms.filter(|until| *until > now).map(|until| (until - now).div_ceil(1000));
-    let left = left.map(|left| format!(" for {}", precise(left))).unwrap_or_default();
-    let mut lines = wrapped(&format!("waits{left}: {}", first.message), width, 3);
+    let left = left.map(|left| format!(" ({} left)", precise(left))).unwrap_or_default();
+    let mut lines = wrapped(&format!("pending{left}: {}", first.message), width, 3);
     if first.acts == "Operator" {
         let next = if first.next.is_empty() { String::new() } else { format!(": {}", first.next) };
-        lines.extend(wrapped(&format!("an operator has to act{next}"), width, 2));
+        lines.extend(wrapped(&format!("Operator action required{next}"), width, 2));
     }
     let more = group.waits.len() as u64 - 1 + group.more_waits;
     if more > 0 {
-        lines.push(Line::from(format!("and {more} more; `infrakit group describe {}` lists them", group.id)));
+        lines.push(Line::from(format!("and {more} more; see `infrakit group describe {}`", group.id)));
     }
     lines
 }
@@ -191,7 +191,7 @@ fn draw_plot(frame: &mut Frame<'_>, screen: &GroupScreen, area: Rect) {
     }
     let axis = Rect { x: area.x + NAMES, y: area.y + 6, width: area.width.saturating_sub(NAMES), height: 1 };
     let length = span((columns.len() * each) as i64);
-    frame.render_widget(Line::from(format!("the last {length}, up to now")), axis);
+    frame.render_widget(Line::from(format!("last {length}")), axis);
 }
 
 fn latest_events(screen: &GroupScreen, rows: usize) -> Vec<Line<'static>> {

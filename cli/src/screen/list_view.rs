@@ -11,7 +11,7 @@ use super::list::ListScreen;
 use super::look::{Look, colour_of, coloured};
 use crate::commands::group::waits_in_order;
 
-const KEYS: &str = "up, down: choose  enter: watch the group  q: leave";
+const KEYS: &str = "up/down: select  enter: watch the group  q: quit";
 
 pub(super) fn draw(frame: &mut Frame<'_>, screen: &ListScreen, look: Look) {
     let [head, body, foot] =
@@ -52,8 +52,9 @@ fn header(screen: &ListScreen, look: Look) -> Line<'static> {
     let counts = format!("{converged} of {} groups have converged", screen.groups.len());
     match &screen.lost {
         None => Line::from(counts),
-        Some(_) => {
-            Line::from(vec![coloured("reconnecting", Color::Red, look), format!("; before: {counts}").into()])
-        }
+        Some(_) => Line::from(vec![
+            coloured("reconnecting", Color::Red, look),
+            format!("; last known: {counts}").into(),
+        ]),
     }
 }

@@ -59,7 +59,7 @@ impl Drop for Terminal {
 }
 
 fn failed(error: &io::Error) -> Failure {
-    Failure::new("the terminal cannot be used")
+    Failure::new("cannot use the terminal")
         .cause(error.to_string())
-        .remedy("pipe the output through `cat` for plain lines")
+        .remedy("pipe the output through `cat` to get plain text instead")
 }

@@ -40,9 +40,9 @@ impl Boot {
     /// Waits until no other command or boot script is at work.
     pub(super) async fn open(directory: &Path, steps: &mut Steps) -> Result<Self, Failure> {
         let cannot = |error: io::Error| {
-            Failure::new(format!("{} cannot be written", directory.display()))
+            Failure::new(format!("cannot write to {}", directory.display()))
                 .cause(error.to_string())
-                .remedy("run this as root, or give another --state-dir; nothing was changed")
+                .remedy("run the command as root, or choose another --state-dir; nothing was changed")
         };
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(cannot)?;
         let path = directory.join("lock");
@@ -51,7 +51,7 @@ impl Boot {
             Ok(()) => lock,
             Err(TryLockError::Error(error)) => return Err(cannot(error)),
             Err(TryLockError::WouldBlock) => {
-                steps.waits("an earlier call, or its boot script, is still at work on this machine", "");
+                steps.waits("waiting for an earlier bootstrap command or its boot script to finish", "");
                 // It waits on a thread of its own, which ends with the program.
                 let waited = tokio::task::spawn_blocking(move || lock.lock().map(|()| lock)).await;
                 waited.map_err(|error| cannot(error.into()))?.map_err(cannot)?
@@ -75,16 +75,16 @@ impl Boot {
         let path = self.directory.join("tags.json");
         let read = std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
         read.map_err(|error| {
-            Failure::new(format!("{} cannot be read", path.display()))
+            Failure::new(format!("cannot read {}", path.display()))
                 .cause(error.to_string())
-                .remedy(format!("remove {} and run this again", self.directory.display()))
+                .remedy(format!("remove {} and run this command again", self.directory.display()))
         })
     }
 
     /// Runs the script. When this process dies, it goes on, and the next call waits for it.
     pub(super) async fn run(&self, prepared: &Prepared, peers: &str) -> Result<(), Failure> {
         let cannot = |error: io::Error| {
-            Failure::new("the boot script of this machine cannot run").cause(error.to_string())
+            Failure::new("cannot run the boot script on this machine").cause(error.to_string())
         };
         // A manager that finds this in place of a token is the first of its cluster.
         let joining = Joining { token: api::FIRST.to_owned(), managers: peers.to_owned() };
@@ -116,10 +116,10 @@ impl Boot {
         let said = std::fs::read(self.log()).unwrap_or_default();
         let said = String::from_utf8_lossy(&said);
         let lines: Vec<&str> = said.trim_end().lines().collect();
-        Err(Failure::new(format!("the boot script of this machine failed: {status}"))
+        Err(Failure::new(format!("the boot script failed on this machine: {status}"))
             .cause(lines[lines.len().saturating_sub(LINES)..].join("\n"))
             .remedy(format!(
-                "the whole output is in {}; repair what it names, and run this again",
+                "see the full output in {}, fix the problem, and run this command again",
                 self.log().display()
             )))
     }
@@ -144,8 +144,8 @@ fn interpreter(script: &str) -> Result<(&str, Option<&str>), Failure> {
     }
     if first.starts_with("#cloud-config") || first.starts_with("Content-Type:") {
         return Err(Failure::new(format!("the boot script begins with `{first}`"))
-            .cause("only cloud-init can run that")
-            .remedy("write Init as a script; nothing was changed")
+            .cause("this format needs cloud-init, and `infrakit bootstrap` can only run scripts")
+            .remedy("write Init as a shell script; nothing was changed")
             .exit(report::INVALID_FILE));
     }
     Ok(("/bin/sh", None))
@@ -160,10 +160,13 @@ pub(super) async fn prepared(
 ) -> Result<Prepared, Failure> {
     let flavor = &seat.group.template.flavor;
     if let Some(name) = secret::named_in(&flavor.properties).first() {
-        return Err(Failure::new(format!("`{}` needs the secret `{name}` to boot", seat.group.id))
-            .cause("there is no cluster yet that could keep it")
-            .remedy("leave it out of the Init of the managers; nothing was changed")
-            .exit(report::INVALID_FILE));
+        return Err(Failure::new(format!(
+            "the boot script of group `{}` needs the secret `{name}`",
+            seat.group.id
+        ))
+        .cause("secrets are stored in the cluster, which does not exist yet")
+        .remedy("remove the secret from the manager group's Init; nothing was changed")
+        .exit(report::INVALID_FILE));
     }
     let plugins =
         Plugins::serve(&[flavor.plugin.lookup()], options, seat.logical_id.filter(|_| sequence == 0), global)
@@ -190,9 +193,11 @@ pub(super) async fn validate(
         }
         match found.client().flavors(plugin.subtype()).validate(properties, &group.allocation).await {
             Err(error) if error.class == Class::InvalidSpec => {
-                return Err(Failure::new(format!("flavor `{plugin}` does not accept group `{}`", group.id))
+                return Err(Failure::new(format!("flavor plugin `{plugin}` rejected group `{}`", group.id))
                     .cause(error.message)
-                    .remedy("repair the group, or give the flavor's options with --set; nothing was changed")
+                    .remedy(
+                        "fix the group's spec, or set the plugin's options with --set; nothing was changed",
+                    )
                     .exit(report::INVALID_FILE));
             }
             Ok(()) | Err(_) => {}
@@ -211,7 +216,7 @@ async fn prepare(
     let of_flavor = |error: spi::Error| {
         let failure = Failure::from(error);
         Failure {
-            what: format!("flavor `{plugin}` does not prepare this machine: {}", failure.what),
+            what: format!("flavor plugin `{plugin}` failed to prepare this machine: {}", failure.what),
             ..failure
         }
     };
@@ -233,10 +238,13 @@ async fn prepare(
     let made = flavors.prepare(&group.template.flavor.properties, spec, &group.allocation, &index).await;
     let made = made.map_err(of_flavor)?;
     if group.template.makes_managers() && !joining::asks_for_token(&made.init) {
-        return Err(Failure::new(format!("the boot script of `{}` starts no manager", group.id))
-            .cause("it has no infrakit://join-token")
-            .remedy("docs/swarm.md has an example; nothing was changed")
-            .exit(report::INVALID_FILE));
+        return Err(Failure::new(format!(
+            "the boot script of group `{}` does not start a manager",
+            group.id
+        ))
+        .cause("the script does not contain infrakit://join-token")
+        .remedy("see docs/swarm.md for an example; nothing was changed")
+        .exit(report::INVALID_FILE));
     }
     Ok(Prepared { init: made.init, tags: made.tags })
 }

@@ -22,7 +22,7 @@ pub(super) async fn declare(missing: &Declared, client: &Client, steps: &mut Ste
     if !missing.specs.is_empty() {
         let reply = missing.commit(client, Some(0)).await?;
         let names: Vec<&str> = reply.committed.iter().map(|it| it.group.as_str()).collect();
-        steps.done(&format!("declared: {}", names.join(", ")));
+        steps.done(&format!("committed groups: {}", names.join(", ")));
     }
     Ok(())
 }
@@ -46,12 +46,12 @@ pub(super) async fn answered(
             Err(error) => return Err(error.into()),
         };
         if Instant::now() > until {
-            return Err(Failure::new("no manager answers on this machine")
+            return Err(Failure::new("no manager is responding on this machine")
                 .cause(why)
                 .exit(report::DEADLINE)
                 .remedy(remedy()));
         }
-        steps.waits("the manager of this machine starts", &why);
+        steps.waits("waiting for the manager on this machine to start", &why);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -78,10 +78,13 @@ pub(super) async fn grown(
             return Ok(growth.text);
         }
         if Instant::now() > until {
-            return Err(Failure::new(format!("not everything is there yet: {}", growth.text))
-                .cause(growth.waits)
-                .remedy("the managers continue; run this again to follow them")
-                .exit(report::DEADLINE));
+            return Err(Failure::new(format!(
+                "timed out waiting for the cluster to become ready: {}",
+                growth.text
+            ))
+            .cause(growth.waits)
+            .remedy("the managers keep working; run this command again to continue waiting")
+            .exit(report::DEADLINE));
         }
         steps.waits(&growth.text, &growth.waits);
         tokio::time::sleep(Duration::from_millis(200)).await;

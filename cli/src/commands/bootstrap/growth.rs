@@ -4,7 +4,7 @@ use api::proto as pb;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Growth {
-    /// `ready: managers 1/3, workers 0/5; 1 of 3 managers votes`.
+    /// `ready: managers 1/3, workers 0/5; 1 of 3 managers voting`.
     pub(super) text: String,
     /// What the first group that is not there waits for.
     pub(super) waits: String,
@@ -18,12 +18,11 @@ impl Growth {
             status.groups.iter().map(|it| format!("{} {}/{}", it.id, it.ready, it.desired)).collect();
         let votes = |it: &&pb::Node| it.role != "Learner" && it.status == "Reachable";
         let voters = status.nodes.iter().filter(votes).count();
-        let vote = if voters == 1 { "votes" } else { "vote" };
         let unfinished = status.groups.iter().find(|it| !it.converged);
         let waits =
             unfinished.and_then(|it| it.waits.first()).map_or_else(String::new, |it| it.message.clone());
         Self {
-            text: format!("ready: {}; {voters} of {managers} managers {vote}", groups.join(", ")),
+            text: format!("ready: {}; {voters} of {managers} managers voting", groups.join(", ")),
             waits,
             is_whole: unfinished.is_none() && voters == managers && status.nodes.len() == managers,
         }
@@ -51,7 +50,7 @@ mod tests {
             Growth::of(&pb::ClusterStatus { nodes, groups: vec![group(ready)], ..Default::default() }, 3)
         };
         let first = of(&["Leader"], 1);
-        assert_eq!(first.text, "ready: managers 1/3; 1 of 3 managers votes");
+        assert_eq!(first.text, "ready: managers 1/3; 1 of 3 managers voting");
         assert_eq!((first.waits.as_str(), first.is_whole), ("slot b boots", false));
         assert!(!of(&["Leader", "Voter", "Learner"], 3).is_whole);
         assert!(!of(&["Leader", "Voter", "Voter"], 2).is_whole);

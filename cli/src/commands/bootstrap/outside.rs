@@ -85,7 +85,10 @@ impl Outside {
         let host = if context == contexts::DEFAULT { String::new() } else { format!("--host {context} ") };
         output::done(
             global.output,
-            &format!("the cluster manages itself, without this machine; `infrakit {host}status` shows it"),
+            &format!(
+                "the cluster is self-managing and no longer needs this machine; check it with `infrakit \
+                 {host}status`"
+            ),
         )?;
         Ok(0)
     }
@@ -136,7 +139,7 @@ impl Kept {
             std::fs::rename(unfinished, &self.login)
         });
         written.map_err(|error| {
-            Failure::new(format!("{} cannot be written", self.login.display())).cause(error.to_string())
+            Failure::new(format!("cannot write {}", self.login.display())).cause(error.to_string())
         })?;
         Ok((name, context))
     }
@@ -159,9 +162,12 @@ async fn made(
     for spec in &declared.specs {
         let parts = [&spec.template.instance, &spec.template.flavor];
         if let Some(name) = parts.iter().flat_map(|part| secret::named_in(&part.properties)).next() {
-            return Err(Failure::new(format!("`{}` needs the secret `{name}`", spec.id))
-                .cause("there is no cluster yet that could keep it")
-                .remedy("leave the group out, and declare it when the cluster is there; nothing was changed")
+            return Err(Failure::new(format!("group `{}` needs the secret `{name}`", spec.id))
+                .cause("secrets are stored in the cluster, which does not exist yet")
+                .remedy(
+                    "bootstrap without this group, then set the secret and commit the group; nothing was \
+                     changed",
+                )
                 .exit(report::INVALID_FILE));
         }
     }
@@ -191,9 +197,13 @@ async fn made(
         client(&Global { host: Some(host.clone()), plugins_dir: None, log_level: String::new(), ..*global })?;
     let is_leaving = std::cell::Cell::new(false);
     let gives_way = async {
-        let no_manager = || "give --advertise if the address is not one of this machine".to_owned();
+        let no_manager =
+            || "pass --advertise if the manager's address does not belong to this machine".to_owned();
         let status = answered(&here, no_manager, until, steps).await?;
-        steps.done(&format!("a manager leads cluster {:.8} from here, at {advertise}", status.cluster));
+        steps.done(&format!(
+            "a temporary manager at {advertise} is the leader of cluster {:.8}",
+            status.cluster
+        ));
         let (name, mut context) = kept.log_in(&status.cluster, &here, &host).await?;
         let there: BTreeSet<&str> = status.groups.iter().map(|group| group.id.as_str()).collect();
         declare(&declared.without(&there), &here, steps).await?;
@@ -206,7 +216,7 @@ async fn made(
         let client = client_of(&context)?;
         is_leaving.set(true);
         leave(&client, until, steps).await?;
-        steps.done("the manager on this machine has left");
+        steps.done("the temporary manager has left the cluster");
         Ok::<_, Failure>((client, name.clone()))
     };
     let mut gives_way = std::pin::pin!(gives_way);
@@ -220,7 +230,7 @@ async fn made(
         // Whoever has left ends by himself, and the others may have to elect a leader before they say so.
         ended = &mut finished => match ended {
             _ if is_leaving.get() => gives_way.await,
-            Ok(()) => Err(Failure::new("the manager on this machine has stopped")),
+            Ok(()) => Err(Failure::new("the temporary manager on this machine stopped unexpectedly")),
             // It had left when this was interrupted, or the others gave it up meanwhile.
             Err(error) => kept.without_us(seat).await.ok_or_else(|| Failure::from(error)),
         },
@@ -247,9 +257,9 @@ fn place(told: Option<&str>, seat: &Seat<'_>) -> Result<(String, String), Failur
     }
     let towards = seat.addresses().next().unwrap_or(ANYBODY);
     let own = own_address(towards).ok_or_else(|| {
-        Failure::usage("which address the members reach this machine at is unknown")
-            .cause(format!("there is no way from here to {towards}"))
-            .remedy("say it with --advertise HOST:PORT; nothing was changed")
+        Failure::usage("cannot determine the address at which the new managers can reach this machine")
+            .cause(format!("this machine has no route to {towards}"))
+            .remedy("pass --advertise HOST:PORT; nothing was changed")
     })?;
     let own = SocketAddr::new(own, seat::PORT).to_string();
     Ok((own.clone(), own))
@@ -300,7 +310,7 @@ async fn joined(
         let waits = group.waits.first().map_or(String::new(), |it| it.message.clone());
         // Others are attempted, and wait for the first one to make the Swarm, or whatever theirs is.
         let there = group.slots.iter().filter(|slot| !slot.instance.is_empty()).count();
-        let text = format!("{there} of {} managers are there, {} vote", group.desired, voters.len());
+        let text = format!("{there} of {} managers are provisioned, {} voting", group.desired, voters.len());
         steps.waits(&text, &waits);
         Ok(Err((text, waits)))
     })
@@ -310,7 +320,7 @@ async fn joined(
 /// Takes the manager on this machine out of the cluster.
 async fn leave(client: &Client, until: Instant, steps: &mut Steps) -> Result<(), Failure> {
     again_until(until, async || {
-        steps.waits("the manager on this machine leaves", "");
+        steps.waits("removing the temporary manager from the cluster", "");
         let managers = vec![NAME.to_owned()];
         let role = pb::MemberRole::Removed.into();
         let request = pb::SetMemberRoleRequest { request_id: request_id(), managers, role, force: false };
@@ -320,7 +330,7 @@ async fn leave(client: &Client, until: Instant, steps: &mut Steps) -> Result<(),
         }
         let asked = client.call(async |c| c.nodes().set_role(request.clone()).await).await;
         Ok(Err((
-            "the manager on this machine cannot leave".to_owned(),
+            "cannot remove the temporary manager from the cluster".to_owned(),
             asked.err().map_or(String::new(), |it| it.what),
         )))
     })
@@ -332,7 +342,7 @@ async fn again_until<T>(
     until: Instant,
     mut ask: impl AsyncFnMut() -> Result<Result<T, (String, String)>, api::Error>,
 ) -> Result<T, Failure> {
-    let mut last = ("no manager answers".to_owned(), String::new());
+    let mut last = ("no manager is responding".to_owned(), String::new());
     while Instant::now() < until {
         match ask().await {
             Ok(Ok(answer)) => return Ok(answer),
@@ -342,5 +352,8 @@ async fn again_until<T>(
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    Err(Failure::new(last.0).cause(last.1).remedy("run this again to go on").exit(report::DEADLINE))
+    Err(Failure::new(last.0)
+        .cause(last.1)
+        .remedy("run this command again to continue")
+        .exit(report::DEADLINE))
 }

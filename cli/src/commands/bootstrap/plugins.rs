@@ -34,7 +34,7 @@ impl Plugins {
         global: &Global,
     ) -> Result<Self, Failure> {
         let directory = tempfile::tempdir()
-            .map_err(|error| Failure::new("no temporary directory").cause(error.to_string()))?;
+            .map_err(|error| Failure::new("cannot create a temporary directory").cause(error.to_string()))?;
         let mut all = plugin_options(options)?;
         if let Some(id) = first.filter(|_| !all.contains_key("host")) {
             let host = if id.as_str().contains(':') { format!("[{id}]") } else { id.to_string() };
@@ -60,7 +60,7 @@ impl Plugins {
             // A link to a socket is no plugin.
             let entry = plugins.directory().join(format!("{}.listen", other.name));
             std::fs::write(&entry, address).map_err(|error| {
-                Failure::new(format!("{} cannot be written", entry.display())).cause(error.to_string())
+                Failure::new(format!("cannot write {}", entry.display())).cause(error.to_string())
             })?;
             known.insert(other.name);
         }

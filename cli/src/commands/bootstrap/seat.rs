@@ -51,23 +51,33 @@ impl<'a> Seat<'a> {
         let Allocation::LogicalIds(ids) = &group.allocation else {
             return match told {
                 None => Ok(Self { group, logical_id: None }),
-                Some(_) => {
-                    Err(Failure::usage(format!("--logical-id: the members of `{}` have no names", group.id)))
-                }
+                Some(_) => Err(Failure::usage(format!(
+                    "--logical-id cannot be used: group `{}` has no LogicalIDs",
+                    group.id
+                ))),
             };
         };
         let mut own = ids.iter().filter(|id| is_own(id));
         match (own.next(), own.next(), told) {
             (Some(id), None, _) => Ok(Self { group, logical_id: Some(id) }),
-            (None, _, Some(told)) => {
-                Err(Failure::usage(format!("--logical-id {told}: `{}` has no member of this name", group.id)))
-            }
-            (None, _, None) => Err(Failure::usage(format!("which member of `{}` this machine is, is unknown", group.id))
-                .cause("none of its LogicalIDs is an address of this machine")
-                .remedy("run this on one that has such an address, say which with --logical-id, or give --outside if it is none of \
-                         them; nothing was changed")),
-            (Some(_), Some(_), _) => Err(Failure::usage(format!("this machine has the addresses of several members of `{}`", group.id))
-                .remedy("say which it is with --logical-id; nothing was changed")),
+            (None, _, Some(told)) => Err(Failure::usage(format!(
+                "--logical-id {told} is not among the LogicalIDs of group `{}`",
+                group.id
+            ))),
+            (None, _, None) => Err(Failure::usage(format!(
+                "cannot determine which member of group `{}` this machine is",
+                group.id
+            ))
+            .cause("none of the group's LogicalIDs is an IP address of this machine")
+            .remedy(
+                "run the command on a machine that has one of those addresses, select the member with \
+                     --logical-id, or pass --outside if this machine is not a member; nothing was changed",
+            )),
+            (Some(_), Some(_), _) => Err(Failure::usage(format!(
+                "this machine has the addresses of several members of `{}`",
+                group.id
+            ))
+            .remedy("select the member with --logical-id; nothing was changed")),
         }
     }
 
@@ -100,19 +110,22 @@ fn the_managers(specs: &[GroupSpec]) -> Result<&GroupSpec, Failure> {
     let invalid = |what: String| Failure::new(what).exit(report::INVALID_FILE);
     let mut groups = specs.iter().filter(|it| it.template.makes_managers());
     let group = groups.next().ok_or_else(|| {
-        invalid("no group makes managers".into())
-            .cause("the boot script of its members has to start one, with the token infrakit://join-token")
-            .remedy("docs/swarm.md has an example; nothing was changed")
+        invalid("the files define no manager group".into())
+            .cause(
+                "a manager group needs a boot script that starts a manager with the token \
+                 infrakit://join-token",
+            )
+            .remedy("see docs/swarm.md for an example; nothing was changed")
     })?;
     if let Some(other) = groups.next() {
-        return Err(invalid(format!("`{}` and `{}` both make managers", group.id, other.id))
-            .remedy("declare all managers as one group; nothing was changed"));
+        return Err(invalid(format!("`{}` and `{}` are both manager groups", group.id, other.id))
+            .remedy("put all managers in one group; nothing was changed"));
     }
     let count = group.allocation.count();
     if count % 2 == 0 {
-        return Err(invalid(format!("`{}` makes {count} managers", group.id))
-            .cause("an even number bears no more losses than one fewer")
-            .remedy("declare 3 or 5; nothing was changed"));
+        return Err(invalid(format!("manager group `{}` has an even number of members ({count})", group.id))
+            .cause("an even number of managers tolerates no more failures than the odd number below it")
+            .remedy("use 3 or 5 managers; nothing was changed"));
     }
     Ok(group)
 }
@@ -167,16 +180,20 @@ mod tests {
     #[test]
     fn what_makes_no_quorum_or_no_managers_is_refused() {
         for (allocation, told, why) in [
-            ("{Size: 4}", None, "`managers` makes 4 managers"),
-            ("{LogicalIDs: ['203.0.113.1', '203.0.113.2', '203.0.113.3']}", None, "is unknown"),
+            ("{Size: 4}", None, "`managers` has an even number of members (4)"),
+            (
+                "{LogicalIDs: ['203.0.113.1', '203.0.113.2', '203.0.113.3']}",
+                None,
+                "cannot determine which member",
+            ),
             ("{LogicalIDs: ['127.0.0.1', '127.0.0.2', '203.0.113.3']}", None, "several members"),
-            ("{LogicalIDs: [a, b, c]}", Some("d"), "no member of this name"),
+            ("{LogicalIDs: [a, b, c]}", Some("d"), "is not among the LogicalIDs"),
         ] {
             let failure = Seat::of_this_machine(&specs(allocation, ""), told).expect_err(why);
             assert!(failure.what.contains(why), "{}", failure.what);
         }
         let without = &specs("{Size: 3}", "")[..1];
         let failure = Seat::of_this_machine(without, None).expect_err("nobody manages");
-        assert_eq!(failure.what, "no group makes managers");
+        assert_eq!(failure.what, "the files define no manager group");
     }
 }

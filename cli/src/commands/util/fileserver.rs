@@ -25,9 +25,10 @@ use crate::report::Failure;
 
 #[derive(Args)]
 pub(crate) struct FileserverArgs {
-    /// The folder
+    /// Directory to serve
+    #[arg(value_name = "DIR")]
     path: PathBuf,
-    /// Where to listen: HOST:PORT, or :PORT for all addresses of this machine
+    /// Address to listen on: HOST:PORT, or :PORT for all interfaces
     #[arg(short, long, default_value = ":8080", value_name = "ADDRESS")]
     listen: String,
 }
@@ -35,13 +36,13 @@ pub(crate) struct FileserverArgs {
 pub(super) async fn run(args: FileserverArgs, global: &Global) -> Result<u8, Failure> {
     start_logging(global)?;
     let folder = Folder::open(&args.path).map_err(|error| {
-        Failure::usage(format!("{} cannot be served", args.path.display())).cause(error.to_string())
+        Failure::usage(format!("cannot serve {}", args.path.display())).cause(error.to_string())
     })?;
     let listener = listen(&args.listen).await.map_err(|error| {
-        Failure::new(format!("cannot listen at {}", args.listen)).cause(error.to_string())
+        Failure::new(format!("cannot listen on {}", args.listen)).cause(error.to_string())
     })?;
     let address = listener.local_addr().map(|it| it.to_string()).unwrap_or_default();
-    tracing::info!(folder = %args.path.display(), %address, "serving to whoever reaches it");
+    tracing::info!(folder = %args.path.display(), %address, "serving files without authentication");
     serve(listener, folder).await;
     Ok(0)
 }
@@ -94,7 +95,7 @@ impl Folder {
     fn open(path: &Path) -> io::Result<Self> {
         let folder = File::open(path)?;
         if !folder.metadata()?.is_dir() {
-            return Err(io::Error::other("it is not a folder"));
+            return Err(io::Error::other("it is not a directory"));
         }
         let folder = Self(folder);
         // Where the kernel cannot do that, nothing is served.

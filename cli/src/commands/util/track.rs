@@ -18,16 +18,16 @@ use crate::report::Failure;
 
 #[derive(Args)]
 pub(crate) struct TrackArgs {
-    /// The instance plugins, as NAME or NAME/TYPE
+    /// Instance plugins to poll, as NAME or NAME/TYPE (comma-separated)
     #[arg(short = 'n', long = "instance", required = true, value_name = "PLUGIN", value_delimiter = ',')]
     plugins: Vec<String>,
-    /// The name of the plugin that publishes the events
+    /// Name to serve the event plugin under
     #[arg(long, default_value = "track")]
     name: String,
-    /// How long to wait from one listing to the next
+    /// Polling interval
     #[arg(short, long, default_value = "3s", value_name = "DURATION")]
     interval: String,
-    /// Only instances with these tags
+    /// Track only instances that have this tag (repeatable)
     #[arg(short, long = "tag", value_name = "KEY=VALUE")]
     tags: Vec<String>,
 }
@@ -62,7 +62,7 @@ pub(super) async fn run(args: TrackArgs, global: &Global) -> Result<u8, Failure>
     };
     let plugin = Plugin::default().with_events(tracker.events.clone());
     let served = spi::serve_soon(&tracker.directory, &args.name, plugin).await.map_err(|error| {
-        Failure::new(format!("plugin `{}` cannot start", args.name)).cause(error.to_string())
+        Failure::new(format!("cannot start plugin `{}`", args.name)).cause(error.to_string())
     })?;
     tracing::info!(plugin = args.name, socket = %served.socket().display(), "serving");
     tokio::select! {
@@ -91,7 +91,7 @@ impl Tracker {
                 }
                 Err(error) => {
                     if last_error != error.message {
-                        tracing::warn!(plugin = %name, %error, "it cannot be listed");
+                        tracing::warn!(plugin = %name, %error, "cannot list the plugin's instances");
                         self.events.publish(event(name, ERROR, "", &error.message));
                     }
                     last_error = error.message;

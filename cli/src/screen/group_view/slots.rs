@@ -97,7 +97,7 @@ fn legend(slots: &[&pb::Slot], target: u64, width: usize) -> Vec<Line<'static>> 
         say(match symbol(slot, target) {
             '■' => format!("■ template {target}"),
             '□' => format!("□ template {}", slot.template_revision),
-            other => format!("{other} successor"),
+            other => format!("{other} replacement"),
         });
     }
     for slot in slots {

@@ -91,9 +91,10 @@ fn a_paused_rollout_on_a_narrow_terminal() {
     screen.group.state = "Stalled".into();
     screen.group.phase = "Paused".into();
     screen.group.waits = vec![pb::Wait {
-        message: "its rollout is paused: a new member failed: `infrakit rollout resume`, `abort` or `undo` says how \
-                  it goes on"
-            .into(),
+        message:
+            "the rollout is paused because a new member failed; run `infrakit rollout resume`, `abort` or \
+             `undo`"
+                .into(),
         acts: "Operator".into(),
         next: "infrakit rollout abort web".into(),
         ..pb::Wait::default()
