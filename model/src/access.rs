@@ -51,7 +51,7 @@ impl FromStr for Role {
         Self::ALL
             .into_iter()
             .find(|role| role.as_str() == text)
-            .ok_or_else(|| format!("`{text}` is not one of viewer, operator, admin and manager"))
+            .ok_or_else(|| format!("`{text}` is not a role: use viewer, operator, admin or manager"))
     }
 }
 
@@ -212,18 +212,20 @@ pub struct Seat {
 /// Why a token is not accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BadToken {
-    /// It does not exist, or was revoked.
+    /// The token does not exist or was revoked.
     Unknown,
+    /// The token has expired.
     Expired,
-    /// It was valid for a single use, and was used.
+    /// The token is single-use and has already been used.
     Used,
-    /// It is for another role.
+    /// The token is for another role: join tokens cannot log in users, and user tokens cannot join managers.
     OtherRole(Role),
-    /// It is for the manager on another instance.
+    /// The token was issued for a manager on another instance.
     OtherInstance,
-    /// It is for the manager on an instance whose plugin has not answered yet.
+    /// The token was issued for an instance that is still being created. It becomes valid when the instance
+    /// is recorded.
     Early,
-    /// It is for the manager on an instance that is no member of its group any more.
+    /// The token was issued for an instance that is no longer a member of its group.
     Gone,
 }
 
@@ -238,19 +240,21 @@ impl BadToken {
 impl fmt::Display for BadToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            BadToken::Unknown => f.write_str("the token is not known, or was revoked"),
+            BadToken::Unknown => f.write_str("the token is unknown or was revoked"),
             BadToken::Expired => f.write_str("the token has expired"),
-            BadToken::Used => f.write_str("the token was valid for a single use, and was used"),
-            BadToken::OtherRole(Role::Manager) => f.write_str("the token is for managers, and not for users"),
-            BadToken::OtherRole(role) => {
-                write!(f, "the token is for the role {role}, and not for managers")
+            BadToken::Used => f.write_str("the single-use token has already been used"),
+            BadToken::OtherRole(Role::Manager) => {
+                f.write_str("the token is for joining managers, not for user logins")
             }
-            BadToken::OtherInstance => f.write_str("the token is for the manager on another instance"),
+            BadToken::OtherRole(role) => {
+                write!(f, "the token is for the role {role} and cannot be used to join a manager")
+            }
+            BadToken::OtherInstance => f.write_str("the token was issued for a manager on another instance"),
             BadToken::Early => {
-                f.write_str("the token is for the manager on an instance that is still being made")
+                f.write_str("the token was issued for an instance that is still being created")
             }
             BadToken::Gone => {
-                f.write_str("the token is for the manager on an instance that its group has lost")
+                f.write_str("the token was issued for an instance that is no longer a member of its group")
             }
         }
     }

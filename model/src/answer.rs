@@ -42,190 +42,152 @@ pub enum Admission {
 /// Why a claim was not admitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Denial {
-    /// The round was proposed in another term.
+    /// The leader changed after the action was planned.
     OtherTerm,
-    /// The round was planned from another revision.
+    /// The group was committed again after the action was planned.
     OtherRevision,
-    /// The group is gone, not validated, or being destroyed.
+    /// The group does not exist, has not been validated, or is being destroyed.
     GroupNotManaged,
-    /// The slot has a living or pending instance, or is being taken over.
+    /// The slot already has an instance, or one is being created for it.
     SlotTaken,
-    /// The group has as many members as it wants.
+    /// The group already has its desired number of members.
     EnoughMembers,
-    /// Too many intents are open.
+    /// Too many plugin calls are in progress.
     TooManyOpen,
-    /// The instance does not hold that slot, or is terminating already.
+    /// The instance is no longer in its slot, or is already being destroyed.
     NotThere,
-    /// The cluster has as many instances as it may have.
+    /// The cluster has reached the limit `infrakit/max-instances`.
     Ceiling,
-    /// The group has made too many instances in a short time.
+    /// The group created too many instances in a short time.
     TooFast,
-    /// A manager runs on the instance.
+    /// A manager runs on the instance, so it cannot be destroyed.
     HostsManager,
-    /// The object is paused.
+    /// The group is paused.
     Paused,
-    /// Whoever is to take the slot over is not ready.
+    /// The member's replacement is not ready yet.
     NotReady,
-    /// An operator protects the instance.
+    /// The instance is protected.
     Protected,
-    /// So many members are ill that none is replaced for it, or this slot's was replaced too often.
+    /// Healing is suspended, because too many members are unhealthy or the slot's member was replaced too
+    /// often.
     NoRemedy,
-    /// The target template is not proven yet, and has as many members as it may have until then.
+    /// No member with the new template has become healthy yet, and no more may be created until one does.
     TrialFull,
 }
 
 /// Why a command changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    NotFound {
-        group: GroupId,
-    },
-    /// The stored revision is not the one the author saw.
-    Conflict {
-        group: GroupId,
-        stored: Revision,
-        expected: Revision,
-    },
-    BeingDestroyed {
-        group: GroupId,
-    },
-    /// Size cannot become LogicalIDs or the reverse: no member could keep its place.
-    OtherAllocation {
-        group: GroupId,
-    },
-    /// The size violates `Allocation.Min` or `Allocation.Max`.
-    SizeOutOfRange {
-        group: GroupId,
-        size: u32,
-        limits: SizeLimits,
-    },
-    NameTaken {
-        name: String,
-    },
-    AddressTaken {
-        address: String,
-        name: String,
-    },
+    /// The group does not exist. `infrakit group ls` lists the groups.
+    NotFound { group: GroupId },
+    /// The group is not at the revision that the request expected. Review it with `infrakit group inspect`
+    /// and try again.
+    Conflict { group: GroupId, stored: Revision, expected: Revision },
+    /// The group is being destroyed. Wait until it is gone before you commit it again.
+    BeingDestroyed { group: GroupId },
+    /// A group with members cannot change between `Size` and `LogicalIDs`. Scale it to 0 first, or use
+    /// another group name.
+    OtherAllocation { group: GroupId },
+    /// The requested size is outside `Allocation.Min` and `Allocation.Max`. Choose another size, or commit
+    /// other limits.
+    SizeOutOfRange { group: GroupId, size: u32, limits: SizeLimits },
+    /// Another manager already has this name. Choose another `--name`.
+    NameTaken { name: String },
+    /// Another manager already has this address. Use another address, or remove that manager with `infrakit
+    /// node rm`.
+    AddressTaken { address: String, name: String },
+    /// The cluster is already bootstrapped. Use `--join` to add a manager.
     AlreadyBootstrapped,
-    /// There is no manager of this id.
-    NoManager {
-        node: NodeId,
-    },
-    /// Nobody would be left to vote.
+    /// No manager has this ID. `infrakit node ls` lists the managers.
+    NoManager { node: NodeId },
+    /// The change would leave the cluster without voters. Add another manager first.
     LastVoter,
-    /// Its disk is that of a manager that was removed.
-    Removed {
-        node: NodeId,
-    },
-    /// The token admits nobody.
+    /// The data directory belongs to a manager that was removed from the cluster. Join again with an empty
+    /// `--data-dir`.
+    Removed { node: NodeId },
+    /// The token is unknown, expired, already used, or meant for another role or instance. Ask an admin for a
+    /// new token.
     Token(BadToken),
-    /// There is no such token.
-    NoToken {
-        id: TokenId,
-    },
-    TooManyTokens {
-        most: usize,
-    },
-    /// The certificate authority is being changed already.
+    /// No token has this ID. `infrakit token ls` lists the tokens.
+    NoToken { id: TokenId },
+    /// The cluster has the maximum number of tokens. Revoke tokens that are no longer needed.
+    TooManyTokens { most: usize },
+    /// A certificate authority rotation is already in progress. `infrakit ca show` shows its progress.
     IsRotating,
-    /// The cluster may have written what the program of this manager does not know.
-    TooOld {
-        level: u32,
-    },
-    /// There is no such secret.
-    NoSecret {
-        name: SecretName,
-    },
-    /// There is no such variable.
-    NoVariable {
-        key: String,
-    },
-    /// The variable is not as the caller knew it.
+    /// The manager's version does not support the cluster's feature level. Upgrade it to the version of the
+    /// other managers.
+    TooOld { level: u32 },
+    /// The secret does not exist. Create it with `infrakit secret set`.
+    NoSecret { name: SecretName },
+    /// The variable is not set. `infrakit var ls` lists the variables.
+    NoVariable { key: String },
+    /// The variable changed after the caller read it. Read it again and retry.
     VariableChanged {
         key: String,
         /// The entry of the log that wrote it last; 0 when it is not set.
         index: LogIndex,
     },
-    /// A group's spec refers to it.
-    SecretInUse {
-        name: SecretName,
-        group: GroupId,
-    },
-    TooManySecrets {
-        most: usize,
-    },
-    /// Somebody else is changing the state.
+    /// The secret cannot be removed, because a group refers to it. Commit the group without the secret first.
+    SecretInUse { name: SecretName, group: GroupId },
+    /// The cluster has the maximum number of secrets. Remove secrets that are no longer needed.
+    TooManySecrets { most: usize },
+    /// Another Terraform run holds the lock on the state. Wait for that run, or release a stale lock with
+    /// `infrakit tfstate unlock`.
     TerraformLocked {
         name: StateName,
         /// The id of that lock.
         id: String,
     },
-    /// The lock of whoever changes the state was taken away.
-    TerraformUnlocked {
-        name: StateName,
-        id: String,
-    },
-    TooManyTerraformStates {
-        most: usize,
-    },
-    /// The intent is not open any more, or is attempted again.
-    NotInDoubt {
-        group: GroupId,
-        intent: IntentId,
-    },
-    /// It is being validated, released or destroyed.
-    NotActedOn {
-        group: GroupId,
-    },
-    /// It holds a slot or is to be destroyed, a manager runs on it, or its slot or its template is not there any more.
-    NotAStray {
-        group: GroupId,
-        instance: InstanceId,
-    },
-    /// The instance is no member, or leaves already.
-    NotAMember {
-        group: GroupId,
-        instance: InstanceId,
-    },
-    /// An operator protects or preserves the instance, or a manager runs on it.
-    Stays {
-        group: GroupId,
-        instance: InstanceId,
-    },
-    /// So few members serve that the work of this one cannot move away.
-    NotSpared {
-        group: GroupId,
-        instance: InstanceId,
-    },
-    /// That cannot be done to its rollout.
-    Rollout {
-        group: GroupId,
-        why: NoSteer,
-    },
-    /// The variable is one that the managers obey, and this is no value for it.
-    BadSetting {
-        key: String,
-        message: String,
-    },
+    /// The caller no longer holds the lock on the Terraform state. Check whether another run changed the
+    /// state before you retry.
+    TerraformUnlocked { name: StateName, id: String },
+    /// The cluster has the maximum number of Terraform states. Remove unused states with `infrakit tfstate
+    /// rm`.
+    TooManyTerraformStates { most: usize },
+    /// The plugin call is already resolved or is being retried. Check the group again with `infrakit group
+    /// describe`.
+    NotInDoubt { group: GroupId, intent: IntentId },
+    /// The group is paused, or is being validated, released or destroyed. `infrakit group describe` shows its
+    /// state.
+    NotActedOn { group: GroupId },
+    /// The instance cannot be adopted or destroyed as a stray: it is a member, is being destroyed or runs a
+    /// manager, or its slot or template is not available. `infrakit group describe` lists the strays.
+    NotAStray { group: GroupId, instance: InstanceId },
+    /// The instance is not a member of the group, or is already being removed. `infrakit group describe`
+    /// lists the members.
+    NotAMember { group: GroupId, instance: InstanceId },
+    /// The instance is protected or preserved, or a manager runs on it. Unprotect it, destroy the preserved
+    /// instance explicitly, or remove the manager first.
+    Stays { group: GroupId, instance: InstanceId },
+    /// Too many members are already unavailable to take this one out of service. Wait for them, or raise
+    /// `Updating.MaxUnavailable`.
+    NotSpared { group: GroupId, instance: InstanceId },
+    /// The command does not apply to the rollout in its current phase. `infrakit rollout status` shows the
+    /// phase.
+    Rollout { group: GroupId, why: NoSteer },
+    /// The name is not a known cluster setting, or the value is not valid for the setting. The message lists
+    /// what is accepted.
+    BadSetting { key: String, message: String },
 }
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refusal::NotFound { group } => write!(f, "there is no group `{group}`"),
+            Refusal::NotFound { group } => write!(f, "group `{group}` not found"),
             Refusal::Conflict { group, stored: Revision(0), expected } => {
-                write!(f, "group `{group}` does not exist, and revision {expected} was expected")
+                write!(f, "group `{group}` does not exist, but revision {expected} was expected")
             }
             Refusal::Conflict { group, stored, expected: Revision(0) } => {
-                write!(f, "group `{group}` exists already, at revision {stored}")
+                write!(f, "group `{group}` already exists, at revision {stored}")
             }
             Refusal::Conflict { group, stored, expected } => {
-                write!(f, "group `{group}` is at revision {stored}, and revision {expected} was expected")
+                write!(f, "group `{group}` is at revision {stored}, but revision {expected} was expected")
             }
             Refusal::BeingDestroyed { group } => write!(f, "group `{group}` is being destroyed"),
             Refusal::OtherAllocation { group } => write!(
                 f,
-                "group `{group}` cannot change between Size and LogicalIDs: no member could keep its place"
+                "group `{group}` cannot change between Size and LogicalIDs: its existing members would \
+                 not fit the new slots"
             ),
             Refusal::SizeOutOfRange { group, size, limits } => {
                 write!(f, "group `{group}`: {}", limits.violation(*size))
@@ -234,53 +196,60 @@ impl fmt::Display for Refusal {
             Refusal::AddressTaken { address, name } => {
                 write!(f, "the address {address} belongs to manager `{name}`")
             }
-            Refusal::NoManager { node } => write!(f, "there is no manager {node}"),
-            Refusal::LastVoter => f.write_str("nobody would be left to vote"),
+            Refusal::NoManager { node } => write!(f, "manager {node} not found"),
+            Refusal::LastVoter => f.write_str("the cluster would have no voters left"),
             Refusal::Removed { node } => {
-                write!(f, "this disk belonged to manager {node}, which was removed from the cluster")
+                write!(
+                    f,
+                    "this data directory belonged to manager {node}, which was removed from the cluster"
+                )
             }
             Refusal::Token(why) => why.fmt(f),
-            Refusal::NoToken { id } => write!(f, "there is no token `{}`", id.short()),
-            Refusal::TooManyTokens { most } => write!(f, "there are {most} tokens already"),
-            Refusal::IsRotating => f.write_str("the certificate authority is being changed already"),
+            Refusal::NoToken { id } => write!(f, "token `{}` not found", id.short()),
+            Refusal::TooManyTokens { most } => write!(f, "the limit of {most} tokens has been reached"),
+            Refusal::IsRotating => f.write_str("a certificate authority rotation is already in progress"),
             Refusal::TooOld { level } => {
-                write!(f, "the cluster is at feature level {level}, and this program is older")
+                write!(
+                    f,
+                    "the cluster is at feature level {level}, which this version of infrakit does not \
+                     support"
+                )
             }
-            Refusal::NoSecret { name } => write!(f, "there is no secret `{name}`"),
+            Refusal::NoSecret { name } => write!(f, "secret `{name}` not found"),
             Refusal::NoVariable { key } => write!(f, "variable `{key}` is not set"),
             Refusal::VariableChanged { key, index: LogIndex(0) } => {
-                write!(f, "variable `{key}` is not set, and a value was expected")
+                write!(f, "variable `{key}` is not set, but a value was expected")
             }
             Refusal::VariableChanged { key, index } => {
-                write!(f, "variable `{key}` was changed meanwhile: it is at index {index}")
+                write!(f, "variable `{key}` was changed concurrently: it is now at index {index}")
             }
             Refusal::SecretInUse { name, group } => {
                 write!(f, "group `{group}` refers to the secret `{name}`")
             }
-            Refusal::TooManySecrets { most } => write!(f, "there are {most} secrets already"),
+            Refusal::TooManySecrets { most } => write!(f, "the limit of {most} secrets has been reached"),
             Refusal::TerraformLocked { name, id } => {
                 write!(f, "the Terraform state `{name}` is locked by {id}")
             }
             Refusal::TerraformUnlocked { name, id } => {
-                write!(f, "the Terraform state `{name}` is not locked by {id} any more")
+                write!(f, "the Terraform state `{name}` is no longer locked by {id}")
             }
             Refusal::TooManyTerraformStates { most } => {
-                write!(f, "there are {most} Terraform states already")
+                write!(f, "the limit of {most} Terraform states has been reached")
             }
-            Refusal::AlreadyBootstrapped => f.write_str("the cluster is bootstrapped already"),
+            Refusal::AlreadyBootstrapped => f.write_str("the cluster is already bootstrapped"),
             Refusal::NotInDoubt { group, intent } => {
-                write!(f, "intent {intent} of group `{group}` is settled already, or attempted again")
+                write!(f, "plugin call {intent} of group `{group}` is already resolved or is being retried")
             }
             Refusal::NotActedOn { group } => {
                 write!(f, "group `{group}` is paused, or is being validated, released or destroyed")
             }
             Refusal::NotAStray { group, instance } => write!(
                 f,
-                "`{instance}` of group `{group}` holds a slot or is being destroyed, a manager runs on it, or its slot \
-                 is taken"
+                "`{instance}` is not an available stray of group `{group}`: it is a member, is being \
+                 destroyed or runs a manager, or its slot is taken"
             ),
             Refusal::NotAMember { group, instance } => {
-                write!(f, "`{instance}` is no member of group `{group}`, or leaves it already")
+                write!(f, "`{instance}` is not a member of group `{group}`, or is already being removed")
             }
             Refusal::Stays { group, instance } => {
                 write!(
@@ -289,7 +258,11 @@ impl fmt::Display for Refusal {
                 )
             }
             Refusal::NotSpared { group, instance } => {
-                write!(f, "group `{group}` cannot spare `{instance}` now: too many members are away already")
+                write!(
+                    f,
+                    "cannot take `{instance}` out of service: too many members of group `{group}` are \
+                     already unavailable"
+                )
             }
             Refusal::Rollout { group, why } => write!(f, "group `{group}`: {why}"),
             Refusal::BadSetting { key, message } => write!(f, "`{key}`: {message}"),
@@ -300,21 +273,21 @@ impl fmt::Display for Refusal {
 impl fmt::Display for Denial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Denial::OtherTerm => "another manager leads",
-            Denial::OtherRevision => "the group was committed again",
+            Denial::OtherTerm => "the leader has changed",
+            Denial::OtherRevision => "the group has a newer revision",
             Denial::GroupNotManaged => "the group is not managed",
             Denial::SlotTaken => "the slot is taken",
             Denial::EnoughMembers => "the group has enough members",
-            Denial::TooManyOpen => "too many intents are open",
-            Denial::NotThere => "the instance is not there",
-            Denial::Ceiling => "the cluster has as many instances as it may have",
-            Denial::TooFast => "the group made too many instances in a short time",
+            Denial::TooManyOpen => "too many plugin calls are in progress",
+            Denial::NotThere => "the instance is no longer in its slot, or is already being destroyed",
+            Denial::Ceiling => "the cluster has reached infrakit/max-instances",
+            Denial::TooFast => "the group created too many instances in a short time",
             Denial::HostsManager => "a manager runs on the instance",
-            Denial::Paused => "it is paused",
-            Denial::NotReady => "its successor is not ready",
-            Denial::Protected => "an operator protects the instance",
-            Denial::NoRemedy => "too many members are unhealthy, or this one was replaced too often",
-            Denial::TrialFull => "the new template is not proven yet",
+            Denial::Paused => "the group is paused",
+            Denial::NotReady => "the replacement is not ready",
+            Denial::Protected => "the instance is protected",
+            Denial::NoRemedy => "too many members are unhealthy, or the slot's member was replaced too often",
+            Denial::TrialFull => "no member with the new template has become healthy yet",
         })
     }
 }

@@ -8,23 +8,23 @@ use crate::ids::{InstanceId, InstanceRef, LogIndex};
 /// The limits of the cluster for one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bounds {
-    /// The feature level that all managers know.
+    /// The highest feature level that all managers support.
     pub level: u32,
-    /// How many more instances may be created, by `infrakit/max-instances`.
+    /// How many more instances may be created before the cluster reaches `infrakit/max-instances`.
     pub instances: usize,
-    /// How many more intents may be opened.
+    /// How many more plugin calls (intents) the group may start.
     pub open: usize,
-    /// Whether there are more instances than allowed.
+    /// Whether the cluster has more instances than `infrakit/max-instances` allows.
     pub overfull: bool,
-    /// The machines of managers: these are never destroyed.
+    /// The instances that managers run on. An instance is never destroyed while it hosts a manager.
     pub hosts: Hosts,
-    /// Everybody whom the group's flavor is asked about is unhealthy, in all groups.
+    /// Whether all members that the group's flavor checks are unhealthy, across all groups.
     pub probes_fail: bool,
-    /// How many groups there are.
+    /// The number of groups in the cluster.
     pub groups: usize,
-    /// The last applied entry: no token is from a later one.
+    /// The last applied log entry. No valid intent token comes from a later entry.
     pub index: LogIndex,
-    /// The last entry of the lineage before this one; 0 when this is the first.
+    /// The last log entry before the most recent cluster recovery, or 0 if the cluster was never recovered.
     pub since: LogIndex,
 }
 

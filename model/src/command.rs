@@ -172,17 +172,17 @@ pub struct VariableChange {
 /// What is done to a declared object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verb {
-    /// The plugins have accepted an object that was stored before they were there.
+    /// The group's plugins validated a spec that was committed while they were unavailable.
     Accept(Revision),
-    /// Stop managing it; its instances stay.
+    /// The group is no longer managed. Its instances keep running.
     Release,
-    /// Drain and destroy all its instances, then remove it.
+    /// The group's instances are being drained and destroyed. The group is removed afterwards.
     Destroy,
-    /// Take no action of any kind for it.
+    /// An operator paused the group. No action of any kind is taken until it is resumed.
     Pause,
-    /// End its pause.
+    /// An operator resumed a paused group.
     Resume,
-    /// Pause, resume, promote or abort its rollout, or begin one that replaces all members.
+    /// An operator paused, resumed, promoted or aborted the group's rollout, or started a rolling restart.
     Rollout(Steer),
 }
 

@@ -51,11 +51,12 @@ impl<T: Into<String>> From<T> for Sentence {
 
 /// The names of events, each written once.
 macro_rules! kinds {
-    ($($name:ident,)*) => {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
         /// The kinds of events; scripts rely on their names.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Kind {
-            $($name,)*
+            $($(#[$doc])* $name,)*
+            /// A command on a whole group. [`Verb::event`] gives the name of the event.
             Object(Verb),
         }
 
@@ -74,61 +75,132 @@ macro_rules! kinds {
 }
 
 kinds! {
+    /// The first manager created the cluster.
     ClusterBootstrapped,
+    /// A manager joined the cluster.
     ManagerJoined,
+    /// A manager was promoted from learner to voter.
     ManagerPromoted,
+    /// A manager was demoted from voter to learner.
     ManagerDemoted,
+    /// A manager was removed from the cluster, by an operator or automatically.
     ManagerRemoved,
+    /// A manager's address changed.
     ManagerMoved,
+    /// Two processes are running as the same manager. Stop the one that uses a copy of the data directory.
     ManagerDuplicated,
+    /// All managers support a newer feature level, so the cluster enabled it. Versions that do not support
+    /// this level can no longer join.
     LevelRaised,
+    /// A user logged in with a token.
     PersonLoggedIn,
+    /// A login token or join token was created.
     TokenCreated,
+    /// A token was revoked. User certificates that were issued with it are no longer accepted.
     TokenRevoked,
+    /// A certificate authority rotation started. The new authority is trusted but does not sign certificates
+    /// yet.
     AuthorityAnnounced,
+    /// The new certificate authority started signing certificates. The previous one is still trusted.
     AuthorityRotated,
+    /// The rotation finished, and the previous certificate authority is no longer trusted. Users with
+    /// certificates from it must log in again.
     AuthorityRetired,
+    /// A secret was created or updated.
     SecretSet,
+    /// A secret was removed.
     SecretRemoved,
+    /// A new revision of a group's spec was committed.
     GroupCommitted,
+    /// A group's desired size changed.
     GroupResized,
+    /// All instances of a group were destroyed, and the group was removed.
     GroupDestroyed,
+    /// A rollout started, because the template changed or an operator requested a rolling restart.
     RolloutStarted,
+    /// A rollout finished: all members are ready with the new template.
     RolloutSucceeded,
+    /// A rollout was paused, by an operator or automatically. The message gives the cause; continue with
+    /// `infrakit rollout resume`, `abort` or `undo`.
     RolloutPaused,
+    /// A paused or failed rollout was resumed.
     RolloutResumed,
+    /// The canaries were promoted, so the rollout continues with the remaining members.
     RolloutPromoted,
+    /// The canaries are healthy and are being monitored before promotion.
     RolloutBaking,
+    /// A rollback to an earlier template started.
     RolloutRollingBack,
+    /// A rollback finished: all members are ready with the earlier template.
     RolloutRolledBack,
+    /// A rollout or rollback made no progress within `Updating.ProgressDeadline` and stopped. Commit a fix,
+    /// or run `infrakit rollout resume` or `abort`.
     RolloutFailed,
+    /// A new member failed during a rollout. When the failures reach the group's limit, `Updating.OnFailure`
+    /// applies.
     RolloutMemberFailed,
+    /// The plugin created an instance for a slot.
     InstanceProvisioned,
+    /// An existing instance became a member of the group.
     InstanceAdopted,
+    /// The plugin no longer lists a member, although the cluster did not destroy it. Its slot is refilled
+    /// automatically.
     InstanceLost,
+    /// A member passed its health checks and became ready.
     InstanceReady,
+    /// A member that was ready failed its health checks or stopped running.
     InstanceUnhealthy,
+    /// The plugin lists a member as failed. The message includes the exit code or cause, if the plugin
+    /// reports one.
     InstanceFailed,
+    /// The plugin destroyed an instance.
     InstanceDestroyed,
+    /// An attempt to create an instance failed. It is retried automatically; if it keeps failing, fix the
+    /// error in the message.
     ProvisionRefused,
+    /// An attempt to destroy an instance failed. It is retried automatically; if it keeps failing, fix the
+    /// error in the message.
     DestroyRefused,
+    /// Draining an instance kept failing, so the instance is destroyed without being drained.
     InstanceNotDrained,
+    /// A stopped member was started again, because the group sets `Healing.Start`.
     InstanceStarted,
+    /// A member was restarted, to heal it or at an operator's request.
     InstanceRestarted,
+    /// A member was drained at an operator's request. It stays out of service until `infrakit instance
+    /// activate`.
     InstanceDrained,
+    /// A drained member was returned to service.
     InstanceActivated,
+    /// A member was updated to a new template in place, without being replaced.
     InstanceUpdated,
+    /// Healing was suspended, because too many members are unhealthy. Look for a common cause, such as the
+    /// image, the network or the health check.
     BreakerOpened,
+    /// Healing resumed, because enough members are healthy again.
     BreakerClosed,
+    /// An operator requested an action on one member, such as replace, restart, protect or drain. The event
+    /// also reports a requested replacement that was abandoned.
     MemberOrdered,
+    /// An operator requested the destruction of stray instances, which have the group's tag but are not
+    /// members.
     StraysGivenUp,
+    /// An instance was labelled for adoption. It becomes a member when the plugin lists the label.
     InstanceLabelled,
+    /// An attempt to label an instance for adoption failed. The message gives the cause.
     LabelRefused,
+    /// An operator recorded the outcome of a plugin call with `infrakit group resolve`.
     IntentSettled,
+    /// A manager became the leader.
     LeaderElected,
+    /// The cluster was recovered from a surviving manager or restored from a backup, and has a single
+    /// manager. Join more managers to restore fault tolerance.
     ClusterRecovered,
+    /// A variable or cluster setting was created or changed.
     VariableSet,
+    /// A variable or cluster setting was removed.
     VariableRemoved,
+    /// A stored Terraform state was removed.
     TerraformStateRemoved,
 }
 

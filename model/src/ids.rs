@@ -330,7 +330,7 @@ impl PluginName {
         match major.and_then(|it| it.parse().ok()) {
             Some(major) => Ok((Self::check(name)?, Some(major))),
             None => Err(BadName(format!(
-                "`{}` names no version: behind `@` is its first number alone, as in `{name}@1`",
+                "`{}` has an invalid version: put only the major version after `@`, as in `{name}@1`",
                 text.escape_debug()
             ))),
         }
@@ -347,7 +347,7 @@ impl PluginName {
     fn check_length(text: &str) -> Result<(), BadName> {
         match text.len() > Self::MAX_LENGTH {
             true => Err(BadName(format!(
-                "a plugin name has at most {} bytes, not {}",
+                "a plugin name can have at most {} bytes, but this one has {}",
                 Self::MAX_LENGTH,
                 text.len()
             ))),
@@ -368,7 +368,7 @@ impl PluginName {
         let odd = |c: char| c.is_whitespace() || c.is_control() || c == '"' || c == '\\';
         if text.contains(odd) {
             return Err(BadName(format!(
-                "`{}` is not a plugin name: quotes, backslashes and blanks are not allowed",
+                "`{}` is not a plugin name: quotes, backslashes and whitespace are not allowed",
                 text.escape_debug()
             )));
         }

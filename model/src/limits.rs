@@ -2,175 +2,203 @@
 
 use crate::time::Millis;
 
-/// How long after its begin a plugin call may still take effect: its timeout of 15 s, and as much again for
-/// what the plugin has started.
+/// How long after it starts a plugin call may still take effect. This is the call timeout of 15 s, plus 15 s
+/// for work that the plugin has already started.
 pub const LONGEST_CALL: Millis = Millis::seconds(30);
 
-/// If a listing lacks this many members, it needs more evidence.
+/// If at least this many members disappear from an instance list together, more evidence is required before
+/// they count as lost. It is also the minimum number of unhealthy members before a flavor's health check is
+/// suspected to be broken.
 pub const MANY: usize = 3;
 
-/// How long managers are left alone after one of them became well again or came back into sight: when a cut between two managers of a Swarm
-/// is over, the Swarm may have no leader for half a minute, and the first of that comes only after some time.
+/// How long after a manager recovers or becomes reachable again no other manager's machine is replaced. After
+/// a network partition ends, a Docker Swarm can lose its leader again for about 30 s, and not immediately.
 pub const MANAGERS_REST: Millis = Millis::seconds(120);
 
-/// From when on it counts as trouble that nobody can say how the machines of managers are: a Swarm that elects a leader
-/// does not answer for up to 20 s.
+/// How long the health of the managers' machines may be unknown before that counts as an outage. A Docker
+/// Swarm does not respond for up to 20 s while it elects a leader.
 pub const OUT_OF_SIGHT: Millis = Millis::seconds(30);
 
-/// How long listings must be empty, or lack [`MANY`] or most of the members, before the members are
-/// considered gone.
+/// How long instance lists must be empty, or lack many or most of a group's members, before those members
+/// count as lost. This guards against a provider that briefly returns incomplete lists.
 pub const MANY_GONE: Millis = Millis::seconds(5);
 
-/// How long listings must lack a member with a name before it is considered gone, unless its plugin says that it is:
-/// a second machine of one name is worse than a late one.
+/// The default of `Healing.AbsentFor` for members with a logical ID: how long such a member must be missing
+/// before it counts as lost, unless the plugin reports it as gone. A late replacement is safer than two
+/// machines with one logical ID.
 pub const NAMED_GONE: Millis = Millis::seconds(30);
 
-/// How many lost members of a group a leader remembers, in case they come back.
+/// The maximum number of lost members per group that the leader remembers in case they reappear.
 pub const MOST_LOST: usize = 1000;
 
-/// How late a plugin that promises nothing may show what is no longer there, or show it for the first time.
+/// How far a plugin's instance list is assumed to lag behind the provider if the plugin does not report its
+/// own lag.
 pub const UNPROMISED_LAG: Millis = Millis::seconds(5);
 
-/// The interval of health checks.
+/// The interval between health checks of a member that is booting or unhealthy.
 pub const HEALTH_EVERY: Millis = Millis::seconds(1);
 
-/// The maximal number of claims in one report: a log entry of a few tens of kilobytes.
+/// The maximum number of actions that one log entry starts for a group. This keeps an entry at a few tens of
+/// kilobytes.
 pub const LARGEST_BATCH: usize = 500;
 
-/// The maximal size in bytes of each part of one report, whose texts come from plugins: all parts together stay below
-/// what one log entry may have. At least one of each part fits.
+/// The maximum size in bytes of each section of a log entry that records a group's progress, including
+/// messages from plugins. This keeps the entry within the size that can be replicated; each section holds at
+/// least one item.
 pub const HEAVIEST_PART: usize = 1 << 20;
 
-/// The maximal number of open intents of a group: enough to keep a leader busy while the next batch is
-/// committed, and a limit on what a failing leader can leave in doubt.
+/// The maximum number of plugin calls in progress for one group. It also limits how many calls a leader
+/// failure can leave with an unknown outcome.
 pub const MOST_OPEN: usize = 1000;
 
-/// How long listings in which no member has its tags do not count for what a group had before it was declared again: longer
-/// than a tag service is out.
+/// When a group is declared again and the plugin lists instances without tags, how long to wait for the tags
+/// before creating members. This outlasts a typical outage of a provider's tag service.
 pub const TAGS_OUT: Millis = Millis::seconds(600);
 
-/// What a group does not get on for this long, it is said to be stalled by: the longest pause between two attempts.
+/// How long an operation may keep failing, or a plugin stay unreachable, before the group gets the condition
+/// `Stalled`. It equals the longest delay between retries.
 pub const STALLED_AFTER: Millis = Millis::seconds(30);
 
-/// How long a group remembers destroyed instances: longer than the lag of listings.
+/// How long a destroyed instance may still appear in instance lists. During this time it is not adopted
+/// again.
 pub const LISTINGS_LAG: Millis = Millis::seconds(120);
 
-/// When destroyed instances are removed from the state.
+/// How long the record of a destroyed instance stays in the cluster state.
 pub const FORGOTTEN_AFTER: Millis = Millis::seconds(600);
 
-/// How many of the latest are kept in any case: a leader with a fast clock would remove them too early.
+/// How many of a group's most recently destroyed instances stay recorded regardless of age. This protects the
+/// records from a leader whose clock is ahead.
 pub const DESTROYED_KEPT: usize = 1000;
 
-/// The window in which created instances of a group are counted.
+/// The time window of the rate limit on creating instances in a group.
 pub const RATE_WINDOW: Millis = Millis::seconds(600);
 
-/// How many instances a group may create in that window: this many, and three times the desired size. It
-/// bounds the cost of instances that keep disappearing. A commit resets the count.
+/// How many instances a group may create per rate-limit window, in addition to its per-member allowance. This
+/// caps the cost of instances that keep disappearing; committing a changed spec resets the count.
 pub const RATE_BASE: u64 = 100;
+/// How many additional instances a group may create per rate-limit window for each member of its desired
+/// size.
 pub const RATE_PER_MEMBER: u64 = 3;
 
-/// The number of repeated intents that a group remembers.
+/// The maximum number of retried create calls that a group remembers in order to recognize duplicate
+/// instances.
 pub const MOST_REPEATED: usize = 1000;
 
-/// The maximal number of open intents in the cluster.
+/// The maximum number of plugin calls in progress in the whole cluster. It is divided among the plugins, so
+/// that a hung plugin cannot use all of it.
 pub const MOST_OPEN_IN_CLUSTER: usize = 5000;
 
-/// How many of them the groups of one plugin may open at least, however many plugins there are: as many as one group may.
-/// A plugin that hangs holds no more than its share.
+/// The minimum share of the cluster's concurrent plugin calls that each plugin gets, however many plugins
+/// there are.
 pub const LEAST_SHARE: usize = MOST_OPEN;
 
-/// How many strays of a group an operator may have given up at once, and how long that is remembered of one that is not
-/// listed.
+/// The maximum number of stray instances per group that can be marked for destruction at the same time.
 pub const MOST_GIVEN_UP: usize = 5000;
+/// How long a stray instance stays marked for destruction while the plugin does not list it.
 pub const GIVEN_UP_FOR: Millis = Millis::seconds(24 * 3600);
 
-/// How many first answers are kept for repeated requests. Clients repeat within seconds. Reports need no
-/// answer kept: their term and the intents in them make repeating harmless.
+/// How many responses are stored so that a retried request returns its original result and is not applied
+/// twice. Clients retry within seconds.
 pub const ANSWERS_KEPT: usize = 4096;
 
-/// The maximal number of secrets.
+/// The maximum number of secrets in a cluster.
 pub const MOST_SECRETS: usize = 1000;
 
-/// How many earlier values of one secret are stored for redaction.
+/// How many previous values of a secret are stored so that they can still be redacted from messages.
 pub const MAX_FORMER_VALUES: usize = 32;
 
-/// How long after it was given a secret an instance may be recorded. It is the default timeout of a Terraform run.
+/// The longest expected time between passing a secret to a plugin and recording the new instance. It equals
+/// the default timeout of a Terraform run.
 pub const MAX_CREATION_TIME: Millis = Millis::seconds(3600);
 
-/// How many logins of one token are listed.
+/// The maximum number of logins that are listed for one token.
 pub const MAX_LOGINS: usize = 100;
 
-/// The maximal number of tokens.
+/// The maximum number of tokens in a cluster.
 pub const MOST_TOKENS: usize = 1000;
 
-/// How many accepted specs of one object are kept: what somebody may want to compare with, or go back to.
+/// The maximum number of revisions per group that are stored for `infrakit rollout history` and `undo`.
 pub const MOST_REVISIONS: usize = 10;
 
-/// And how many bytes of opaque properties they may have together: two of the largest.
+/// The maximum total size in bytes of the plugin properties in a group's stored revisions. Older revisions
+/// are dropped to stay within it.
 pub const HEAVIEST_HISTORY: usize = 1 << 20;
 
-/// How long a new member may take to become ready, if its group does not say: providers boot machines in minutes.
+/// The default of `Updating.HealthyDeadline`: how long a new member may take to become ready during a rollout
+/// before it counts as failed.
 pub const HEALTHY_WITHIN: Millis = Millis::seconds(300);
 
-/// How long a rollout may go without a member that became ready, if its group does not say.
+/// The default of `Updating.ProgressDeadline`: how long a rollout may run without a new member becoming
+/// ready. If twice `Updating.HealthyDeadline` is longer, that is the default instead.
 pub const PROGRESS_WITHIN: Millis = Millis::seconds(600);
 
-/// How often a slot is tried in one rollout: what failed by chance gets another try, and what cannot succeed has an end.
+/// The maximum number of attempts to replace the member of one slot during a rollout.
 pub const MOST_TRIES: usize = 3;
 
-/// How many answers in a row make a verdict of a change of health: one is perhaps a hiccup of the probe.
+/// How many consecutive health checks must agree before a member changes between healthy and unhealthy. A
+/// single differing result is ignored.
 pub const HEALTH_AGREES: u32 = 2;
 
-/// How long a member may be of no use before something is done about it, if its group does not say: longer than a restart,
-/// a short cut of a network, or an election of what it belongs to.
+/// The default of `Healing.UnhealthyFor`: how long a member may be unhealthy before it is restarted or
+/// replaced. It outlasts a typical reboot, brief network outage or leader election.
 pub const UNHEALTHY_FOR: Millis = Millis::seconds(300);
-/// How long a new member may take to become ready, if its group does not say: machines of metal boot in minutes, and install
-/// what they need.
+/// The default of `Healing.BootDeadline`: how long a new member may take to become ready. It allows for
+/// bare-metal machines that boot and install software for several minutes.
 pub const BOOTS_WITHIN: Millis = Millis::seconds(900);
-/// How many instances of a group are kept to be inspected.
+/// The maximum number of instances per group that are preserved for inspection. Beyond it, the oldest become
+/// strays.
 pub const MOST_PRESERVED: usize = 100;
-/// So many members of a group may be ill at once, however small it is, before it looks like a fault of what they have in
-/// common: their image, their network, or whoever asks them.
+/// The minimum for the default of `Healing.MaxUnhealthy`, which is otherwise 20% of the group's size. If more
+/// members are unhealthy, they probably share a cause, and healing is suspended.
 pub const ILL_AT_ONCE: usize = 2;
-/// How often the member of one slot may be replaced for its health in [`REMEDIES_WINDOW`]. After that the pauses double.
+/// How many times a slot's unhealthy member may be replaced within the replacement window. After that, the
+/// delay between replacements doubles each time.
 pub const MOST_REMEDIES: usize = 3;
+/// The time window in which replacements of a slot's unhealthy members are counted.
 pub const REMEDIES_WINDOW: Millis = Millis::seconds(3600);
-/// The longest pause between two of them.
+/// The maximum delay between two replacements of a slot's unhealthy members.
 pub const REMEDIES_PAUSE: Millis = Millis::seconds(24 * 3600);
-/// How soon everybody at rest is asked again how it is, when the group is small and does not say.
+/// The default of `Healing.CheckEvery`: the interval between health checks of ready members. Large groups and
+/// clusters with many groups are checked less often.
 pub const HEALTH_AT_REST: Millis = Millis::seconds(10);
 
-/// How many members at rest are asked in a second: a large group is gone through in turn.
+/// The rate of routine health checks, per second, in a large healthy group. Its members are checked in turn.
 pub const ASKED_AT_REST: usize = 20;
 
-/// How many groups at rest are asked in a second, unless they say how often: thousands are gone through in turn, too.
+/// The maximum number of groups per second that get routine health checks. It does not apply to groups that
+/// set `Healing.CheckEvery`.
 pub const GROUPS_ASKED_AT_REST: u64 = 100;
 
-/// How many members are asked in a second as long as somebody is ill, or of an older template: who is ill decides what is done.
+/// The rate of routine health checks, per second, in a large group that has unhealthy or outdated members.
 pub const ASKED_WHEN_ILL: usize = 100;
-/// How many of them are asked at once.
+/// The maximum number of members of a group in one round of routine health checks.
 pub const LARGEST_ROUND: usize = 64;
 
-/// How many slots a forecast looks at, in all its turns together: a large group is looked ahead less far.
+/// The maximum number of slots that a plan evaluates, summed over all its simulated steps. The plan of a very
+/// large group is truncated.
 pub const MOST_FORETOLD: usize = 400_000;
 
-/// How old a healthy answer may be when a listing confirms the member. An older answer is requested again.
+/// The maximum age of a passed health check when an instance list confirms the member. If the result is
+/// older, the member is checked again.
 pub const MAX_HEALTH_AGE: Millis = Millis::seconds(5);
 
-/// A member that recovered is checked every second until it has given this many healthy answers, so that a relapse is seen.
+/// A member that has recovered is checked every second until it has passed this many health checks, so that a
+/// relapse is detected.
 pub const RECOVERY_CHECKS: u32 = 10;
 
-/// How long a member must stay healthy, at least, before its earlier failures stop counting as flapping.
+/// The minimum time that a member must stay healthy before its earlier failures stop counting as flapping.
 pub const MIN_FLAP_MEMORY: Millis = Millis::seconds(60);
 
-/// How long after a deliberate restart a plugin may still list the member as failed.
+/// How long after a deliberate restart a plugin may list the member as failed without that being reported as
+/// a failure.
 pub const RESTART_GRACE: Millis = Millis::seconds(30);
 
-/// After this many refusals for lack of capacity, a slot tries another zone or gives up its surge. One refusal may be throttling.
+/// After this many create calls fail for lack of capacity, a slot tries another zone or stops using surge. A
+/// single failure may only be throttling.
 pub const CAPACITY_REFUSALS: u32 = 2;
 
-/// How many zones a slot tries before its member is replaced stop-first.
+/// The maximum number of zones that a slot tries before its old member is destroyed first to free capacity.
 pub const MAX_DETOURS: u32 = 3;
 
-/// How many destroyed groups the cluster remembers.
+/// The maximum number of destroyed groups that the cluster remembers.
 pub const MAX_TOMBSTONES: usize = 1000;

@@ -40,13 +40,14 @@ impl PluginClass {
 impl fmt::Display for PluginClass {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            PluginClass::A => "A: no second instance for one token, however often it is repeated",
-            PluginClass::B => "B: no second instance of one name, however often it is repeated",
+            PluginClass::A => "A: retrying a call with the same token never creates a second instance",
+            PluginClass::B => "B: retrying a call with the same name never creates a second instance",
             PluginClass::C => {
-                "C: repeated only when the first call can no longer take effect and a listing lacks it"
+                "C: a call is retried only after it can no longer take effect and the instance is not listed"
             }
             PluginClass::D => {
-                "D: not listed at once with its tags, so a lost reply may leave an unknown instance"
+                "D: new instances may not be listed with their tags, so a lost response can leave an \
+                 untracked instance"
             }
         })
     }

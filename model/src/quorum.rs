@@ -8,13 +8,14 @@ use crate::ids::NodeId;
 /// Why a change of the voters is not safe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unsafe {
-    /// No voter would be left.
+    /// The change would leave the cluster without voters. Add another manager first.
     NoVoters,
-    /// The change cannot be committed: too few of the current voters are reachable.
+    /// Too few of the current voters are reachable to commit the change. Start the missing managers first.
     NoMajorityNow { reachable: usize, needed: usize },
-    /// Nothing could be committed after it.
+    /// Too few voters would be reachable after the change to form a quorum. Start the missing managers first.
     NoMajorityAfter { reachable: usize, needed: usize },
-    /// It would decrease fault tolerance.
+    /// The change would reduce the cluster's fault tolerance. Add another manager first, or accept that with
+    /// `--force`.
     LessTolerant { now: usize, after: usize },
 }
 
@@ -67,16 +68,23 @@ impl Votes<'_> {
 impl fmt::Display for Unsafe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unsafe::NoVoters => f.write_str("no voter would be left"),
+            Unsafe::NoVoters => f.write_str("the cluster would have no voters left"),
             Unsafe::NoMajorityNow { reachable, needed } => {
-                write!(f, "{reachable} of the current voters are reachable, and the change needs {needed}")
+                write!(
+                    f,
+                    "only {reachable} of the current voters are reachable, but the change needs {needed}"
+                )
             }
             Unsafe::NoMajorityAfter { reachable, needed } => write!(
                 f,
-                "{reachable} of the resulting voters are reachable, and they would need {needed} for a quorum"
+                "after the change, only {reachable} voters would be reachable, but a quorum needs {needed}"
             ),
             Unsafe::LessTolerant { now, after } => {
-                write!(f, "the cluster tolerates {now} more failures now, and would tolerate {after}")
+                write!(
+                    f,
+                    "the number of manager failures that the cluster tolerates would drop from {now} to \
+                     {after}"
+                )
             }
         }
     }

@@ -105,9 +105,11 @@ pub struct Remedies {
 /// Why nobody in a group is restarted or replaced for its health: it would do more harm than good.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Breaker {
-    /// So many are ill that it is hardly their own fault.
+    /// More members are unhealthy than `Healing.MaxUnhealthy` allows, so healing is suspended. Look for a
+    /// common cause, such as the image or the network.
     TooManyUnhealthy { unhealthy: usize, most: usize },
-    /// Everybody whom this flavor is asked about is unhealthy: perhaps it is the one that cannot see.
+    /// All members that this flavor checks are unhealthy, in every group, so healing is suspended. Check
+    /// whether the flavor plugin can reach the members.
     ProbesFail { flavor: PluginName },
 }
 
@@ -133,7 +135,7 @@ impl Care {
         self.preserved.insert(instance.clone(), now);
         while self.preserved.len() > MOST_PRESERVED {
             let first = self.preserved.iter().min_by_key(|(_, since)| **since).map(|(it, _)| it.clone());
-            self.preserved.remove(&first.expect("there are many"));
+            self.preserved.remove(&first.expect("the map is not empty"));
         }
     }
 
@@ -209,13 +211,15 @@ impl fmt::Display for Breaker {
             Breaker::TooManyUnhealthy { unhealthy, most } => {
                 write!(
                     f,
-                    "{unhealthy} members are unhealthy at once, and more than {most} are hardly a fault of their own"
+                    "{unhealthy} members are unhealthy, which exceeds the limit of {most} \
+                     (Healing.MaxUnhealthy)"
                 )
             }
             Breaker::ProbesFail { flavor } => {
                 write!(
                     f,
-                    "everybody whom flavor `{flavor}` is asked about is unhealthy, so the fault may be on its side"
+                    "all members that flavor `{flavor}` checks are unhealthy, so the health check itself \
+                     may be broken"
                 )
             }
         }

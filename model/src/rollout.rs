@@ -84,30 +84,33 @@ pub struct Rollout {
 /// Why a rollout does not go on to its target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cause {
-    /// So many of its new members have failed.
+    /// Too many new members failed. Commit a fix, or run `infrakit rollout abort` or `resume`.
     Failures(u32),
-    /// No member became ready for longer than the group allows.
+    /// No new member became ready within `Updating.ProgressDeadline`. Commit a fix, or run `infrakit rollout
+    /// abort` or `resume`.
     NoProgress,
-    /// An operator.
+    /// An operator paused or aborted the rollout. `infrakit rollout resume` continues a paused rollout.
     Operator(Actor),
-    /// Whoever is left to be replaced is protected, or the machine of a manager. It goes on by itself when that changes.
+    /// All members that still need replacing are protected or run a manager. The rollout continues
+    /// automatically when that changes.
     MembersStay,
 }
 
 /// Why an operator cannot do that to a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NoSteer {
-    /// It is over.
+    /// No rollout is in progress.
     NotGoingOn,
-    /// It is not paused, and has not failed.
+    /// The rollout cannot be resumed, because it is neither paused nor failed.
     NotPaused,
-    /// It is paused, or has failed.
+    /// The rollout is paused or has failed. Run `infrakit rollout abort` or `resume` first.
     NotOver,
-    /// It has no canaries, or they are promoted already.
+    /// The rollout has no canaries, or they are already promoted.
     NoCanary,
-    /// The revision that it would go back to is not kept any more, or there is none with another template.
+    /// The history has no earlier successful revision with a different template to roll back to. Commit the
+    /// spec that you want instead.
     NothingBefore,
-    /// Its plugins have not accepted the group yet, or it is being destroyed or freed.
+    /// The group has not been validated yet, or is being destroyed or freed.
     NotManaged,
 }
 
@@ -137,16 +140,16 @@ impl NoSteer {
 impl fmt::Display for NoSteer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            NoSteer::NotGoingOn => "it has no rollout that goes on",
-            NoSteer::NotPaused => "its rollout is not paused",
+            NoSteer::NotGoingOn => "no rollout is in progress",
+            NoSteer::NotPaused => "the rollout is not paused",
             NoSteer::NotOver => {
-                "its rollout is paused or has failed: `infrakit rollout abort` or `resume` says first what is to be"
+                "the rollout is paused or has failed; run `infrakit rollout abort` or `resume` first"
             }
-            NoSteer::NoCanary => "its rollout has no canaries that wait to be promoted",
+            NoSteer::NoCanary => "the rollout has no canaries awaiting promotion",
             NoSteer::NothingBefore => {
-                "no earlier revision with another template has been rolled out and is kept"
+                "the history has no earlier successful revision with a different template"
             }
-            NoSteer::NotManaged => "its plugins have not accepted it yet, or it is being destroyed or freed",
+            NoSteer::NotManaged => "the group has not been validated yet, or is being destroyed or freed",
         })
     }
 }
@@ -298,10 +301,8 @@ impl fmt::Display for Cause {
             Cause::Failures(1) => f.write_str("a new member failed"),
             Cause::Failures(failed) => write!(f, "{failed} new members failed"),
             Cause::NoProgress => f.write_str("no new member became ready within its ProgressDeadline"),
-            Cause::Operator(by) => write!(f, "by {by}"),
-            Cause::MembersStay => {
-                f.write_str("the members that are left are protected, or machines of managers")
-            }
+            Cause::Operator(by) => write!(f, "requested by {by}"),
+            Cause::MembersStay => f.write_str("the remaining members are protected or run managers"),
         }
     }
 }

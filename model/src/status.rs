@@ -63,15 +63,22 @@ pub struct GroupStatus {
 /// The state of a group, in one word.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupProgress {
+    /// The group matches its spec, and no changes are in progress.
     Converged,
+    /// Members are being created, destroyed or healed so that the group matches its spec.
     Converging,
-    /// Members are being replaced by those of another template.
+    /// Members are being updated to a new template.
     RollingOut,
-    /// It does not get on, and nothing shows that it will; see [`ConditionType::Stalled`].
+    /// The group is not making progress and probably needs an operator. Run `infrakit why` to see the cause.
     Stalled,
+    /// An operator paused the group. No action is taken until `infrakit group resume`.
     Paused,
+    /// The spec is stored, but the group's plugins have not validated it yet.
     PendingValidation,
+    /// The group's instances are being destroyed. The group is removed when none are left.
     Destroying,
+    /// The group is being freed. It is removed when its plugin calls have finished, and its instances keep
+    /// running.
     Releasing,
 }
 
@@ -120,38 +127,44 @@ pub struct Condition {
 /// The types of conditions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConditionType {
-    /// Everything is as declared, and nothing is under way.
+    /// True when the group matches its spec and no changes are in progress.
     Converged,
-    /// Every member is healthy.
+    /// True when all members are healthy, and false when at least one is unhealthy. It is unknown while
+    /// members are being created or have not been observed.
     Healthy,
-    /// No action of any kind is taken.
+    /// An operator paused the group, so no action of any kind is taken. Run `infrakit group resume` to
+    /// continue.
     Paused,
-    /// An instance carries this cluster's tags, and this cluster cannot have created it.
+    /// The plugin lists an instance whose tags or logical ID do not match this cluster's records. Nothing is
+    /// destroyed because of it; the message says what to check.
     UnexpectedInstance,
-    /// It does not get on, and nothing shows that it will: what failed fails again, a plugin stays away, or
-    /// somebody has to act.
+    /// The group is not making progress: an operation keeps failing, a plugin stays unreachable, or an
+    /// operator must act. Run `infrakit why` to see the cause.
     Stalled,
-    /// Members are ill, and nothing is done about it: too many are, or it was done too often.
+    /// Unhealthy members are not being healed, because too many are unhealthy or a slot's member was replaced
+    /// too often. Look for the underlying cause.
     Degraded,
 }
 
 /// Why a condition has its status.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reason {
+    /// The group matches its spec.
     AsDeclared,
-    /// The first of the waits.
+    /// The group is waiting. The condition has the reason code and the message of that wait.
     Waiting(Wait),
-    /// Something is under way.
+    /// Changes are in progress. No action is needed.
     InProgress,
+    /// All members are healthy.
     AllHealthy,
-    Unhealthy {
-        members: usize,
-    },
-    /// This manager does not lead, or has not observed the group yet.
+    /// At least one member is unhealthy or not running. `infrakit group describe` shows which.
+    Unhealthy { members: usize },
+    /// This manager has not observed the group, because it is not the leader or was only just elected.
     NotObserved,
-    Paused {
-        by: String,
-    },
+    /// An operator paused the group. Run `infrakit group resume` to continue.
+    Paused { by: String },
+    /// The plugin lists an unexpected instance. The condition has the reason code and the message of that
+    /// anomaly.
     Anomaly(Anomaly),
 }
 
@@ -198,16 +211,17 @@ impl Reason {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Reason::AsDeclared => f.write_str("everything is as declared"),
+            Reason::AsDeclared => f.write_str("The group matches its spec."),
             Reason::Waiting(wait) => wait.fmt(f),
-            Reason::InProgress => f.write_str("changes are under way"),
-            Reason::AllHealthy => f.write_str("every member is healthy"),
-            Reason::Unhealthy { members: 1 } => f.write_str("1 member is unhealthy"),
-            Reason::Unhealthy { members } => write!(f, "{members} members are unhealthy"),
+            Reason::InProgress => f.write_str("Changes are in progress."),
+            Reason::AllHealthy => f.write_str("All members are healthy."),
+            Reason::Unhealthy { members: 1 } => f.write_str("1 member is unhealthy."),
+            Reason::Unhealthy { members } => write!(f, "{members} members are unhealthy."),
             Reason::NotObserved => f.write_str(
-                "this manager has not observed the group: it does not lead, or has just become the leader",
+                "This manager has not observed the group, because it is not the leader or was only just \
+                 elected.",
             ),
-            Reason::Paused { by } => write!(f, "paused by {by}"),
+            Reason::Paused { by } => write!(f, "The group was paused by {by}."),
             Reason::Anomaly(anomaly) => anomaly.fmt(f),
         }
     }
@@ -390,12 +404,12 @@ fn summary(
 ) -> String {
     let desired = group.desired();
     match group.lifecycle {
-        Lifecycle::PendingValidation => "waits until its plugins have accepted its spec".to_owned(),
-        Lifecycle::Destroying => format!("is being destroyed: {running} still running"),
+        Lifecycle::PendingValidation => "waiting for its plugins to validate the spec".to_owned(),
+        Lifecycle::Destroying => format!("being destroyed: {running} still running"),
         Lifecycle::Releasing => {
-            format!("is being released: {} calls are under way, and are settled first", group.intents.len())
+            format!("being released: waiting for {} plugin calls to finish", group.intents.len())
         }
-        Lifecycle::Managed if group.paused.is_some() => format!("is paused: {ready}/{desired} ready"),
+        Lifecycle::Managed if group.paused.is_some() => format!("paused: {ready}/{desired} ready"),
         Lifecycle::Managed if converged => format!("{ready}/{desired} ready at revision {}", group.revision),
         Lifecycle::Managed if unconfirmed > 0 && ready == 0 => {
             format!("{unconfirmed}/{desired} being confirmed")

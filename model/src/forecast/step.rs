@@ -55,29 +55,29 @@ pub enum Verb {
 pub enum Why {
     /// The slot has no instance.
     Missing,
-    /// Whoever held the slot is not listed any more.
+    /// The plugin no longer lists the slot's instance.
     Gone,
-    /// It was made from another template than that of the group.
+    /// The instance was created from a template other than the group's current one.
     Outdated,
-    /// Its plugin lists it as not running.
+    /// The plugin lists the instance as not running.
     Stopped,
-    /// It is not healthy.
+    /// The member is unhealthy.
     Unhealthy,
-    /// The group has more members than it is to have.
+    /// The group has more members than its desired size.
     TooMany,
-    /// The group no longer has its name.
+    /// The member's logical ID was removed from `Allocation.LogicalIDs`.
     Unnamed,
-    /// It is a second instance for one token or one slot.
+    /// The instance is a second one for the same slot or the same plugin call.
     Duplicate,
-    /// An operator has said so.
+    /// An operator requested the action.
     Operator,
-    /// It has the tag of the group, and there is a slot for it.
+    /// The instance has the group's tag and fits an empty slot.
     HasPlace,
-    /// It was made by hand for this group.
+    /// The instance was created manually for this group.
     ByHand,
-    /// What an earlier attempt did is not known.
+    /// The outcome of an earlier plugin call is unknown.
     Unsure,
-    /// The whole group is destroyed.
+    /// The whole group is being destroyed.
     Destroying,
 }
 
@@ -121,19 +121,19 @@ impl Why {
 impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Why::Missing => "its slot is empty",
-            Why::Gone => "its instance is gone",
-            Why::Outdated => "it has another template",
-            Why::Stopped => "it does not run",
-            Why::Unhealthy => "it is unhealthy",
-            Why::TooMany => "there are too many",
-            Why::Unnamed => "it is no longer named",
-            Why::Duplicate => "it is a duplicate",
-            Why::Operator => "an operator said so",
-            Why::HasPlace => "it fits an empty slot",
-            Why::ByHand => "it was made by hand",
-            Why::Unsure => "its outcome is unknown",
-            Why::Destroying => "its group is destroyed",
+            Why::Missing => "slot is empty",
+            Why::Gone => "instance is gone",
+            Why::Outdated => "outdated template",
+            Why::Stopped => "not running",
+            Why::Unhealthy => "unhealthy",
+            Why::TooMany => "above the desired size",
+            Why::Unnamed => "not in LogicalIDs",
+            Why::Duplicate => "duplicate instance",
+            Why::Operator => "requested by operator",
+            Why::HasPlace => "fits an empty slot",
+            Why::ByHand => "created manually",
+            Why::Unsure => "last outcome unknown",
+            Why::Destroying => "group being destroyed",
         })
     }
 }

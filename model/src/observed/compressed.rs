@@ -40,7 +40,10 @@ impl Compressed {
             return self.dictionary.clone();
         }
         let text = decompress_with_dict(&self.block, self.bytes, self.dictionary.as_json().as_bytes());
-        Opaque::from_json(String::from_utf8(text.expect("it was compressed here")).expect("it was text"))
+        Opaque::from_json(
+            String::from_utf8(text.expect("the block was compressed by this module"))
+                .expect("the compressed data is UTF-8"),
+        )
     }
 }
 

@@ -160,9 +160,9 @@ impl Planner<'_> {
             }
             _ if runs => "",
             _ if view.is_some_and(|view| view.seen.contains_key(&instance.id)) => {
-                "its plugin does not list it as running"
+                "the plugin does not list it as running"
             }
-            _ => "its plugin has not listed it yet",
+            _ => "the plugin has not listed it yet",
         };
         if !self.is_overdue(member, message) {
             let (slot, instance) = (slot.clone(), instance.id.clone());
@@ -207,7 +207,9 @@ impl Planner<'_> {
             return;
         }
         let message = match sample {
-            Some(sample) if is_flapping && sample.message.is_empty() => "it is flapping".to_owned(),
+            Some(sample) if is_flapping && sample.message.is_empty() => {
+                "its health checks alternate between passing and failing".to_owned()
+            }
             sample => sample.map_or_else(String::new, |it| it.message.clone()),
         };
         self.plan.waits.push(Wait::Unhealthy {

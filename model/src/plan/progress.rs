@@ -57,7 +57,7 @@ impl<'a> Planner<'a> {
         (fails && !is_left_out(Protection::VanishedFails)).then(|| Finding::Failed {
             slot: slot.clone(),
             generation: member.generation,
-            message: "its plugin no longer lists it".to_owned(),
+            message: "the plugin no longer lists the instance".to_owned(),
         })
     }
 
@@ -91,7 +91,7 @@ impl<'a> Planner<'a> {
         if member.health == Verdict::Booting && self.awaits_boot_evidence(member, due) {
             return;
         }
-        let state = self.not_running(member).map(|state| format!("it {state}"));
+        let state = self.not_running(member).map(|state| format!("the instance {state}"));
         let refused = self.observed.held_off.get(member.instance).map(|it| it.message.clone());
         let answered = self.sample_of(member).map(|it| it.message.clone());
         self.plan.findings.push(Finding::Failed {
@@ -243,10 +243,10 @@ impl<'a> Planner<'a> {
         self.plan.ask.push((member.slot.clone(), member.instance.clone()));
         let message = match (self.sample_of(member), self.gate()) {
             (Some(HealthSample { health: Health::Healthy, streak, .. }), HealthGate::Count(count)) => {
-                format!("healthy {streak} of {count} times in a row")
+                format!("passed {streak} of {count} consecutive health checks")
             }
             (Some(HealthSample { health: Health::Healthy, since, .. }), HealthGate::Duration(span)) => {
-                format!("healthy for {} of {span}", self.now.since(*since).min(span))
+                format!("healthy for {} of the required {span}", self.now.since(*since).min(span))
             }
             (Some(sample), _) => sample.message.clone(),
             (None, _) => String::new(),

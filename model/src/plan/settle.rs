@@ -46,7 +46,7 @@ impl Planner<'_> {
             return Some(Outcome::Refused { message: "no listing was checked".into(), retryable: true });
         }
         let message = unsure.map_or_else(
-            || "an earlier leader made the call, and its reply is lost".to_owned(),
+            || "a previous leader made the call, and the response was lost".to_owned(),
             |unsure| unsure.message.clone(),
         );
         let retry_at = unsure.map_or(Timestamp(0), |unsure| unsure.retry_at);
@@ -84,7 +84,8 @@ impl Planner<'_> {
                 let unwanted = self.group.lifecycle != Lifecycle::Managed;
                 if unwanted || seen.is_none() && view.after >= intent.admitted {
                     let message =
-                        "it is no longer listed, or its group is being validated or destroyed".to_owned();
+                        "the instance is no longer listed, or its group is being validated or destroyed"
+                            .to_owned();
                     return Some(Outcome::Refused { message, retryable: true });
                 }
                 // Labelling again changes nothing.
@@ -116,7 +117,7 @@ impl Planner<'_> {
             }
         } else if guarantees.class == PluginClass::C && (!view.untagged.is_empty() || view.has_unreadable) {
             // What carries the token cannot be told: an operator may, if the tags stay away.
-            let message = format!("{message}; its plugin lists instances without their tags");
+            let message = format!("{message}; the plugin lists instances without their tags");
             let over = ended_at + LONGEST_CALL;
             if view.taken_at < over {
                 self.settles_at(over, intent, message);
@@ -171,7 +172,7 @@ impl Planner<'_> {
         message: String,
     ) -> Option<Outcome> {
         if view.taken_at >= over {
-            let message = "it is not attempted again: its group is released".to_owned();
+            let message = "the call is not retried, because the group is being released".to_owned();
             return Some(Outcome::Refused { message, retryable: false });
         }
         self.settles_at(over, intent, message);

@@ -12,25 +12,34 @@ use crate::time::{Millis, Timestamp};
 /// Why a group does not move on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wait {
-    /// An operator paused it: no action of any kind is taken.
+    /// An operator paused the group, so no action of any kind is taken. Run `infrakit group resume` to
+    /// continue.
     Paused { since: Timestamp, by: String },
-    /// Its plugins have not accepted its spec yet; or they did, and since they were replaced they do not.
+    /// The group's plugins have not validated its spec yet, or they accepted it earlier and now reject it.
+    /// Check that the plugins are running with `infrakit plugin ls`, and fix any error that they report.
     Validation { message: String, was_accepted: bool },
-    /// The plugin cannot be reached.
+    /// A plugin that the group needs is unreachable. Check it with `infrakit plugin ls`; the managers retry
+    /// automatically.
     Plugin { plugin: PluginName, since: Timestamp, message: String },
-    /// The plugin has still to list its instances.
+    /// The leader is waiting for a current instance list from the plugin. No action is needed.
     Listing { plugin: PluginName },
-    /// The group was declared again: its plugin may still show members of before.
+    /// The group was declared again, and the plugin may not have listed all of its earlier members yet. New
+    /// instances are created after the wait, which avoids duplicates.
     Known { plugin: PluginName, until: Timestamp },
-    /// Calls are under way.
+    /// Plugin calls for the group are in progress. No action is needed.
     Calls { open: usize },
-    /// The outcome of an attempt is not known yet.
+    /// A plugin call timed out or its response was lost. The leader checks the instance list to find out
+    /// whether the call took effect.
     Settling { intent: IntentId, until: Timestamp, message: String },
-    /// The slot failed a moment ago.
+    /// An operation on the slot failed and will be retried after a delay. If it keeps failing, fix the error
+    /// in the message.
     Backoff { slot: Slot, until: Timestamp, message: String },
-    /// A member is not healthy, and the next step needs it to be.
+    /// A member has not passed its health checks yet, and the next step depends on it. If this lasts, check
+    /// the member and its health check.
     Health { slot: Slot, instance: InstanceId, message: String },
-    /// A member was ready and is not any more.
+    /// A member that was ready is failing its health checks. It is restarted or replaced after
+    /// `Healing.UnhealthyFor`; if the group does not replace members automatically, run `infrakit instance
+    /// replace`.
     Unhealthy {
         slot: Slot,
         instance: InstanceId,
@@ -39,7 +48,8 @@ pub enum Wait {
         until: Option<Timestamp>,
         message: String,
     },
-    /// Its plugin lists a member as not running.
+    /// The plugin lists a member as starting, stopped, paused or failed. If the group does not replace
+    /// members automatically, run `infrakit instance replace` or set `Healing.Start` or `Healing.Replace`.
     NotRunning {
         slot: Slot,
         instance: InstanceId,
@@ -48,7 +58,8 @@ pub enum Wait {
         until: Option<Timestamp>,
         state: InstanceState,
     },
-    /// Its plugin lists a member as not running, and its group asks for it to be started.
+    /// A member stopped and is being started again, because the group sets `Healing.Start`. Failed attempts
+    /// are retried automatically.
     Start {
         slot: Slot,
         instance: InstanceId,
@@ -58,7 +69,8 @@ pub enum Wait {
         until: Option<Timestamp>,
         message: String,
     },
-    /// A member did not become ready by the deadline of its group.
+    /// A new member did not become ready within `Healing.BootDeadline`. If the group does not replace members
+    /// automatically, run `infrakit instance replace`.
     Overdue {
         slot: Slot,
         instance: InstanceId,
@@ -68,53 +80,74 @@ pub enum Wait {
         replaced: bool,
         message: String,
     },
-    /// Nobody is restarted or replaced for its health: it would do more harm than good.
+    /// Healing is suspended, because so many members are unhealthy that they probably share a cause. Fix that
+    /// cause, or replace individual members with `infrakit instance replace`.
     Breaker { breaker: Breaker },
-    /// The member of this slot was replaced for its health too often.
+    /// Unhealthy members of this slot were replaced too often, so the next replacement is delayed. Find out
+    /// why the slot's members keep failing.
     Remedies { slot: Slot, until: Timestamp },
-    /// As many instances above its size are there as the group may have: another has to go before one is made.
+    /// The group already has as many extra instances as `Updating.MaxSurge` allows. The next replacement
+    /// starts when one of them is gone.
     Surge { above: usize },
-    /// An operator protects the instance that is to go.
+    /// An instance is due to be destroyed or replaced, but it is protected. Run `infrakit instance unprotect`
+    /// to allow that.
     Protected { instance: InstanceId },
-    /// A member has no work, by an operator's word.
+    /// An operator drained a member. Run `infrakit instance activate` to return it to service.
     Drained { slot: Slot, instance: InstanceId },
-    /// The flavor is to say whether the change takes effect in members that run.
+    /// The leader is waiting for the flavor plugin to report whether running members can be updated in place.
+    /// If this lasts, check the flavor plugin.
     Compare { flavor: PluginName, message: String },
-    /// The work of a member is to move away, and as many are away as may be.
+    /// Taking another member out of service would leave too few members available. Wait for the other
+    /// members, or return drained members to service with `infrakit instance activate`.
     OthersAway { slot: Slot },
-    /// Its rollout is paused or has failed: no further member is replaced.
+    /// The rollout is paused or has failed, so no more members are replaced. Commit a fix, or run `infrakit
+    /// rollout resume`, `abort` or `undo`.
     Rollout { phase: Phase, cause: Option<Cause>, detail: String },
-    /// Members have exclusive attachments, so they must be replaced stop-first, and `MaxUnavailable` is 0.
+    /// Members have exclusive attachments, so each must be destroyed before its replacement is created, but
+    /// `Updating.MaxUnavailable` is 0. Set it to at least 1.
     ExclusiveAttachment,
-    /// The slot's logical ID was removed, and destroying its member now would exceed `MaxUnavailable`.
+    /// A member's logical ID was removed from the spec, but destroying the member now would exceed
+    /// `Updating.MaxUnavailable`. It is destroyed when enough other members are ready.
     Removal { slot: Slot },
-    /// No member is replaced outside of the update windows of the group.
+    /// The rollout is outside the group's `Updating.Windows`. It continues when the next window opens.
     Window { until: Timestamp },
-    /// A manager fell ill, or became well again, a moment ago: no further one is replaced yet.
+    /// A manager was recently unhealthy or unreachable. To protect the quorum, no other manager's machine is
+    /// replaced until the managers have been stable for a while.
     Unsettled { until: Timestamp },
-    /// The new members of a slot failed so often that it is not tried again.
+    /// Too many new members failed in this slot, so the rollout does not retry it. Commit a fix, or abort the
+    /// rollout with `infrakit rollout abort`.
     Tried { slot: Slot, failures: usize },
-    /// The canaries are watched; until an operator promotes them when there is no time.
+    /// The canaries have the new template and are being monitored for `Updating.Canary.Bake`. If promotion is
+    /// manual, run `infrakit rollout promote` to update the remaining members.
     Canary { canaries: usize, until: Option<Timestamp> },
-    /// Everybody has the new template, and is watched for a while.
+    /// All members have the new template and are being monitored for `Updating.Monitor` before the rollout
+    /// succeeds. No action is needed.
     Monitor { until: Timestamp },
-    /// A label failed a moment ago.
+    /// Labelling an instance for adoption failed or has not taken effect yet. It is retried automatically.
     Label { instance: InstanceId, until: Timestamp, message: String },
-    /// The end of an instance that is too much failed a moment ago.
+    /// Destroying a surplus instance failed and will be retried after a delay. If it keeps failing, fix the
+    /// error in the message.
     Stray { instance: InstanceId, until: Timestamp, message: String },
-    /// Its plugin cannot show whether it was made: only a person can find out.
+    /// The plugin cannot show whether an instance was created for the slot. Check at the provider, then
+    /// record the result with `infrakit group resolve`.
     Operator { intent: IntentId, slot: Slot, message: String },
-    /// So many intents of other groups are open that none may be added.
+    /// Other groups have so many plugin calls in progress that this group cannot start another. It continues
+    /// when some of them finish.
     Others,
-    /// The cluster has as many instances as it may have.
+    /// The cluster has reached the limit `infrakit/max-instances`. Raise the limit with `infrakit var set`,
+    /// or scale a group down.
     Ceiling,
-    /// The group has made too many instances in a short time.
+    /// The group created too many instances in a short time, so creation is rate-limited. Check whether
+    /// something is destroying its instances; committing a changed spec resets the limit.
     Rate { until: Timestamp },
-    /// A manager runs on the instance that is to go.
+    /// An instance is due to be destroyed, but a manager runs on it. Remove that manager first with `infrakit
+    /// node rm`.
     Manager { instance: InstanceId, manager: String },
-    /// A manager runs on the instance that is to go, and leaves the cluster before.
+    /// An instance that runs a manager is due to be destroyed. The manager first leaves the cluster
+    /// automatically, as soon as that is safe for the quorum.
     Retires { instance: InstanceId, manager: String },
-    /// Members that the latest listing did not show: another must agree before they are taken for gone.
+    /// Members are missing from the plugin's latest instance list. They count as lost only after further
+    /// lists confirm it.
     Missing { plugin: PluginName, members: usize },
 }
 
@@ -285,102 +318,135 @@ impl Wait {
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let because = |message: &str| {
+            // The sentence around the message supplies the final period.
+            let message = message.strip_suffix('.').unwrap_or(message);
             if message.is_empty() { String::new() } else { format!(": {message}") }
         };
         match self {
             Wait::Paused { by, .. } => {
-                write!(f, "paused by {by}: no action is taken until `infrakit group resume`")
+                write!(
+                    f,
+                    "The group was paused by {by}. No action is taken until you run `infrakit group resume`."
+                )
             }
             Wait::Validation { message, was_accepted: true } => write!(
                 f,
-                "its plugins no longer accept its spec, so no member is replaced{}",
+                "No members are replaced, because the group's plugins no longer accept its spec{}.",
                 because(message)
             ),
             Wait::Validation { message, was_accepted: false } => {
-                write!(f, "its plugins have not accepted its spec yet{}", because(message))
+                write!(f, "The group's plugins have not accepted its spec yet{}.", because(message))
             }
             Wait::Plugin { plugin, message, .. } => {
-                write!(f, "plugin `{plugin}` is unreachable{}", because(message))
+                write!(f, "Plugin `{plugin}` is unreachable{}.", because(message))
             }
-            Wait::Listing { plugin } => write!(f, "plugin `{plugin}` is to list its instances"),
+            Wait::Listing { plugin } => write!(f, "Waiting for the instance list from plugin `{plugin}`."),
             Wait::Known { plugin, .. } => {
-                write!(f, "declared again: plugin `{plugin}` may still show members that it had before")
+                write!(
+                    f,
+                    "The group was declared again. Waiting for plugin `{plugin}` to list any earlier \
+                     members before creating new ones."
+                )
             }
-            Wait::Calls { open: 1 } => f.write_str("1 call is under way"),
-            Wait::Calls { open } => write!(f, "{open} calls are under way"),
+            Wait::Calls { open: 1 } => f.write_str("Waiting for 1 plugin call to finish."),
+            Wait::Calls { open } => write!(f, "Waiting for {open} plugin calls to finish."),
             Wait::Settling { intent, message, .. } => {
-                write!(f, "the outcome of intent {intent} is not known{}", because(message))
+                write!(f, "Checking whether plugin call {intent} took effect{}.", because(message))
             }
             Wait::Backoff { slot, message, .. } => {
-                write!(f, "slot {slot} failed, and is tried again{}", because(message))
+                write!(f, "An operation on slot {slot} failed and will be retried{}.", because(message))
             }
             Wait::Health { slot, instance, message } => {
-                write!(f, "{instance} in slot {slot} is not healthy yet{}", because(message))
+                write!(f, "Instance {instance} in slot {slot} is not healthy yet{}.", because(message))
             }
             Wait::NotRunning { slot, instance, state, .. } if state.status == RunStatus::Starting => {
-                write!(f, "{instance} in slot {slot} is starting{}", because(&state.message))
+                write!(f, "Instance {instance} in slot {slot} is starting{}.", because(&state.message))
             }
-            Wait::NotRunning { slot, instance, state, until: Some(_), .. } => {
-                write!(f, "{instance} in slot {slot} {state}; another takes its slot if that lasts")
+            Wait::NotRunning { slot, instance, state, until: Some(until), .. } => {
+                let at = time_of_week(*until);
+                write!(
+                    f,
+                    "Instance {instance} in slot {slot} {state}. It will be replaced at {at} UTC unless \
+                     it recovers."
+                )
             }
             Wait::NotRunning { slot, instance, state, .. } => {
                 let start = if state.can_be_started() { "`Start: true` or " } else { "" };
                 write!(
                     f,
-                    "{instance} in slot {slot} {state}, and stays: {start}`Replace: true` in the `Healing` of its group, \
-                     or `infrakit instance replace`, sees to it"
+                    "Instance {instance} in slot {slot} {state}. It will not be replaced automatically. \
+                     Run `infrakit instance replace`, or set {start}`Replace: true` in the group's \
+                     `Healing`."
                 )
             }
             Wait::Start { slot, instance, state, message, .. } => {
-                write!(f, "{instance} in slot {slot} {state}; it is started again{}", because(message))
-            }
-            Wait::Overdue { slot, instance, deadline, replaced, message, .. } => {
-                let then = if *replaced {
-                    "another takes its slot"
-                } else {
-                    "`infrakit instance replace` lets another take its slot"
-                };
                 write!(
                     f,
-                    "{instance} in slot {slot} has not become ready within its boot deadline of {deadline}{}; {then}",
+                    "Instance {instance} in slot {slot} {state}. Starting it again{}.",
                     because(message)
                 )
             }
-            Wait::Unhealthy { slot, instance, until: Some(_), message, .. } => write!(
+            Wait::Overdue { slot, instance, deadline, replaced, message, .. } => {
+                let then = if *replaced {
+                    "It will be replaced."
+                } else {
+                    "To replace it, run `infrakit instance replace`."
+                };
+                write!(
+                    f,
+                    "Instance {instance} in slot {slot} did not become ready within its boot deadline of \
+                     {deadline}{}. {then}",
+                    because(message)
+                )
+            }
+            Wait::Unhealthy { slot, instance, until: Some(until), message, .. } => write!(
                 f,
-                "{instance} in slot {slot} is unhealthy{}; it is restarted or replaced if that lasts",
-                because(message)
+                "Instance {instance} in slot {slot} is unhealthy{}. It will be restarted or replaced at \
+                 {} UTC unless it recovers.",
+                because(message),
+                time_of_week(*until)
             ),
             Wait::Unhealthy { slot, instance, message, .. } => write!(
                 f,
-                "{instance} in slot {slot} is unhealthy{}, and stays as it is: `infrakit instance replace` lets another take \
-                 its slot",
+                "Instance {instance} in slot {slot} is unhealthy{}. It will not be replaced \
+                 automatically. To replace it, run `infrakit instance replace`.",
                 because(message)
             ),
             Wait::Breaker { breaker } => write!(
                 f,
-                "nobody is restarted or replaced for its health: {breaker}; look at what they have in common, or name \
-                 members with `infrakit instance replace`"
+                "Healing is suspended: {breaker}. Look for a common cause, or replace individual members \
+                 with `infrakit instance replace`."
             ),
-            Wait::Remedies { slot, .. } => write!(
+            Wait::Remedies { slot, until } => write!(
                 f,
-                "the member of slot {slot} was replaced for its health again and again, and the next one has to wait"
+                "Slot {slot} has had too many unhealthy members replaced. The next replacement is delayed \
+                 until {} UTC.",
+                time_of_week(*until)
             ),
             Wait::Protected { instance } => {
-                write!(f, "{instance} is protected, and stays until `infrakit instance unprotect`")
+                write!(
+                    f,
+                    "Instance {instance} is protected. It will not be destroyed until you run `infrakit \
+                     instance unprotect`."
+                )
             }
             Wait::Drained { instance, .. } => {
-                write!(f, "{instance} is drained, and has no work until `infrakit instance activate`")
+                write!(
+                    f,
+                    "Instance {instance} is drained. To return it to service, run `infrakit instance \
+                     activate`."
+                )
             }
             Wait::Compare { flavor, message } => write!(
                 f,
-                "flavor `{flavor}` is to say whether the change takes effect in members that run{}",
+                "Waiting for flavor `{flavor}` to report whether running members can be updated in place{}.",
                 because(message)
             ),
             Wait::OthersAway { slot } => write!(
                 f,
-                "the member in slot {slot} is taken out of service as soon as enough others serve: `infrakit instance \
-                 activate` gives others their work again, and `infrakit instance destroy PLUGIN ID` waits for nobody"
+                "The member in slot {slot} will be taken out of service when enough other members are \
+                 available. Return drained members to service with `infrakit instance activate`, or skip \
+                 the wait with `infrakit instance destroy PLUGIN ID`."
             ),
             Wait::Rollout { phase, cause, detail } => {
                 let cause = cause.as_ref().map(Cause::to_string).unwrap_or_default();
@@ -388,74 +454,109 @@ impl fmt::Display for Wait {
                 match phase {
                     Phase::Failed { .. } => write!(
                         f,
-                        "its rollout has failed{cause}{detail}; commit a fix, or run `infrakit rollout resume` or `abort`"
+                        "The rollout has failed{cause}{detail}. Commit a fix, or run `infrakit rollout \
+                         resume` or `abort`."
                     ),
-                    _ => write!(f, "its rollout is paused{cause}{detail}; run `infrakit rollout resume`, `abort` or `undo`"),
+                    _ => write!(
+                        f,
+                        "The rollout is paused{cause}{detail}. Run `infrakit rollout resume`, `abort` or \
+                         `undo`."
+                    ),
                 }
             }
             Wait::ExclusiveAttachment => f.write_str(
-                "its members have exclusive attachments, such as @dedicated disks, so MaxSurge cannot be used and \
-                 MaxUnavailable is 0; set Updating.MaxUnavailable to at least 1",
+                "Members cannot be replaced: they have exclusive attachments, such as @dedicated disks, \
+                 so MaxSurge cannot be used, and MaxUnavailable is 0. Set Updating.MaxUnavailable to at \
+                 least 1.",
             ),
             Wait::Removal { slot } => {
-                write!(f, "{slot} is no longer in LogicalIDs, and is destroyed when enough other members are ready")
+                write!(
+                    f,
+                    "Member {slot} is no longer in LogicalIDs. It will be destroyed when enough other \
+                     members are ready."
+                )
             }
-            Wait::Window { until } => write!(
+            Wait::Window { until } => {
+                write!(f, "Waiting for the next update window, which opens on {} UTC.", time_of_week(*until))
+            }
+            Wait::Unsettled { until } => write!(
                 f,
-                "no member is replaced outside of its update windows; the next one opens on {} UTC",
+                "A manager was recently unhealthy or unreachable. No other manager will be replaced \
+                 before {} UTC.",
                 time_of_week(*until)
-            ),
-            Wait::Unsettled { .. } => f.write_str(
-                "a manager was ill, cut off or out of sight a moment ago; no other one is replaced until that is over for a while",
             ),
             Wait::Tried { slot, failures } => write!(
                 f,
-                "slot {slot} is not tried again in this rollout: {failures} new members failed in it"
+                "Slot {slot} will not be retried in this rollout, because {failures} new members failed \
+                 in it."
             ),
             Wait::Canary { canaries, until: None } => write!(
                 f,
-                "{canaries} of its members have the new template; `infrakit rollout promote` replaces the others"
+                "Waiting for promotion (canaries: {canaries}). Run `infrakit rollout promote` to update \
+                 the remaining members."
             ),
-            Wait::Canary { canaries, .. } => {
-                write!(f, "{canaries} of its members have the new template, and are watched")
+            Wait::Canary { canaries, until: Some(until) } => {
+                write!(f, "Monitoring the canaries ({canaries}) until {} UTC.", time_of_week(*until))
             }
-            Wait::Monitor { .. } => f.write_str("all members have the new template, and are watched"),
+            Wait::Monitor { until } => {
+                write!(
+                    f,
+                    "All members have the new template. Monitoring them until {} UTC.",
+                    time_of_week(*until)
+                )
+            }
             Wait::Label { instance, message, .. } => {
-                write!(f, "{instance} is labelled again, to be adopted{}", because(message))
+                write!(f, "Labelling instance {instance} for adoption will be retried{}.", because(message))
             }
             Wait::Stray { instance, message, .. } => {
-                write!(f, "{instance}, which is one too many, is destroyed again{}", because(message))
+                write!(f, "Destroying surplus instance {instance} will be retried{}.", because(message))
             }
             Wait::Operator { slot, message, .. } => write!(
                 f,
-                "an operator is needed: whether slot {slot} was filled cannot be seen{}; look at the provider, and \
-                 say so with `infrakit group resolve`",
+                "Cannot determine whether an instance was created for slot {slot}{}. Check at the \
+                 provider, then record the result with `infrakit group resolve`.",
                 because(message)
             ),
             Wait::Surge { above } => write!(
                 f,
-                "{above} more than its size {} there: another is made when that many have gone",
-                if *above == 1 { "is" } else { "are" }
+                "Max surge reached: the group has {above} extra {}. The next replacement starts when an \
+                 extra instance is gone.",
+                if *above == 1 { "instance" } else { "instances" }
             ),
-            Wait::Others => f.write_str("too many calls of other groups are under way"),
+            Wait::Others => f.write_str(
+                "Waiting for the plugin calls of other groups to finish: too many are in progress.",
+            ),
             Wait::Ceiling => {
-                f.write_str("the cluster has as many instances as infrakit/max-instances allows")
+                f.write_str("The cluster has reached the instance limit set by infrakit/max-instances.")
             }
             Wait::Rate { .. } => f.write_str(
-                "it made so many instances in a short time that something may be destroying them; a commit of a \
-                 changed spec begins a new count",
+                "Instance creation is rate-limited, because the group created too many instances in a \
+                 short time. Check whether something is destroying them. Committing a changed spec resets \
+                 the limit.",
             ),
             Wait::Manager { instance, manager } => {
-                write!(f, "manager `{manager}` runs on {instance}, which is not destroyed under it")
+                write!(f, "Instance {instance} cannot be destroyed while manager `{manager}` runs on it.")
             }
             Wait::Retires { instance, manager } => {
-                write!(f, "manager `{manager}` leaves the cluster, as soon as that is safe, before {instance} is destroyed")
+                write!(
+                    f,
+                    "Waiting until manager `{manager}` can safely leave the cluster before destroying \
+                     instance {instance}."
+                )
             }
             Wait::Missing { plugin, members: 1 } => {
-                write!(f, "plugin `{plugin}` no longer lists a member; another listing is to confirm it")
+                write!(
+                    f,
+                    "Plugin `{plugin}` no longer lists 1 member. Waiting for another instance list to \
+                     confirm that it is gone."
+                )
             }
             Wait::Missing { plugin, members } => {
-                write!(f, "plugin `{plugin}` no longer lists {members} members; other listings are to confirm it")
+                write!(
+                    f,
+                    "Plugin `{plugin}` no longer lists {members} members. Waiting for further instance \
+                     lists to confirm that they are gone."
+                )
             }
         }
     }
@@ -464,16 +565,20 @@ impl fmt::Display for Wait {
 /// Something at the provider that this cluster cannot have done. Nothing is destroyed because of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Anomaly {
-    /// It carries this cluster's id, and a token that was never given out; empty when it has none.
+    /// An instance has this cluster's ID but no intent token that this cluster issued. Stop any copy of the
+    /// cluster, or correct the tags `infrakit.owner` and `infrakit.intent`.
     UnknownIntent { instance: InstanceId, token: String },
-    /// Two instances carry one token, which was used once.
+    /// Two instances have the same single-use intent token, so two clusters may be running with the same ID.
+    /// Stop the other cluster, and destroy the instance that is not a member.
     SharedToken { intent: IntentId, instances: [InstanceId; 2] },
-    /// A second instance of one logical id: it was lost and came back, or was made by an earlier lineage in what was
-    /// lost of its log.
+    /// Two instances have the same logical ID, because a lost instance came back or its record was lost in a
+    /// cluster recovery. Check which one is in use, and destroy the other with `infrakit instance destroy`.
     SecondOfName { instance: InstanceId, name: String },
-    /// Members are listed without the tag of their group.
+    /// The plugin lists members without their group tag. No new instances are created until the tags are
+    /// back, so check the provider's tags.
     TagsLost { plugin: PluginName, members: usize },
-    /// Instances are listed under other logical ids than those that they were made for; this is the first of them.
+    /// The plugin lists instances under logical IDs that differ from those in their tags. The tags take
+    /// precedence; correct what the plugin or the flavor reports.
     OtherName { plugin: PluginName, members: usize, instance: InstanceId, listed: LogicalId },
 }
 
@@ -494,44 +599,50 @@ impl fmt::Display for Anomaly {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Anomaly::UnknownIntent { instance, token } => {
-                let token =
-                    if token.is_empty() { "no token".to_owned() } else { format!("the token {token}") };
+                let token = if token.is_empty() {
+                    "no intent token".to_owned()
+                } else {
+                    format!("the intent token {token}, which this cluster never issued")
+                };
                 write!(
                     f,
-                    "{instance} carries this cluster's id and {token}, which this cluster never gave out: a copy of \
-                     it may be at work, or one that was restored from an older disk, or somebody set the tag by \
-                     hand. Nothing is destroyed because of it; stop the other managers, or correct the tags \
-                     infrakit.owner and infrakit.intent"
+                    "Instance {instance} has this cluster's ID but {token}. A copy of this cluster may be \
+                     running (for example, one restored from an old disk), or the tags were set manually. \
+                     Nothing is destroyed because of this. Stop the other cluster's managers, or correct \
+                     the tags infrakit.owner and infrakit.intent."
                 )
             }
             Anomaly::SharedToken { intent, instances: [one, other] } => write!(
                 f,
-                "{one} and {other} both carry the token of intent {intent}, which was used once: two clusters \
-                 may act under one id. Nothing is destroyed because of it; stop the other managers, and destroy \
-                 the instance that is not a member"
+                "Instances {one} and {other} both have the token of intent {intent}, which was used only \
+                 once. Two clusters may be running with the same ID. Nothing is destroyed because of \
+                 this. Stop the other cluster's managers, and destroy the instance that is not a member."
             ),
             Anomaly::TagsLost { plugin, members } => write!(
                 f,
-                "plugin `{plugin}` lists {members} members without the tag of their group: they are there, and nothing \
-                 is destroyed or made because of it; new instances wait until the tags are back"
+                "Plugin `{plugin}` lists {members} members without their group tag. They still exist, so \
+                 they are not destroyed or replaced. No new instances are created until the tags are \
+                 back."
             ),
             Anomaly::OtherName { plugin, members, instance, listed } => {
                 let more = match members {
                     0 | 1 => String::new(),
-                    _ => format!(", and {} others under other names, too", members - 1),
+                    _ => format!(" (and {} more members under unexpected logical IDs)", members - 1),
                 };
                 write!(
                     f,
-                    "plugin `{plugin}` lists {instance} under the logical id {listed}{more}: by their tags they were \
-                     made for others, and the tags count. Nothing is destroyed or made because of it; correct what \
-                     the plugin or the flavor says"
+                    "Plugin `{plugin}` lists {instance} under the logical ID {listed}{more}, but the tags \
+                     name a different logical ID. The tags take precedence, and nothing is destroyed or \
+                     created because of this. Correct the logical ID that the plugin or the flavor \
+                     reports."
                 )
             }
             Anomaly::SecondOfName { instance, name } => write!(
                 f,
-                "{instance} has the name {name} as its member has: it was lost and came back, or was made by what was \
-                 lost when the cluster was recovered, and which of the two is in use is unknown. Nothing is destroyed \
-                 because of it; look at both, and destroy one with `infrakit instance destroy`"
+                "Instance {instance} has the same logical ID, {name}, as a current member. It was lost \
+                 and came back, or its record was lost in a cluster recovery. Nothing is destroyed \
+                 because of this. Check which of the two is in use, and destroy the other with `infrakit \
+                 instance destroy`."
             ),
         }
     }

@@ -71,7 +71,7 @@ impl State {
                 context.emit(
                     None,
                     Kind::PersonLoggedIn,
-                    format!("user `{name}` logged in with the role {role}, by token {}", id.short()),
+                    format!("user `{name}` logged in with the role {role}, using token {}", id.short()),
                 );
                 Answer::Done
             }
@@ -120,7 +120,7 @@ impl State {
         };
         let message = match &new.replaces {
             Some(old) => format!(
-                "token {} for the role {}; it replaces token {}, which is revoked",
+                "token {} for the role {}, replacing the revoked token {}",
                 new.id.short(),
                 new.role,
                 old.short()
@@ -154,7 +154,8 @@ impl State {
             Some(known) if known.rotation == Rotation::None => {
                 known.rotation = Rotation::Announced { next: next.clone(), bridge: bridge.clone() };
                 known.changed = context.log.index;
-                let what = "a new certificate authority is trusted, and will sign after the next step";
+                let what = "a new certificate authority is trusted; it starts signing certificates in the \
+                            next rotation step";
                 context.emit(None, Kind::AuthorityAnnounced, what);
                 Answer::Done
             }
@@ -178,12 +179,13 @@ impl State {
             Rotation::Announced { next, bridge } => {
                 let certificate = known.signing.certificate.clone();
                 let retiring = Rotation::Retiring { certificate, bridge };
-                let what = "the new certificate authority signs; the former one is still trusted";
+                let what =
+                    "the new certificate authority signs certificates; the previous one is still trusted";
                 (next, retiring, Kind::AuthorityRotated, what)
             }
             Rotation::Retiring { .. } => {
                 let signing = known.signing.clone();
-                let what = "the former certificate authority is no longer trusted";
+                let what = "the previous certificate authority is no longer trusted";
                 (signing, Rotation::None, Kind::AuthorityRetired, what)
             }
         };

@@ -336,7 +336,7 @@ impl GroupState {
     pub fn template(&self) -> &Arc<TemplateRecord> {
         self.templates
             .get(&self.target)
-            .expect("`committed` stores the target's template and nobody removes it")
+            .expect("`committed` stores the target's template, and it is never removed")
     }
 
     /// The template of a revision, or the target's when it is not kept.

@@ -86,8 +86,7 @@ impl GroupState {
         if template == self.target {
             self.progress(context, instance);
         }
-        let what =
-            format!("{instance} has the template of revision {template}, without another in its place");
+        let what = format!("{instance} was updated in place to the template of revision {template}");
         let what = Sentence::about(what, self.roster.slot_of(instance), Some(&instance.id));
         context.emit(Some(id), Kind::InstanceUpdated, what);
     }

@@ -34,16 +34,16 @@ impl State {
             group.check(id).map_err(|why| Broken(format!("group `{id}`: {why}")))?;
         }
         if self.groups.sums() != self.groups.counted() {
-            return Err(Broken("what is summed over the groups is not what they hold".to_owned()));
+            return Err(Broken("the cached totals do not match the groups".to_owned()));
         }
         if !self.answers.is_consistent() {
-            return Err(Broken("the first answers are not those of their index".to_owned()));
+            return Err(Broken("the stored responses do not match their index".to_owned()));
         }
         if let Some(id) = self.managers.keys().find(|id| self.removed.contains_key(*id)) {
-            return Err(Broken(format!("manager {id} is a member and was removed")));
+            return Err(Broken(format!("manager {id} is recorded as both a member and removed")));
         }
         match self.learners.iter().find(|id| !self.managers.contains_key(*id)) {
-            Some(id) => Err(Broken(format!("learner {id} is no manager"))),
+            Some(id) => Err(Broken(format!("learner {id} is not a manager"))),
             None => Ok(()),
         }
     }
@@ -52,19 +52,22 @@ impl State {
 impl GroupState {
     fn check(&self, id: &GroupId) -> Result<(), String> {
         let fail = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_owned()) };
-        fail(self.spec.id == *id, "its spec has another name")?;
-        fail(self.templates.contains_key(&self.target), "its target has no template")?;
+        fail(self.spec.id == *id, "the spec has a different group name")?;
+        fail(self.templates.contains_key(&self.target), "the target revision has no template")?;
         fail(self.intents.len() <= MOST_OPEN, "too many intents are open")?;
-        fail(self.revisions.len() <= MOST_REVISIONS, "too many revisions are kept")?;
+        fail(self.revisions.len() <= MOST_REVISIONS, "too many revisions are stored")?;
         let weight: usize = self.revisions.values().map(|it| it.spec.weight()).sum();
-        fail(self.revisions.len() <= 1 || weight <= HEAVIEST_HISTORY, "the kept revisions are too large")?;
-        fail(self.revisions.keys().all(|it| *it <= self.revision), "a revision is kept that is to come")?;
+        fail(self.revisions.len() <= 1 || weight <= HEAVIEST_HISTORY, "the stored revisions are too large")?;
+        fail(
+            self.revisions.keys().all(|it| *it <= self.revision),
+            "a stored revision is newer than the current one",
+        )?;
         let has_stable = self.rollout.stable_template.is_none_or(|at| self.templates.contains_key(&at));
-        fail(has_stable, "its stable template is not stored")?;
+        fail(has_stable, "the stable template is not stored")?;
         let mut again: Roster =
             self.roster.iter().map(|(slot, member)| (slot.clone(), member.clone())).collect();
         again.set_logical_ids(self.spec.allocation.logical_ids().unwrap_or_default());
-        fail(again == self.roster, "what is reckoned of the roster is not what it holds")?;
+        fail(again == self.roster, "the roster's cached counts do not match its members")?;
         self.check_slots()?;
         self.check_intents()
     }
@@ -76,30 +79,33 @@ impl GroupState {
         for (slot, member) in self.roster.iter() {
             let both = member.current.is_some() && member.incoming.is_some();
             if member.incoming.is_some() && member.occupied().is_none() {
-                return Err(format!("slot {slot} is taken over from nobody"));
+                return Err(format!("slot {slot} has a replacement but no current instance"));
             }
             if both && pets {
-                return Err(format!("slot {slot} of a named member has two"));
+                return Err(format!("slot {slot} has a logical ID and two instances"));
             }
             for it in member.instances() {
                 if !held.insert(&it.instance) {
                     return Err(format!("{} is in two slots", it.instance));
                 }
                 if it.generation > member.generation {
-                    return Err(format!("slot {slot} is at generation {}", member.generation));
+                    return Err(format!(
+                        "slot {slot} has an instance newer than its generation {}",
+                        member.generation
+                    ));
                 }
                 if !self.templates.contains_key(&it.template) {
                     return Err(format!("{} has no template", it.instance));
                 }
                 if it.terminating.is_some_and(|intent| !self.destroys(intent, &it.instance)) {
-                    return Err(format!("{} is terminating, and by nobody", it.instance));
+                    return Err(format!("{} is terminating without a destroy intent", it.instance));
                 }
             }
             for it in member.incarnations() {
                 if let Incarnation::Pending(intent) = it
                     && !self.provisions(*intent, slot)
                 {
-                    return Err(format!("slot {slot} is pending, and by nobody"));
+                    return Err(format!("slot {slot} is pending without a provision intent"));
                 }
             }
         }
@@ -125,7 +131,10 @@ impl GroupState {
                     let pending = Incarnation::Pending(open.id);
                     let member = self.roster.get(slot);
                     if !member.is_some_and(|it| it.incarnations().any(|it| *it == pending)) {
-                        return Err(format!("intent {} fills slot {slot}, which does not know it", open.id));
+                        return Err(format!(
+                            "intent {} provisions slot {slot}, but the slot is not pending on it",
+                            open.id
+                        ));
                     }
                     *slots.entry(slot).or_default() += 1;
                 }
@@ -143,7 +152,10 @@ impl GroupState {
                 }
                 Task::Destroy { instance, slot: None, .. } => {
                     if !self.terminating_strays.contains(instance) {
-                        return Err(format!("intent {} destroys {instance} and does not say so", open.id));
+                        return Err(format!(
+                            "intent {} destroys {instance}, which is not marked as terminating",
+                            open.id
+                        ));
                     }
                 }
                 Task::Label { .. } => {}

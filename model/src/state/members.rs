@@ -99,7 +99,7 @@ impl State {
             id,
             &Manager { instance: machine.or_else(|| manager.instance.clone()), ..manager.clone() },
         );
-        context.emit(None, Kind::ManagerJoined, format!("manager `{}` joined as {id}", manager.name));
+        context.emit(None, Kind::ManagerJoined, format!("manager `{}` joined as node {id}", manager.name));
         self.levels_up(context);
         Answer::Joined(id)
     }
@@ -126,7 +126,7 @@ impl State {
         let all = self.managers.values().map(|manager| manager.program.level).min();
         if let Some(level) = all.filter(|level| *level > self.level) {
             self.rises_to(level);
-            let what = format!("every manager supports feature level {level}, which is in use from now on");
+            let what = format!("feature level {level} is enabled, because all managers support it");
             context.emit(None, Kind::LevelRaised, what);
         }
     }
@@ -201,7 +201,7 @@ impl State {
         let Some(manager) = self.managers.get(&node) else {
             return Answer::Refused(Refusal::NoManager { node });
         };
-        let what = format!("manager `{}` leads in term {}", manager.name, context.log.term);
+        let what = format!("manager `{}` became the leader in term {}", manager.name, context.log.term);
         context.emit(None, Kind::LeaderElected, what);
         Answer::Done
     }
@@ -210,8 +210,10 @@ impl State {
         let Some(manager) = self.managers.get(&node) else {
             return Answer::Refused(Refusal::NoManager { node });
         };
-        let what =
-            format!("two processes run as manager `{}`: one of them on a copy of its data", manager.name);
+        let what = format!(
+            "two processes are running as manager `{}`; one uses a copy of the data directory",
+            manager.name
+        );
         context.emit(None, Kind::ManagerDuplicated, what);
         Answer::Done
     }
@@ -233,17 +235,17 @@ impl State {
             let name = self.managers[node].name.clone();
             let (kind, what) = match role {
                 MemberRole::Voter if self.learners.remove(node).is_some() => {
-                    (Kind::ManagerPromoted, "is promoted to voter")
+                    (Kind::ManagerPromoted, "was promoted to voter")
                 }
                 MemberRole::Learner if self.learners.insert(*node).is_none() => {
-                    (Kind::ManagerDemoted, "is demoted to learner")
+                    (Kind::ManagerDemoted, "was demoted to learner")
                 }
                 MemberRole::Removed => {
                     self.learners.remove(node);
                     if let Some(gone) = self.managers.remove(node) {
                         self.removed.insert(*node, gone.storage);
                     }
-                    (Kind::ManagerRemoved, "is removed from the cluster")
+                    (Kind::ManagerRemoved, "was removed from the cluster")
                 }
                 MemberRole::Voter | MemberRole::Learner => continue,
             };

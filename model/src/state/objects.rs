@@ -54,10 +54,10 @@ impl State {
         if let Some(before) = &before
             && before.target != group.target
         {
-            let what = format!("to the template of revision {}", group.target);
+            let what = format!("rolling out the template of revision {}", group.target);
             context.emit(Some(id), Kind::RolloutStarted, what);
             if group.rollout.back {
-                let what = format!("revision {revision} returns to the stable template");
+                let what = format!("revision {revision} rolls back to the last stable template");
                 context.emit(Some(id), Kind::RolloutRollingBack, what);
             }
         }
@@ -109,7 +109,10 @@ impl State {
                 Some(release(group))
             }
             Verb::Release => {
-                let left = format!("{} instances are left as they are", group.running());
+                let left = format!(
+                    "the group is no longer managed; {} instances were left running",
+                    group.running()
+                );
                 self.groups.remove(&id);
                 Some(left)
             }
@@ -148,27 +151,27 @@ fn accept(group: &mut Arc<GroupState>, context: &Context<'_>, revision: Revision
         let group = Arc::make_mut(group);
         group.lifecycle = Lifecycle::Managed;
         group.begin_anew(context);
-        "its plugins have accepted it".into()
+        "the group's plugins accepted its spec".into()
     })
 }
 
 fn release(group: &mut Arc<GroupState>) -> String {
     let group = Arc::make_mut(group);
     (group.lifecycle, group.paused) = (Lifecycle::Releasing, None);
-    format!("{} open calls are settled first", group.intents.len())
+    format!("waiting for {} plugin calls to finish before releasing the group", group.intents.len())
 }
 
 fn destroy(group: &mut Arc<GroupState>) -> Option<String> {
     (group.lifecycle != Lifecycle::Destroying).then(|| {
         Arc::make_mut(group).lifecycle = Lifecycle::Destroying;
-        format!("{} instances are to go", group.running())
+        format!("destroying {} instances", group.running())
     })
 }
 
 fn pause(group: &mut Arc<GroupState>, context: &Context<'_>) -> Option<String> {
     (group.paused.is_none() && group.lifecycle != Lifecycle::Releasing).then(|| {
         Arc::make_mut(group).paused = Some(Paused { since: context.at, by: context.by.clone() });
-        "no action is taken until it is resumed".into()
+        "no action is taken until the group is resumed".into()
     })
 }
 
@@ -179,6 +182,6 @@ fn resume(group: &mut Arc<GroupState>, context: &Context<'_>) -> Option<String> 
         // Whatever happened meanwhile is looked at before anything is made.
         group.list_from = context.log.index;
         group.begin_anew(context);
-        "actions are taken again".into()
+        "the group is being reconciled again".into()
     })
 }

@@ -50,7 +50,7 @@ impl State {
             let group = Arc::make_mut(group);
             group.care.preserved.remove(instance);
             group.given_up.insert(instance.clone(), context.at);
-            let what = format!("{instance} is no longer preserved, and is destroyed");
+            let what = format!("{instance} is no longer preserved and will be destroyed");
             context.emit(Some(id), Kind::MemberOrdered, Sentence::about(what, None, Some(&instance.id)));
             return Answer::Done;
         }
@@ -132,7 +132,11 @@ impl State {
                 context.emit(Some(id), Kind::BreakerOpened, what);
             }
             None if were_failing && self.groups.get(id).is_some_and(|it| it.roster.ready() > 0) => {
-                context.emit(Some(id), Kind::BreakerClosed, "its flavor finds members healthy again");
+                context.emit(
+                    Some(id),
+                    Kind::BreakerClosed,
+                    "healing resumed: the flavor's health checks are passing again",
+                );
             }
             _ => {}
         }
@@ -142,17 +146,17 @@ impl State {
 impl Order {
     fn describe(self) -> &'static str {
         match self {
-            Order::Replace => "it is to be replaced",
-            Order::Restart => "it is to be restarted",
-            Order::Destroy => "it is to be destroyed, and its slot filled again",
-            Order::Shrink => "it is to be destroyed, and the group is smaller by one",
-            Order::Protect => "it is protected: no rollout, smaller size or illness ends it",
-            Order::Unprotect => "it is not protected any more",
-            Order::Ignore => "nothing is done about its health",
-            Order::Heed => "its health counts again",
-            Order::Preserve => "it left its slot, and is kept as it is to be inspected",
-            Order::Drain => "its work is to move away",
-            Order::Activate => "it is to serve again",
+            Order::Replace => "replacement requested",
+            Order::Restart => "restart requested",
+            Order::Destroy => "will be destroyed, and its slot refilled",
+            Order::Shrink => "will be destroyed, and the group size reduced by one",
+            Order::Protect => "protected from rollouts, scale-in and healing",
+            Order::Unprotect => "no longer protected",
+            Order::Ignore => "health checks are ignored",
+            Order::Heed => "health checks are no longer ignored",
+            Order::Preserve => "removed from its slot and preserved for inspection",
+            Order::Drain => "drain requested",
+            Order::Activate => "activation requested",
         }
     }
 }
@@ -202,7 +206,7 @@ impl GroupState {
         };
         if self.care.mark(&holder).asked == Some(Asked::Replace) {
             self.care.update(&holder, |it| it.asked = None);
-            let what = format!("{holder} stays: its successor did not become ready");
+            let what = format!("{holder} was not replaced, because its replacement did not become ready");
             context.emit(Some(id), Kind::MemberOrdered, Sentence::about(what, slot, Some(&holder.id)));
         }
     }
@@ -279,7 +283,7 @@ impl GroupState {
         }
         self.care.update(instance, |it| (it.asked, it.drained) = (None, Some(context.at)));
         self.roster.update_instance(instance, |it| it.health = Verdict::Unhealthy { since: context.at });
-        let what = format!("{instance} has no work any more, and stays as it is");
+        let what = format!("{instance} was drained and stays out of service until it is activated");
         let what = Sentence::about(what, self.roster.slot_of(instance), Some(&instance.id));
         context.emit(Some(id), Kind::InstanceDrained, what);
     }
@@ -294,7 +298,7 @@ impl GroupState {
         if mark.drained.is_some() {
             self.excuse(context, instance);
         }
-        let what = format!("{instance} gets work again");
+        let what = format!("{instance} was returned to service");
         let what = Sentence::about(what, self.roster.slot_of(instance), Some(&instance.id));
         context.emit(Some(id), Kind::InstanceActivated, what);
     }
@@ -315,7 +319,7 @@ impl GroupState {
                 context.emit(Some(id), Kind::BreakerOpened, what);
             }
             None if was_open => {
-                context.emit(Some(id), Kind::BreakerClosed, "ill members are seen to again");
+                context.emit(Some(id), Kind::BreakerClosed, "healing resumed");
             }
             _ => {}
         }

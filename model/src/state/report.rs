@@ -80,9 +80,14 @@ impl State {
             let group = group.clone();
             self.groups.remove(&id);
             self.add_tombstone(context, &group);
-            context.emit(Some(&id), Kind::GroupDestroyed, "it has no instances left, and is removed");
+            context.emit(
+                Some(&id),
+                Kind::GroupDestroyed,
+                "all instances were destroyed, and the group was removed",
+            );
         } else if emptied && group.lifecycle == Lifecycle::Releasing && group.intents.is_empty() {
-            let left = format!("{} instances are left as they are", group.running());
+            let left =
+                format!("the group is no longer managed; {} instances were left running", group.running());
             self.groups.remove(&id);
             context.emit(Some(&id), Kind::Object(Verb::Release), left);
         }
@@ -108,7 +113,7 @@ impl GroupState {
         match fact {
             Fact::Outcome(intent, outcome) => self.close(context, id, *intent, outcome, held),
             Fact::NotDrained { instance, message } => {
-                let what = format!("{instance} is destroyed without its drain: {message}");
+                let what = format!("destroying {instance} without draining it: {message}");
                 let what = Sentence::about(what, None, Some(&instance.id));
                 context.emit(Some(id), Kind::InstanceNotDrained, what);
             }
@@ -118,7 +123,7 @@ impl GroupState {
                 context.emit(Some(id), Kind::InstanceFailed, what);
             }
             Fact::Started { instance } => {
-                let what = format!("{instance} had stopped, and was started again");
+                let what = format!("{instance} had stopped and was started again");
                 let what = Sentence::about(what, None, Some(&instance.id));
                 context.emit(Some(id), Kind::InstanceStarted, what);
             }
@@ -254,7 +259,9 @@ impl GroupState {
             },
             Task::Label { instance, .. } => match done {
                 Ok(_) => {
-                    let what = format!("{instance} is labelled, and is adopted when a listing has its label");
+                    let what = format!(
+                        "{instance} was labelled and will be adopted when the plugin lists the label"
+                    );
                     let what = Sentence::about(what, None, Some(&instance));
                     context.emit(Some(id), Kind::InstanceLabelled, what);
                 }
@@ -285,7 +292,7 @@ impl GroupState {
                 self.roster.settle(slot, open.id, None);
             }
             Ok(instance) => {
-                let what = format!("slot {slot} is held by {instance} (generation {generation})");
+                let what = format!("created {instance} in slot {slot} (generation {generation})");
                 let what = Sentence::about(what, Some(slot), Some(instance));
                 context.emit(Some(id), Kind::InstanceProvisioned, what);
                 let instance = InstanceRef::new(self.plugin_of(*template), instance);
@@ -479,7 +486,7 @@ impl GroupState {
 fn of_slot(instance: &InstanceRef, slot: Option<&Slot>) -> Sentence {
     let text = match slot {
         Some(slot) => format!("{instance} in slot {slot}"),
-        None => format!("{instance}, which holds no slot"),
+        None => format!("{instance} (not in a slot)"),
     };
     Sentence::about(text, slot, Some(&instance.id))
 }

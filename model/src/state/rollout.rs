@@ -51,7 +51,7 @@ impl GroupState {
             Phase::RolledBack { .. } => Kind::RolloutRolledBack,
             _ => Kind::RolloutSucceeded,
         };
-        context.emit(Some(id), kind, format!("all members are ready at the template of revision {at}"));
+        context.emit(Some(id), kind, format!("all members are ready with the template of revision {at}"));
     }
 
     /// Takes in what the leader found out about the rollout to `at`; a late word about another changes nothing.
@@ -78,12 +78,13 @@ impl GroupState {
             (Finding::TemplateProven, Phase::Running { .. }) => self.rollout.proven = true,
             (Finding::CanariesHealthy, Phase::Running { to }) if !self.rollout.promoted => {
                 self.enter(context, Phase::Baking { to }, None);
-                let what = format!("the canaries of revision {to} are healthy, and are watched");
+                let what = format!("the canaries of revision {to} are healthy and are being monitored");
                 context.emit(Some(id), Kind::RolloutBaking, what);
             }
             (Finding::CanariesProven, Phase::Baking { to }) => {
                 self.promote(context, to);
-                let what = format!("the canaries of revision {to} have stayed healthy; the others follow");
+                let what =
+                    format!("the canaries of revision {to} stayed healthy; updating the remaining members");
                 context.emit(Some(id), Kind::RolloutPromoted, what);
             }
             (Finding::OnlyStayingLeft, Phase::Running { .. } | Phase::RollingBack { .. }) => {
@@ -137,7 +138,7 @@ impl GroupState {
                     self.forgive();
                 }
                 self.promote(context, to);
-                context.emit(Some(id), Kind::RolloutPromoted, format!("by {}", context.by));
+                context.emit(Some(id), Kind::RolloutPromoted, format!("promoted by {}", context.by));
                 Ok(())
             }
             (Steer::Promote, _) => Err(NoSteer::NoCanary),
@@ -178,7 +179,7 @@ impl GroupState {
         self.phase = Phase::Running { to: self.target };
         self.rollout = Rollout { restart: true, stable, ..self.rollout.next(context.at) };
         self.keep_revision(context);
-        let what = format!("revision {} restarts every member: the template stays the same", self.revision);
+        let what = format!("revision {} replaces every member without changing the template", self.revision);
         context.emit(Some(id), Kind::RolloutStarted, what);
     }
 
@@ -187,7 +188,11 @@ impl GroupState {
         let phase = if self.rollout.back { Phase::RollingBack { to } } else { Phase::Running { to } };
         self.enter(context, phase, None);
         self.forgive();
-        context.emit(Some(id), Kind::RolloutResumed, format!("to the template of revision {to}"));
+        context.emit(
+            Some(id),
+            Kind::RolloutResumed,
+            format!("continuing with the template of revision {to}"),
+        );
     }
 
     /// Orders the replacement of a failed member that holds its slot and is still not ready. Otherwise the member would stop the
@@ -250,8 +255,10 @@ impl GroupState {
         }
         let failed = self.rollout.failed.len();
         let most = self.spec.updating.disruption(&self.spec.allocation).failures;
-        let what =
-            format!("the new member in slot {slot} (generation {generation}) failed: {failed} of {most}");
+        let what = format!(
+            "the new member in slot {slot} (generation {generation}) failed (failures: {failed}, \
+                 limit: {most})"
+        );
         let what = Sentence::about(what, Some(slot), Some(&instance));
         let what = if message.is_empty() { what } else { what.because(message) };
         context.emit(Some(id), Kind::RolloutMemberFailed, what);
@@ -276,14 +283,14 @@ impl GroupState {
     fn stop(&mut self, context: &mut Context<'_>, id: &GroupId, cause: Cause) {
         let to = self.phase.target();
         self.enter(context, Phase::Paused { to }, Some(cause));
-        let what = format!("to the template of revision {to}: {}", self.rollout.explanation());
+        let what = format!("rollout of revision {to} stopped: {}", self.rollout.explanation());
         context.emit(Some(id), Kind::RolloutPaused, what);
     }
 
     fn fail(&mut self, context: &mut Context<'_>, id: &GroupId) {
         let to = self.phase.target();
         self.enter(context, Phase::Failed { to }, Some(Cause::NoProgress));
-        let what = format!("to the template of revision {to}: {}", self.rollout.explanation());
+        let what = format!("rollout of revision {to} stopped: {}", self.rollout.explanation());
         context.emit(Some(id), Kind::RolloutFailed, what);
     }
 
@@ -338,7 +345,7 @@ impl GroupState {
         after.rollout =
             Rollout { cause: Some(cause), detail, back: true, stable, ..after.rollout.next(context.at) };
         let what = format!(
-            "revision {revision} has the template of before revision {from}: {}",
+            "revision {revision} restores the template used before revision {from}: {}",
             after.rollout.explanation()
         );
         context.emit(Some(id), Kind::RolloutRollingBack, what);

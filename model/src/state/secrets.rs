@@ -28,7 +28,7 @@ impl State {
         let stored =
             StoredSecret { value: value.clone(), at: context.at, by: context.by.to_string(), former };
         self.secrets.insert(name.clone(), stored);
-        let what = if known { "has another value" } else { "is set" };
+        let what = if known { "was updated" } else { "was created" };
         context.emit(None, Kind::SecretSet, format!("secret `{name}` {what}"));
         Answer::Done
     }
@@ -67,7 +67,7 @@ impl State {
             return Answer::Refused(Refusal::SecretInUse { name: name.clone(), group: group.clone() });
         }
         self.secrets.remove(name);
-        context.emit(None, Kind::SecretRemoved, format!("secret `{name}` is removed"));
+        context.emit(None, Kind::SecretRemoved, format!("secret `{name}` was removed"));
         Answer::Done
     }
 

@@ -17,26 +17,37 @@ use crate::limits::{LEAST_SHARE, MANY, MOST_OPEN_IN_CLUSTER};
 use crate::plugin::{Guarantees, PluginClass};
 use crate::time::Millis;
 
-/// Variables whose names begin with this are cluster settings; unknown ones are refused.
+/// Variables whose names start with this prefix are cluster settings. Only admins can change them, and
+/// unknown names are rejected.
 pub const RESERVED: &str = "infrakit/";
-/// The maximal number of instances of all groups together: a number, or `none`.
+/// The maximum number of instances in all groups together: a number, or `none` for no limit. At the limit, no
+/// more instances are created.
 const MOST_INSTANCES: &str = "infrakit/max-instances";
-/// `infrakit/plugin/NAME/class`: the class that a plugin is treated as, in place of the one that it reports: `C`,
-/// `D` or `none`.
+/// `infrakit/plugin/NAME/class` overrides the class that plugin NAME reports, which decides how a call with
+/// an unknown outcome is retried. Use `C` to retry only after the instance list shows that the call had no
+/// effect, `D` to leave the decision to an operator, or `none` for no override.
 const PLUGIN: &str = "infrakit/plugin/";
+/// The suffix of the setting `infrakit/plugin/NAME/class`.
 const CLASS: &str = "/class";
 
-/// How long a voter may be unreachable before autopilot removes it: whole seconds, or `never`.
+/// How long a voting manager may be unreachable before it is removed from the cluster automatically. Use
+/// whole seconds (at least `3s`), or `never` to turn removal off.
 const DEAD_MANAGER: &str = "infrakit/dead-manager-after";
+/// The default of `infrakit/dead-manager-after`.
 const DEAD_MANAGER_USUAL: Millis = Millis::seconds(300);
 
-/// How long there may be no leader before stopped machines of managers are started: whole seconds, or `never`.
+/// How long the cluster may be without a leader before the surviving managers start the stopped machines of
+/// the other managers. Use whole seconds (at least `3s`), or `never` to turn this off.
 const START_MANAGERS: &str = "infrakit/start-managers-after";
+/// The default of `infrakit/start-managers-after`.
 const START_MANAGERS_USUAL: Millis = Millis::seconds(30);
 
-/// How long a manager's certificate is valid: whole seconds. It is renewed automatically.
+/// How long a manager's certificate is valid, in whole seconds (at least `60s`). Certificates are renewed
+/// automatically.
 const CERTIFICATE: &str = "infrakit/certificate-life";
+/// The default of `infrakit/certificate-life`.
 const CERTIFICATE_USUAL: Millis = Millis::seconds(30 * 24 * 3600);
+/// The minimum of `infrakit/certificate-life`.
 const CERTIFICATE_SHORTEST: Millis = Millis::seconds(60);
 
 /// The settings that have a default, with it as one would write it.
@@ -98,7 +109,7 @@ impl State {
         if before.is_none_or(|it| *it.value != *value) {
             // What users keep in their own variables is not for everybody who reads events.
             let to = if key.starts_with(RESERVED) { format!(" to `{value}`") } else { String::new() };
-            context.emit(None, Kind::VariableSet, format!("variable `{key}` is set{to}"));
+            context.emit(None, Kind::VariableSet, format!("variable `{key}` was set{to}"));
         }
         Answer::Done
     }
@@ -107,7 +118,7 @@ impl State {
         if self.variables.remove(key).is_none() {
             return Answer::Refused(Refusal::NoVariable { key: key.to_owned() });
         }
-        context.emit(None, Kind::VariableRemoved, format!("variable `{key}` is removed"));
+        context.emit(None, Kind::VariableRemoved, format!("variable `{key}` was removed"));
         Answer::Done
     }
 

@@ -31,11 +31,14 @@ impl State {
         let group = Arc::make_mut(group);
         let outcome = match made {
             Some(instance) => Outcome::Done(instance.clone()),
-            None => {
-                Outcome::Refused { message: "an operator says that nothing was made".into(), retryable: true }
-            }
+            None => Outcome::Refused {
+                message: "an operator confirmed that no instance was created".into(),
+                retryable: true,
+            },
         };
-        let said = made.as_ref().map_or_else(|| "nothing was made".to_owned(), |it| format!("{it} was made"));
+        let said = made
+            .as_ref()
+            .map_or_else(|| "no instance was created".to_owned(), |it| format!("{it} was created"));
         let what = Sentence::about(format!("slot {slot}: {said}"), Some(&slot), made.as_ref());
         context.emit(Some(id), Kind::IntentSettled, what);
         let mut held = group.held_of(context, std::iter::once((*intent, &outcome)));

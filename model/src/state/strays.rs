@@ -56,7 +56,7 @@ impl State {
         }
         *group = Arc::new(changed);
         if strays.fate == StrayFate::Destroyed {
-            let what = format!("{} instances that hold no slot are to be destroyed", strays.items.len());
+            let what = format!("{} stray instances will be destroyed", strays.items.len());
             context.emit(Some(id), Kind::StraysGivenUp, what);
         }
         Answer::Done

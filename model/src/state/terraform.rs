@@ -47,7 +47,7 @@ impl State {
                     context.emit(
                         None,
                         Kind::TerraformStateRemoved,
-                        format!("the Terraform state `{name}` is removed"),
+                        format!("the Terraform state `{name}` was removed"),
                     );
                 }
                 kept.versions.clear();

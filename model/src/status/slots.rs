@@ -26,19 +26,29 @@ pub struct SlotStatus {
 /// The states of a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SlotState {
+    /// The slot has no instance yet.
     Pending,
+    /// The plugin is creating the slot's instance.
     Creating,
+    /// The instance exists but has not become ready yet.
     Booting,
+    /// The instance is running and has passed its health checks.
     Ready,
+    /// The instance is failing its health checks.
     Unhealthy,
-    /// Its plugin lists it as stopped, paused or failed.
+    /// The plugin lists the instance as stopped.
     Stopped,
+    /// The plugin lists the instance as paused.
     Paused,
+    /// The plugin lists the instance as failed.
     Failed,
-    /// It has no work, by an operator's word.
+    /// An operator took the instance out of service with `infrakit instance drain`.
     Drained,
+    /// The instance is being destroyed.
     Deleting,
+    /// The plugin no longer lists the instance.
     Gone,
+    /// The state is not known, for example because the outcome of a plugin call is still being checked.
     Unknown,
 }
 
@@ -218,13 +228,13 @@ fn slot_status(
 fn said_of(mark: Mark) -> String {
     let words = [
         (mark.protected, "protected"),
-        (mark.ignored, "its health is ignored"),
+        (mark.ignored, "health checks ignored"),
         (matches!(mark.asked, Some(Asked::Replace)), "to be replaced"),
         (matches!(mark.asked, Some(Asked::Restart)), "to be restarted"),
         (mark.asked.is_some_and(Asked::ends), "to be destroyed"),
         (matches!(mark.asked, Some(Asked::Drain)), "to be drained"),
-        (matches!(mark.asked, Some(Asked::Activate)), "to get work again"),
-        (mark.is_updating(), "is being updated"),
+        (matches!(mark.asked, Some(Asked::Activate)), "to be activated"),
+        (mark.is_updating(), "being updated"),
     ];
     let said: Vec<&str> = words.iter().filter(|(holds, _)| *holds).map(|(_, word)| *word).collect();
     said.join(", ")

@@ -43,7 +43,7 @@ fn a_member_that_falls_ill_is_not_called_ready_and_why_it_stays_is_said() {
     let (health, plan) = answer(&mut story, Health::Unhealthy, 2);
     assert_eq!(health, Verdict::Unhealthy { since });
     assert!(plan.actions.is_empty() && matches!(plan.waits[0], Wait::Unhealthy { .. }), "{plan:?}");
-    assert!(plan.waits[0].to_string().contains("replaced if that lasts"));
+    assert!(plan.waits[0].to_string().contains("It will be restarted or replaced at "));
     assert_eq!(plan.waits[0].until(), Some(since + crate::limits::UNHEALTHY_FOR));
     assert!(plan.is_at_rest(), "nothing is in motion because of it");
     let (health, _) = answer(&mut story, Health::Unknown, 3);

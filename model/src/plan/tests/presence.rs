@@ -432,7 +432,7 @@ fn a_group_that_is_freed_settles_its_calls_first_and_makes_nothing_twice_when_it
     assert_eq!(story.apply(Change::Object { key: key.clone(), verb: Verb::Release }), Answer::Done);
     assert_eq!(story.group().lifecycle, Lifecycle::Releasing);
     let status = crate::status::status(&web(), story.group(), None, story.now);
-    assert!(status.summary.contains("3 calls are under way"), "{}", status.summary);
+    assert!(status.summary.contains("waiting for 3 plugin calls to finish"), "{}", status.summary);
     let mut declared = story.clone();
     // Whoever declares it again meanwhile has the calls that are under way.
     declared.commit(spec("v1", Allocation::Size(3)));

@@ -100,7 +100,7 @@ fn between_its_windows_a_group_is_filled_and_scaled_and_its_rollout_does_not_fai
     assert_eq!((story.of_image("v1"), story.of_image("v2")), (3, 0));
     assert_eq!(story.group().phase, Phase::Running { to: Revision(2) }, "its deadline does not run");
     let shown = story.plan().waits.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
-    assert!(shown.contains("the next one opens on Mon 01:00 UTC"), "{shown}");
+    assert!(shown.contains("next update window, which opens on Mon 01:00 UTC"), "{shown}");
     // An added member and a lost one get the stable template: the target has never run.
     story.commit(updated("v2", 4, updating));
     story.provider.remove(0);
