@@ -61,7 +61,7 @@ pub(crate) async fn keep(schedule: Schedule, replica: Replica, clock: Clock, met
             let written = tokio::task::spawn_blocking(move || write(&schedule, &backup)).await;
             match written.map_err(io::Error::other).and_then(|it| it) {
                 Ok(path) => {
-                    tracing::debug!(path = %path.display(), "a backup was taken");
+                    tracing::debug!(path = %path.display(), "backup written");
                     metrics.backed_up();
                     kept = Some(index);
                 }

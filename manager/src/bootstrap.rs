@@ -72,7 +72,7 @@ pub(crate) async fn identify(
         }
         Start::Join(addresses) => {
             let token = config.token.as_ref().map(TokenFrom::read).transpose().map_err(|why| {
-                let remedy = "give the complete output of `infrakit token create`; nothing was changed";
+                let remedy = "pass the complete output of `infrakit token create`; nothing was changed";
                 Error::new("the join token cannot be read", why, remedy)
             })?;
             let token = token.flatten();
@@ -86,7 +86,7 @@ pub(crate) async fn identify(
                 if is_new {
                     format!("{dir} is empty")
                 } else {
-                    format!("a start or a restore began in {dir} and was not finished")
+                    format!("{dir} contains an unfinished first start or restore")
                 },
                 "bootstrap a cluster with --bootstrap, join one with --join HOST:PORT, or restore a backup \
                  there with `infrakit restore`",
@@ -112,17 +112,17 @@ async fn is_no_member(config: &Config, listener: Option<&TcpListener>) -> Result
         }
     });
     let (answers, caller) = tokio::join!(join_all(asked), caller(listener));
-    let remedy = "to join that cluster, start with --join and an empty --data-dir, after `infrakit node rm` of the member \
-                  that was here; to bootstrap another cluster, choose another address, or --peers of its own; nothing \
-                  was changed";
+    let remedy = "to join that cluster, remove the manager that used to run here with `infrakit node rm`, \
+                  then start with --join and an empty --data-dir; to bootstrap a separate cluster, use \
+                  another address or other --peers; nothing was changed";
     if let Some((address, cluster, node)) = answers.into_iter().flatten().next() {
-        let what = format!("a cluster answers at {address}");
-        return Err(Error::new(what, format!("it is manager {node} of cluster {cluster}"), remedy));
+        let what = format!("a cluster is already running at {address}");
+        return Err(Error::new(what, format!("manager {node} of cluster {cluster} responded"), remedy));
     }
     if let Some((from, cluster, node)) = caller {
         return Err(Error::new(
-            "a cluster takes this manager for a member of its own",
-            format!("manager {node} of cluster {cluster} calls it, from {from}"),
+            "an existing cluster has a manager registered at this address",
+            format!("manager {node} of cluster {cluster} connected from {from}"),
             remedy,
         ));
     }
@@ -199,14 +199,14 @@ async fn origin(config: &Config, adopt: Option<&Adopt>) -> Result<(ClusterId, u3
         // Some cannot before there is a cluster, and what is not seen is not touched either.
         tracing::warn!(
             plugin, %error,
-            "cannot list its instances; should any belong to another cluster, they are left alone"
+            "the plugin cannot list its instances; any that belong to another cluster are left unchanged"
         );
     }
     match adopt {
         Some(Adopt::Cluster(desired)) if desired.len() < SHORTEST_ID => Err(Error::new(
-            format!("--adopt {desired}: too short"),
+            format!("--adopt {desired}: too short for a cluster ID"),
             describe(&left),
-            format!("give at least {SHORTEST_ID} characters of the cluster's id, or none"),
+            format!("pass at least {SHORTEST_ID} characters of the cluster ID, or `none`"),
         )),
         Some(Adopt::Cluster(desired)) => {
             let fits = |id: &&ClusterId| id.as_str().starts_with(desired.as_str());
@@ -219,14 +219,14 @@ async fn origin(config: &Config, adopt: Option<&Adopt>) -> Result<(ClusterId, u3
                         if found.is_some() { "several clusters match" } else { "no such cluster" }
                     ),
                     describe(&left),
-                    "give the id of the cluster whose instances are to be adopted, as in their tag \
+                    "pass the ID of the cluster whose instances you want to adopt, as shown in their tag \
                      infrakit.owner; its plugins must be running",
                 )),
             }
         }
         _ if left.is_empty() => Ok(fresh),
         _ => Err(Error::new(
-            "another cluster has instances here",
+            "the plugins list instances of another cluster",
             describe(&left),
             "to join that cluster, use --join; to leave its instances alone, use --adopt none; if all its \
              managers are permanently lost, bootstrap it again with --adopt ID; nothing was changed",
@@ -250,7 +250,7 @@ fn describe(left: &BTreeMap<ClusterId, Left>) -> String {
 /// Beside them, the plugins that cannot do that.
 async fn left_behind(plugins_dir: &std::path::Path) -> Result<(BTreeMap<ClusterId, Left>, Silent), Error> {
     let plugins = Directory::new(plugins_dir).with_deadline(SHOWN_WITHIN).list().map_err(|error| {
-        Error::new(format!("{} cannot be read", plugins_dir.display()), error, "see --plugins-dir")
+        Error::new(format!("{} cannot be read", plugins_dir.display()), error, "check --plugins-dir")
     })?;
     let (mut left, mut silent) = (BTreeMap::<ClusterId, Left>::new(), Silent::new());
     for (listed, errors) in join_all(plugins.iter().map(owners)).await {

@@ -24,7 +24,7 @@ impl Clock {
 
     /// The current time.
     pub fn now(&self) -> Timestamp {
-        let mut base = self.base.lock().expect("nobody panics while holding the clock");
+        let mut base = self.base.lock().expect("the lock is not poisoned");
         let (at, time) = base.get_or_insert_with(|| (Instant::now(), self.wall()));
         Timestamp(*time + at.elapsed().as_millis() as u64)
     }
@@ -33,7 +33,7 @@ impl Clock {
     /// been ahead, and committed times must not stay in the future.
     pub fn raise(&self, agreed: Timestamp) {
         let time = self.now().0.max(self.wall()).max(agreed.0);
-        *self.base.lock().expect("nobody panics while holding the clock") = Some((Instant::now(), time));
+        *self.base.lock().expect("the lock is not poisoned") = Some((Instant::now(), time));
     }
 
     fn wall(&self) -> u64 {

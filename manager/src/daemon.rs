@@ -31,18 +31,20 @@ use servers::Servers;
 const CLOSED_IN: Duration = Duration::from_secs(5);
 
 /// Remedies for a replica that has stopped.
-const FAILED: &str = "repair the disk, then start the manager again with the same command; the cluster \
-                      works as long as a majority runs";
-const DIVERGED: &str = "check the memory and the disk of this machine; then let it join again under \
-                        another name with an empty --data-dir; the cluster works as long as a majority \
-                        runs";
-const EXPELLED: &str = "no data are lost: the other managers have them; to run a manager here again, let \
-                        it join with an empty --data-dir";
+const FAILED: &str = "repair the disk, then start the manager again with the same command; the cluster stays \
+                      available while a majority of its managers is running";
+const DIVERGED: &str = "check this machine's memory and disk, then join again with another --name and an \
+                        empty --data-dir; the cluster stays available while a majority of its managers is \
+                        running";
+const EXPELLED: &str =
+    "the other managers still have all data; to run a manager here again, join with an empty --data-dir";
 
-const REPLACED: &str = "put the data directory back as it was, or remove this manager with `infrakit node rm` and let it \
-                        join again with an empty --data-dir; the cluster works as long as a majority runs";
-const WENT_BACK: &str = "an older copy of its data directory was put in place; no data are lost: the others have them; \
-                         remove it with `infrakit node rm`, then let it join again with an empty --data-dir";
+const REPLACED: &str = "put the original data directory back, or remove this manager with `infrakit node rm` \
+                        and join again with an empty --data-dir; the cluster stays available while a \
+                        majority of its managers is running";
+const WENT_BACK: &str = "the data directory was replaced by an older copy, but the other managers still have \
+                         all data; remove this manager with `infrakit node rm`, then join again with an \
+                         empty --data-dir";
 
 /// A running manager.
 pub struct Running {

@@ -53,7 +53,7 @@ impl Secure {
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
         let connected = tls::connect(address, self.tls.client()?).await;
-        let mut refused = self.refused.lock().expect("nobody panics while holding it");
+        let mut refused = self.refused.lock().expect("the lock is not poisoned");
         match &connected {
             Err(error) if error.get_ref().is_some_and(|it| it.is::<rustls::Error>()) => {
                 refused.insert(address.to_owned(), (Instant::now(), error.to_string()));
@@ -64,7 +64,7 @@ impl Secure {
     }
 
     fn is_refused(&self, address: &str) -> Option<String> {
-        let refused = self.refused.lock().expect("nobody panics while holding it");
+        let refused = self.refused.lock().expect("the lock is not poisoned");
         refused.get(address).filter(|(at, _)| at.elapsed() < REFUSED_PAUSE).map(|(_, why)| why.clone())
     }
 

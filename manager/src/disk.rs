@@ -17,9 +17,8 @@ pub(crate) const DB: &str = "db";
 /// Remedies for a data directory that cannot be opened.
 const IN_USE: &str = "stop the manager that uses it, or choose another --data-dir; nothing was changed";
 const NEWER: &str = "use the version of infrakit that wrote it, or a newer one; nothing was changed";
-const DAMAGED: &str = "check the disk of this machine: stored data were lost or changed, and using them \
-                       could break what this manager has acknowledged; let it join again under another \
-                       name with an empty --data-dir";
+const DAMAGED: &str = "check this machine's disk: stored data was lost or corrupted, so this manager cannot \
+                       safely use it; join again with another --name and an empty --data-dir";
 
 /// How long another process that has the database open is waited for.
 const LEFT_WITHIN: Duration = Duration::from_secs(10);
@@ -86,7 +85,7 @@ pub(crate) async fn replaced(data_dir: PathBuf) -> String {
             // An error that says nothing about it, such as for lack of file descriptors, is none of its end.
             let unknown = now.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::NotFound);
             if !same && !unknown {
-                let what = if now.is_ok() { "was replaced" } else { "is gone" };
+                let what = if now.is_ok() { "was replaced" } else { "was deleted" };
                 return format!("{} {what} while the manager was running", file.display());
             }
         }

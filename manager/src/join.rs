@@ -42,7 +42,7 @@ pub(crate) async fn join(
             return Err(Error::new(
                 format!("manager `{}` could not join within {PATIENCE:?}", me.name),
                 last,
-                "give addresses of running managers with --join; a majority of the managers must be up",
+                "pass the addresses of running managers to --join; a majority of the managers must be up",
             ));
         }
         if logged.elapsed() > LOG_EVERY {
@@ -101,7 +101,7 @@ impl Candidate {
 
     fn refused(&self, address: &str, status: &Status) -> Error {
         let remedy = if api::is_unauthenticated(status) || status.message().contains("token") {
-            "give --token from `infrakit token create --role manager`; nothing was changed"
+            "pass --token with a token from `infrakit token create --role manager`; nothing was changed"
         } else {
             "choose another --name or address, or an empty --data-dir; nothing was changed"
         };

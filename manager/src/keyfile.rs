@@ -25,9 +25,8 @@ pub(crate) const REMEDY: &str = "restore the file `key` of this data directory, 
                                  with an empty --data-dir";
 
 /// The remedy for a locked key.
-pub(crate) const UNLOCK_REMEDY: &str = "give the unlock key that `infrakit manager lock` printed: \
-                                        --unlock-key-file FILE, or INFRAKIT_UNLOCK_KEY; nothing was \
-                                        changed";
+pub(crate) const UNLOCK_REMEDY: &str = "pass the unlock key that `infrakit manager lock` printed, with \
+                                        --unlock-key-file FILE or INFRAKIT_UNLOCK_KEY; nothing was changed";
 
 /// The key of the database in this directory; generated if `new` is set and there is none.
 pub(crate) fn key(dir: &Path, new: bool, unlock: Option<&Secret>) -> io::Result<Key> {
@@ -44,10 +43,10 @@ pub(crate) fn key(dir: &Path, new: bool, unlock: Option<&Secret>) -> io::Result<
         }
         Stored::Plain(key) => Ok(key),
         Stored::Locked(locked) => {
-            let given = unlock.ok_or_else(|| what("it is locked, and no unlock key was given"))?;
-            let unlocking =
-                parse(given).ok_or_else(|| what("it is locked, and the given text is not an unlock key"))?;
-            unlocking.unlock(&locked).ok_or_else(|| what("it is locked with another unlock key"))
+            let given = unlock.ok_or_else(|| what("the key is locked, and no unlock key was given"))?;
+            let unlocking = parse(given)
+                .ok_or_else(|| what("the key is locked, and the given text is not an unlock key"))?;
+            unlocking.unlock(&locked).ok_or_else(|| what("the key is locked with another unlock key"))
         }
     }
 }
@@ -109,7 +108,7 @@ fn read(path: &Path) -> io::Result<Stored> {
     if mode & 0o077 != 0 {
         return Err(what(
             io::ErrorKind::PermissionDenied,
-            format!("it is readable by other users (mode {:o})", mode & 0o777),
+            format!("the file is readable by other users (mode {:o})", mode & 0o777),
         ));
     }
     let text = text.trim();

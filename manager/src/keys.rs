@@ -119,7 +119,7 @@ pub(crate) async fn rotate(replica: Replica, clock: Clock, term: Term) {
         let change = Change::StepRotation { after };
         let command = Command { id: RequestId(raft::unique()), by, at: clock.now(), change };
         if let Err(error) = replica.propose(&command, Some(term)).await {
-            tracing::debug!(%error, "the rotation step failed; retrying");
+            tracing::debug!(%error, "the certificate authority rotation step failed; retrying");
         }
     }
 }

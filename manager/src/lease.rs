@@ -53,9 +53,9 @@ impl Lease {
             let slept = suspended();
             if slept > self.slept() + SUSPENDED {
                 // The clock of the lease stood still: only a new confirmation counts.
-                tracing::warn!(term = %self.term, "the machine was suspended; renewing the lease");
+                tracing::warn!(term = %self.term, "this machine was suspended; renewing the leader lease");
                 match self.replica.read().await {
-                    Ok(_) => *self.slept.lock().expect("nobody panics while holding this") = slept,
+                    Ok(_) => *self.slept.lock().expect("the lock is not poisoned") = slept,
                     Err(_) => tokio::time::sleep(AGAIN).await,
                 }
             } else if self.replica.holds_lease(self.term) {
@@ -67,6 +67,6 @@ impl Lease {
     }
 
     fn slept(&self) -> Duration {
-        *self.slept.lock().expect("nobody panics while holding this")
+        *self.slept.lock().expect("the lock is not poisoned")
     }
 }

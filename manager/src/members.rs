@@ -141,7 +141,10 @@ impl Members {
             }
             Step::GiveUp(dead) => {
                 let nodes = list(&dead);
-                tracing::warn!(nodes, "autopilot removes voters: unreachable for dead-manager-after");
+                tracing::warn!(
+                    nodes,
+                    "removing voters that were unreachable for longer than infrakit/dead-manager-after"
+                );
                 let nodes = dead.into_iter().collect();
                 let change = Change::SetMemberRole { nodes, role: MemberRole::Removed };
                 let by = Actor("manager:autopilot".into());
@@ -149,7 +152,7 @@ impl Members {
                 self.replica.propose(&command, Some(term)).await.map(drop)
             }
             Step::Drop(gone) => {
-                tracing::info!(nodes = list(&gone), "removing members");
+                tracing::info!(nodes = list(&gone), "removing managers from the Raft membership");
                 self.replica.drop_learners(&gone).await
             }
             Step::Rest => Ok(()),
@@ -226,7 +229,7 @@ impl Members {
             .ok_or_else(|| raft::Error::Unavailable(cannot_take_it(&others, among).into()))?;
         let _shut = self.gate.shut();
         if tokio::time::timeout(CALLS_END, self.gate.is_empty()).await.is_err() {
-            tracing::info!("plugin calls are still open; the next leader settles them");
+            tracing::info!("plugin calls are still in progress; the next leader will check their outcomes");
         }
         tracing::info!(to = %best.node, "transferring leadership");
         self.replica.give_lead_to(best.node).await.map(|()| best.node)
@@ -260,7 +263,10 @@ impl Members {
             && !self.replica.holds_lease(term)
         {
             // What is proposed now would be written, and perhaps never agreed to.
-            return Err(("the leader is not confirmed by a majority at the moment".into(), false));
+            return Err((
+                "the leader is currently not in contact with a majority of the managers".into(),
+                false,
+            ));
         }
         let known = self.replica.published().state;
         if let Some((node, _)) =
@@ -316,9 +322,10 @@ impl Members {
                     manager = known.name,
                     at = known.address,
                     also = manager.address,
-                    "two managers run with one identity: one of them on a copy of the other's data directory"
+                    "two managers are running with the same identity; one uses a copy of the other's data \
+                     directory"
                 );
-                Err((format!("manager `{}` runs at {} already", known.name, known.address), false))
+                Err((format!("manager `{}` is already running at {}", known.name, known.address), false))
             }
             _ => Ok(()),
         }
@@ -373,10 +380,12 @@ const NO_TOKEN: &str = "no join token was given; `infrakit token create --role m
 /// Why none of these members can lead.
 fn cannot_take_it(others: &[&MemberStatus], among: &BTreeSet<NodeId>) -> &'static str {
     match (others, among.len()) {
-        ([], 1) => "it is no member of the consensus yet, or removed from it",
+        ([], 1) => "that manager is not in the Raft membership yet, or was removed from it",
         ([], _) => "there is no other voter",
-        ([one], 1) if !one.voter => "it is a learner, which has no vote: see `infrakit node promote`",
-        ([_], 1) => "it cannot be reached",
+        ([one], 1) if !one.voter => {
+            "that manager is a learner and cannot vote; promote it with `infrakit node promote`"
+        }
+        ([_], 1) => "that manager cannot be reached",
         _ => "no other voter can be reached",
     }
 }
@@ -407,7 +416,8 @@ impl JoinHandler for Members {
         if let Some(ahead) = application.clock_ahead_ms.filter(|it| joins && it.unsigned_abs() > MOST_SKEW.0)
         {
             let why = format!(
-                "its clock is {} {} that of this cluster's; at most {MOST_SKEW} are accepted: set the clocks right (NTP)",
+                "the joining manager's clock is {} {} the cluster's, and the limit is {MOST_SKEW}; \
+                 synchronize the clocks with NTP",
                 Millis(ahead.unsigned_abs()),
                 if ahead > 0 { "ahead of" } else { "behind" }
             );

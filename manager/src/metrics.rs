@@ -148,22 +148,34 @@ impl Export<'_> {
             self.groups(&mut registry, &published.state);
         }
         let mut text = String::new();
-        text::encode(&mut text, &registry).expect("a string takes everything");
+        text::encode(&mut text, &registry).expect("writing to a string cannot fail");
         text
     }
 
     fn counted(&self, registry: &mut Registry) {
         let Metrics { calls, provisions, throttled, events, leader_changes, .. } = self.metrics.clone();
-        registry.register("provider_calls", "Calls to plugins", calls);
-        registry.register("provision_seconds", "Duration of Provision calls", provisions);
-        registry.register("provider_throttled", "Calls that a plugin refused for throttling", throttled);
-        registry.register("events", "Events that this manager applied, by type", events);
+        registry.register("provider_calls", "Plugin calls made by this manager", calls);
+        registry.register(
+            "provision_seconds",
+            "Duration of plugin calls that create an instance, in seconds",
+            provisions,
+        );
+        registry.register(
+            "provider_throttled",
+            "Plugin calls that the provider rejected because of rate limiting",
+            throttled,
+        );
+        registry.register("events", "Cluster events seen by this manager, by type", events);
         registry.register("raft_leader_changes", "Leader changes seen by this manager", leader_changes);
-        registry.register("raft_fsync_seconds", "Duration of syncs of the log", self.replica.sync_seconds());
+        registry.register(
+            "raft_fsync_seconds",
+            "Duration of syncing the Raft log to disk, in seconds",
+            self.replica.sync_seconds(),
+        );
         let build = Gauges::default();
         let version = env!("CARGO_PKG_VERSION").to_owned();
         build.get_or_create(&vec![("version", version)]).set(1.0);
-        registry.register("build_info", "Version of this manager", build);
+        registry.register("build_info", "Always 1; the label gives this manager's version", build);
         if let Some(left) = self.metrics.certificate_left() {
             set(
                 registry,
@@ -184,26 +196,36 @@ impl Export<'_> {
             Role::Other { term, .. } => (0.0, term),
         };
         let ready = if self.is_ready { 1.0 } else { 0.0 };
-        set(registry, "ready", "Whether this manager is ready", ready);
-        set(registry, "raft_is_leader", "Whether this manager is the leader", leads);
-        set(registry, "raft_term", "Latest known term", term.0 as f64);
-        set(registry, "raft_applied_index", "Index of the last applied entry", applied as f64);
+        set(registry, "ready", "1 if this manager is ready (as reported by /readyz), otherwise 0", ready);
+        set(registry, "raft_is_leader", "1 if this manager is the leader, otherwise 0", leads);
+        set(registry, "raft_term", "Latest Raft term known to this manager", term.0 as f64);
+        set(
+            registry,
+            "raft_applied_index",
+            "Index of the last Raft log entry that this manager applied",
+            applied as f64,
+        );
         let lag = metrics.last.saturating_sub(applied) as f64;
-        set(registry, "raft_commit_lag", "Entries of the log that are not applied", lag);
+        set(
+            registry,
+            "raft_commit_lag",
+            "Raft log entries that this manager has stored but not applied yet",
+            lag,
+        );
         set(
             registry,
             "raft_snapshot_index",
-            "Index of the last entry in the snapshot",
+            "Index of the last Raft log entry in this manager's snapshot",
             metrics.snapshot as f64,
         );
-        set(registry, "raft_voters", "Number of voters", metrics.voters as f64);
-        set(registry, "raft_learners", "Number of learners", metrics.learners as f64);
+        set(registry, "raft_voters", "Number of voting managers", metrics.voters as f64);
+        set(registry, "raft_learners", "Number of non-voting managers (learners)", metrics.learners as f64);
         if leads > 0.0 {
             self.clocks(registry);
             set(
                 registry,
                 "raft_voters_reached",
-                "Voters that are reachable from the leader",
+                "Number of voting managers that the leader can reach",
                 metrics.reached as f64,
             );
         }
@@ -219,7 +241,7 @@ impl Export<'_> {
                 ahead.get_or_create(&vec![("manager", name)]).set(ms as f64 / 1000.0);
             }
         }
-        let help = "By how many seconds the clock of a manager is ahead of the leader's";
+        let help = "Seconds by which a manager's clock is ahead of the leader's (negative if behind)";
         registry.register("manager_clock_ahead_seconds", help, ahead);
     }
 
@@ -231,22 +253,44 @@ impl Export<'_> {
             family
         };
         let desired = of("group_desired", "Desired number of members of a group", registry);
-        let instances = of("group_instances", "Slots of a group, by state", registry);
-        let converged = of("group_converged", "Whether a group has converged", registry);
-        let revision = of("group_revision", "Revision of a group", registry);
-        let progress =
-            of("rollout_progress_ratio", "Share of the members with the latest template", registry);
-        let orphans = of("orphans", "Instances with the tag of a group and without a slot", registry);
-        let open = of("group_intents_open", "Open intents of a group", registry);
-        let conditions = of(
-            "group_conditions",
-            "Number of unexpected conditions of a group; see `group describe`",
+        let instances = of("group_instances", "Number of slots in a group, by state", registry);
+        let converged = of(
+            "group_converged",
+            "1 if a group matches its spec and no changes are in progress, otherwise 0",
             registry,
         );
-        let breakers =
-            of("breaker_open", "Whether too many members are ill for any to be replaced", registry);
-        let ages = of("provider_listing_age_seconds", "Seconds since the last listing of a plugin", registry);
-        let up = of("plugin_up", "Whether a plugin answers", registry);
+        let revision = of("group_revision", "Current revision of a group's spec", registry);
+        let progress = of(
+            "rollout_progress_ratio",
+            "Members with a group's current template, as a fraction of its desired size",
+            registry,
+        );
+        let orphans = of(
+            "orphans",
+            "Number of strays: instances that have a group's tag but are not members",
+            registry,
+        );
+        let open = of(
+            "group_intents_open",
+            "Number of a group's plugin calls that are in progress or have an unknown outcome",
+            registry,
+        );
+        let conditions = of(
+            "group_conditions",
+            "Number of a group's conditions that need attention; see `infrakit group describe`",
+            registry,
+        );
+        let breakers = of(
+            "breaker_open",
+            "1 if a group's healing is suspended because too many members are unhealthy, otherwise 0",
+            registry,
+        );
+        let ages = of(
+            "provider_listing_age_seconds",
+            "Seconds since a plugin last listed its instances successfully",
+            registry,
+        );
+        let up = of("plugin_up", "1 if a plugin is reachable, otherwise 0", registry);
         for (id, group) in state.groups.iter() {
             let assessment = self.assessments.of(id);
             let seen = assessment.as_ref().map(|it| (&it.observed, &it.plan));

@@ -45,7 +45,7 @@ impl Probe {
                 metrics.voters,
                 state.groups.len()
             )),
-            Role::Leader { .. } => Err("leader without confirmation by a majority".into()),
+            Role::Leader { .. } => Err("leader, but not in contact with a majority".into()),
             Role::Other { leader: None, .. } => Err("no leader".into()),
             Role::Other { term, leader: Some(leader) } => {
                 if self.replica.heard_leader().is_none_or(|age| age > HEARD_WITHIN) {

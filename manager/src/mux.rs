@@ -42,7 +42,7 @@ pub(crate) async fn serve(listener: TcpListener, replica: Replica, tls: Tls, mux
         Ok(accepted) => {
             spi::mux::serve(accepted, |connection| front.for_caller(connection.connect_info())).await;
         }
-        Err(error) => tracing::error!(%error, "the mux cannot be served"),
+        Err(error) => tracing::error!(%error, "cannot start the --mux listener"),
     }
 }
 
@@ -73,7 +73,7 @@ impl Front {
 fn explained(status: Status) -> Answer {
     let (code, why) = match status.code() {
         tonic::Code::Unimplemented => {
-            let why = Refusal::new(Code::Unavailable, "the leader serves no mux")
+            let why = Refusal::new(Code::Unavailable, "the leader was started without --mux")
                 .remedy("start every manager with --mux; nothing was done");
             (http::StatusCode::BAD_GATEWAY, why)
         }

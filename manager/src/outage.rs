@@ -68,7 +68,7 @@ pub(crate) async fn keep(
             if let Some(outage) = present.take().filter(|_| told) {
                 let state = replica.published().state;
                 let leader = leader(&replica).map(|it| name(&state, it)).unwrap_or_default();
-                tracing::info!(leader, "there is a leader again, after {:.1?}", outage.since.elapsed());
+                tracing::info!(leader, "the cluster has a leader again after {:.1?}", outage.since.elapsed());
             }
             continue;
         }
@@ -81,8 +81,10 @@ pub(crate) async fn keep(
         }
         present = Some(outage.clone());
         if let Some(address) = twin(&replica, &dial).await {
-            let why =
-                format!("this manager runs at {address} already: here it is on a copy of its data directory");
+            let why = format!(
+                "this manager is already running at {address}; this process uses a copy of its data \
+                     directory"
+            );
             replica.expel(why);
         }
         // An election takes less: only what lasts longer is told. And one may have ended meanwhile.
@@ -94,9 +96,9 @@ pub(crate) async fn keep(
         if outages.send_replace(Some(outage)).is_none() {
             tracing::warn!(
                 missing,
-                "no leader: {reached} of {voters} voters answer, and {needed} are needed; start the missing ones, name \
-                 their addresses with --peers if they have new ones, or see `infrakit recover` if a majority is \
-                 permanently lost"
+                "no leader: {reached} of {voters} voters are reachable, but {needed} are needed; start \
+                 the missing managers, pass their addresses with --peers if they have moved, or see \
+                 `infrakit recover` if a majority is permanently lost"
             );
         }
     }
@@ -144,13 +146,16 @@ async fn look_elsewhere(
             Subject::Manager { cluster, node, .. } if cluster == own.cluster => {
                 let elsewhere = replica.address_of(node).as_ref() != Some(place);
                 if elsewhere && outage.missing.contains_key(&node) && is_there(dial, node, place).await {
-                    tracing::info!(%node, address = place, "a missing member was found at another address");
+                    tracing::info!(%node, address = place, "a missing manager was found at another address");
                     replica.found_at(node, place);
                 }
             }
             Subject::Manager { cluster, .. } => {
                 if foreign.insert(place.clone()) {
-                    tracing::warn!(address = place, "a manager of another cluster, {cluster}, answers there");
+                    tracing::warn!(
+                        address = place,
+                        "a manager of another cluster, {cluster}, is running at this address"
+                    );
                 }
             }
             Subject::Person { .. } => {}
@@ -202,5 +207,5 @@ fn name(state: &State, node: NodeId) -> String {
 fn describe(state: &State, members: &[MemberStatus], outage: &Outage) -> String {
     let missing = members.iter().filter(|member| outage.missing.contains_key(&member.node));
     let all: Vec<String> = missing.map(|it| format!("{} ({})", name(state, it.node), it.address)).collect();
-    if all.is_empty() { "nobody".into() } else { all.join(", ") }
+    if all.is_empty() { "none".into() } else { all.join(", ") }
 }

@@ -248,7 +248,7 @@ impl World for Plugins {
         if events.is_none() {
             let known = self.plugin(plugin, interface::INSTANCE).await.map_err(|error| error.message)?;
             if !known.hello.has_events() {
-                return Err("the plugin does not serve events".into());
+                return Err("the plugin does not publish events".into());
             }
             let topic =
                 if plugin.subtype().is_empty() { String::new() } else { format!("{}/", plugin.subtype()) };
@@ -265,7 +265,7 @@ impl World for Plugins {
             Some(event) => Ok(told(&event)),
             None => {
                 *events = None;
-                Err("the stream of events ended".into())
+                Err("the event stream ended".into())
             }
         }
     }
@@ -344,7 +344,10 @@ impl World for Plugins {
         let by_instance = async {
             let known = if spec.healing.start {
                 self.able(&instance.plugin, interface::INSTANCE, interface::START).await.map_err(|error| {
-                    spi::Error { message: format!("{}, and Healing.Start needs it", error.message), ..error }
+                    spi::Error {
+                        message: format!("{}, but Healing.Start requires it", error.message),
+                        ..error
+                    }
                 })?
             } else {
                 self.plugin(&instance.plugin, interface::INSTANCE).await?

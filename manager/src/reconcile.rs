@@ -40,7 +40,7 @@ pub(crate) async fn run<W: World>(
     while !is_left_out(Protection::Barrier)
         && let Err(error) = replica.read().await
     {
-        tracing::debug!(%term, %error, "leadership is not confirmed yet; no group is reconciled");
+        tracing::debug!(%term, %error, "waiting for leadership to be confirmed before reconciling groups");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assessments.clear();
@@ -93,7 +93,7 @@ pub(crate) async fn run<W: World>(
 /// A panic in one group must not stop the others: its reconciler is started again after a pause.
 async fn contained(id: GroupId, reconciler: impl Future<Output = ()>) -> GroupId {
     if caught(reconciler).await.is_none() {
-        tracing::error!(group = %id, "the reconciler of the group panicked (a bug); it is started again in 1 s");
+        tracing::error!(group = %id, "the group's reconciler panicked (a bug); restarting it in 1 s");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     id

@@ -63,7 +63,7 @@ impl DataDir {
             Ok((_, None)) => Ok(DataDir::Unfinished),
             Err(error) => {
                 let what = format!("the data in {} cannot be read", dir.display());
-                Err(Error::new(what, error, "recover from another survivor; nothing was changed"))
+                Err(Error::new(what, error, "recover from another surviving manager; nothing was changed"))
             }
         }
     }
@@ -75,10 +75,11 @@ impl Survivor {
         match DataDir::read(dir, unlock).await? {
             DataDir::Member(survivor) => Ok(*survivor),
             DataDir::Empty | DataDir::Unfinished => {
-                let remedy = "name the data directory of a manager that was a member; nothing was changed";
+                let remedy = "specify the data directory of a manager that belonged to the cluster; nothing \
+                              was changed";
                 Err(Error::new(
                     format!("{} is not the data directory of a manager", dir.display()),
-                    "it does not belong to a cluster",
+                    "the directory contains no cluster data",
                     remedy,
                 ))
             }
@@ -94,10 +95,10 @@ impl Survivor {
     pub async fn begin_anew(self) -> Result<Identity, Error> {
         let dir = self.dir.display().to_string();
         let Some(me) = self.manager().cloned() else {
-            let remedy = "recover from another survivor; nothing was changed";
+            let remedy = "recover from another surviving manager; nothing was changed";
             return Err(Error::new(
-                format!("{dir} does not belong to a member"),
-                "it was removed from the cluster",
+                format!("{dir} does not belong to a current manager"),
+                "its manager was removed from the cluster",
                 remedy,
             ));
         };
@@ -161,12 +162,14 @@ pub fn is_taken(dir: &Path) -> Option<String> {
     use std::os::unix::fs::MetadataExt;
     let owner = std::fs::metadata(dir).ok()?.uid();
     if owner != rustix::process::geteuid().as_raw() {
-        return Some(format!("it belongs to user {owner}, who could not read the new files"));
+        return Some(format!(
+            "the directory belongs to user {owner}, who would not be able to read the new files"
+        ));
     }
     // The same lock as RocksDB.
     let lock = std::fs::File::options().read(true).write(true).open(dir.join(DB).join("LOCK")).ok()?;
     let taken = fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive).is_err();
-    taken.then(|| "a manager uses it".to_owned())
+    taken.then(|| "a running manager is using the directory".to_owned())
 }
 
 /// The managers other than `me` that accept a connection: a running majority is not lost.

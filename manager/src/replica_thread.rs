@@ -39,7 +39,10 @@ impl ReplicaThread {
         };
         let failed = |error: std::io::Error| Error::new("a thread cannot be started", error, "");
         std::thread::Builder::new().name("replica".into()).spawn(run).map_err(failed)?;
-        Ok(Self { handle: handle.await.expect("it answers either way").map_err(failed)?, _alive: alive })
+        Ok(Self {
+            handle: handle.await.expect("the thread reports success or failure").map_err(failed)?,
+            _alive: alive,
+        })
     }
 
     pub(crate) fn spawn<T: Send + 'static>(
@@ -50,7 +53,7 @@ impl ReplicaThread {
     }
 
     pub(crate) async fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> T {
-        self.spawn(work).await.expect("it is neither cancelled nor does it panic")
+        self.spawn(work).await.expect("the task is not cancelled and does not panic")
     }
 }
 

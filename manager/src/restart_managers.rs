@@ -49,10 +49,16 @@ pub(crate) async fn keep(replica: Replica, world: Arc<Plugins>, outages: watch::
             let InstanceRef { plugin, id: instance } = machine;
             match world.start_now(&plugin, &instance).await {
                 Ok(()) => {
-                    tracing::warn!(%node, %instance, %plugin, "no leader: restarting its machine");
+                    tracing::warn!(
+                        %node, %instance, %plugin,
+                        "no leader: starting the machine of a missing manager"
+                    );
                 }
                 Err(error) => {
-                    tracing::info!(%node, %instance, %plugin, %error, "its machine cannot be restarted")
+                    tracing::info!(
+                        %node, %instance, %plugin, %error,
+                        "cannot start the machine of a missing manager"
+                    )
                 }
             }
         }

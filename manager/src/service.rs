@@ -135,8 +135,11 @@ impl Service {
     async fn propose(&self, id: RequestId, by: &Actor, change: Change) -> Result<Answer, Error> {
         let level = self.replica.published().state.level;
         if change.level() > level {
-            return Err(Error::new(Code::Conflict, "not supported by every manager yet")
-                .cause(format!("cluster feature level {level}, needs {}", change.level()))
+            return Err(Error::new(Code::Conflict, "this operation is not supported by every manager yet")
+                .cause(format!(
+                    "the cluster is at feature level {level}, but the operation needs level {}",
+                    change.level()
+                ))
                 .remedy("upgrade all managers (`infrakit node ls` shows versions); nothing was changed"));
         }
         let Ok(_place) = self.waiting.try_acquire() else {
@@ -150,7 +153,7 @@ impl Service {
             Ok(Ok(Answer::Refused(refusal))) => Err(refused(&refusal)),
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(error)) => Err(unavailable(&error)),
-            Err(_) => Err(Error::new(Code::Unavailable, "no majority of the managers answered")
+            Err(_) => Err(Error::new(Code::Unavailable, "could not reach a majority of the managers")
                 .cause(format!("waited {PATIENCE:?}"))
                 .remedy("repeat the command; it is applied at most once")),
         }
@@ -161,7 +164,7 @@ impl Service {
         match tokio::time::timeout(PATIENCE, self.replica.read()).await {
             Ok(Ok(published)) => Ok(published),
             Ok(Err(error)) => Err(unavailable(&error)),
-            Err(_) => Err(Error::new(Code::Unavailable, "no majority of the managers answered")),
+            Err(_) => Err(Error::new(Code::Unavailable, "could not reach a majority of the managers")),
         }
     }
 }

@@ -64,7 +64,7 @@ impl Telemetry {
 
     #[cfg(not(feature = "otlp"))]
     fn exporting(_: bool) -> Option<Self> {
-        tracing::error!("traces are not exported: this build is without the feature `otlp`");
+        tracing::error!("traces are not exported: this binary was built without the feature `otlp`");
         None
     }
 
@@ -102,8 +102,8 @@ impl Telemetry {
 /// The ids of the trace and of the first span of a revision.
 fn beginning(cluster: &ClusterId, group: &GroupId, revision: Revision) -> (TraceId, SpanId) {
     let digest: [u8; 32] = Sha256::digest(format!("{cluster}\0{group}\0{revision}")).into();
-    let trace = digest[..16].try_into().expect("sixteen of them");
-    let span = digest[16..24].try_into().expect("eight of them");
+    let trace = digest[..16].try_into().expect("the slice has 16 bytes");
+    let span = digest[16..24].try_into().expect("the slice has 8 bytes");
     (TraceId::from_bytes(trace), SpanId::from_bytes(span))
 }
 
@@ -160,7 +160,7 @@ pub(crate) fn settled(attempt: &Context, outcome: &Outcome) {
             span.set_status(Status::Ok);
         }
         Outcome::Refused { message, .. } => span.set_status(Status::error(format!("refused: {message}"))),
-        Outcome::Unsure { message } => span.set_status(Status::error(format!("unsure: {message}"))),
+        Outcome::Unsure { message } => span.set_status(Status::error(format!("outcome unknown: {message}"))),
     }
     span.end();
 }

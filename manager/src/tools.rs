@@ -73,7 +73,10 @@ pub(crate) async fn keep(replica: Replica, manager: PathBuf, plugins: Directory)
             Ok(serving) => break serving,
             Err(error) => {
                 if !was_told {
-                    tracing::info!(%error, "the socket `{NAME}` in the plugin directory is not served yet");
+                    tracing::info!(
+                        %error,
+                        "cannot serve the socket `{NAME}` in the plugin directory yet; retrying"
+                    );
                     was_told = true;
                 }
             }

@@ -106,7 +106,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
 
 /// Binds an address without listening yet: clients are refused and retry, and find the local socket then.
 pub(crate) async fn reserve(address: &str) -> io::Result<TcpSocket> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "it resolves to no address");
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to any address");
     for address in tokio::net::lookup_host(address).await? {
         let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         // Connections in TIME_WAIT do not matter.
@@ -239,12 +239,13 @@ impl ForeignCallers {
         if *cluster == self.own {
             return;
         }
-        let mut told = self.told.lock().expect("nobody panics while holding it");
+        let mut told = self.told.lock().expect("the lock is not poisoned");
         if told.len() < MOST_FOREIGN_CALLERS && told.insert((cluster.clone(), node)) {
             tracing::warn!(
                 %from, %node, other = cluster.short(), own = self.own.short(),
-                "a manager of another cluster takes this one for a member of its own: two clusters share an address; \
-                 if this one was bootstrapped on an emptied disk, stop it, and join the other with --join"
+                "a manager of another cluster is contacting this manager as one of its peers, so two \
+                 clusters share an address; if this manager was bootstrapped on a wiped disk, stop it and \
+                 join the other cluster with --join"
             );
         }
     }

@@ -140,8 +140,8 @@ pub(super) fn can_judge(state: &State, applied: LogIndex, caller: &Caller) -> Re
             && (state.lineages.now, applied) < *since
             && !state.tokens.contains_key(token) =>
         {
-            Err(Error::new(Code::Unavailable, "this manager has not heard of the login yet")
-                .remedy("try again, or ask another manager; nothing was changed"))
+            Err(Error::new(Code::Unavailable, "this manager has not replicated the login yet")
+                .remedy("try again, or use another manager; nothing was changed"))
         }
         _ => Ok(()),
     }
@@ -155,7 +155,9 @@ pub(super) fn is_known(state: &State, trusted: &[Vec<u8>], shown: &PeerCertifica
         // Other managers may call one that has no state yet.
         return match subject {
             Subject::Manager { .. } => Ok(()),
-            Subject::Person { .. } => Err(Error::new(Code::Unavailable, "this manager has no state yet")),
+            Subject::Person { .. } => {
+                Err(Error::new(Code::Unavailable, "this manager has not received the cluster state yet"))
+            }
         };
     };
     if ours != cluster {
@@ -163,13 +165,15 @@ pub(super) fn is_known(state: &State, trusted: &[Vec<u8>], shown: &PeerCertifica
     }
     let present = state.lineages.now;
     if let Subject::Manager { lineage, node, .. } = subject {
-        let what = || format!("manager {node} has lineage {lineage}, and this one lineage {present}");
+        let what = || format!("manager {node} has lineage {lineage}, but this manager has lineage {present}");
         if *lineage < present {
-            return Err(forbidden(what()).cause("the cluster went on without it"));
+            return Err(forbidden(what()).cause("the cluster was recovered without the calling manager"));
         }
         if *lineage > present {
             // This manager is the outdated one: the caller must not take that for its own removal.
-            return Err(Error::new(Code::Unavailable, what()).cause("the cluster went on without this one"));
+            return Err(
+                Error::new(Code::Unavailable, what()).cause("the cluster was recovered without this manager")
+            );
         }
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64);

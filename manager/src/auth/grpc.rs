@@ -63,7 +63,7 @@ impl AuthLayer {
     /// The names of the authorities that are trusted, read out of their certificates at every change.
     fn trusted(&self, state: &State) -> Arc<Vec<Vec<u8>>> {
         let Some(known) = &state.authorities else { return Arc::default() };
-        let mut names = self.names.lock().expect("nobody panics while holding the names");
+        let mut names = self.names.lock().expect("the lock is not poisoned");
         if names.0 != known.changed {
             let name = |it: &Arc<[u8]>| api::named(&CertificateDer::from(&it[..])).ok();
             *names = (known.changed, Arc::new(known.trusted().filter_map(name).collect()));

@@ -93,7 +93,11 @@ impl LocalSocket {
         let addresses = here(network);
         for address in &addresses {
             if let Err(error) = api::local::publish(address, &path) {
-                tracing::warn!(%error, address, "the local socket cannot be published; use its path");
+                tracing::warn!(
+                    %error, address,
+                    "cannot register the local socket for this address; connect using the socket's path \
+                     instead"
+                );
             }
         }
         Ok((Self { path, addresses }, listener))

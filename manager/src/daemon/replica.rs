@@ -61,7 +61,11 @@ pub(super) async fn start(
         let starting =
             async move { Replica::start(disk, identity, profile, raft::Sync::Grouped, dial).await };
         thread.run(starting).await.map_err(|error| {
-            Error::new("the replica cannot start", error, "see the cause; nothing was changed")
+            Error::new(
+                "the replica cannot start",
+                error,
+                "fix the cause and start the manager again; nothing was changed",
+            )
         })?
     };
     replica.is_at(address);
@@ -134,10 +138,10 @@ async fn runs_nowhere_else(disk: &Disk, address: &str) -> Result<(), Error> {
     let itself = |it: &Subject| matches!(it, Subject::Manager { cluster, node, .. } if *cluster == own.cluster && *node == own.node);
     match there {
         Ok(Ok(there)) if itself(&there) => Err(Error::new(
-            format!("manager {} of this data directory runs already, at {before}", own.node),
-            "this is a copy of its data directory",
-            "to move it, stop it there first; to run another manager here, let it join with an empty --data-dir; nothing \
-             was changed",
+            format!("manager {} is already running at {before}", own.node),
+            "this process uses a copy of its data directory",
+            "to move the manager, stop it there first; to run another manager here, join with an empty \
+             --data-dir; nothing was changed",
         )),
         _ => Ok(()),
     }
@@ -165,7 +169,7 @@ fn first_credentials(
         (None, None) => Err(Error::new(
             "this manager has no certificate",
             "its data directory was created by a version without certificates",
-            "let it join again with an empty --data-dir",
+            "join the cluster again with an empty --data-dir",
         )),
     }
 }

@@ -74,7 +74,7 @@ async fn tell(term: Term, replica: &Replica, clock: &Clock, me: &Manager) {
     let by = Actor(format!("manager:{}", me.name));
     let command = Command { id: RequestId(raft::unique()), by, at: clock.now(), change };
     while let Err(error) = replica.propose(&command, Some(term)).await {
-        tracing::debug!(%term, %error, "it is not recorded yet that this manager leads");
+        tracing::debug!(%term, %error, "cannot record this manager's election yet; retrying");
         tokio::time::sleep(TOLD_AGAIN).await;
     }
 }
@@ -120,7 +120,7 @@ async fn lead(term: Term, parts: Parts, bootstrap: Option<Command>) {
     }
     // Before anything is destroyed: it could be the machine that this manager runs on.
     if tokio::time::timeout(ANNOUNCED_IN, members.announce(&me)).await.is_err() {
-        tracing::warn!("this manager leads, but could not announce its instance");
+        tracing::warn!("this manager is the leader, but timed out recording which instance it runs on");
     }
     tokio::join!(
         tell(term, &replica, &clock, &me),

@@ -49,9 +49,13 @@ impl Members {
                         // What a member refuses at the moment, such as one that lags, the leader may accept.
                         Err((error, true)) => tracing::warn!(
                             error,
-                            "this manager could not be announced; until it is, the others may use its previous address"
+                            "cannot announce this manager to the cluster; other managers may keep using \
+                             its previous address until this succeeds"
                         ),
-                        Err((error, false)) => tracing::debug!(error, "this manager is not announced yet"),
+                        Err((error, false)) => tracing::debug!(
+                            error,
+                            "this manager is not announced to the cluster yet; retrying"
+                        ),
                     }
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(ANNOUNCED_AGAIN);
@@ -78,7 +82,10 @@ impl Members {
             if let Some(known) = state.managers.get(&self.me()) {
                 let current = as_recorded(me, known, state.level);
                 if let Err((error, _)) = self.announce_to_any(vouched_for(current)).await {
-                    tracing::debug!(error, "this manager is not called, and could not say where it is");
+                    tracing::debug!(
+                        error,
+                        "no leader is contacting this manager, and announcing its address failed"
+                    );
                 }
             }
             tokio::time::sleep(MISSED_AGAIN).await;

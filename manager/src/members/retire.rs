@@ -15,7 +15,7 @@ impl Members {
         loop {
             for (group, machines) in assessments.retiring() {
                 if let Err(error) = self.retire_one(term, &group, &machines).await {
-                    tracing::debug!(%term, %group, %error, "no manager can leave at the moment");
+                    tracing::debug!(%term, %group, %error, "no manager can safely be removed at the moment");
                 }
             }
             tokio::time::sleep(EVERY).await;
@@ -37,7 +37,10 @@ impl Members {
         for (node, machine) in leaving {
             match view.may_retire(&state, node, goes_first(&state, group, machine)) {
                 Ok(()) => {
-                    tracing::info!(%node, instance = %machine, "a manager leaves the cluster before its machine goes");
+                    tracing::info!(
+                        %node, instance = %machine,
+                        "removing a manager from the cluster before its instance is destroyed"
+                    );
                     let change = Change::SetMemberRole { nodes: vec![node], role: MemberRole::Removed };
                     let by = Actor(format!("group:{group}"));
                     let command = Command { id: RequestId(raft::unique()), by, at: self.clock.now(), change };

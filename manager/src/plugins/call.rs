@@ -151,7 +151,10 @@ impl Plugins {
                     };
                 }
                 let error = self.redact_error(error);
-                tracing::warn!(group = %work.group, %instance, %error, "destroyed without a drain, which was refused for too long");
+                tracing::warn!(
+                    group = %work.group, %instance, %error,
+                    "destroying the instance without draining it, because the drain kept failing"
+                );
                 let why = format!("{}: {error}", template.flavor.plugin);
                 let _ = work.notes.not_drained.set(why);
             }

@@ -38,7 +38,7 @@ impl Plugins {
             return Err(Error::new(Class::Exhausted, "the cluster has no certificate authority yet"));
         };
         let Task::Provision { slot, generation, .. } = &work.intent.task else {
-            return Err(Error::internal("a token to join is only for what is being made (a bug)"));
+            return Err(Error::internal("a join token was requested outside a provision call (a bug)"));
         };
         let authority = Fingerprint::of(&CertificateDer::from(authorities.signing.certificate.to_vec()));
         // Another attempt may come when the token of the one before has expired.
@@ -58,7 +58,7 @@ impl Plugins {
         let (by, at) = (Actor("leader".into()), state.time);
         let command = Command { id: RequestId(raft::unique()), by, at, change: Change::CreateToken(new) };
         let not_made =
-            |why: String| Error::new(Class::Exhausted, format!("no token to join was made: {why}"));
+            |why: String| Error::new(Class::Exhausted, format!("cannot create a join token: {why}"));
         match work.lease.propose(&command).await {
             Ok(Answer::Done) => Ok(token),
             Ok(Answer::Refused(why)) => Err(not_made(why.to_string())),

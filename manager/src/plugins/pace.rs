@@ -54,7 +54,7 @@ impl Pace {
         limit.owed += limit.calls - fewer - taken;
         limit.calls = fewer;
         limit.halved = Some(Instant::now());
-        tracing::debug!(calls = fewer, "the provider throttles; fewer concurrent calls");
+        tracing::debug!(calls = fewer, "the provider is rate-limiting; reducing concurrent calls");
     }
 
     /// Raises the limit after a successful call.
@@ -72,7 +72,7 @@ impl Pace {
     }
 
     fn limit(&self) -> MutexGuard<'_, Limit> {
-        self.limit.lock().expect("nobody panics while holding the limit")
+        self.limit.lock().expect("the lock is not poisoned")
     }
 }
 

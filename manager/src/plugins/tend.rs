@@ -92,7 +92,10 @@ impl Plugins {
         if let Err(error) = plugin.label(&instance.id, &labels, &call).await {
             // Some plugins have no labels. The roster knows the template all the same.
             let error = self.redact_error(error);
-            tracing::warn!(instance = %instance.id, %error, "an updated instance keeps the fingerprint of before");
+            tracing::warn!(
+                instance = %instance.id, %error,
+                "cannot update the template hash tag of an instance that was updated in place"
+            );
         }
         Ok(())
     }

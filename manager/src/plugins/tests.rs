@@ -373,7 +373,7 @@ async fn a_group_that_asks_for_starts_needs_a_plugin_that_can_start() {
     let stage = staged().await;
     let mut spec = spec();
     let needs = |rejections: Vec<Rejection>| {
-        let start = |it: &Rejection| !it.absent && it.message.contains("Start/0.1.0, and Healing.Start");
+        let start = |it: &Rejection| !it.absent && it.message.contains("Start/0.1.0, but Healing.Start");
         rejections.iter().any(start)
     };
     assert!(!needs(stage.plugins.validate(&spec).await));

@@ -417,9 +417,15 @@ impl<W: World> Reconciler<W> {
             }
             Err(error) => {
                 if let raft::Error::TooLarge { .. } = error {
-                    tracing::error!(group = %self.id, %error, "a report was not written (a bug)");
+                    tracing::error!(
+                        group = %self.id, %error,
+                        "the group's progress report is too large for the Raft log (a bug)"
+                    );
                 }
-                tracing::debug!(group = %self.id, %error, "a report was not written; its outcomes are sent again");
+                tracing::debug!(
+                    group = %self.id, %error,
+                    "cannot write the group's progress report to the Raft log; retrying"
+                );
                 // Nobody minds to read twice that it was destroyed without its drain, or started.
                 self.remarks.extend(remarks);
                 // It may have been written all the same. Reporting an outcome twice is harmless: an intent

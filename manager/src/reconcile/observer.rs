@@ -82,7 +82,7 @@ const MOST_SAID: usize = 10_000;
 
 impl Demand {
     fn said(&self, instance: InstanceId) {
-        let mut said = self.said_gone.lock().expect("nobody panics while holding this");
+        let mut said = self.said_gone.lock().expect("the lock is not poisoned");
         if said.len() < MOST_SAID {
             said.insert(instance, Instant::now());
         }
@@ -91,7 +91,7 @@ impl Demand {
     /// The instances that are gone by the plugin's word and not in this listing, which began at that time. A listing
     /// that began after the word and shows the instance takes the word back.
     fn gone_from(&self, listing: &Listing, began: Instant) -> BTreeSet<InstanceId> {
-        let mut said = self.said_gone.lock().expect("nobody panics while holding this");
+        let mut said = self.said_gone.lock().expect("the lock is not poisoned");
         said.retain(|_, at| at.elapsed() < SAID_FOR);
         let mut gone = Vec::new();
         said.retain(|instance, at| {
@@ -115,7 +115,7 @@ impl<W: World> Observers<W> {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<PluginName, Observer>> {
-        self.all.lock().expect("nobody panics while holding the observers")
+        self.all.lock().expect("the lock is not poisoned")
     }
 
     /// Every listing of the plugin. To be given back by [`Observers::leave`].
@@ -150,7 +150,7 @@ impl<W: World> Observers<W> {
     /// Says whether a group is in motion on this plugin.
     pub(super) fn moving(&self, plugin: &PluginName, group: &GroupId, moves: bool) {
         let began = self.all().get(plugin).is_some_and(|observer| {
-            let mut moving = observer.demand.moving.lock().expect("nobody panics while holding this");
+            let mut moving = observer.demand.moving.lock().expect("the lock is not poisoned");
             let began = moves && moving.is_empty();
             if moves {
                 observer.demand.moved.store(true, Ordering::Relaxed);
@@ -216,7 +216,7 @@ async fn list_again_and_again<W: World>(
         match looked.unwrap_or_else(|| Err(DEFECT.into())) {
             Ok(look) => {
                 if trouble_since.take().is_some() {
-                    tracing::info!(%plugin, "the plugin lists its instances again");
+                    tracing::info!(%plugin, "listing the plugin's instances works again");
                 }
                 let mut listing = listings_seen.showed(look.items, look.guarantees, taken_at, after);
                 listing.set_unreachable(look.unreachable, latest.borrow().listing.as_deref());
@@ -226,14 +226,14 @@ async fn list_again_and_again<W: World>(
             Err(message) => {
                 listings_seen.failed();
                 if trouble_since.is_none() {
-                    tracing::warn!(%plugin, %message, "the plugin does not list its instances; it is tried again");
+                    tracing::warn!(%plugin, %message, "cannot list the plugin's instances; retrying");
                 }
                 let since = *trouble_since.get_or_insert(taken_at);
                 // The last listing stays the latest evidence, with its age.
                 latest.send_modify(|latest| latest.trouble = Some(Trouble { since, message }));
             }
         }
-        let moves = || !demand.moving.lock().expect("nobody panics while holding this").is_empty();
+        let moves = || !demand.moving.lock().expect("the lock is not poisoned").is_empty();
         // All of the first listing is new: it does not tell how long the next ones take.
         let rest =
             if is_first && trouble_since.is_none() { GAP } else { GAP.max(began.elapsed() * REST_PER_WORK) };
@@ -244,7 +244,7 @@ async fn list_again_and_again<W: World>(
         pause = if in_motion || broken { MOVING } else { (pause * 2).min(RESTING) };
         let why = tokio::select! {
             biased;
-            () = tokio::time::sleep(pause) => "the pause is over",
+            () = tokio::time::sleep(pause) => "the polling interval elapsed",
             () = demand.poke.notified() => "a group needs a listing, or the plugin sent an event",
         };
         tracing::trace!(%plugin, why, in_motion, took = ?began.elapsed(), "listing again");

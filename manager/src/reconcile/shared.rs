@@ -69,7 +69,7 @@ impl Assessments {
     }
 
     fn all(&self) -> std::sync::MutexGuard<'_, Latest> {
-        self.latest.lock().expect("nobody panics while holding the reports")
+        self.latest.lock().expect("the lock is not poisoned")
     }
 }
 

@@ -202,7 +202,7 @@ fn find<'a>(state: &'a State, asked: &str) -> Result<(&'a TokenId, &'a Token), E
         (found, _) => {
             let what = if found.is_some() { "several tokens match" } else { "no such token" };
             Err(Error::new(Code::NotFound, format!("{what}: `{asked}`"))
-                .remedy("`infrakit token ls` lists the tokens; give at least four characters"))
+                .remedy("`infrakit token ls` lists the tokens; use at least four characters of the ID"))
         }
     }
 }
@@ -211,7 +211,9 @@ fn new_token(state: &State, request: pb::CreateTokenRequest) -> Result<NewToken,
     let invalid = |what: String| Error::new(Code::Invalid, what).remedy("nothing was changed");
     let digits = request.id.len() == 64 && request.id.chars().all(|c| c.is_ascii_hexdigit());
     if !digits {
-        return Err(invalid("the id of a token is the SHA-256 of its secret".into()));
+        return Err(invalid(
+            "a token's ID must be the SHA-256 of its secret, as 64 hexadecimal digits".into(),
+        ));
     }
     let id = TokenId::new(request.id);
     if !request.replaces.is_empty() {
@@ -239,7 +241,7 @@ fn new_token(state: &State, request: pb::CreateTokenRequest) -> Result<NewToken,
         lifetime: request.login_lifetime_ms.map(Millis),
     };
     if role == Role::Manager && login_rules != LoginRules::default() {
-        return Err(invalid("a token for managers has no name and no logins".into()));
+        return Err(invalid("a token for managers cannot have a user name or a login lifetime".into()));
     }
     if login_rules.lifetime.is_some_and(|it| it < Millis::seconds(1) || it > LONGEST_LOGIN) {
         return Err(invalid("the lifetime of a login must be between 1s and 2160h (90 days)".into()));

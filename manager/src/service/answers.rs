@@ -8,21 +8,22 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
     let error = |code, remedy: &str| Error::new(code, refusal.to_string()).remedy(remedy);
     match refusal {
         Refusal::NotFound { .. } => error(Code::NotFound, "`infrakit group ls` lists the groups"),
-        Refusal::Conflict { .. } => {
-            error(Code::Conflict, "check it again with `infrakit group inspect`; nothing was changed")
-        }
+        Refusal::Conflict { .. } => error(
+            Code::Conflict,
+            "review the current spec with `infrakit group inspect` and try again; nothing was changed",
+        ),
         Refusal::BeingDestroyed { .. } => {
-            error(Code::Conflict, "wait until it is destroyed; nothing was changed")
+            error(Code::Conflict, "wait until the group is gone; nothing was changed")
         }
         Refusal::OtherAllocation { .. } => {
-            error(Code::Conflict, "scale it to 0 first, or use another name; nothing was changed")
+            error(Code::Conflict, "scale the group to 0 first, or use another name; nothing was changed")
         }
         Refusal::SizeOutOfRange { .. } => error(
             Code::Guarded,
             "choose a size within the limits, or commit the group with other limits; nothing was changed",
         ),
         Refusal::NotInDoubt { .. } => {
-            error(Code::Conflict, "check it again with `infrakit group describe`; nothing was changed")
+            error(Code::Conflict, "check the group again with `infrakit group describe`; nothing was changed")
         }
         Refusal::NotActedOn { .. } => {
             error(Code::Conflict, "`infrakit group describe` shows its state; nothing was changed")
@@ -35,12 +36,13 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
         }
         Refusal::Stays { .. } => error(
             Code::Guarded,
-            "`infrakit instance unprotect` ends its protection, `infrakit instance destroy ID --keep-size` destroys one that is \
-             preserved, `infrakit node rm` removes a manager; nothing was changed",
+            "remove protection with `infrakit instance unprotect`, destroy a preserved instance with \
+             `infrakit instance destroy ID --keep-size`, or remove a manager with `infrakit node rm`; \
+             nothing was changed",
         ),
         Refusal::NotSpared { .. } => error(
             Code::Guarded,
-            "wait until the others serve, or let more be away at once: Updating.MaxUnavailable; nothing was changed",
+            "wait until the other members are ready, or raise Updating.MaxUnavailable; nothing was changed",
         ),
         Refusal::Token(_) => {
             error(Code::Forbidden, "ask an admin for another token: `infrakit token create`")
@@ -55,13 +57,14 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
         }
         Refusal::Rollout { .. } => error(
             Code::Conflict,
-            "`infrakit rollout status` shows where it stands, and `rollout history` the revisions; nothing was changed",
+            "`infrakit rollout status` shows the rollout's phase, and `infrakit rollout history` lists \
+             the revisions; nothing was changed",
         ),
         Refusal::NoVariable { .. } => {
             error(Code::NotFound, "`infrakit var ls` lists the variables; nothing was changed")
         }
         Refusal::VariableChanged { .. } => {
-            error(Code::Conflict, "read it again: `infrakit var get`; nothing was changed")
+            error(Code::Conflict, "read the variable again with `infrakit var get`; nothing was changed")
         }
         Refusal::SecretInUse { .. } => {
             error(Code::Guarded, "commit the group without the secret first; nothing was changed")
@@ -69,13 +72,15 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
         Refusal::TooManySecrets { .. } => error(Code::Conflict, "remove some secrets; nothing was changed"),
         Refusal::TerraformLocked { .. } => error(
             Code::Conflict,
-            "wait until that has ended, or end it: `infrakit tfstate unlock`; nothing was changed",
+            "wait for the other Terraform run, or release the lock with `infrakit tfstate unlock`; \
+             nothing was changed",
         ),
-        Refusal::TerraformUnlocked { .. } => {
-            error(Code::Conflict, "look what the others have changed meanwhile; nothing was changed")
-        }
+        Refusal::TerraformUnlocked { .. } => error(
+            Code::Conflict,
+            "check whether another run changed the state before you retry; nothing was changed",
+        ),
         Refusal::TooManyTerraformStates { .. } => {
-            error(Code::Conflict, "remove some: `infrakit tfstate rm`; nothing was changed")
+            error(Code::Conflict, "remove unused states with `infrakit tfstate rm`; nothing was changed")
         }
         Refusal::IsRotating => error(Code::Conflict, "`infrakit ca show` shows its progress"),
         Refusal::NoManager { .. } => error(Code::NotFound, "`infrakit node ls` lists the managers"),
@@ -101,9 +106,11 @@ pub(super) fn unavailable(error: &raft::Error) -> Error {
         raft::Error::NotLeader { .. } | raft::Error::Unavailable(_) => {
             Error::new(Code::Unavailable, "there is no leader at the moment").cause(error.to_string())
         }
-        raft::Error::TooLarge { .. } => Error::new(Code::Invalid, "the request is too large")
-            .cause(error.to_string())
-            .remedy("divide it into several, or keep large texts elsewhere; nothing was changed"),
+        raft::Error::TooLarge { .. } => {
+            Error::new(Code::Invalid, "the request is too large").cause(error.to_string()).remedy(
+                "split the request, or move large texts such as scripts out of the spec; nothing was changed",
+            )
+        }
         raft::Error::Fatal(_) => Error::new(Code::Internal, "this manager has stopped")
             .cause(error.to_string())
             .remedy("check its log, and restart it"),

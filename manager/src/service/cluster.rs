@@ -162,7 +162,7 @@ impl Service {
             by: "manager".into(),
             kind: "EventsLost".into(),
             message: format!(
-                "events of the log entries {} to {dropped} are no longer kept, and may be missing here",
+                "events from log entries {} to {dropped} are no longer stored and may be missing here",
                 request.after + 1
             ),
             ..Default::default()
@@ -198,7 +198,7 @@ impl Service {
                         }
                     }
                     Ok(_) | Err(RecvError::Lagged(_)) => {
-                        let told = "events came faster than they were read; call again to follow new ones";
+                        let told = "the client fell behind and missed events; reconnect to follow new events";
                         let _ = events.send(Err(Status::data_loss(told))).await;
                         return;
                     }
@@ -227,10 +227,10 @@ fn conditions(member: &raft::MemberStatus, clock_is_known: bool) -> Vec<pb::Cond
     let skewed = ahead.filter(|it| it.unsigned_abs() > MOST_SKEW.0).map(|ahead| {
         let (reason, how) = if ahead > 0 { ("ClockAhead", "ahead of") } else { ("ClockBehind", "behind") };
         let by = Millis(ahead.unsigned_abs());
-        condition("ClockSkewed", reason, format!("its clock is {by} {how} that of the leader"))
+        condition("ClockSkewed", reason, format!("its clock is {by} {how} the leader's"))
     });
     let duplicated = member.duplicated.then(|| {
-        let message = "two processes run as this manager: one of them on a copy of its data directory";
+        let message = "two processes are running as this manager; one uses a copy of the data directory";
         condition("Duplicated", "TwoProcesses", message.to_owned())
     });
     skewed.into_iter().chain(duplicated).collect()

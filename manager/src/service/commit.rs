@@ -79,8 +79,11 @@ impl Service {
                 PluginName::new(&first.plugin).lookup()
             ))
         } else {
-            Error::new(Code::PluginRefused, format!("group `{group}`: plugin `{}` rejects it", first.plugin))
-                .remedy("fix the properties that it names; nothing was changed")
+            Error::new(
+                Code::PluginRefused,
+                format!("group `{group}`: plugin `{}` rejects the spec", first.plugin),
+            )
+            .remedy("fix the properties that the plugin reports; nothing was changed")
         };
         let error = error.cause(said.unwrap_or_default());
         Err(Error { objections, ..error })

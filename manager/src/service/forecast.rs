@@ -96,7 +96,11 @@ impl Service {
         // It may take as long as a heartbeat.
         let foretold = tokio::task::spawn_blocking(move || forecast(&copy, &group, &observed, index, now));
         let Ok(foretold) = foretold.await else {
-            return pb::Planned { summary: "it cannot be foretold (a bug)".into(), refused: true, ..planned };
+            return pb::Planned {
+                summary: "the plan cannot be computed (a bug)".into(),
+                refused: true,
+                ..planned
+            };
         };
         planned.actions = foretold.steps.iter().map(planned_action).collect();
         planned.truncated = foretold.truncated;
@@ -182,7 +186,7 @@ pub(super) fn summary(before: Option<&GroupSpec>, after: &GroupSpec, outdated: u
         (missing(&before.allocation, &after.allocation), missing(&after.allocation, &before.allocation));
     match &after.allocation {
         Allocation::LogicalIds(_) if gone > 0 => {
-            parts.push(format!("Terminating {gone} instances that are no longer named"));
+            parts.push(format!("Terminating {gone} instances that are no longer in LogicalIDs"));
         }
         Allocation::Size(_) if size < count => {
             parts.push(format!("Terminating {} instances to reduce the group size to {size}", count - size));
@@ -193,7 +197,9 @@ pub(super) fn summary(before: Option<&GroupSpec>, after: &GroupSpec, outdated: u
         parts.push(format!("Performing a rolling update on {} instances", outdated.min(size)));
     }
     match &after.allocation {
-        Allocation::LogicalIds(_) if new > 0 => parts.push(format!("Adding {new} named instances")),
+        Allocation::LogicalIds(_) if new > 0 => {
+            parts.push(format!("Adding {new} instances for new LogicalIDs"))
+        }
         Allocation::Size(_) if size > count => {
             parts.push(format!("Adding {} instances to increase the group size to {size}", size - count));
         }
@@ -296,7 +302,7 @@ mod tests {
                 Some(named(&["a", "b"])),
                 named(&["a", "c"]),
                 0,
-                "Terminating 1 instances that are no longer named, then Adding 1 named instances",
+                "Terminating 1 instances that are no longer in LogicalIDs, then Adding 1 instances for new LogicalIDs",
             ),
         ] {
             assert_eq!(summary(before.as_ref(), &after, outdated), told);

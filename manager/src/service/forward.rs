@@ -79,7 +79,7 @@ impl Forward {
             .replica
             .address_of(node)
             .ok_or_else(|| Status::unavailable(format!("the address of manager {node} is not known yet")))?;
-        let mut channels = self.channels.lock().expect("nobody panics while holding the channels");
+        let mut channels = self.channels.lock().expect("the lock is not poisoned");
         if let Some((known, channel)) = channels.get(&node)
             && *known == address
         {

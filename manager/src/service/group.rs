@@ -53,7 +53,8 @@ impl Groups for Service {
             true => self.commits(request.items, request.allow_missing_plugins).await?,
             false => {
                 let items = self.declarations(request.items)?;
-                let why = vec![Some("that requires the role operator".to_owned()); items.len()];
+                let why =
+                    vec![Some("validation by plugins requires the role operator".to_owned()); items.len()];
                 (items, why)
             }
         };
@@ -165,7 +166,7 @@ impl Groups for Service {
         let group = state.group(&request.group.as_str().into()).ok_or_else(|| no_group(&request.group))?;
         let asked = tokio::time::timeout(READ_WITHIN, self.world.sources(&group.spec));
         let told = asked.await.unwrap_or_else(|_| {
-            Err(spi::Error::new(spi::Class::Unavailable, format!("no answer within {READ_WITHIN:?}")))
+            Err(spi::Error::new(spi::Class::Unavailable, format!("no response within {READ_WITHIN:?}")))
         });
         let plugin = &group.spec.template.flavor.plugin;
         Ok(Response::new(match told {
@@ -206,7 +207,7 @@ impl Service {
                 let listed = self.world.instances_of(&group.spec.id, plugin).await.map_err(|error| {
                     Error::new(
                         Code::PluginUnavailable,
-                        format!("plugin `{plugin}` does not list its instances"),
+                        format!("cannot list the instances of plugin `{plugin}`"),
                     )
                     .cause(error.message)
                 })?;
@@ -229,16 +230,21 @@ impl Service {
         let (slot, made) = (&request.slot, request.instance.as_deref().unwrap_or_default());
         let conflict = |what: String| Error::new(Code::Conflict, what);
         word.map_err(|why| match why {
-            Unasked::Slot => conflict(format!("slot {slot} of group `{id}` does not wait for an operator"))
-                .cause("it is not in doubt, or its open call may still take effect")
-                .remedy("`infrakit group describe` shows what it waits for; nothing was changed"),
+            Unasked::Slot => conflict(format!("slot {slot} of group `{id}` has nothing to resolve"))
+                .cause(
+                    "the slot has no plugin call with an unknown outcome, or the call may still take effect",
+                )
+                .remedy("`infrakit group describe` shows what the group is waiting for; nothing was changed"),
             Unasked::BelongsElsewhere => conflict(format!("`{made}` was not created for this slot"))
-                .cause("it holds or was created for another slot, or belongs to another cluster")
-                .remedy("name the instance that was created for this slot, or --absent; nothing was changed"),
+                .cause("the instance belongs to another slot or another cluster")
+                .remedy(
+                    "specify the instance that was created for this slot, or pass --absent; nothing was \
+                     changed",
+                ),
             Unasked::NotShown => conflict(format!("`{made}` is not an instance of group `{id}`"))
-                .cause("its plugin lists no such instance with the tag of the group")
+                .cause("the plugin lists no such instance with the group's tag")
                 .remedy(format!(
-                    "set the tag {}={id} on it at the provider; nothing was changed",
+                    "set the tag {}={id} on the instance at the provider; nothing was changed",
                     tags::GROUP
                 )),
         })
@@ -285,7 +291,9 @@ impl Service {
                     let group = state.group(&id).map(|group| service.group(group, None, most).0);
                     group.ok_or_else(|| Status::from(no_group(id.as_str())))
                 } else {
-                    Err(Status::unavailable("this manager does not lead; watch again to reach the leader"))
+                    Err(Status::unavailable(
+                        "this manager is not the leader; watch again to reach the leader",
+                    ))
                 };
                 let ends = message.is_err();
                 if message.as_ref().ok() != last.as_ref() || ends {

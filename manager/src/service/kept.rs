@@ -10,7 +10,7 @@ use raft::Published;
 use super::Service;
 use super::answers::is_done;
 
-const AGAIN: &str = "look at what has changed, and plan again; nothing was changed";
+const AGAIN: &str = "review the changes and create a new plan; nothing was changed";
 
 impl Service {
     /// Stores the specs of a plan if nothing has changed that it rests on.
@@ -51,7 +51,7 @@ impl Service {
     ) -> Result<(), Error> {
         let Spec::Group(spec) = &item.spec;
         let changed = |cause: String| {
-            Error::new(Code::Conflict, format!("the plan no longer holds for group `{}`", spec.id))
+            Error::new(Code::Conflict, format!("the plan for group `{}` is out of date", spec.id))
                 .cause(cause)
                 .remedy(AGAIN)
         };
@@ -61,13 +61,17 @@ impl Service {
         if revision != planned {
             return Err(changed(match stored {
                 Some(_) if planned == Revision(0) => {
-                    format!("it was new, and is declared now: revision {revision}")
+                    format!(
+                        "the group did not exist when the plan was created, but is now at revision \
+                         {revision}"
+                    )
                 }
                 Some(group) => format!(
-                    "it was made at revision {planned}, and {} has committed revision {revision} since",
+                    "the plan was created at revision {planned}, but {} has since committed revision \
+                     {revision}",
                     group.committed_by
                 ),
-                None => format!("it was made at revision {planned}, and the group is not declared any more"),
+                None => format!("the plan was created at revision {planned}, but the group no longer exists"),
             }));
         }
         let observed = self.seen(published, item).await?;
@@ -86,14 +90,15 @@ impl Service {
 fn is_of_here(plan: (&str, u32), here: (&str, u32)) -> Result<(), Error> {
     let ((cluster, lineage), (this, now)) = (plan, here);
     let cause = if cluster != this {
-        format!("it was made for cluster {cluster}, and this is {this}")
+        format!("the plan was created for cluster {cluster}, but this is cluster {this}")
     } else if lineage != now {
-        format!("it was made before the cluster was recovered: lineage {lineage}, now {now}")
+        format!("the plan was created before the cluster was recovered (lineage {lineage}, now {now})")
     } else {
         return Ok(());
     };
-    let remedy = "name the managers that it was made with (--host), or plan again; nothing was changed";
-    Err(Error::new(Code::Conflict, "the plan is not one of this cluster").cause(cause).remedy(remedy))
+    let remedy = "use --host to select the cluster that the plan was created for, or create a new plan; \
+                  nothing was changed";
+    Err(Error::new(Code::Conflict, "the plan does not belong to this cluster").cause(cause).remedy(remedy))
 }
 
 /// How many differences are named.
@@ -112,8 +117,8 @@ fn difference(expected: &[pb::PlannedAction], now: &[pb::PlannedAction]) -> Opti
         (!some.is_empty()).then(|| format!("{what}: {}{more}", some_names.join(", ")))
     };
     let (expected, now) = (of(expected), of(now));
-    let new = named("it would also", now.difference(&expected).collect());
-    let gone = named("it would no longer", expected.difference(&now).collect());
+    let new = named("actions not in the plan", now.difference(&expected).collect());
+    let gone = named("planned actions no longer needed", expected.difference(&now).collect());
     let parts: Vec<String> = gone.into_iter().chain(new).collect();
     (!parts.is_empty()).then(|| parts.join("; "))
 }
@@ -141,11 +146,13 @@ mod tests {
         let now = [action("replace", "0", "i1", 1), action("create", "1", "", 1)];
         assert_eq!(
             difference(&planned, &now).as_deref(),
-            Some("it would no longer: replace slot 1 i2; it would also: create slot 1")
+            Some(
+                "planned actions no longer needed: replace slot 1 i2; actions not in the plan: create slot 1"
+            )
         );
         let many: Vec<_> = (0..9).map(|n| action("create", &n.to_string(), "", 1)).collect();
         let told = difference(&[], &many).expect("they are new");
-        assert_eq!(told, "it would also: create slot 0, create slot 1, create slot 2 and 6 more");
+        assert_eq!(told, "actions not in the plan: create slot 0, create slot 1, create slot 2 and 6 more");
     }
 
     #[test]

@@ -30,20 +30,26 @@ impl Members for Service {
             && let Some(flavor) = flavor_of(&state, &group, &instance)
         {
             self.world.maintains(&flavor).await.map_err(|error| {
-                Error::new(Code::Conflict, format!("flavor `{flavor}` does not move the work of a member away"))
+                Error::new(Code::Conflict, format!("flavor `{flavor}` does not support draining a member"))
                     .cause(error.to_string())
                     .remedy(
-                        "`infrakit instance ignore` leaves a member alone while you see to it, and `replace` lets \
-                         another take its slot; nothing was changed",
+                        "use `infrakit instance ignore` to suspend healing while you work on the member, \
+                         or `infrakit instance replace` to replace it; nothing was changed",
                     )
             })?;
         }
         let is_named = |it: &GroupState| matches!(it.spec.allocation, Allocation::LogicalIds(_));
         if order == Order::Preserve && state.group(&group).is_some_and(|it| is_named(it)) {
-            return Err(Error::new(Code::Conflict, format!("`{}` has a name", instance.id))
-                .cause("another would take it while this one is there")
-                .remedy("`infrakit instance ignore` leaves it alone where it is; nothing was changed")
-                .into());
+            return Err(Error::new(
+                Code::Conflict,
+                format!("`{}` cannot be preserved, because it has a logical ID", instance.id),
+            )
+            .cause("its replacement would use the same logical ID while it still exists")
+            .remedy(
+                "use `infrakit instance ignore` to keep the member in its slot without healing; \
+                     nothing was changed",
+            )
+            .into());
         }
         let slot = state.group(&group).and_then(|it| it.roster.slot_of(&instance)).map(Slot::to_string);
         let told = pb::Member {
@@ -63,15 +69,15 @@ impl Service {
         let assessment = self.assessments.of(group);
         let view = assessment.as_ref().and_then(|it| it.observed.views.get(plugin));
         let view = view.ok_or_else(|| {
-            Error::new(Code::Unavailable, format!("plugin `{plugin}` has not been listed yet"))
+            Error::new(Code::Unavailable, format!("plugin `{plugin}` has not listed its instances yet"))
                 .remedy("try again in a moment; nothing was changed")
         })?;
         if view.guarantees.restarts {
             return Ok(());
         }
         Err(Error::new(Code::Conflict, format!("plugin `{plugin}` cannot restart instances"))
-            .cause("it does not list Restart/0.1.0")
-            .remedy("`infrakit instance replace` lets another take the slot; nothing was changed"))
+            .cause("the plugin does not implement Restart/0.1.0")
+            .remedy("replace the member with `infrakit instance replace` instead; nothing was changed"))
     }
 }
 
@@ -96,7 +102,7 @@ fn order(asked: Asked) -> Result<Order, Error> {
         Asked::Drain => Order::Drain,
         Asked::Activate => Order::Activate,
         Asked::Unspecified => {
-            return Err(Error::new(Code::Invalid, "the request does not say what is to be done"));
+            return Err(Error::new(Code::Invalid, "the request does not specify an action"));
         }
     })
 }
@@ -120,14 +126,14 @@ fn find(state: &State, within: &str, name: &str) -> Result<(GroupId, InstanceRef
     }
     let one = found.pop().ok_or_else(|| {
         Error::new(Code::NotFound, format!("no group has a member `{name}`"))
-            .remedy("write GROUP/SLOT, or the id of an instance that `infrakit group describe` lists")
+            .remedy("specify GROUP/SLOT, or an instance ID that `infrakit group describe` lists")
     })?;
     match found.first() {
         None => Ok(one),
         Some((other, _)) => {
             Err(Error::new(Code::Conflict, format!("`{name}` is a member of `{other}` and of `{}`", one.0))
-                .cause("two plugins have an instance of this id")
-                .remedy("write GROUP/SLOT; nothing was changed"))
+                .cause("two plugins have an instance with this ID")
+                .remedy("specify the member as GROUP/SLOT; nothing was changed"))
         }
     }
 }

@@ -79,7 +79,8 @@ impl Mux {
             Ok(None) | Err(_) if looks => (false, head, body),
             // Plugins do what they are told, and somebody else may lead by now.
             Ok(None) => {
-                return Status::unavailable("this manager hears no majority of the others").into_http();
+                return Status::unavailable("this manager cannot reach a majority of the managers")
+                    .into_http();
             }
             Err(status) => return status.into_http(),
         };
@@ -97,7 +98,10 @@ impl Mux {
         let is_local = matches!(head.extensions.get(), Some(Caller::Local { .. }));
         let host = head.headers.get(http::header::HOST).and_then(|it| it.to_str().ok()).unwrap_or_default();
         if head.headers.contains_key(http::header::ORIGIN) || is_local && !is_address(host) {
-            return terraform::said(http::StatusCode::FORBIDDEN, "requests of web pages are refused");
+            return terraform::said(
+                http::StatusCode::FORBIDDEN,
+                "requests from web browsers are not allowed",
+            );
         }
         let body = match Limited::new(body, LARGEST_BODY).collect().await {
             Ok(body) => body.to_bytes(),

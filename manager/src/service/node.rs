@@ -30,7 +30,7 @@ impl Nodes for Service {
             return Ok(Response::new(self.about.describe().await));
         }
         if is_forwarded(&request) {
-            return Err(Status::unavailable(format!("manager {node} is not at its address any more")));
+            return Err(Status::unavailable(format!("manager {node} is no longer at its recorded address")));
         }
         let asked = async { Services::over(self.forward.to(node)?).nodes().inspect(marked(request)).await };
         match tokio::time::timeout(INSPECTED_WITHIN, asked).await {
@@ -62,7 +62,7 @@ impl Service {
             pb::MemberRole::Removed => MemberRole::Removed,
         };
         if request.managers.is_empty() {
-            return Err(Error::new(Code::Invalid, "no manager was named"));
+            return Err(Error::new(Code::Invalid, "no manager was specified"));
         }
         let checking = self.members.lock_changes().await;
         let state = self.read().await?.state;

@@ -23,13 +23,15 @@ impl Pages {
         if token.is_empty() {
             return Ok(None);
         }
-        let refused = |code, why| Err(Error::new(code, why).remedy("begin again with the first page"));
+        let refused = |code, why| Err(Error::new(code, why).remedy("start again from the first page"));
         let written = BASE64URL_NOPAD.decode(token.as_bytes()).unwrap_or_default();
         match String::from_utf8_lossy(&written).splitn(3, '\n').collect::<Vec<_>>()[..] {
-            [call, _, _] if call != self.call => refused(Code::Invalid, "the page token is of another call"),
+            [call, _, _] if call != self.call => {
+                refused(Code::Invalid, "the page token belongs to another request")
+            }
             [_, term, key] if term == self.term.to_string() => Ok(Some(key.to_owned())),
             // What the pages before say was observed by another.
-            [_, _, _] => refused(Code::Conflict, "the leader has changed since the page before"),
+            [_, _, _] => refused(Code::Conflict, "the leader has changed since the previous page"),
             _ => refused(Code::Invalid, "the page token is not valid"),
         }
     }

@@ -54,7 +54,7 @@ impl Rollouts for Service {
         let Answer::Committed(list) = answer else {
             return Err(Error::new(Code::Internal, "unexpected response to a restart (a bug)").into());
         };
-        let plans = list.iter().map(|_| "every member is replaced by one of the same template".to_owned());
+        let plans = list.iter().map(|_| "every member is replaced without changing the template".to_owned());
         Ok(Response::new(self.commit_reply(&by, began, &list, plans)))
     }
 
@@ -65,18 +65,20 @@ impl Rollouts for Service {
         let group = state.group(&request.group.as_str().into()).ok_or_else(|| no_group(&request.group))?;
         let earlier = match request.to_revision {
             Some(revision) => kept(group, revision)?,
-            None => {
-                group.undo_revision().and_then(|at| group.revisions.get(&at)).ok_or_else(|| {
-                    Error::new(
-                        Code::Conflict,
-                        format!("no other template of group `{}` that is kept was rolled out", request.group),
-                    )
-                    .remedy(
-                        "`infrakit rollout history` lists the revisions, and --to-revision takes any of them; nothing was \
-                         changed",
-                    )
-                })?
-            }
+            None => group.undo_revision().and_then(|at| group.revisions.get(&at)).ok_or_else(|| {
+                Error::new(
+                    Code::Conflict,
+                    format!(
+                        "group `{}` has no earlier successful revision with a different template in \
+                             its history",
+                        request.group
+                    ),
+                )
+                .remedy(
+                    "choose a revision from `infrakit rollout history` and pass it to --to-revision; \
+                         nothing was changed",
+                )
+            })?,
         };
         // What a rollout rolled: the size and the rules of updates stay as they are now.
         let spec = earlier.spec.rolled_into(&group.spec);
@@ -111,12 +113,15 @@ fn kept(group: &GroupState, revision: u64) -> Result<&Accepted, Error> {
     group.revisions.get(&Revision(revision)).ok_or_else(|| {
         let (first, last) = (group.revisions.keys().next(), group.revisions.keys().next_back());
         let range = match (first, last) {
-            (Some(first), Some(last)) => format!("revisions {first} to {last} are kept"),
-            _ => "none is kept".to_owned(),
+            (Some(first), Some(last)) => format!("the history has revisions {first} to {last}"),
+            _ => "the history is empty".to_owned(),
         };
-        Error::new(Code::NotFound, format!("revision {revision} of group `{}` is not kept", group.spec.id))
-            .cause(range)
-            .remedy("`infrakit rollout history` lists them; nothing was changed")
+        Error::new(
+            Code::NotFound,
+            format!("revision {revision} of group `{}` is not in the history", group.spec.id),
+        )
+        .cause(range)
+        .remedy("`infrakit rollout history` lists the revisions; nothing was changed")
     })
 }
 

@@ -70,8 +70,11 @@ fn resized(state: &State, request: &pb::ScaleRequest) -> Result<GroupSpec, Error
     let name = &request.group;
     let group = state.group(&name.as_str().into()).ok_or_else(|| no_group(name))?;
     if let Allocation::LogicalIds(_) = group.spec.allocation {
-        return Err(Error::new(Code::Conflict, format!("group `{name}` has logical ids and no size"))
-            .remedy("commit it with other LogicalIDs; nothing was changed"));
+        return Err(Error::new(
+            Code::Conflict,
+            format!("group `{name}` cannot be scaled, because it uses LogicalIDs instead of Size"),
+        )
+        .remedy("change LogicalIDs in the spec and commit it; nothing was changed"));
     }
     let allocation = Allocation::new(Some(request.size), Vec::new())
         .map_err(|wrong| api::refused_spec(name, &wrong[0]))?;

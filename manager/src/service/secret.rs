@@ -45,7 +45,9 @@ impl Service {
         // It is substituted within texts.
         let text = text.map_err(|_| invalid(format!("the value of secret `{name}` is not valid UTF-8")))?;
         if text.is_empty() || text.len() > LARGEST || text.contains('\0') {
-            return Err(invalid(format!("a secret must have 1 to {LARGEST} bytes, none of them 0")));
+            return Err(invalid(format!(
+                "a secret must be 1 to {LARGEST} bytes long and must not contain NUL bytes"
+            )));
         }
         let value = Secret::new(request.value);
         self.propose(id, by, Change::SetSecret { name, value }).await.map(drop)

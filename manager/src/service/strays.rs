@@ -25,7 +25,7 @@ impl Service {
         };
         let named: BTreeSet<InstanceId> = request.instances.into_iter().map(InstanceId::from).collect();
         if named.len() > LARGEST_BATCH || named.is_empty() && fate == StrayFate::Adopted {
-            let what = format!("name 1 to {LARGEST_BATCH} instances");
+            let what = format!("specify between 1 and {LARGEST_BATCH} instances");
             return Err(Error::new(Code::Invalid, what).remedy("nothing was changed"));
         }
         let state = self.read().await?.state;
@@ -70,12 +70,14 @@ fn contradiction(group: &GroupId, why: &NoStray) -> Error {
     match why {
         NoStray::NotActedOn => refused(&Refusal::NotActedOn { group: group.clone() }),
         NoStray::NotListedYet(plugin) => {
-            Error::new(Code::Busy, format!("which strays group `{group}` has is not known at the moment"))
-                .cause(format!("plugin `{plugin}` has not been listed since the group changed"))
+            Error::new(Code::Busy, format!("the stray instances of group `{group}` are not known yet"))
+                .cause(format!("plugin `{plugin}` has not listed its instances since the group changed"))
                 .remedy("try again in a moment; nothing was changed")
         }
-        NoStray::AnotherClusters(id) => conflict(format!("`{id}` was made by another cluster, which may use it"))
-            .remedy("destroy it there; nothing was changed"),
+        NoStray::AnotherClusters(id) => {
+            conflict(format!("`{id}` was created by another cluster, which may still be using it"))
+                .remedy("destroy the instance through that cluster; nothing was changed")
+        }
         NoStray::HostsManager(id) => Error::new(Code::Guarded, format!("a manager runs on `{id}`"))
             .remedy("remove the manager first: `infrakit node rm`; nothing was changed"),
         NoStray::Unknown(id) => Error::new(Code::NotFound, format!("group `{group}` has no stray `{id}`"))
@@ -83,17 +85,17 @@ fn contradiction(group: &GroupId, why: &NoStray) -> Error {
         NoStray::Ambiguous(id) => conflict(format!("two plugins list a stray `{id}` of group `{group}`"))
             .remedy("`infrakit instance destroy PLUGIN ID` destroys one of them; nothing was changed"),
         NoStray::OtherPlugin(it) => {
-            conflict(format!("`{it}` is of plugin `{}`, by which group `{group}` has no members", it.plugin))
+            conflict(format!("`{it}` belongs to plugin `{}`, which group `{group}` does not use", it.plugin))
                 .remedy(format!(
                     "`infrakit instance destroy {} {it}` destroys it; nothing was changed",
                     it.plugin
                 ))
         }
         NoStray::NoSlot(id) => conflict(format!("group `{group}` has no free slot for `{id}`"))
-            .cause("it has as many members as are wanted, or no free slot of that name")
+            .cause("the group is at its desired size, or has no free slot for that logical ID")
             .remedy(format!(
-                "`infrakit group pause {group}`, scale it, adopt, and resume it; or destroy the stray; nothing \
-                 was changed"
+                "run `infrakit group pause {group}`, scale the group up, adopt the instance and resume \
+                 the group; or destroy the stray; nothing was changed"
             )),
     }
 }

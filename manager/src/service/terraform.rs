@@ -22,8 +22,8 @@ use super::{Answered, Service, principal};
 use crate::auth::Principal;
 
 /// What Terraform is told of a state that is not taken.
-pub(super) const TOO_LARGE: &str =
-    "a state has at most 1 MiB when it is compressed; divide it into several: nothing was changed";
+pub(super) const TOO_LARGE: &str = "a Terraform state can be at most 1 MiB after compression; split it into \
+                                    several states; nothing was changed";
 
 /// The largest description of a lock, in bytes. Terraform sends about 300.
 const MAX_LOCK: usize = 4 << 10;
@@ -91,7 +91,7 @@ impl TerraformStates for Service {
         let by = principal(&request);
         let request = request.into_inner();
         if request.id.len() > MAX_LOCK {
-            return Err(Error::new(Code::Invalid, "the id of a lock has at most 4 KiB").into());
+            return Err(Error::new(Code::Invalid, "a lock ID can be at most 4 KiB").into());
         }
         let (id, step) = (api::request_id(&request.request_id)?, Step::Unlock { id: request.id });
         self.has_terraform_state(id, &request.name).await?;
@@ -172,7 +172,10 @@ impl Service {
             .find(|(key, _)| key == "ID")
             .map(|(_, id)| id.into_owned());
         if query.len() > MAX_LOCK {
-            return Ok(said(StatusCode::URI_TOO_LONG, "a lock has at most 4 KiB; nothing was changed"));
+            return Ok(said(
+                StatusCode::URI_TOO_LONG,
+                "lock information can be at most 4 KiB; nothing was changed",
+            ));
         }
         let step = match head.method.as_str() {
             "GET" => {
@@ -196,7 +199,7 @@ impl Service {
             "LOCK" | "UNLOCK" if body.len() > MAX_LOCK => {
                 return Ok(said(
                     StatusCode::PAYLOAD_TOO_LARGE,
-                    "a lock has at most 4 KiB; nothing was changed",
+                    "lock information can be at most 4 KiB; nothing was changed",
                 ));
             }
             "DELETE" => Step::Remove { lock },
@@ -206,7 +209,7 @@ impl Service {
                 // As `terraform force-unlock` asks.
                 None => {
                     let why =
-                        "say which lock is meant: `infrakit tfstate unlock NAME ID`; nothing was changed";
+                        "the lock ID is missing; use `infrakit tfstate unlock NAME ID`; nothing was changed";
                     return Ok(said(StatusCode::BAD_REQUEST, why));
                 }
             },

@@ -49,11 +49,16 @@ impl Variables for Service {
             fits(&it.key, it.value.as_deref().unwrap_or_default())?;
             may_change(&it.key, role)?;
             if !keys.insert(&it.key) {
-                return Err(Error::new(Code::Invalid, format!("`{}` is changed twice", it.key)).into());
+                return Err(
+                    Error::new(Code::Invalid, format!("the request changes `{}` twice", it.key)).into()
+                );
             }
         }
         if !(1..=MOST_AT_ONCE).contains(&keys.len()) {
-            let what = format!("{} variables are changed at once; 1 to {MOST_AT_ONCE} can be", keys.len());
+            let what = format!(
+                "the request changes {} variables, but must change between 1 and {MOST_AT_ONCE}",
+                keys.len()
+            );
             return Err(Error::new(Code::Invalid, what).into());
         }
         let id = api::request_id(&request.request_id)?;
@@ -102,7 +107,10 @@ impl Variables for Service {
 
 fn fits(key: &str, value: &str) -> Result<(), Error> {
     if key.is_empty() || key.len() > LONGEST_KEY || key.len() + value.len() > LARGEST_VARIABLE {
-        let what = format!("a variable needs a name of at most {LONGEST_KEY} bytes, and has at most 64 KiB");
+        let what = format!(
+            "a variable's name must be 1 to {LONGEST_KEY} bytes long, and its name and value together at \
+             most 64 KiB"
+        );
         return Err(Error::new(Code::Invalid, what));
     }
     Ok(())

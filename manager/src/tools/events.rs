@@ -27,7 +27,11 @@ pub(super) async fn publish(replica: &Replica, events: &spi::Events) {
     loop {
         match live.recv().await {
             Ok(event) => events.publish(told(&event)),
-            Err(RecvError::Lagged(lost)) => tracing::warn!(lost, "events came faster than tools were told"),
+            Err(RecvError::Lagged(lost)) => tracing::warn!(
+                lost,
+                "events were dropped, because they arrived faster than they could be published to plugin \
+                 clients"
+            ),
             Err(RecvError::Closed) => return,
         }
     }

@@ -75,7 +75,10 @@ impl<W: World> Reconciler<W> {
                 match told {
                     Ok(can) => drop(self.observed.in_place.insert((from, to), can)),
                     Err(message) => {
-                        tracing::warn!(group = %self.id, %message, "a change cannot be compared");
+                        tracing::warn!(
+                            group = %self.id, %message,
+                            "cannot determine whether the change can be applied in place; retrying"
+                        );
                         let failures = failed.as_ref().map_or(0, |it| it.failures) + 1;
                         let (since, until) = (failed.map_or(now, |it| it.since), now + pause_after(failures));
                         let backoff =
@@ -106,14 +109,19 @@ impl<W: World> Reconciler<W> {
         let state = self.shared.replica.published().state;
         let runs_there = |it: &Manager| it.instance.as_ref().is_some_and(|machine| machine.may_be(instance));
         let Some((node, manager)) = state.managers.iter().find(|(_, it)| runs_there(it)) else {
-            return (Health::Unhealthy, "no manager has joined from it".to_owned());
+            return (Health::Unhealthy, "no manager has joined the cluster from this instance".to_owned());
         };
         let members = self.shared.replica.members();
         let me = self.shared.replica.identity().node;
         match members.iter().find(|it| it.node == *node) {
             Some(member) if *node == me || is_fresh(member) => (health, message),
-            Some(_) => (Health::Unhealthy, format!("manager `{}` on it does not answer", manager.name)),
-            None => (Health::Unhealthy, format!("manager `{}` on it gets no log yet", manager.name)),
+            Some(_) => {
+                (Health::Unhealthy, format!("manager `{}` on this instance is not responding", manager.name))
+            }
+            None => (
+                Health::Unhealthy,
+                format!("manager `{}` on this instance is not receiving the Raft log yet", manager.name),
+            ),
         }
     }
 
@@ -147,10 +155,16 @@ impl<W: World> Reconciler<W> {
         self.tending.remove(&instance);
         match &ended {
             Err(message) => {
-                tracing::warn!(group = %self.id, %instance, ?what, %message, "a member could not be tended");
+                tracing::warn!(
+                    group = %self.id, %instance, ?what, %message,
+                    "a maintenance action on a member failed"
+                );
             }
             Ok(()) => {
-                tracing::info!(group = %self.id, %instance, ?what, "a member was tended");
+                tracing::info!(
+                    group = %self.id, %instance, ?what,
+                    "a maintenance action on a member finished"
+                );
                 let of = instance.clone();
                 // It is asked for only since feature level 2.
                 match what {
@@ -178,7 +192,7 @@ impl<W: World> Reconciler<W> {
             (Upkeep::Update | Upkeep::Activate, Ok(())) => drop(self.observed.health.remove(&instance)),
             (Upkeep::Drain, Ok(())) => {}
             (_, ended) => {
-                let message = ended.err().unwrap_or_else(|| "it was started a moment ago".into());
+                let message = ended.err().unwrap_or_else(|| "the instance was started recently".into());
                 self.hold_off(instance, group.target, now, &message);
             }
         }
@@ -233,7 +247,7 @@ impl<W: World> Reconciler<W> {
                 self.outcomes.push((id, outcome));
             }
             Outcome::Refused { message, .. } => {
-                tracing::warn!(group = %self.id, intent = %id, %message, "the call was refused");
+                tracing::warn!(group = %self.id, intent = %id, %message, "the plugin call failed");
                 match task {
                     Some(Task::Destroy { instance, slot, .. }) => {
                         self.stayed(&instance, now);
@@ -255,7 +269,10 @@ impl<W: World> Reconciler<W> {
                 self.outcomes.push((id, outcome));
             }
             Outcome::Unsure { message } => {
-                tracing::warn!(group = %self.id, intent = %id, %message, "the outcome of the call is unknown; nothing else is done for it before a listing");
+                tracing::warn!(
+                    group = %self.id, intent = %id, %message,
+                    "the outcome of the plugin call is unknown; checking the instance list before retrying"
+                );
                 if let Some(Task::Destroy { instance, .. }) = &task {
                     self.stayed(instance, now);
                 }
@@ -281,7 +298,7 @@ impl<W: World> Reconciler<W> {
         let instance = InstanceRef::new(group.plugin_of(task.template()), instance);
         match task {
             Task::Provision { slot, template, .. } if group.roster.slot_of(&instance).is_some() => {
-                let message = format!("its plugin answered with {instance}, which holds a slot already");
+                let message = format!("the plugin returned {instance}, which already holds a slot");
                 self.slot_failed(slot, template, now, message);
             }
             Task::Provision { slot, .. } | Task::Destroy { slot: Some(slot), .. } => {
@@ -289,7 +306,9 @@ impl<W: World> Reconciler<W> {
                 self.refused.remove(&instance);
             }
             // Some plugins say so and do nothing.
-            Task::Label { .. } => self.hold_off(instance, group.target, now, "its label is not listed yet"),
+            Task::Label { .. } => {
+                self.hold_off(instance, group.target, now, "the plugin does not list the new label yet")
+            }
             Task::Destroy { slot: None, .. } => drop(self.refused.remove(&instance)),
         }
     }
@@ -356,7 +375,7 @@ impl<W: World> Reconciler<W> {
     /// What was denied is claimed again after a pause, unless the state that it was planned from was simply not the
     /// latest.
     pub(super) fn on_denial(&mut self, group: &GroupState, claim: &Claim, why: Denial, now: Timestamp) {
-        tracing::debug!(group = %self.id, %why, "a claim was denied");
+        tracing::debug!(group = %self.id, %why, "a planned action was denied");
         if matches!(why, Denial::OtherTerm | Denial::OtherRevision | Denial::Paused) {
             return;
         }
