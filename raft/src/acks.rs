@@ -40,7 +40,7 @@ impl Acks {
     }
 
     fn newest(&self) -> MutexGuard<'_, BTreeMap<u64, Ack>> {
-        self.newest.lock().expect("nobody panics while holding this")
+        self.newest.lock().expect("the lock is not poisoned")
     }
 
     /// Whether a majority of every one of these sets of voters, of which `me` is one, followed `me` in
@@ -86,7 +86,7 @@ impl Unanswered {
     }
 
     fn queue(&self) -> MutexGuard<'_, VecDeque<Ack>> {
-        self.sent.lock().expect("nobody panics while holding this")
+        self.sent.lock().expect("the lock is not poisoned")
     }
 }
 

@@ -25,7 +25,7 @@ impl Addresses {
     /// The address of a member; `first` is that in the membership.
     pub(crate) fn of(&self, state: &State, node: NodeId, first: &str) -> String {
         let recorded = state.managers.get(&node).map_or(first, |manager| &manager.address);
-        let mut all = self.found.lock().expect("nobody panics while holding the addresses");
+        let mut all = self.found.lock().expect("the lock is not poisoned");
         // What the state has had since is newer, also if it comes back to what it was.
         if all.get(&node).is_some_and(|found| found.recorded != recorded) {
             all.remove(&node);
@@ -44,7 +44,7 @@ impl Addresses {
 
     /// A candidate says that it is here. Whether it is has to be seen.
     pub(crate) fn heard(&self, address: &str) {
-        let mut rumours = self.rumours.lock().expect("nobody panics while holding the addresses");
+        let mut rumours = self.rumours.lock().expect("the lock is not poisoned");
         if !rumours.iter().any(|it| it == address) {
             rumours.push_back(address.to_owned());
             if rumours.len() > RUMOURS {
@@ -54,25 +54,25 @@ impl Addresses {
     }
 
     pub(crate) fn rumours(&self) -> Vec<String> {
-        self.rumours.lock().expect("nobody panics while holding the addresses").iter().cloned().collect()
+        self.rumours.lock().expect("the lock is not poisoned").iter().cloned().collect()
     }
 
     /// Who is called elsewhere than at the address that the state has, and where.
     pub(crate) fn elsewhere(&self) -> Vec<(NodeId, String)> {
-        let all = self.found.lock().expect("nobody panics while holding the addresses");
+        let all = self.found.lock().expect("the lock is not poisoned");
         all.iter().map(|(node, found)| (*node, found.address.clone())).collect()
     }
 
     /// A member is not where it was found any more: it is called where the state has it.
     pub(crate) fn lost(&self, node: NodeId) {
-        self.found.lock().expect("nobody panics while holding the addresses").remove(&node);
+        self.found.lock().expect("the lock is not poisoned").remove(&node);
     }
 
     /// A member was found here. Only a hint: whoever connects checks who it is.
     pub(crate) fn found(&self, state: &State, node: NodeId, address: &str) {
         let Some(manager) = state.managers.get(&node) else { return };
         let found = Found { recorded: manager.address.clone(), address: address.to_owned() };
-        let mut all = self.found.lock().expect("nobody panics while holding the addresses");
+        let mut all = self.found.lock().expect("the lock is not poisoned");
         if found.recorded == address {
             all.remove(&node);
         } else {

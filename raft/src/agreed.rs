@@ -49,7 +49,7 @@ impl Agreed {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<NodeId, u64>> {
-        self.all.lock().expect("nobody panics while holding this")
+        self.all.lock().expect("the lock is not poisoned")
     }
 
     /// This leader knows that `commit` is committed, and counts itself as far as its own log is durable.
@@ -89,7 +89,7 @@ impl Agreed {
         }
         // What was agreed to was there before anybody could know it.
         let (agreed, last) = (self.of(self.me), self.last.get());
-        let mut lacks_since = self.lacks_since.lock().expect("nobody panics while holding this");
+        let mut lacks_since = self.lacks_since.lock().expect("the lock is not poisoned");
         if last >= agreed {
             *lacks_since = None;
             return Ok(());
@@ -113,7 +113,8 @@ const MOST: usize = 1000;
 /// What is said of a member that lacks what it agreed to.
 pub(crate) fn went_back(node: NodeId, last: u64, agreed: u64) -> String {
     format!(
-        "the disk of manager {node} went back in time: its log ends at entry {last}, and it had acknowledged entry {agreed}"
+        "manager {node} has lost acknowledged data: its log ends at entry {last}, but it had acknowledged \
+         entry {agreed}"
     )
 }
 

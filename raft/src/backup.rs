@@ -59,9 +59,9 @@ pub struct Backup {
 /// Why a file is not a usable backup.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadBackup {
-    #[error("not a backup of infrakit")]
+    #[error("not an infrakit backup")]
     Foreign,
-    #[error("taken by infrakit {program}, in a format that this version does not support")]
+    #[error("created by infrakit {program}, in a format that this version does not support")]
     Newer { program: String },
     #[error("truncated")]
     Short,
@@ -102,7 +102,7 @@ impl Backup {
         let guess = codec::guess_of_state(&self.state);
         let mut written = Vec::with_capacity(guess);
         let before = pb::Backup { head: Some(head(&self.head)), state: Bytes::new() };
-        before.encode(&mut written).expect("a vector grows");
+        before.encode(&mut written).expect("a Vec has no size limit");
         codec::message(&mut written, STATE, guess, |written| {
             codec::write_state(&self.state, written);
             codec::write_events(&self.state, &self.events, written);
@@ -143,7 +143,7 @@ impl Backup {
     pub fn open(file: &[u8], key: &Key) -> Result<Self, BadBackup> {
         let (head, told) = split(file)?;
         let (nonce, sealed) = file[told..].split_at_checked(NONCE).ok_or(BadBackup::Short)?;
-        let nonce: [u8; NONCE] = nonce.try_into().expect("it was split there");
+        let nonce: [u8; NONCE] = nonce.try_into().expect("the slice has the nonce's length");
         let opened = XChaCha20Poly1305::new(key.expose().into())
             .decrypt(&XNonce::from(nonce), Payload { msg: sealed, aad: &file[..told] })
             .map_err(|_| BadBackup::Sealed)?;

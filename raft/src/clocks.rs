@@ -25,7 +25,7 @@ impl Clocks {
         if theirs == 0 {
             return;
         }
-        let mut all = self.0.lock().expect("nobody panics while holding the clocks");
+        let mut all = self.0.lock().expect("the lock is not poisoned");
         let known = all.entry(node).or_default();
         known.push_back(theirs as i64 - now as i64);
         if known.len() > REMEMBERED {
@@ -35,7 +35,7 @@ impl Clocks {
 
     /// By how many milliseconds the clock of a peer is ahead.
     pub(crate) fn ahead(&self, node: NodeId) -> Option<i64> {
-        let all = self.0.lock().expect("nobody panics while holding the clocks");
+        let all = self.0.lock().expect("the lock is not poisoned");
         all.get(&node)?.iter().max().copied()
     }
 }

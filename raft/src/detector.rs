@@ -64,7 +64,7 @@ impl Detector {
     }
 
     fn heard(&self) -> MutexGuard<'_, Option<Heard>> {
-        self.heard.lock().expect("nobody panics while holding this")
+        self.heard.lock().expect("the lock is not poisoned")
     }
 
     /// For one stream of requests, as long as it is open.

@@ -76,11 +76,11 @@ pub(crate) fn digest(state: &State) -> Digest {
 
 impl Digests {
     fn kept(&self) -> MutexGuard<'_, BTreeMap<u64, Digest>> {
-        self.kept.lock().expect("nobody panics while holding the digests")
+        self.kept.lock().expect("the lock is not poisoned")
     }
 
     fn of(&self, state: &State) -> Digest {
-        self.hashed.lock().expect("nobody panics while hashing").digest(state)
+        self.hashed.lock().expect("the lock is not poisoned").digest(state)
     }
 
     /// Records the state after an entry. `beside` runs the hashing on another thread.

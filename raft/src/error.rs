@@ -6,7 +6,7 @@ use model::NodeId;
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// Nothing was done: this replica is not the leader, or not in the given term.
-    #[error("this manager is not the leader{}", .leader.as_ref().map_or(String::new(), |(id, _)| format!("; manager {id} is")))]
+    #[error("this manager is not the leader{}", .leader.as_ref().map_or(String::new(), |(id, _)| format!("; the leader is manager {id}")))]
     NotLeader {
         /// The leader and its address, if known.
         leader: Option<(NodeId, String)>,
@@ -15,7 +15,7 @@ pub enum Error {
     #[error("no response from a majority of the managers: {0}")]
     Unavailable(String),
     /// Nothing was done: the command is larger than what one message between managers may carry.
-    #[error("it has {bytes} bytes; at most {most} can be replicated at once")]
+    #[error("the change is {bytes} bytes, but at most {most} can be replicated in one log entry")]
     TooLarge { bytes: usize, most: usize },
     /// This replica has stopped for good.
     #[error("the replica has stopped: {0}")]

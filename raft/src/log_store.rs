@@ -76,7 +76,7 @@ struct Unwritten(Arc<Mutex<Option<LogId>>>);
 
 impl Unwritten {
     fn lock(&self) -> MutexGuard<'_, Option<LogId>> {
-        self.0.lock().expect("nobody panics while holding how far is committed")
+        self.0.lock().expect("the lock is not poisoned")
     }
 
     fn take_along(&self, batch: &mut Batch) {
@@ -167,7 +167,7 @@ impl LogStore {
     }
 
     fn tail(&self) -> MutexGuard<'_, Tail> {
-        self.tail.lock().expect("nobody panics while holding the latest entries")
+        self.tail.lock().expect("the lock is not poisoned")
     }
 
     fn last(&self) -> io::Result<Option<LogId>> {
@@ -318,7 +318,7 @@ impl RaftLogReader<Types> for LogStore {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(*self.vote.lock().expect("nobody panics while holding the vote"))
+        Ok(*self.vote.lock().expect("the lock is not poisoned"))
     }
 }
 
@@ -341,7 +341,7 @@ impl RaftLogStorage<Types> for LogStore {
         if !is_left_out(Protection::VoteSync) {
             self.sync().await?;
         }
-        *self.vote.lock().expect("nobody panics while holding the vote") = Some(*vote);
+        *self.vote.lock().expect("the lock is not poisoned") = Some(*vote);
         Ok(())
     }
 

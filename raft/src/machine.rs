@@ -67,7 +67,7 @@ impl History {
     }
 
     fn add(&self, events: Vec<Event>) {
-        let mut kept = self.kept.lock().expect("nobody panics while holding the history");
+        let mut kept = self.kept.lock().expect("the lock is not poisoned");
         for event in events {
             let event = Arc::new(event);
             if kept.len() == EVENTS_KEPT {
@@ -98,7 +98,7 @@ impl History {
 
     /// What is kept, and what follows without a gap.
     pub(crate) fn follow(&self) -> (Vec<Arc<Event>>, broadcast::Receiver<Arc<Event>>) {
-        let kept = self.kept.lock().expect("nobody panics while holding the history");
+        let kept = self.kept.lock().expect("the lock is not poisoned");
         (kept.iter().cloned().collect(), self.live.subscribe())
     }
 }
@@ -237,15 +237,20 @@ impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let (db, state, meta) = (self.db.clone(), self.state.clone(), self.meta.clone());
         let events = self.events.clone();
-        Blocking::beside(&db).run(move || {
-            if let Err(broken) = state.check() {
-                tracing::error!(%broken, "the state contradicts itself: a defect of this program, or bad memory");
-            }
-            let snapshot = Snapshot { meta, snapshot: Bytes::from(codec::encode_snapshot(&state, stored(&events))) };
-            snapshot::store(&db, &snapshot)?;
-            Ok(snapshot)
-        })
-        .await
+        Blocking::beside(&db)
+            .run(move || {
+                if let Err(broken) = state.check() {
+                    tracing::error!(
+                        %broken,
+                        "the cluster state is inconsistent, which indicates a bug or faulty memory"
+                    );
+                }
+                let snapshot =
+                    Snapshot { meta, snapshot: Bytes::from(codec::encode_snapshot(&state, stored(&events))) };
+                snapshot::store(&db, &snapshot)?;
+                Ok(snapshot)
+            })
+            .await
     }
 }
 

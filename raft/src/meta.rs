@@ -19,7 +19,7 @@ pub(crate) fn prepare(db: &Db) -> io::Result<()> {
         Some(bytes) if bytes == LAYOUT.to_be_bytes() => Ok(()),
         Some(bytes) => Err(io::Error::new(
             io::ErrorKind::Unsupported,
-            format!("it has layout {bytes:?}, and this program knows layout {LAYOUT}"),
+            format!("the database has layout {bytes:?}, but this version supports layout {LAYOUT}"),
         )),
     }
 }

@@ -62,7 +62,7 @@ impl PeerService {
             Some(PeerIdentity::Manager(proven)) if *proven == from => {}
             None => {}
             Some(_) => {
-                let why = format!("the certificate is not of manager {from}");
+                let why = format!("the certificate does not belong to manager {from}");
                 return Err(Status::permission_denied(why));
             }
         }
@@ -136,7 +136,9 @@ impl PeerService {
     /// A leader that transfers leadership has given up its lease first.
     fn may_vote(&self, is_transfer: bool) -> Result<(), Status> {
         if Instant::now() < self.votes_from && !is_transfer {
-            return Err(Status::unavailable("it was just started, and a leader may still rely on its vote"));
+            return Err(Status::unavailable(
+                "this manager just started and cannot vote until the previous leader's lease has expired",
+            ));
         }
         Ok(())
     }
@@ -152,13 +154,14 @@ struct Speaker {
 fn check(identity: &Identity, header: Option<pb::Header>) -> Result<(), Status> {
     let header = header.ok_or_else(|| Status::invalid_argument("the header is missing"))?;
     let why = if header.version != VERSION {
-        format!("protocol version {} is not {VERSION}", header.version)
+        format!("the peer uses protocol version {}, but this manager uses {VERSION}", header.version)
     } else if header.cluster != identity.cluster.as_str() {
         format!("this manager belongs to cluster {}, not {}", identity.cluster.short(), header.cluster)
     } else if header.lineage < identity.lineage {
         // It must stop with this reason: it is no longer part of this cluster.
         return Err(Status::permission_denied(format!(
-            "the cluster went on without it: manager {} has lineage {}, the cluster now has lineage {}",
+            "the cluster was recovered without manager {}: it has lineage {}, but the cluster now has \
+             lineage {}",
             header.from, header.lineage, identity.lineage
         )));
     } else if header.lineage != identity.lineage {
@@ -314,8 +317,12 @@ impl Peers for PeerService {
         request: Request<Streaming<pb::SnapshotChunk>>,
     ) -> Result<Response<pb::SnapshotReply>, Status> {
         let (_, extensions, mut chunks) = request.into_parts();
-        let first = chunks.message().await?.ok_or_else(|| Status::invalid_argument("an empty snapshot"))?;
-        let mut head = first.head.ok_or_else(|| Status::invalid_argument("the head is missing"))?;
+        let first = chunks
+            .message()
+            .await?
+            .ok_or_else(|| Status::invalid_argument("the snapshot stream is empty"))?;
+        let mut head =
+            first.head.ok_or_else(|| Status::invalid_argument("the snapshot header is missing"))?;
         self.check(head.header.take(), &extensions)?;
         let vote = codec::from_vote(head.vote.ok_or_else(|| Corrupt::missing("vote"))?);
         let mut data = BytesMut::from(&first.data[..]);
@@ -355,7 +362,8 @@ impl Peers for PeerService {
         let request = request.into_inner();
         if request.version != VERSION {
             let why = format!(
-                "protocol version {} is not {VERSION}: use the same version of infrakit",
+                "the joining manager uses protocol version {}, but the cluster uses {VERSION}; use the \
+                 same version of infrakit",
                 request.version
             );
             return Err(Status::failed_precondition(why));

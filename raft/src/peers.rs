@@ -183,7 +183,7 @@ struct PeerLine {
 impl PeerLine {
     fn client(&self) -> Result<PeersClient<Line>, String> {
         let address = self.addresses.of(&self.known.borrow().state, self.node, &self.first);
-        let mut now = self.now.lock().expect("nobody panics while holding the line");
+        let mut now = self.now.lock().expect("the lock is not poisoned");
         match &*now {
             Some((at, client)) if *at == address => Ok(client.clone()),
             _ => {
@@ -287,7 +287,7 @@ impl Peer {
             to = self.header.to,
             bytes = head.bytes,
             sent,
-            "sending what a manager lacks of a snapshot"
+            "sending a snapshot to a manager, skipping the parts that it already has"
         );
         let head = pb::SnapshotHead { header: Some(self.header()), vote: Some(codec::vote(&vote)), ..head };
         let first = pb::SnapshotChunk { head: Some(head), ..Default::default() };
@@ -317,7 +317,10 @@ impl Peer {
             let ttl = match &first {
                 Some(it) if !it.entries.is_empty() => option.hard_ttl().max(ENTRIES_WITHIN),
                 Some(it) if detector.is_quiet_in(it.vote.leader_id.term) => {
-                    return Err(unreachable(&Corrupt("this leader has no majority, and keeps quiet".into())));
+                    return Err(unreachable(&Corrupt(
+                        "this leader has lost contact with a majority and has stopped sending heartbeats"
+                            .into(),
+                    )));
                 }
                 _ => option.hard_ttl(),
             };

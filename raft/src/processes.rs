@@ -70,13 +70,13 @@ impl Processes {
         let Some(process) = process.filter(|_| !is_left_out(Protection::OneOfCopies)) else { return Ok(()) };
         let now = Instant::now();
         let started = now.checked_sub(Duration::from_millis(process.runs_ms)).unwrap_or(now);
-        let mut heard = self.heard.lock().expect("nobody panics while holding the processes");
+        let mut heard = self.heard.lock().expect("the lock is not poisoned");
         let fresh = || Pair { youngest: process.number, started, first_heard: now, older: None };
         let pair = heard.entry(node).or_insert_with(fresh);
         if process.number == pair.youngest {
             return match pair.are_two(now) {
                 true => Err(format!(
-                    "another process, which was started earlier, runs as manager {node}: one of the two is on a copy of \
+                    "an older process is already running as manager {node}; one of the two uses a copy of \
                      the other's data directory"
                 )),
                 false => Ok(()),
@@ -95,21 +95,21 @@ impl Processes {
         if nodes.is_empty() {
             return;
         }
-        let mut told = self.told.lock().expect("nobody panics while holding the processes");
+        let mut told = self.told.lock().expect("the lock is not poisoned");
         told.retain(|_, at| at.elapsed() < SILENT);
         told.extend(nodes.iter().take(MOST_TOLD).map(|node| (NodeId(*node), Instant::now())));
     }
 
     /// The members as whom this manager hears two processes.
     pub(crate) fn duplicated(&self) -> BTreeSet<NodeId> {
-        let heard = self.heard.lock().expect("nobody panics while holding the processes");
+        let heard = self.heard.lock().expect("the lock is not poisoned");
         let now = Instant::now();
         heard.iter().filter(|(_, pair)| pair.are_two(now)).map(|(node, _)| *node).collect()
     }
 
     /// The same, by any manager that this one hears.
     pub(crate) fn duplicated_anywhere(&self) -> BTreeSet<NodeId> {
-        let told = self.told.lock().expect("nobody panics while holding the processes");
+        let told = self.told.lock().expect("the lock is not poisoned");
         let fresh = told.iter().filter(|(_, at)| at.elapsed() < SILENT).map(|(node, _)| *node);
         fresh.chain(self.duplicated()).collect()
     }

@@ -131,7 +131,8 @@ impl Disk {
             by: format!("manager:{}", me.name),
             kind: Kind::ClusterRecovered,
             message: format!(
-                "manager `{}` begins lineage {lineage} alone, with the state after entry {}",
+                "manager `{}` recovered the cluster as its only manager (lineage {lineage}), from the \
+                 state at log entry {}",
                 me.name, last.index
             ),
             about: Subject::default(),

@@ -191,7 +191,7 @@ impl Replica {
             Ok(Err(error)) => Err(Error::Unavailable(error.to_string())),
             Err(_) => match self.raft.metrics().borrow_watched().running_state.clone() {
                 Err(fatal) => Err(Error::Fatal(fatal.to_string())),
-                Ok(()) => Err(Error::Unavailable("the leader changed meanwhile".into())),
+                Ok(()) => Err(Error::Unavailable("the leader changed during the request".into())),
             },
         }
     }
@@ -214,7 +214,9 @@ impl Replica {
                 };
                 match tokio::time::timeout(CONFIRMED_IN, confirmed).await {
                     Ok(()) => Ok(self.published()),
-                    Err(_) => Err(Error::Unavailable("no majority confirms this leader".into())),
+                    Err(_) => {
+                        Err(Error::Unavailable("this manager's leadership could not be confirmed".into()))
+                    }
                 }
             }
             Err(RaftError::APIError(openraft::errors::LinearizableReadError::ForwardToLeader(forward))) => {
@@ -267,7 +269,7 @@ impl Replica {
         let mut failure = self.failure.clone();
         match failure.wait_for(Option::is_some).await {
             Ok(why) => why.clone().unwrap_or_default(),
-            Err(_) => "it stopped for an unknown reason".into(),
+            Err(_) => "the cause is unknown".into(),
         }
     }
 
@@ -312,14 +314,16 @@ impl Replica {
             match &verdict {
                 Verdict::Diverged { index } => {
                     return format!(
-                        "its state after log entry {index} differs from that of a majority of the managers"
+                        "this manager's state after log entry {index} differs from that of a majority of \
+                         the managers"
                     );
                 }
                 Verdict::Others { index, nodes } if known != verdict => {
                     tracing::error!(
                         index,
                         ?nodes,
-                        "replicas diverge after the same log entry; these are in the minority"
+                        "the listed managers have a different state from this manager after the same log \
+                         entry"
                     );
                 }
                 Verdict::Others { .. } | Verdict::Agreed => {}

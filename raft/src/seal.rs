@@ -88,7 +88,7 @@ impl Sealed {
             .filter(|(version, _)| **version == VERSION)
             .and_then(|(_, rest)| rest.split_at_checked(NONCE))
             .ok_or_else(|| damaged(column))?;
-        let nonce: [u8; NONCE] = nonce.try_into().expect("it was split there");
+        let nonce: [u8; NONCE] = nonce.try_into().expect("the slice has the nonce's length");
         let place = place(column, key);
         self.cipher
             .decrypt(&XNonce::from(nonce), Payload { msg: sealed, aad: &place })

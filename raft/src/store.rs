@@ -171,7 +171,8 @@ impl Watermark {
 }
 
 fn lost(durable: u64, last: u64) -> io::Error {
-    let why = format!("write {durable} was made durable, and the log on the disk ends with write {last}");
+    let why =
+        format!("synced data was lost: write {durable} was synced, but the log on disk ends at write {last}");
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 

@@ -38,7 +38,8 @@ pub(crate) fn decode_command(encoded: &Encoded) -> Result<Command, Corrupt> {
     let read = pb::Command::decode(&encoded.0[..])?;
     if read.format > FORMAT {
         return Err(Corrupt(format!(
-            "the log holds a command of format {}, and this program reads up to {FORMAT}: use the newer program",
+            "the log contains a command in format {}, but this version supports formats up to {FORMAT}; \
+             upgrade infrakit",
             read.format
         )));
     }
@@ -47,7 +48,7 @@ pub(crate) fn decode_command(encoded: &Encoded) -> Result<Command, Corrupt> {
         by: Actor(read.by),
         at: Timestamp(read.at),
         change: from_change(read.change.ok_or_else(|| {
-            Corrupt("the log holds a change that this program does not know: use the newer program".into())
+            Corrupt("the log contains a change that this version does not support; upgrade infrakit".into())
         })?)?,
     })
 }
@@ -348,6 +349,7 @@ pub(crate) fn from_manager(manager: Option<pb::Manager>) -> Result<Manager, Corr
 }
 
 pub(super) fn request_id(bytes: &[u8]) -> Result<RequestId, Corrupt> {
-    let bytes: [u8; 16] = bytes.try_into().map_err(|_| Corrupt("a request id has not 16 bytes".into()))?;
+    let bytes: [u8; 16] =
+        bytes.try_into().map_err(|_| Corrupt("a request ID is not 16 bytes long".into()))?;
     Ok(RequestId(u128::from_be_bytes(bytes)))
 }

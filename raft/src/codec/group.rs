@@ -76,7 +76,7 @@ pub(super) fn write_group(group: &GroupState, level: u32, written: &mut Vec<u8>)
         }),
         ..pb::Group::default()
     };
-    before.encode(written).expect("a vector grows");
+    before.encode(written).expect("a Vec has no size limit");
     roster::members(written, ROSTER, group.roster.iter());
     let after = pb::Group {
         intents: group.intents.values().map(|it| intent(it, level)).collect(),
@@ -115,7 +115,7 @@ pub(super) fn write_group(group: &GroupState, level: u32, written: &mut Vec<u8>)
         unreachable: group.care.unreachable,
         ..pb::Group::default()
     };
-    after.encode(written).expect("a vector grows");
+    after.encode(written).expect("a Vec has no size limit");
 }
 
 fn rollout(it: &Rollout) -> pb::Rollout {
@@ -240,7 +240,7 @@ pub(super) fn from_group(read: pb::Group) -> Result<GroupState, Corrupt> {
         group.templates.insert(Revision(it.revision), Arc::new(known));
     }
     if !group.templates.contains_key(&group.target) {
-        return Err(Corrupt(format!("group `{}` has no template for its target", group.spec.id)));
+        return Err(Corrupt(format!("group `{}` has no template for its target revision", group.spec.id)));
     }
     let members = read.roster.into_iter().map(|it| from_member(it, &group));
     group.roster = members.collect::<Result<_, Corrupt>>()?;

@@ -170,7 +170,9 @@ fn fact(fact: &Fact) -> pb::Fact {
 
 fn from_fact(read: pb::Fact) -> Result<Fact, Corrupt> {
     use pb::fact::Fact as Written;
-    let unknown = || Corrupt("a fact that this program does not know: use the newer program".into());
+    let unknown = || {
+        Corrupt("the log contains an observation that this version does not support; upgrade infrakit".into())
+    };
     Ok(match read.fact.ok_or_else(unknown)? {
         Written::Outcome(it) => from_outcome(it)?,
         Written::Failed(it) => Fact::Failed {

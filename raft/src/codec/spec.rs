@@ -8,7 +8,7 @@ use crate::proto as pb;
 
 /// A kind of object that a newer program knows: to skip it would be to diverge.
 pub(super) fn unknown_kind() -> Corrupt {
-    Corrupt("it is about an object of a kind that this program does not know: use the newer program".into())
+    Corrupt("the data contains a kind of object that this version does not support; upgrade infrakit".into())
 }
 
 pub(super) fn key(key: &ObjectKey) -> pb::Key {
@@ -155,7 +155,7 @@ fn from_windows(read: &[pb::Window]) -> Result<Windows, Corrupt> {
         Window::new(days, part(it.from)?, part(it.to)?).map_err(Corrupt)
     };
     let all: Vec<Window> = read.iter().map(window).collect::<Result<_, _>>()?;
-    Windows::new(&all).ok_or_else(|| Corrupt("it has too many update windows".into()))
+    Windows::new(&all).ok_or_else(|| Corrupt("the spec has too many update windows".into()))
 }
 
 fn from_updating(

@@ -54,7 +54,7 @@ pub(crate) fn write_events<'a>(
         instance: it.about.instance.as_ref().map(ToString::to_string).unwrap_or_default(),
     });
     let last = pb::State { events: events.collect(), ..pb::State::default() };
-    last.encode(written).expect("a vector grows");
+    last.encode(written).expect("a Vec has no size limit");
 }
 
 /// The events beside a state. Those of a kind that only newer programs know are passed over.
@@ -92,7 +92,7 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
         time: state.time.0,
         ..pb::State::default()
     };
-    before.encode(written).expect("a vector grows");
+    before.encode(written).expect("a Vec has no size limit");
     for it in state.groups.values() {
         roster::message(written, GROUPS, guess_of_group(it), |written| {
             write_group(it, state.level, written);
@@ -149,7 +149,7 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
         tombstones: state.tombstones.iter().map(tombstone).collect(),
         ..pb::State::default()
     };
-    after.encode(written).expect("a vector grows");
+    after.encode(written).expect("a Vec has no size limit");
 }
 
 /// The number of the field `State.groups`, which is written apart from its message.
@@ -159,7 +159,7 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
     let read = pb::State::decode(bytes)?;
     if read.format > FORMAT {
         return Err(Corrupt(format!(
-            "the snapshot has format {}, and this program reads up to {FORMAT}: use the newer program",
+            "the snapshot has format {}, but this version supports formats up to {FORMAT}; upgrade infrakit",
             read.format
         )));
     }

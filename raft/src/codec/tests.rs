@@ -435,7 +435,7 @@ fn an_object_of_an_unknown_kind_stops_the_reader_before_anything_is_applied() {
             change: Some(change),
         };
         let error = decode_command(&Encoded(written.encode_to_vec().into())).expect_err("it is unknown");
-        assert!(error.to_string().contains("of a kind that this program does not know"), "{error}");
+        assert!(error.to_string().contains("a kind of object that this version does not support"), "{error}");
     }
     let (revisions, format) = (vec![pb::RevisionOf::default()], FORMAT);
     let state = pb::State { revisions, format, ..pb::State::default() };
@@ -448,7 +448,7 @@ fn a_newer_form_stops_the_reader_with_a_clear_word() {
     let mut written: pb::Command = decode(encode_command(&command, 2).0).expect("protobuf");
     written.format = FORMAT + 1;
     let error = decode_command(&Encoded(written.encode_to_vec().into())).expect_err("it is newer");
-    assert!(error.to_string().contains("use the newer program"), "{error}");
+    assert!(error.to_string().contains("upgrade infrakit"), "{error}");
     written.format = FORMAT;
     written.change = None;
     assert!(

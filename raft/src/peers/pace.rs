@@ -36,7 +36,7 @@ impl Progress {
     /// Notes that `peer` has the log up to `last`. Whether it is spare: the leader and others were a majority of the
     /// `voters` before it.
     pub(super) fn is_spare(&self, peer: NodeId, last: LogId, voters: &BTreeSet<NodeId>) -> bool {
-        let mut all = self.0.lock().expect("nobody panics while holding this");
+        let mut all = self.0.lock().expect("the lock is not poisoned");
         all.insert(peer, last);
         let was_faster = |it: &&NodeId| **it != peer && all.get(it).is_some_and(|has| *has >= last);
         voters.iter().filter(was_faster).count() >= (voters.len() / 2).max(1)

@@ -45,7 +45,10 @@ impl Replica {
                 heard.map(|at| (at + detector.patience()).max(not_before) + turn).filter(|due| now < *due);
             self.raft.runtime_config().elect(due.is_none());
             if due.is_none() && std::mem::replace(&mut suspected, heard) != heard {
-                tracing::debug!(%leader, patience = ?detector.patience(), "the leader is silent; asking for votes");
+                tracing::debug!(
+                    %leader, patience = ?detector.patience(),
+                    "no heartbeat from the leader; starting an election"
+                );
                 // It fails when the replica has stopped.
                 let _ = self.raft.trigger().elect(true).await;
             }

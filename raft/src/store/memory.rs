@@ -39,7 +39,7 @@ pub(crate) struct Opened {
 
 impl MemoryDisk {
     fn contents(&self) -> MutexGuard<'_, Contents> {
-        self.0.lock().expect("nobody panics while holding the disk")
+        self.0.lock().expect("the lock is not poisoned")
     }
 
     /// Simulates a power failure: open handles become invalid. Of the `n` writes that were not synced, the
