@@ -119,7 +119,10 @@ async fn ask(program: &str, server: &str) -> Found {
     let output = match Runner::new(HELPER).input(server).run(Command::new(program).arg("get")).await {
         Ok(output) if output.status.success() => output.stdout,
         Ok(output) => {
-            return Found::none_because(format!("`{program} get` returned no credentials: {}", output.status));
+            return Found::none_because(format!(
+                "`{program} get` returned no credentials: {}",
+                output.status
+            ));
         }
         // Its standard error may contain the credentials.
         Err(RunError::TimedOut { .. }) => {

@@ -53,7 +53,10 @@ pub(crate) fn id(output: &str) -> Result<InstanceId, Error> {
     };
     let is_part = said.starts_with(['{', '[', '"']) || said.ends_with(['}', ']', '"', ',']);
     if said.is_empty() || is_part || said.len() > spi::LONGEST_ID || said.chars().any(char::is_control) {
-        let why = format!("the program says no id of at most {} bytes: {said:.80}", spi::LONGEST_ID);
+        let why = format!(
+            "the last line of `provision` output is not a valid instance ID (at most {} bytes): {said:.80}",
+            spi::LONGEST_ID
+        );
         return Err(Error::unsure(why));
     }
     Ok(InstanceId::new(said))
@@ -67,7 +70,9 @@ const MOST_LINES: usize = 100;
 pub(crate) fn descriptions(output: &str) -> Result<Vec<Description>, Error> {
     let mut all = Vec::new();
     for item in serde_json::Deserializer::from_str(output).into_iter::<Value>() {
-        match item.map_err(|error| Error::internal(format!("it lists what is not JSON: {error}")))? {
+        match item.map_err(|error| {
+            Error::internal(format!("the output of `describe` is not valid JSON: {error}"))
+        })? {
             Value::Array(items) => all.extend(items),
             item => all.push(item),
         }
@@ -83,7 +88,7 @@ pub(crate) fn descriptions(output: &str) -> Result<Vec<Description>, Error> {
 
 /// A description that may have the spec and the labels in the form in which the program got them.
 fn whole(mut item: Map<String, Value>) -> Result<Value, Error> {
-    let wrong = |what: &str| Error::internal(format!("it lists {what}"));
+    let wrong = |what: &str| Error::internal(format!("invalid `describe` output: {what}"));
     match item.remove("Spec") {
         Some(Value::Object(spec)) => {
             let known = ["LogicalID", "Tags", "Properties"];
@@ -92,7 +97,7 @@ fn whole(mut item: Map<String, Value>) -> Result<Value, Error> {
             }
         }
         Some(Value::Null) | None => {}
-        Some(_) => return Err(wrong("a Spec that is no object")),
+        Some(_) => return Err(wrong("Spec must be an object")),
     }
     let labels = match item.remove("Labels") {
         Some(Value::Array(labels)) => labels,
@@ -100,12 +105,14 @@ fn whole(mut item: Map<String, Value>) -> Result<Value, Error> {
         Some(one) => vec![one],
     };
     for label in labels {
-        let Value::Object(label) = label else { return Err(wrong("Labels that are no objects")) };
+        let Value::Object(label) = label else {
+            return Err(wrong("Labels must be an object or a list of objects"));
+        };
         let tags = item.entry("Tags").or_insert_with(|| json!({}));
         if tags.is_null() {
             *tags = json!({});
         }
-        let Value::Object(tags) = tags else { return Err(wrong("Tags that are no object")) };
+        let Value::Object(tags) = tags else { return Err(wrong("Tags must be an object")) };
         tags.extend(label);
     }
     Ok(Value::Object(item))

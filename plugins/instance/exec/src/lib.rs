@@ -72,17 +72,24 @@ use program::{Ended, Program};
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "exec",
-    summary: "any program, as an instance and flavor plugin: JSON on its standard input and output",
+    summary: "runs a script or program as an instance or flavor plugin, with JSON on standard input and \
+              output",
     options: &[
-        KindOption { key: "program", summary: "the program; required", variable: None },
+        KindOption {
+            key: "program",
+            summary: "path of the program to run for each call; required",
+            variable: None,
+        },
         KindOption {
             key: "deadline",
-            summary: "how long one run may take before the program is killed; `describe`, `healthy` and `prepare` have at most 15s [default: 15s]",
+            summary: "timeout for one run, after which the program is killed; `describe`, `healthy` and \
+                      `prepare` are always limited to 15s [default: 15s]",
             variable: None,
         },
         KindOption {
             key: "parallel",
-            summary: "how many run at once that change something, and as many that only tell [default: 16]",
+            summary: "maximum number of concurrent runs, from 1 to 1000, counted separately for calls \
+                      that make changes and read-only calls [default: 16]",
             variable: None,
         },
     ],
@@ -111,7 +118,7 @@ async fn make(setup: Setup) -> Result<Plugin, NotMade> {
     let parallel = match options.get("parallel").map(|text| text.parse()) {
         None => PARALLEL,
         Some(Ok(number)) if (1..=1000).contains(&number) => number,
-        Some(_) => return Err(NotMade::Options("parallel: a number from 1 to 1000 is needed".into())),
+        Some(_) => return Err(NotMade::Options("parallel: expected a number from 1 to 1000".into())),
     };
     plugin(Program::new(PathBuf::from(path), deadline, parallel)).await
 }
@@ -119,7 +126,7 @@ async fn make(setup: Setup) -> Result<Plugin, NotMade> {
 /// Asks the program what it is.
 async fn plugin(program: Program) -> Result<Plugin, NotMade> {
     let ended = program.run(&["interfaces"], "", &Call::default()).await;
-    let said = ended.and_then(|it| it.done("it says no interfaces", Class::Internal));
+    let said = ended.and_then(|it| it.done("the program did not list its interfaces", Class::Internal));
     let said = said.map_err(|error| NotMade::Failed(format!("`{program} interfaces`: {error}")))?;
     let exec = Arc::new(Exec::new(program, said.split_whitespace().any(|it| it == "tokens")));
     let mut plugin = Plugin::default();
@@ -138,8 +145,9 @@ async fn plugin(program: Program) -> Result<Plugin, NotMade> {
                 let span = word.strip_prefix("lists-within=").map(Millis::parse_go);
                 let Some(Ok(span)) = span else {
                     return Err(NotMade::Failed(format!(
-                        "`{} interfaces` says `{word}`; known are instance, flavor, start, restart, update, \
-                         maintenance, tokens, lists-within=SPAN and lists-within=never",
+                        "`{} interfaces` printed the unknown word `{word}`; valid words are instance, \
+                         flavor, start, restart, update, maintenance, tokens, lists-within=DURATION and \
+                         lists-within=never",
                         exec.program
                     )));
                 };
@@ -151,14 +159,15 @@ async fn plugin(program: Program) -> Result<Plugin, NotMade> {
     }
     if late && !exec.knows_tokens {
         return Err(NotMade::Failed(format!(
-            "`{} interfaces` says lists-within without tokens: what is not listed yet would be made twice; say \
-             lists-within=never, or look for the token",
+            "`{} interfaces` printed lists-within without tokens, so an instance that is not listed yet \
+             could be created twice; print lists-within=never, or support idempotency tokens and print \
+             `tokens`",
             exec.program
         )));
     }
     if !serves {
         return Err(NotMade::Failed(format!(
-            "`{} interfaces` says neither instance nor flavor",
+            "`{} interfaces` printed neither instance nor flavor",
             exec.program
         )));
     }
@@ -241,7 +250,7 @@ impl Ended {
         if self.is_unknown() {
             return Ok(());
         }
-        let refused = self.done("it refuses the properties", Class::InvalidSpec);
+        let refused = self.done("the program rejected the properties", Class::InvalidSpec);
         refused.map(drop).map_err(|error| match error.class {
             // It is as if the plugin did not answer.
             Class::Exhausted => Error::new(Class::Unavailable, error.message),
@@ -264,18 +273,18 @@ impl Instances for Exec {
         let token = spec.token(call);
         let words = ["instance", "provision", token.map_or("", String::as_str)];
         let ended = self.call(&words, &spi::instance_spec_to_json(spec), call).await?;
-        convert::id(&ended.done("it creates no instances", Class::Unsure)?)
+        convert::id(&ended.done("`instance provision` failed", Class::Unsure)?)
     }
 
     async fn label(&self, instance: &InstanceId, labels: &Tags, call: &Call) -> Result<(), Error> {
         let labels = serde_json::to_string(labels).map_err(Error::internal)?;
         let ended = self.call(&["instance", "label", instance.as_str()], &labels, call).await?;
-        ended.done("it cannot add labels", Class::Unsure).map(drop)
+        ended.done("`instance label` failed", Class::Unsure).map(drop)
     }
 
     async fn destroy(&self, instance: &InstanceId, reason: &str, call: &Call) -> Result<(), Error> {
         let ended = self.call(&["instance", "destroy", instance.as_str(), reason], "", call).await?;
-        match ended.done("it destroys nothing", Class::Unsure) {
+        match ended.done("`instance destroy` failed", Class::Unsure) {
             Ok(_) | Err(Error { class: Class::NotFound, .. }) => Ok(()),
             Err(error) => Err(error),
         }
@@ -284,25 +293,25 @@ impl Instances for Exec {
     async fn start(&self, instance: &InstanceId) -> Result<(), Error> {
         let words = ["instance", "start", instance.as_str()];
         let ended = self.call(&words, "", &Call::default()).await?;
-        ended.done("it cannot start what has stopped", Class::Unsure).map(drop)
+        ended.done("`instance start` failed", Class::Unsure).map(drop)
     }
 
     async fn restart(&self, instance: &InstanceId) -> Result<(), Error> {
         let words = ["instance", "restart", instance.as_str()];
         let ended = self.call(&words, "", &Call::default()).await?;
-        ended.done("it cannot restart anything", Class::Unsure).map(drop)
+        ended.done("`instance restart` failed", Class::Unsure).map(drop)
     }
 
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
         // Without tokens, the managers take a listing after a call's deadline as proof that the call created nothing.
         if !self.knows_tokens && self.provisions.has_unattended() {
-            let why = "a provision has outlasted its call, so a listing may be incomplete; a program that declares \
-                       `tokens` is listed meanwhile";
+            let why = "cannot list instances: a provision is still running after its call timed out, so the \
+                 list could be incomplete; programs that declare `tokens` do not have this restriction";
             return Err(Error::new(Class::Unavailable, why));
         }
         let asked = serde_json::to_string(tags).map_err(Error::internal)?;
         let ended = self.call(&["instance", "describe"], &asked, &Call::default()).await?;
-        let mut all = convert::descriptions(&ended.done("it lists nothing", Class::Internal)?)?;
+        let mut all = convert::descriptions(&ended.done("`instance describe` failed", Class::Internal)?)?;
         all.retain(|it| tags.iter().all(|(key, value)| it.tags.get(key) == Some(value)));
         if !properties {
             all.iter_mut().for_each(|it| it.properties = None);
@@ -330,7 +339,7 @@ impl Flavors for Exec {
         if ended.is_unknown() {
             return Ok(spec);
         }
-        let said = ended.done("it prepares nothing", Class::Internal)?;
+        let said = ended.done("`flavor prepare` failed", Class::Internal)?;
         if said.trim().is_empty() {
             return Ok(spec);
         }
@@ -351,7 +360,7 @@ impl Flavors for Exec {
             Some(_) => Health::Unhealthy,
             None => Health::Unknown,
         };
-        Ok(Verdict::new(health, ended.why("it says no reason")))
+        Ok(Verdict::new(health, ended.why("the health check printed no reason")))
     }
 
     async fn drain(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
@@ -361,7 +370,7 @@ impl Flavors for Exec {
         if ended.is_unknown() {
             return Ok(());
         }
-        ended.done("it does not drain", Class::Internal).map(drop)
+        ended.done("`flavor drain` failed", Class::Internal).map(drop)
     }
 
     async fn can_update(&self, from: &Opaque, to: &Opaque) -> Result<bool, Error> {
@@ -369,7 +378,7 @@ impl Flavors for Exec {
             self.call(&["flavor", "can-update"], &convert::change(from, to), &Call::default()).await?;
         match ended.code {
             Some(1 | UNKNOWN) => Ok(false),
-            _ => ended.done("it does not say whether it can", Class::Internal).map(|_| true),
+            _ => ended.done("`flavor can-update` failed", Class::Internal).map(|_| true),
         }
     }
 
@@ -377,7 +386,7 @@ impl Flavors for Exec {
         let input = convert::about_instance(properties, instance);
         let words = ["flavor", "update", instance.id.as_str()];
         let ended = self.call(&words, &input, &Call::default()).await?;
-        ended.done("it does not update", Class::Internal).map(drop)
+        ended.done("`flavor update` failed", Class::Internal).map(drop)
     }
 
     async fn enter_maintenance(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
@@ -393,7 +402,7 @@ impl Exec {
     async fn maintain(&self, word: &str, properties: &Opaque, instance: &Description) -> Result<(), Error> {
         let input = convert::about_instance(properties, instance);
         let ended = self.call(&["flavor", word, instance.id.as_str()], &input, &Call::default()).await?;
-        ended.done("its work stays as it is", Class::Internal).map(drop)
+        ended.done("entering or leaving maintenance failed", Class::Internal).map(drop)
     }
 }
 

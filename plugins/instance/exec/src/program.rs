@@ -41,7 +41,7 @@ impl Ended {
         match self.code {
             _ if !self.errors.is_empty() => self.errors.clone(),
             Some(code) => format!("exit code {code}: {instead}"),
-            None => "it was ended by a signal".to_owned(),
+            None => "the program was killed by a signal".to_owned(),
         }
     }
 }
@@ -66,12 +66,15 @@ impl Program {
         let changes = words.get(1).is_some_and(|it| CHANGE.contains(it));
         let turn = timeout(whole / 2, self.turns[usize::from(changes)].acquire()).await;
         let Ok(Ok(_turn)) = turn else {
-            let why = "as many of its programs run as may; nothing was done";
+            let why = "too many concurrent runs of the program (see the `parallel` option); nothing was done";
             return Err(Error::new(Class::Exhausted, why));
         };
         let left = whole.saturating_sub(began.elapsed());
         if left.is_zero() {
-            return Err(Error::new(Class::Exhausted, "the deadline of the call is over"));
+            return Err(Error::new(
+                Class::Exhausted,
+                "the call's deadline passed before the program could start",
+            ));
         }
         let deadline = if self.outlives_its_call(words) { self.deadline } else { left };
         let mut command = Command::new(&self.path);
@@ -92,7 +95,8 @@ impl Program {
             tracing::debug!(program = %self, words = words.join(" "), "{}", output.stderr);
         }
         let text = String::from_utf8(output.stdout);
-        let text = text.map_err(|error| Error::unsure(format!("its output is not UTF-8: {error}")))?;
+        let text =
+            text.map_err(|error| Error::unsure(format!("the program's output is not UTF-8: {error}")))?;
         Ok(Ended { code: output.status.code(), output: text, errors: output.stderr })
     }
 }

@@ -15,10 +15,10 @@ use spi::{Call, Error, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugi
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "file",
-    summary: "keeps one file for each instance: the smallest instance plugin",
+    summary: "stores each instance as a JSON file, without creating real machines; for testing",
     options: &[KindOption {
         key: "dir",
-        summary: "the directory of the files; required",
+        summary: "directory for the instance files; required",
         variable: Some("INFRAKIT_INSTANCE_FILE_DIR"),
     }],
     // They are only stored.
@@ -157,7 +157,7 @@ fn unreadable(id: InstanceId, error: Error) -> Description {
         ended: false,
         exit_code: None,
         since: None,
-        message: format!("the file cannot be read: {}", error.message),
+        message: format!("cannot read the instance file: {}", error.message),
     };
     Description { id, logical_id: None, tags: Tags::new(), properties: None, state: Some(state) }
 }

@@ -113,7 +113,7 @@ impl Incus {
             let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
             Ok((head, body))
         });
-        let answered = answered.await.unwrap_or_else(|_| Err("it does not answer".to_owned()));
+        let answered = answered.await.unwrap_or_else(|_| Err("the request timed out".to_owned()));
         connection.abort();
         // From here on, it may have done what it was asked for.
         let lost = |why: String| {

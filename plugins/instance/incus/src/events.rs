@@ -20,7 +20,7 @@ const AGAIN: Duration = Duration::from_secs(2);
 pub(crate) async fn publish(incus: Weak<Incus>, events: Events) {
     while let Some(incus) = incus.upgrade() {
         if let Err(error) = follow(&incus, &events).await {
-            tracing::debug!(%error, "the events of Incus cannot be followed");
+            tracing::debug!(%error, "cannot read the Incus event stream");
         }
         tokio::time::sleep(AGAIN).await;
     }

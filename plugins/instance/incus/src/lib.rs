@@ -32,16 +32,17 @@ use properties::{TAGS, Written};
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "incus",
-    summary: "containers and virtual machines, through the API of Incus",
+    summary: "runs instances as containers or virtual machines, using the Incus API",
     options: &[
         KindOption {
             key: "socket",
-            summary: "the socket of Incus [default: /run/incus/unix.socket if it exists, else /var/lib/incus/unix.socket]",
+            summary: "path of the Incus Unix socket [default: /run/incus/unix.socket if it exists, else \
+                      /var/lib/incus/unix.socket]",
             variable: Some("INCUS_SOCKET"),
         },
         KindOption {
             key: "project",
-            summary: "the project of the instances [default: default]",
+            summary: "Incus project in which instances are created [default: default]",
             variable: Some("INCUS_PROJECT"),
         },
     ],
@@ -109,7 +110,7 @@ impl Listed {
     fn kept(&self) -> Option<Result<Kept, String>> {
         let Some(config) = &self.config else {
             let is_ours = self.name.starts_with("instance-");
-            return is_ours.then(|| Err("incus cannot say what it is".to_owned()));
+            return is_ours.then(|| Err("Incus cannot read the configuration of this instance".to_owned()));
         };
         config.get(TAGS).map(|it| serde_json::from_str(it).map_err(|error| format!("{TAGS}: {error}")))
     }
@@ -153,7 +154,9 @@ impl Containers {
         let path = format!("{}/state", path(instance));
         let asked = self.incus.change(Method::PUT, &path, Some(&body), None).await?;
         match self.incus.done(asked, until).await {
-            None => Err(Error::unsure(format!("incus: {instance}: the {action} has not ended yet"))),
+            None => {
+                Err(Error::unsure(format!("incus: {instance}: the {action} operation has not finished yet")))
+            }
             Some(ended) => ended.map_err(|why| Error::unsure(format!("incus: {instance}: {action}: {why}"))),
         }
     }
@@ -164,7 +167,7 @@ impl Containers {
         loop {
             let found = self.find(instance).await.map_err(Error::unsure)?;
             let Some((found, _)) = found else {
-                return Err(Error::unsure(format!("incus: {instance} is not there any more")));
+                return Err(Error::unsure(format!("incus: {instance} no longer exists")));
             };
             if found.is_running() || found.was_started() {
                 return Ok(instance.clone());
@@ -218,7 +221,8 @@ impl Containers {
         }
         let Some((name, mut device)) = found else {
             return Err(Error::invalid(format!(
-                "incus: {address} needs a network interface; add a device of type nic"
+                "incus: the logical ID {address} is an IP address and needs a network interface; add a \
+                 device of type nic"
             )));
         };
         let key = if address.is_ipv4() { "ipv4.address" } else { "ipv6.address" };
@@ -238,7 +242,8 @@ impl Instances for Containers {
         };
         match self.incus.get(&format!("images/aliases/{alias}")).await {
             Err(error) if error.class == Class::NotFound => Err(Error::invalid(format!(
-                "incus: source.alias: there is no image `{alias}`; `incus image list` shows those that are there"
+                "incus: source.alias: there is no image `{alias}`; run `incus image list` to see the \
+                 available images"
             ))),
             // What a server that is not there would say is unknown: Provision asks again.
             Ok(_) | Err(_) => Ok(()),
@@ -256,7 +261,7 @@ impl Instances for Containers {
                 break;
             }
             if Instant::now() >= until {
-                return Err(Error::unsure(format!("incus: {id} is still being made")));
+                return Err(Error::unsure(format!("incus: {id} is still being created")));
             }
             tokio::time::sleep(LOOKS_EVERY).await;
         }
@@ -281,7 +286,7 @@ impl Instances for Containers {
         body["name"] = json!(id.as_str());
         let asked = self.incus.change(Method::POST, "instances", Some(&body), None).await?;
         match self.incus.done(asked, until).await {
-            None => Err(Error::unsure(format!("incus: {id} is still being made"))),
+            None => Err(Error::unsure(format!("incus: {id} is still being created"))),
             Some(Ok(())) => self.begin(&id, until).await,
             // Another call with this token may have been first.
             Some(Err(_)) if self.find(&id).await.map_err(Error::unsure)?.is_some() => {
@@ -306,14 +311,19 @@ impl Instances for Containers {
                 asked => return asked.map(drop),
             }
         }
-        Err(Error::new(Class::Exhausted, format!("incus: {instance} is changed by others all the time")))
+        Err(Error::new(
+            Class::Exhausted,
+            format!(
+                "incus: cannot update the tags of {instance}: another client keeps changing the instance"
+            ),
+        ))
     }
 
     async fn destroy(&self, instance: &InstanceId, _: &str, call: &Call) -> Result<(), Error> {
         let until = operations::deadline(call);
         let Some((found, _)) = self.find(instance).await? else {
             return match self.incus.is_busy(instance.as_str()).await? {
-                true => Err(Error::unsure(format!("incus: {instance} is still being made"))),
+                true => Err(Error::unsure(format!("incus: {instance} is still being created"))),
                 false => Ok(()),
             };
         };

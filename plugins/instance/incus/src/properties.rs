@@ -8,23 +8,26 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use spi::Error;
 
-/// An instance as the API of Incus creates it: a container or a virtual machine.
+/// The container or virtual machine to create for each instance, in the format of the Incus API.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Written {
-    /// What it is.
+    /// Whether to create a system container (`container`) or a virtual machine (`virtual-machine`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["container", "virtual-machine", null], "default" = "container"))]
     r#type: Option<String>,
-    /// Where its first disk comes from, such as `{type: image, alias: debian/12}`.
+    /// The source of the root disk, as in the Incus API, such as `{type: image, alias: debian/12}`. The
+    /// `type` key is required.
     #[schemars(extend("required" = ["type"]))]
     pub(crate) source: BTreeMap<String, Value>,
-    /// The profiles that it has; `default` if none are named.
+    /// The Incus profiles to apply, in order. Defaults to the profile named `default`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) profiles: Option<Vec<String>>,
-    /// Its settings, such as `limits.memory`.
+    /// Incus instance options, such as `limits.memory`. Values must be strings. The flavor's boot data is
+    /// merged into `cloud-init.user-data`. The key `user.infrakit` is reserved.
     #[serde(default)]
     pub(crate) config: BTreeMap<String, String>,
-    /// Its devices, beside those of its profiles.
+    /// Devices by name, in addition to those from the profiles. If a member's logical ID is an IP address,
+    /// the address is assigned to a `nic` device from this map or, if there is none, from a profile.
     #[serde(default)]
     pub(crate) devices: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -41,14 +44,26 @@ pub(crate) fn read(properties: &Opaque) -> Result<Written, Error> {
     match written.r#type.as_deref() {
         None | Some("container" | "virtual-machine") => {}
         Some(other) => {
-            return problem("type", format!("`{other}` is unknown"), "write container or virtual-machine");
+            return problem(
+                "type",
+                format!("unknown instance type `{other}`"),
+                "write container or virtual-machine",
+            );
         }
     }
     if written.source.get("type").and_then(Value::as_str).is_none() {
-        return problem("source.type", "it is missing".to_owned(), "write image for most of them");
+        return problem(
+            "source.type",
+            "this field is required".to_owned(),
+            "use `image` to create the instance from an image",
+        );
     }
     if written.config.contains_key(TAGS) {
-        return problem(&format!("config.{TAGS}"), "the tags are kept there".to_owned(), "remove it");
+        return problem(
+            &format!("config.{TAGS}"),
+            "this key is reserved for the instance's tags".to_owned(),
+            "remove it",
+        );
     }
     Ok(written)
 }
@@ -61,13 +76,13 @@ mod tests {
     fn what_is_wrong_is_said_with_its_place() {
         for (properties, said) in [
             ("{}", "missing field `source`"),
-            (r#"{"source": {"alias": "x"}}"#, "source.type: it is missing; write image"),
-            (r#"{"source": {"type": "image"}, "type": "vm"}"#, "type: `vm` is unknown"),
+            (r#"{"source": {"alias": "x"}}"#, "source.type: this field is required; use `image`"),
+            (r#"{"source": {"type": "image"}, "type": "vm"}"#, "type: unknown instance type `vm`"),
             (
                 r#"{"source": {"type": "image"}, "config": {"limits.cpu": 2}}"#,
                 "config.limits.cpu: invalid type",
             ),
-            (r#"{"source": {"type": "image"}, "config": {"user.infrakit": ""}}"#, "the tags are kept there"),
+            (r#"{"source": {"type": "image"}, "config": {"user.infrakit": ""}}"#, "this key is reserved"),
             (r#"{"source": {"type": "image"}, "confg": {}}"#, "did you mean `config`?"),
         ] {
             let error = read(&Opaque::from_json(properties)).expect_err(properties);

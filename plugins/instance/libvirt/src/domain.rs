@@ -72,7 +72,7 @@ pub(crate) fn written(element: &Element) -> Result<String, Error> {
     let xml = String::from_utf8(xml).map_err(Error::internal)?;
     let odd = |it: &char| it.is_control() && !['\n', '\t'].contains(it);
     match xml.chars().find(odd) {
-        Some(odd) => Err(Error::invalid(format!("libvirt: XML has no place for the character {odd:?}"))),
+        Some(odd) => Err(Error::invalid(format!("libvirt: the character {odd:?} is not allowed in XML"))),
         None => Ok(xml),
     }
 }
@@ -150,7 +150,12 @@ pub(crate) fn complete(
     }
     // A logical id may be the hardware address of a member.
     if let Some(address) = logical_id.map(LogicalId::as_str).filter(|it| is_mac(it)) {
-        let why = || Error::invalid(format!("libvirt: {address} needs an `interface` in the domain"));
+        let why = || {
+            Error::invalid(format!(
+                "libvirt: the logical ID {address} is a MAC address, so the domain needs an `interface` \
+             element"
+            ))
+        };
         let interface = devices.get_mut_child("interface").ok_or_else(why)?;
         child(interface, "mac").attributes.insert("address".to_owned(), address.to_owned());
     }

@@ -35,7 +35,7 @@ impl Host {
         self: &Arc<Self>,
         work: impl FnOnce(&Connect) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
-        let silent = || Error::new(Class::Unavailable, format!("libvirt: {}: it does not answer", self.uri));
+        let silent = || Error::new(Class::Unavailable, format!("libvirt: {} is not responding", self.uri));
         let place = self.places.clone().try_acquire_owned().map_err(|_| silent())?;
         let host = self.clone();
         let (answer, answered) = oneshot::channel();

@@ -33,10 +33,11 @@ use properties::{Disk, Properties, Written};
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "libvirt",
-    summary: "virtual machines, through libvirt",
+    summary: "runs instances as virtual machines, using libvirt",
     options: &[KindOption {
         key: "uris",
-        summary: "the host, as a URI of libvirt; or several as NAME=URI, separated by commas: each is the plugin libvirt/NAME [default: default=qemu:///session]",
+        summary: "libvirt connection URI, or several hosts as NAME=URI,NAME=URI; each named host is \
+                  served as the plugin libvirt/NAME [default: default=qemu:///session]",
         variable: Some("INFRAKIT_LIBVIRT_URIS"),
     }],
     schema: Schema::of::<Written>("1.0.0"),
@@ -56,7 +57,7 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
             return wrong("write a URI, such as qemu:///system, or NAME=URI");
         }
         if !names.insert(name) {
-            return wrong("another host has that name; give each its own");
+            return wrong("duplicate host name; give each host a unique name with NAME=URI");
         }
         let host = Host::new(uri.to_owned());
         plugin = plugin.with_instances(name, Arc::new(Machines { host, making: Making::default() }));
@@ -121,7 +122,7 @@ fn kept(domain: &Domain) -> Result<Option<Kept>, Error> {
 fn pool(host: &Connect, name: &str) -> Result<StoragePool, Error> {
     StoragePool::lookup_by_name(host, name).map_err(|error| {
         Error::invalid(format!(
-            "libvirt: {}; `virsh pool-list --all` shows those that are there",
+            "libvirt: {}; run `virsh pool-list --all` to see the available storage pools",
             error.message()
         ))
     })
@@ -197,7 +198,7 @@ fn make_disk(pool: &StoragePool, name: &str, disk: &Disk) -> Result<(), Error> {
         Some(size) if size < first => {
             made.delete(0).map_err(told)?;
             Err(Error::invalid(format!(
-                "libvirt: Disk.Size: the image has {} MiB already",
+                "libvirt: Disk.Size: must be at least the size of the image, {} MiB",
                 first.div_ceil(1 << 20)
             )))
         }
@@ -248,7 +249,9 @@ fn prepare(
     let Properties { mut domain, disk, pool: seeds } = properties::read(&spec.properties)?;
     let logical_id = spec.logical_id.as_ref();
     if let Some(odd) = logical_id.filter(|it| it.as_str().contains('/')) {
-        return Err(Error::invalid(format!("libvirt: the logical id `{odd}` cannot be the name of a disk")));
+        return Err(Error::invalid(format!(
+            "libvirt: the logical ID `{odd}` cannot be used as a disk name because it contains `/`"
+        )));
     }
     let (seed, (own, stays)) = (seed_of(id), disk_of(id, logical_id));
     let mut kept = Kept { tags, logical_id: logical_id.map(LogicalId::to_string), volumes: Vec::new() };
@@ -313,7 +316,7 @@ fn destroy(host: &Connect, id: &InstanceId) -> Result<(), Error> {
             | sys::VIR_DOMAIN_UNDEFINE_NVRAM;
         domain.undefine_flags(all).map_err(told)?;
         return match find(host, id)? {
-            Some(_) => Err(Error::unsure(format!("libvirt: {id} still runs"))),
+            Some(_) => Err(Error::unsure(format!("libvirt: {id} still exists after being destroyed"))),
             None => Ok(()),
         };
     }
@@ -421,7 +424,7 @@ impl Instances for Machines {
         let make = move |host: &Connect| {
             // A repeated call would write the volumes of the first one, which may go on after its caller has left.
             let Some(_turn) = Turn::of(&making, &id) else {
-                return Err(Error::unsure(format!("libvirt: {id} is still being made")));
+                return Err(Error::unsure(format!("libvirt: {id} is still being created")));
             };
             provision(host, &id, &spec, tags).map(|()| id.clone())
         };

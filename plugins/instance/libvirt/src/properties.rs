@@ -9,34 +9,40 @@ use xmltree::Element;
 
 use crate::converted;
 
-/// A virtual machine, as libvirt describes domains.
+/// The libvirt domain to create for each instance. Exactly one of `XML` and `Domain` is required.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Written {
-    /// The domain, as the XML of libvirt. Its name and what InfraKit keeps with it are added.
+    /// The domain definition in libvirt's XML format. The plugin sets the domain's name and adds its own
+    /// metadata and disks. Cannot be combined with `Domain`.
     #[serde(rename = "XML", default)]
     xml: Option<String>,
-    /// The domain in the form that Docker's InfraKit took: an object with the names of libvirt-go-xml.
+    /// The domain definition as an object with the field names of libvirt-go-xml, for compatibility with
+    /// Docker's InfraKit. Cannot be combined with `XML`.
     #[serde(rename = "Domain", default)]
     domain: Option<Map<String, Value>>,
-    /// A disk of its own for each machine.
+    /// A qcow2 disk to create for each machine. If the member has a logical ID, the disk is retained when the
+    /// machine is destroyed and is reused by its replacement. By default, no disk is created.
     #[serde(rename = "Disk", default)]
     disk: Option<Disk>,
-    /// The storage pool for boot scripts; `default` by default.
+    /// The storage pool for the volumes that pass boot data to the machines.
     #[serde(rename = "MetadataStoragePool", default)]
+    #[schemars(extend("default" = "default"))]
     pool: Option<String>,
 }
 
-/// The first disk of a machine. One with a logical id keeps it when another machine takes its place.
+/// A qcow2 disk that is created for each machine. At least one of `Image` and `Size` is required.
 #[derive(Deserialize, JsonSchema, Debug, Clone)]
 pub(crate) struct Disk {
-    /// What it begins with: a qcow2 image on the host of libvirt. Only what changes is copied, so the file has to stay.
+    /// The path, on the libvirt host, of a qcow2 image to use as the disk's backing file. The image must stay
+    /// in place for as long as the disk exists. By default, the disk is empty.
     #[serde(rename = "Image", default)]
     pub(crate) image: Option<String>,
-    /// Its size in MiB: that of the image by default, and never less.
+    /// The size of the disk in MiB. Defaults to the size of `Image` and cannot be smaller. Required if
+    /// `Image` is not set.
     #[serde(rename = "Size", default)]
     #[schemars(range(min = 1))]
     pub(crate) size: Option<u64>,
-    /// Its storage pool; `default` by default.
+    /// The storage pool in which the disk is created.
     #[serde(rename = "StoragePool", default = "default_pool")]
     pub(crate) pool: String,
 }
@@ -61,13 +67,24 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
         Error::in_properties("libvirt", vec![problem])
     };
     let domain = match (&written.xml, &written.domain) {
-        (Some(text), None) => Element::parse(text.as_bytes())
-            .map_err(|error| refused("XML", error.to_string(), "it has to be one `domain` of libvirt"))?,
+        (Some(text), None) => Element::parse(text.as_bytes()).map_err(|error| {
+            refused("XML", error.to_string(), "provide a single well-formed libvirt `domain` element")
+        })?,
         (None, Some(object)) => converted::domain(object),
         (Some(_), Some(_)) => {
-            return Err(refused("Domain", "there is `XML`, too".to_owned(), "keep one of them"));
+            return Err(refused(
+                "Domain",
+                "`Domain` and `XML` cannot both be set".to_owned(),
+                "keep one of them",
+            ));
         }
-        (None, None) => return Err(refused("", "there is no domain".to_owned(), "give its `XML`")),
+        (None, None) => {
+            return Err(refused(
+                "",
+                "no domain is defined".to_owned(),
+                "set `XML` to a libvirt domain definition",
+            ));
+        }
     };
     if let Some(disk) = &written.disk
         && (disk.size == Some(0) || disk.image.is_none() && disk.size.is_none())
@@ -79,7 +96,7 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
         ));
     }
     if domain.name != "domain" {
-        let what = format!("`{}` is no domain", domain.name);
+        let what = format!("the root element is `{}`, not `domain`", domain.name);
         return Err(refused("XML", what, "begin it with <domain type='kvm'>"));
     }
     Ok(Properties { domain, disk: written.disk, pool: written.pool.unwrap_or_else(default_pool) })

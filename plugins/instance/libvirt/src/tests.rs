@@ -181,7 +181,7 @@ async fn what_libvirt_refuses_leaves_nothing() {
     let made = Command::new("qemu-img").args(["create", "-q", "-f", "qcow2", &image, "3M"]).status();
     assert!(made.is_ok_and(|it| it.success()), "there is qemu-img beside libvirt");
     let why = refused(json!({"XML": MACHINE, "Disk": {"Size": 2, "Image": image}})).await;
-    assert!(why.contains("has 3 MiB already"), "{why}");
+    assert!(why.contains("the size of the image, 3 MiB"), "{why}");
     let why = refused(json!({"XML": MACHINE, "Disk": {"Size": 1, "Image": "/nosuch.img"}})).await;
     assert!(why.contains("/nosuch.img"), "{why}");
     // A name that somebody else has.
@@ -265,9 +265,9 @@ fn domains_of_old_specs_are_what_libvirt_expects() {
 #[test]
 fn what_is_wrong_is_said_with_its_place() {
     for (properties, said) in [
-        ("{}", "there is no domain; give its `XML`"),
+        ("{}", "no domain is defined; set `XML`"),
         (r#"{"XML": "<domain>"}"#, "XML: "),
-        (r#"{"XML": "<network/>"}"#, "`network` is no domain"),
+        (r#"{"XML": "<network/>"}"#, "is `network`, not `domain`"),
         (r#"{"XML": "<domain/>", "Domain": {}}"#, "keep one of them"),
         (r#"{"XML": "<domain/>", "Disc": {}}"#, "did you mean `Disk`?"),
         (r#"{"XML": "<domain/>", "Disk": {}}"#, "Disk.Size: an empty disk needs a size"),
@@ -278,7 +278,7 @@ fn what_is_wrong_is_said_with_its_place() {
     for (uris, said) in [
         ("lab", "write a URI"),
         ("=qemu:///system", "write a URI"),
-        ("a=qemu:///system,a=qemu:///session", "another host has that name"),
+        ("a=qemu:///system,a=qemu:///session", "duplicate host name"),
     ] {
         let options = [("uris".to_owned(), uris.to_owned())].into();
         let setup = Setup { name: "libvirt".into(), directory: "/plugins".into(), options };
@@ -296,7 +296,7 @@ async fn a_host_that_does_not_answer_delays_no_other() {
         (machines(&format!("qemu+unix:///session?socket={}", socket.display())), machines("test:///default"));
     let all = Tags::new();
     let (silent, listed) = tokio::join!(mute.describe(&all, false), good.describe(&all, false));
-    assert!(silent.expect_err("it is silent").message.contains("does not answer"));
+    assert!(silent.expect_err("it is silent").message.contains("is not responding"));
     listed.expect("it answers");
 }
 

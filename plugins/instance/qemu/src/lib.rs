@@ -25,21 +25,22 @@ use machine::{Machine, Qemu};
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "qemu",
-    summary: "virtual machines on this host, by QEMU",
+    summary: "runs instances as QEMU virtual machines on this host",
     options: &[
         KindOption {
             key: "dir",
-            summary: "the directory of the machines and their disks; required",
+            summary: "directory for the machines' state and disks; required",
             variable: Some("INFRAKIT_INSTANCE_QEMU_DIR"),
         },
         KindOption {
             key: "program",
-            summary: "the emulator [default: qemu-system- and the architecture of this host]",
+            summary: "QEMU executable [default: qemu-system-ARCH, for this host's architecture]",
             variable: None,
         },
         KindOption {
             key: "accel",
-            summary: "what makes them fast, in the order in which it is tried; tcg is always there [default: kvm:tcg]",
+            summary: "accelerators to try, in order, separated by colons; tcg (software emulation) is \
+                      always available [default: kvm:tcg]",
             variable: None,
         },
     ],

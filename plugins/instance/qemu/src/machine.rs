@@ -126,7 +126,8 @@ impl Machine {
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_.:".contains(c);
         if name.starts_with('.') || !name.chars().all(plain) {
             return Err(Error::invalid(format!(
-                "qemu: the logical id `{name}` cannot be the name of a disk"
+                "qemu: the logical ID `{name}` cannot be used as a disk name; use only letters, digits \
+                 and `-_.:`, and do not start with a dot"
             )));
         }
         Ok(home.join("disks").join(name))
@@ -235,14 +236,14 @@ impl Machine {
         }
         let said = qmp::execute(&self.dir, "query-status").await.unwrap_or_default();
         let Some(word) = said["status"].as_str() else {
-            return (RunStatus::Unknown, "its monitor does not answer".to_owned());
+            return (RunStatus::Unknown, "the QEMU monitor is not responding".to_owned());
         };
         let status = match word {
             "running" => return (RunStatus::Running, String::new()),
             "guest-panicked" | "internal-error" => RunStatus::Failed,
             _ => RunStatus::Paused,
         };
-        (status, format!("QEMU says: {word}"))
+        (status, format!("QEMU reports the status {word}"))
     }
 
     /// Presses its power button, and waits a while for its end.
@@ -262,7 +263,10 @@ impl Machine {
         let (began, mut signal) = (Instant::now(), Signal::TERM);
         while let Some(process) = self.process() {
             if began.elapsed() > ENDS_WITHIN * 2 {
-                return Err(Error::unsure(format!("qemu: {} does not end", self.id)));
+                return Err(Error::unsure(format!(
+                    "qemu: the process of {} did not exit after being killed",
+                    self.id
+                )));
             }
             if began.elapsed() > ENDS_WITHIN {
                 signal = Signal::KILL;
@@ -326,7 +330,9 @@ async fn make_disk(disk: &Path, properties: &Properties) -> Result<(), Error> {
             let Image { format, virtual_size } = told;
             if properties.disk_size.is_some_and(|it| it < virtual_size) {
                 let least = virtual_size.div_ceil(1 << 20);
-                return Err(Error::invalid(format!("qemu: disk_size: the image has {least} MiB already")));
+                return Err(Error::invalid(format!(
+                    "qemu: disk_size: must be at least the size of the image, {least} MiB"
+                )));
             }
             let mut words = vec!["create", "-q", "-f", "qcow2", "-F", &format, "-b", &base_name, &part_name];
             words.extend(size);

@@ -7,70 +7,77 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::Error;
 
-/// A virtual machine, which boots from an image, from a kernel, or from both.
+/// The virtual machine to create for each instance. At least one of `image`, `kernel` and `iso` is required.
+/// All paths are absolute paths on the plugin's host.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Written {
-    /// The image that its disk is a copy of, in any format of QEMU; the file has to stay, for only what changes is copied.
+    /// The absolute path of a disk image, in any format that QEMU supports. Each machine gets a copy-on-write
+    /// disk backed by this image, so the image must stay in place. If the member has a logical ID, the disk
+    /// is retained and reused by its replacement.
     #[serde(default)]
     image: Option<PathBuf>,
-    /// A kernel to boot directly.
+    /// The absolute path of a kernel to boot directly, without a boot loader.
     #[serde(default)]
     kernel: Option<PathBuf>,
-    /// The first file system of the kernel.
+    /// The absolute path of an initial RAM disk for the kernel. Requires `kernel`.
     #[serde(default)]
     initrd: Option<PathBuf>,
-    /// What the kernel is told.
+    /// The kernel command line. Used only if `kernel` is set.
     #[serde(default)]
     cmdline: String,
-    /// How many processors it has; 1 by default.
+    /// The number of virtual CPUs.
     #[serde(default)]
-    #[schemars(range(min = 1))]
+    #[schemars(range(min = 1), extend("default" = 1))]
     cpus: Option<u32>,
-    /// Its memory in MiB; 1024 by default.
+    /// The memory size in MiB.
     #[serde(default)]
-    #[schemars(range(min = 1))]
+    #[schemars(range(min = 1), extend("default" = 1024))]
     memory: Option<u32>,
-    /// The size of its disk in MiB; that of the image by default, or no disk.
+    /// The size of the disk in MiB. Defaults to the size of `image` and cannot be smaller. Without `image`,
+    /// this creates an empty disk; if neither is set, the machine has no disk.
     #[serde(default)]
     disk_size: Option<u64>,
-    /// Ports of the machine that are reached at a free port of this host: its listing says which.
+    /// TCP ports of the guest to forward. Each is forwarded from a free port on the host's 127.0.0.1, shown
+    /// under `ports` in the instance's properties. Cannot be combined with `bridge`.
     #[serde(default)]
     ports: Vec<u16>,
-    /// A bridge of this host to be connected to, and not a network of its own behind this host.
+    /// The name of a host bridge to connect the machine to. By default, the machine uses QEMU's user-mode
+    /// (NAT) network. Cannot be combined with `ports`.
     #[serde(default)]
     bridge: Option<String>,
-    /// The type of machine: `pc` by default, `q35`, or `microvm`.
+    /// The QEMU machine type: `pc`, `q35` or `microvm`.
     #[serde(default)]
-    #[schemars(extend("enum" = ["pc", "q35", "microvm", null]))]
+    #[schemars(extend("enum" = ["pc", "q35", "microvm", null], "default" = "pc"))]
     machine: Option<String>,
-    /// An image that it has as a CD.
+    /// The absolute path of an ISO image to attach as a bootable CD-ROM.
     #[serde(default)]
     iso: Option<PathBuf>,
-    /// The UUID that the guest sees; by default, one derived from the instance ID.
+    /// The system UUID that the guest sees. By default, the UUID is derived from the instance ID.
     #[serde(default)]
     uuid: Option<String>,
-    /// Whether programs of the host reach it by a socket without a network. It needs `/dev/vhost-vsock`.
+    /// Adds a vsock device, so that programs on the host can connect to the guest without a network. Requires
+    /// `/dev/vhost-vsock` on the host.
     #[serde(default)]
     vsock: bool,
-    /// Of HyperKit; it means nothing here.
+    /// Ignored. Accepted for compatibility with the HyperKit plugin of Docker's InfraKit.
     #[serde(rename = "disk", default)]
     _disk: Unused,
-    /// Of HyperKit; it means nothing here.
+    /// Ignored. Accepted for compatibility with the HyperKit plugin of Docker's InfraKit.
     #[serde(rename = "console", default)]
     _console: Unused,
-    /// Of HyperKit; it means nothing here.
+    /// Ignored. Accepted for compatibility with the HyperKit plugin of Docker's InfraKit.
     #[serde(rename = "vpnkit_sock", default)]
     _vpnkit_sock: Unused,
-    /// Of HyperKit; it means nothing here.
+    /// Ignored. Accepted for compatibility with the HyperKit plugin of Docker's InfraKit.
     #[serde(rename = "vpnkit_key", default)]
     _vpnkit_key: Unused,
-    /// Of HyperKit; it means nothing here.
+    /// Ignored. Accepted for compatibility with the HyperKit plugin of Docker's InfraKit.
     #[serde(rename = "hyperkit", default)]
     _hyperkit: Unused,
-    /// Of HyperKit; it means nothing here.
+    /// Ignored. Accepted for compatibility with the HyperKit plugin of Docker's InfraKit.
     #[serde(rename = "state_dir", default)]
     _state_dir: Unused,
-    /// Of HyperKit; it means nothing here.
+    /// Ignored. Accepted for compatibility with the HyperKit plugin of Docker's InfraKit.
     #[serde(rename = "Checksum", default)]
     _checksum: Unused,
 }
@@ -110,7 +117,7 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
         problems.push(Problem { place: None, path: path.to_owned(), what, remedy: remedy.to_owned() });
     };
     if written.image.is_none() && written.kernel.is_none() && written.iso.is_none() {
-        problem("", "there is nothing to boot".to_owned(), "give an `image`, a `kernel` or an `iso`");
+        problem("", "there is nothing to boot".to_owned(), "set `image`, `kernel` or `iso`");
     }
     let files = [
         ("image", &written.image),
@@ -124,35 +131,47 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
         // A pipe would keep whoever opens it.
         match std::fs::metadata(path) {
             _ if !path.is_absolute() => {
-                problem(name, format!("`{shown}` is no whole path"), "begin it with a slash");
+                problem(
+                    name,
+                    format!("`{shown}` is not an absolute path"),
+                    "use a path that starts with `/`",
+                );
             }
-            Err(error) => {
-                problem(name, format!("{shown}: {error}"), "it has to be on the host of the plugin")
+            Err(error) => problem(
+                name,
+                format!("{shown}: {error}"),
+                "the file must exist on the host where the plugin runs",
+            ),
+            Ok(it) if it.is_dir() => {
+                problem(name, format!("{shown} is a directory"), "use the path of a file")
             }
-            Ok(it) if it.is_dir() => problem(name, format!("{shown} is a directory"), "give a file"),
             Ok(_) => {}
         }
     }
     if written.initrd.is_some() && written.kernel.is_none() {
-        problem("initrd", "it is that of a kernel".to_owned(), "give a `kernel`, or remove it");
+        problem("initrd", "`initrd` requires `kernel`".to_owned(), "set `kernel`, or remove `initrd`");
     }
     if written.ports.contains(&0) {
-        problem("ports", "no port is 0".to_owned(), "write those on which the machine listens");
+        problem("ports", "0 is not a valid port".to_owned(), "list the ports that the guest listens on");
     }
     if written.disk_size.is_some_and(|it| it > LARGEST_DISK) {
-        problem("disk_size", format!("more than {LARGEST_DISK} MiB are too many"), "write a smaller size");
+        problem("disk_size", format!("the maximum is {LARGEST_DISK} MiB"), "write a smaller size");
     }
     for (name, number) in [("cpus", written.cpus), ("memory", written.memory)] {
         if number == Some(0) {
-            problem(name, "0 is too little".to_owned(), "write at least 1, or leave it out");
+            problem(name, "0 is not allowed".to_owned(), "write at least 1, or leave it out");
         }
     }
     let machine = written.machine.unwrap_or_else(|| "pc".to_owned());
     if !["pc", "q35", "microvm"].contains(&machine.as_str()) {
-        problem("machine", format!("`{machine}` is unknown"), "write pc, q35 or microvm");
+        problem("machine", format!("unknown machine type `{machine}`"), "write pc, q35 or microvm");
     }
     if !written.ports.is_empty() && written.bridge.is_some() {
-        problem("ports", "a machine at a bridge has its own address".to_owned(), "remove them, or `bridge`");
+        problem(
+            "ports",
+            "ports cannot be forwarded for a bridged machine, which has its own address".to_owned(),
+            "remove `ports` or `bridge`",
+        );
     }
     // The name becomes part of an option of QEMU, and of the command line of its bridge helper.
     let is_interface = |name: &str| {
@@ -202,16 +221,16 @@ mod tests {
     #[test]
     fn what_is_wrong_is_said_with_its_place_before_anything_is_made() {
         for (properties, said) in [
-            ("{}", "there is nothing to boot; give an `image`, a `kernel` or an `iso`"),
-            (r#"{"kernel": "vmlinuz"}"#, "kernel: `vmlinuz` is no whole path"),
+            ("{}", "there is nothing to boot; set `image`, `kernel` or `iso`"),
+            (r#"{"kernel": "vmlinuz"}"#, "kernel: `vmlinuz` is not an absolute path"),
             (r#"{"image": "/nosuch.img"}"#, "image: /nosuch.img: No such file"),
-            (r#"{"image": "/dev/null", "cpus": 0}"#, "cpus: 0 is too little"),
-            (r#"{"image": "/dev/null", "machine": "mac"}"#, "machine: `mac` is unknown; write pc"),
+            (r#"{"image": "/dev/null", "cpus": 0}"#, "cpus: 0 is not allowed"),
+            (r#"{"image": "/dev/null", "machine": "mac"}"#, "machine: unknown machine type `mac`; write pc"),
             (r#"{"image": "/dev/null", "memry": 1}"#, "did you mean `memory`?"),
-            (r#"{"image": "/dev/null", "initrd": "/dev/null"}"#, "initrd: it is that of a kernel"),
+            (r#"{"image": "/dev/null", "initrd": "/dev/null"}"#, "initrd: `initrd` requires `kernel`"),
             (r#"{"iso": "/nosuch.iso"}"#, "iso: /nosuch.iso: No such file"),
-            (r#"{"image": "/dev/null", "ports": [0]}"#, "ports: no port is 0"),
-            (r#"{"image": "/dev", "disk_size": 99999999999999}"#, "are too many"),
+            (r#"{"image": "/dev/null", "ports": [0]}"#, "ports: 0 is not a valid port"),
+            (r#"{"image": "/dev", "disk_size": 99999999999999}"#, "the maximum is"),
             (r#"{"image": "/dev/null", "ports": [22], "bridge": "br0"}"#, "has its own address"),
             (r#"{"image": "/dev/null", "bridge": "b,helper=/x"}"#, "not the name of a network interface"),
             (r#"{"image": "/dev/null", "uuid": "1,a"}"#, "uuid: `1,a` is not a UUID"),

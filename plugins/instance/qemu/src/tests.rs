@@ -102,14 +102,14 @@ async fn what_cannot_be_started_leaves_nothing() {
         .expect("it is there");
     let error =
         machines.provision(&spec(&small, "t-5", None), &Call::default()).await.expect_err("it would be cut");
-    assert!(error.message.contains("has 3 MiB already"), "{error}");
+    assert!(error.message.contains("the size of the image, 3 MiB"), "{error}");
     // A kernel and a disk, which are both booted from.
     let kernel = json!({"kernel": machines.qemu.program, "disk_size": 1}).to_string();
     let error =
         machines.provision(&spec(&kernel, "t-4", None), &Call::default()).await.expect_err("no program");
     assert!(!error.message.contains("bootindex"), "{error}");
     let error = machines.provision(&spec(&properties, "t-2", Some("../a")), &Call::default()).await;
-    assert!(error.expect_err("it is no name").message.contains("cannot be the name of a disk"));
+    assert!(error.expect_err("it is no name").message.contains("cannot be used as a disk name"));
     assert!(status(&machines).await.is_empty());
 }
 

@@ -28,7 +28,7 @@ impl Deadline {
     pub(crate) fn left(self) -> Result<Duration, Error> {
         let left = self.0.saturating_sub(since_boot());
         if left.is_zero() {
-            return Err(Error::internal("no time was left for it; nothing was done"));
+            return Err(Error::internal("the call's deadline has passed; nothing was done"));
         }
         Ok(left)
     }
@@ -92,9 +92,10 @@ impl Choices {
         }
         match failed.is_empty() {
             true => Ok(listed),
-            false => {
-                Err(Error::new(Class::Unavailable, format!("a choice cannot be listed: {}", causes(&failed))))
-            }
+            false => Err(Error::new(
+                Class::Unavailable,
+                format!("cannot list the instances of every underlying plugin: {}", causes(&failed)),
+            )),
         }
     }
 
@@ -115,7 +116,8 @@ impl Choices {
             (Some(choice), None) => Ok(Some((choice, id.clone()))),
             (Some(one), Some(other)) => {
                 let why = format!(
-                    "`{id}` is an instance of `{}` and of `{}`; write `{}`",
+                    "the instance ID `{id}` exists in both `{}` and `{}`; include the plugin name, as in \
+                     `{}`",
                     one.name,
                     other.name,
                     id_of(one, id)

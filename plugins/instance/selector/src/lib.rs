@@ -29,31 +29,35 @@ use selector::Selector;
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "selector",
-    summary: "creates instances by one of several instance plugins: as selector/spread, selector/weighted, selector/tiered",
+    summary: "distributes instances across several instance plugins; use it as selector/spread, \
+              selector/weighted or selector/tiered",
     options: &[
         KindOption {
             key: "spread",
-            summary: "the plugins that get as many instances each, as NAME;NAME",
+            summary: "plugins across which selector/spread distributes instances evenly, as NAME;NAME",
             variable: Some("INFRAKIT_SELECTOR_SPREAD_PLUGINS"),
         },
         KindOption {
             key: "weighted",
-            summary: "the plugins that get a share each, as NAME=80;NAME=20",
+            summary: "plugins across which selector/weighted distributes instances in proportion to \
+                      their weights, as NAME=80;NAME=20",
             variable: Some("INFRAKIT_SELECTOR_WEIGHTED_PLUGINS"),
         },
         KindOption {
             key: "tiered",
-            summary: "the plugins of which the first that accepts an instance gets it, as NAME;NAME",
+            summary: "plugins that selector/tiered tries in order until one accepts the instance, as \
+                      NAME;NAME",
             variable: Some("INFRAKIT_SELECTOR_TIERED_PLUGINS"),
         },
         KindOption {
             key: options::CLOSED,
-            summary: "those of them that get no new instances, as NAME;NAME",
+            summary: "plugins from those lists that keep their instances but get no new ones, as NAME;NAME",
             variable: None,
         },
         KindOption {
             key: options::PLACEMENT,
-            summary: "flexible: a slot moves to another choice when its own has no capacity; strict: it waits [default: flexible]",
+            summary: "what to do when a slot's plugin has no capacity: `flexible` uses another plugin, \
+                      `strict` waits [default: flexible]",
             variable: None,
         },
     ],

@@ -57,7 +57,7 @@ pub(crate) fn is_strict(options: &BTreeMap<String, String>) -> Result<bool, Stri
     match options.get(PLACEMENT).map(String::as_str) {
         None | Some("flexible") => Ok(false),
         Some("strict") => Ok(true),
-        Some(other) => Err(format!("{PLACEMENT}: `{other}` is unknown; give `flexible` or `strict`")),
+        Some(other) => Err(format!("{PLACEMENT}: unknown value `{other}`; use `flexible` or `strict`")),
     }
 }
 
@@ -86,11 +86,16 @@ pub(crate) fn read(
         rules.push((rule, choices));
     }
     if rules.is_empty() {
-        problems.push("no choices are given; give --set spread='NAME;NAME', or weighted or tiered".into());
+        problems.push(
+            "no plugins to select from; use --set spread='NAME;NAME', or the option weighted or tiered"
+                .into(),
+        );
     }
     let is_choice = |name: &str| rules.iter().flat_map(|(_, all)| all).any(|it| it.name.as_str() == name);
     let unknown = closed.iter().filter(|name| !is_choice(name));
-    problems.extend(unknown.map(|name| format!("{CLOSED}: `{name}` is not a choice")));
+    problems.extend(
+        unknown.map(|name| format!("{CLOSED}: `{name}` is not listed in spread, weighted or tiered")),
+    );
     if problems.is_empty() { Ok(rules) } else { Err(problems) }
 }
 
@@ -109,22 +114,26 @@ fn check(own: &str, choices: &[Choice], wrong: &mut Vec<String>) {
             wrong.push(format!("`{name}` is repeated"));
         }
         if name.lookup() == own {
-            wrong.push(format!("`{name}` is this plugin; start the inner selector under a name of its own"));
+            wrong.push(format!(
+                "`{name}` refers to this selector itself; to nest selectors, start the inner one under a \
+                 different name"
+            ));
         }
         if name.as_str().contains(',') {
-            wrong.push(format!("`{name}` is not a name; choices are separated by `;`"));
+            wrong.push(format!("`{name}` is not a valid plugin name; separate plugins with `;`"));
         }
         if name.as_str().contains(OF_CHOICE) {
             wrong.push(format!(
-                "`{name}` has `{OF_CHOICE}`, which ends the name of a choice in an instance id"
+                "`{name}` must not contain `{OF_CHOICE}`, which separates the plugin name from the rest \
+                 of an instance ID"
             ));
         }
         for id in choice.instances.iter().filter(|id| !pinned.insert(*id)) {
-            wrong.push(format!("`{name}`: the logical id `{id}` belongs to another choice already"));
+            wrong.push(format!("`{name}`: the logical ID `{id}` is already assigned to another plugin"));
         }
     }
     if !choices.is_empty() && choices.iter().all(|it| it.weight == 0) {
-        wrong.push("every weight is 0; give one choice more".into());
+        wrong.push("every plugin is closed or has weight 0; at least one must accept new instances".into());
     }
 }
 
@@ -161,7 +170,7 @@ fn choices(rule: Rule, text: &str, wrong: &mut Vec<String>) -> Vec<Choice> {
         let weight = match (rule, affinity.weight) {
             (Rule::Weighted, None) => Err(format!("`{}` has no weight; write NAME=WEIGHT", it.name)),
             (_, Some(weight)) if weight > HEAVIEST => {
-                Err(format!("`{}`: the weight {weight} is more than {HEAVIEST}", it.name))
+                Err(format!("`{}`: the weight {weight} exceeds the maximum of {HEAVIEST}", it.name))
             }
             (Rule::Weighted, Some(weight)) => Ok(weight),
             (Rule::Spread | Rule::Tiered, _) => Ok(1),
@@ -195,7 +204,7 @@ fn short(rule: Rule, part: &str) -> Result<Written, String> {
             };
             affinity.labels = Some(labels.split(',').map(label).collect::<Result<_, _>>()?);
         }
-        (Rule::Tiered, Some(_)) => return Err(format!("`{part}`: a tier is a name, without `=`")),
+        (Rule::Tiered, Some(_)) => return Err(format!("`{part}`: a tier must be a plugin name without `=`")),
     }
     Ok(Written { name: name.trim().to_owned(), instances: None, affinity: Some(affinity) })
 }
@@ -241,10 +250,10 @@ mod tests {
     #[test]
     fn every_problem_is_told_with_its_place() {
         let why = |pairs: &[(&str, &str)]| given(pairs).expect_err("it is wrong").join("; ");
-        assert!(why(&[]).contains("no choices are given"));
+        assert!(why(&[]).contains("no plugins to select from"));
         assert!(why(&[("tiered", " ; ")]).contains("tiered: the list is empty"));
-        assert!(why(&[("weighted", "a=0;b=0")]).contains("every weight is 0"));
-        assert!(why(&[("spread", "selector/tiered")]).contains("is this plugin"));
+        assert!(why(&[("weighted", "a=0;b=0")]).contains("every plugin is closed or has weight 0"));
+        assert!(why(&[("spread", "selector/tiered")]).contains("refers to this selector itself"));
         assert!(why(&[("spread", "[{")]).contains("spread: not valid JSON"));
         let all = why(&[
             ("spread", r#"[{"Name": "a", "Instances": ["x"], "Colour": 1}, {"Name": 5}]"#),
@@ -257,16 +266,19 @@ mod tests {
             "spread: [1].Name: invalid type",
             "weighted: `a=many`: `many` is not a whole number",
             "weighted: `b` has no weight",
-            "weighted: `c`: the weight 1001 is more than 1000",
+            "weighted: `c`: the weight 1001 exceeds the maximum of 1000",
             "weighted: `d` is repeated",
-            "weighted: `e::f` has `::`",
+            "weighted: `e::f` must not contain `::`",
             "weighted: `` is not a plugin name",
-            "tiered: `a=5`: a tier is a name",
-            "closed: `z` is not a choice",
+            "tiered: `a=5`: a tier must be a plugin name",
+            "closed: `z` is not listed in",
         ] {
             assert!(all.contains(part), "{part}\n{all}");
         }
         let pins = r#"[{"Name": "a", "Instances": ["x"]}, {"Name": "b", "Instances": ["x"]}]"#;
-        assert!(why(&[("tiered", pins)]).contains("`b`: the logical id `x` belongs to another choice"));
+        assert!(
+            why(&[("tiered", pins)])
+                .contains("`b`: the logical ID `x` is already assigned to another plugin")
+        );
     }
 }

@@ -13,7 +13,9 @@ use crate::options::Choice;
 
 const DEFAULT: &str = "default";
 
-/// The properties for each choice, by its name; `default` has those of all others.
+/// A map from the name of each underlying instance plugin to the properties for that plugin. The entry
+/// `default` applies to every plugin that has no entry of its own. If the map is empty or omitted, the
+/// plugins get no properties.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(extend("x-infrakit-choices" = true))]
 pub(crate) struct Written<'a>(#[serde(borrow)] Option<BTreeMap<String, &'a RawValue>>);
@@ -24,7 +26,9 @@ pub(crate) struct ByChoice(BTreeMap<String, Opaque>);
 impl ByChoice {
     pub(crate) fn read(properties: &Opaque) -> Result<Self, Error> {
         let Written(read) = serde_json::from_str(properties.as_json()).map_err(|error| {
-            Error::invalid(format!("the properties must be a map, from choices to theirs: {error}"))
+            Error::invalid(format!(
+                "the properties must be a map from plugin names to the properties for each plugin: {error}"
+            ))
         })?;
         let own = |(name, raw): (String, &RawValue)| (name, Opaque::from_json(raw.get()));
         Ok(Self(read.unwrap_or_default().into_iter().map(own).collect()))
@@ -42,7 +46,8 @@ impl ByChoice {
             Some(own) => Ok(own.clone()),
             None if self.0.is_empty() => Ok(Opaque::null()),
             None => Err(Error::invalid(format!(
-                "it has no properties; add them under its name, or as `{DEFAULT}`"
+                "no properties are set for this plugin; add them under the plugin's name, or under \
+                 `{DEFAULT}`"
             ))),
         }
     }
@@ -54,10 +59,10 @@ impl ByChoice {
         let say = |name: &String| Problem {
             place: None,
             path: name.clone(),
-            what: "not a choice".to_owned(),
+            what: "not one of this selector's plugins".to_owned(),
             remedy: match nearest(name, &known) {
                 Some(like) => format!("did you mean `{like}`?"),
-                None => format!("properties belong under one of {}", known.join(", ")),
+                None => format!("put the properties under one of these keys: {}", known.join(", ")),
             },
         };
         unknown.map(say).collect()

@@ -110,7 +110,10 @@ impl Selector {
             }
         }
         match refused.is_empty() {
-            true => Err(Error::new(Class::Exhausted, "every choice is closed; nothing was created")),
+            true => Err(Error::new(
+                Class::Exhausted,
+                "every plugin of this selector is closed to new instances; nothing was created",
+            )),
             false => Err(Error::new(of_all(&refused), causes(&refused))),
         }
     }
@@ -172,8 +175,9 @@ impl Selector {
             tags
         };
         let turn = tokio::time::timeout(request.deadline.left()?, self.counting.lock()).await;
-        let _turn =
-            turn.map_err(|_| Error::new(Class::Unavailable, "too many at once; nothing was created"))?;
+        let _turn = turn.map_err(|_| {
+            Error::new(Class::Unavailable, "too many concurrent Provision calls; nothing was created")
+        })?;
         // Before the listing: what is created meanwhile is rather counted twice than not at all.
         let coming = self.under_way().clone();
         let within = request.deadline.left()?.min(self.choices.directory.deadline() / 3);

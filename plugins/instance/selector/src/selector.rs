@@ -64,7 +64,9 @@ impl Selector {
         call: &Call,
     ) -> Result<Located<'_, impl Instances + use<>>, Error> {
         let located = self.locate(id, call).await?;
-        located.ok_or_else(|| Error::not_found(format!("no choice has an instance `{id}`")))
+        located.ok_or_else(|| {
+            Error::not_found(format!("none of this selector's plugins has an instance `{id}`"))
+        })
     }
 }
 
@@ -124,9 +126,7 @@ impl Instances for Selector {
             // It may be there still, where nobody looks.
             None if instance.as_str().contains(OF_CHOICE) => Err(Error::new(
                 Class::Conflict,
-                format!(
-                    "`{instance}` is not destroyed: its plugin is not a choice of this selector any more"
-                ),
+                format!("cannot destroy `{instance}`: its plugin is no longer configured in this selector"),
             )),
             None => Ok(()),
         }

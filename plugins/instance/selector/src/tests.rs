@@ -337,7 +337,7 @@ async fn an_instance_is_named_after_its_choice_and_found_without_it() {
     );
     let error = label("i-1").await.expect_err("which one?");
     assert!(
-        error.class == Class::Conflict && error.message.contains("write `zone-a/compute::i-1`"),
+        error.class == Class::Conflict && error.message.contains("as in `zone-a/compute::i-1`"),
         "{error}"
     );
     // As the selectors of Docker's InfraKit have it.
@@ -347,7 +347,7 @@ async fn an_instance_is_named_after_its_choice_and_found_without_it() {
     bed.destroy(&"i-2".into()).await.expect("it is gone already");
     assert_eq!(bed.counts(), [1, 1, 1]);
     let error = bed.destroy(&"zone-d/compute::i-1".into()).await.expect_err("it may be there still");
-    assert!(error.message.contains("not a choice"), "{error}");
+    assert!(error.message.contains("not one of this selector's plugins"), "{error}");
 }
 
 #[tokio::test]
@@ -381,8 +381,8 @@ async fn each_choice_gets_its_own_properties_and_is_asked_about_them() {
     let error = error.expect_err("three things are wrong");
     assert_eq!(error.class, Class::InvalidSpec);
     for problem in [
-        "zone-a/comptue: not a choice; did you mean `zone-a/compute`?",
-        "zone-a/compute: it has no properties",
+        "zone-a/comptue: not one of this selector's plugins; did you mean `zone-a/compute`?",
+        "zone-a/compute: no properties are set for this plugin",
         "zone-b/compute: Size: too large",
     ] {
         assert!(error.message.contains(problem), "{problem}\n{error}");

@@ -45,13 +45,15 @@ impl LoadBalancer for Balancer {
         let routes = &mut self.has().routes;
         let port = route.load_balancer_port;
         if route.protocol.is_empty() || route.load_balancer_protocol.is_empty() {
-            return Err(Error::invalid("a route needs the protocols of both ports"));
+            return Err(Error::invalid(
+                "a route needs a protocol for both the load balancer port and the backend port",
+            ));
         }
         if routes.iter().any(|it| it.load_balancer_port == port) {
             return Err(Error::new(Class::Conflict, format!("duplicate port {port}")));
         }
         routes.push(route.clone());
-        Ok(format!("port {port} goes to port {}", route.port))
+        Ok(format!("port {port} is routed to port {}", route.port))
     }
 
     async fn unpublish(&self, port: u32) -> Result<String, Error> {
@@ -59,13 +61,13 @@ impl LoadBalancer for Balancer {
         let before = routes.len();
         routes.retain(|it| it.load_balancer_port != port);
         match routes.len() < before {
-            true => Ok(format!("port {port} goes nowhere")),
+            true => Ok(format!("the route for port {port} was removed")),
             false => Err(Error::not_found(format!("port {port} has no route"))),
         }
     }
 
     async fn configure_health_check(&self, check: &HealthCheck) -> Result<String, Error> {
-        Ok(format!("port {} is checked", check.port))
+        Ok(format!("a health check is configured for port {}", check.port))
     }
 
     async fn backends(&self) -> Result<Vec<InstanceId>, Error> {

@@ -29,32 +29,39 @@ use store::{Kept, Store};
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "simulator",
-    summary: "simulates instances, with delays and injected faults",
+    summary: "simulates instances for testing, with optional delays and injected faults",
     options: &[
         KindOption {
             key: "types",
-            summary: "the types that it serves [default: compute,disk,net]",
+            summary: "instance types to serve, separated by commas; each is available as simulator/TYPE \
+                      [default: compute,disk,net]",
             variable: Some("INFRAKIT_SIMULATOR_INSTANCE_TYPES"),
         },
         KindOption {
             key: "store",
-            summary: "mem, or file for instances that outlive it [default: mem, or file if dir is given]",
+            summary: "where instances are stored: `mem` (lost when the plugin stops) or `file` (in \
+                      `dir`) [default: mem, or file if dir is given]",
             variable: Some("INFRAKIT_SIMULATOR_STORE"),
         },
         KindOption {
             key: "dir",
-            summary: "the directory of the instances",
+            summary: "directory for the instance files; required for store=file",
             variable: Some("INFRAKIT_SIMULATOR_DIR"),
         },
-        KindOption { key: "lab", summary: "the directory of faults, states and the history", variable: None },
+        KindOption {
+            key: "lab",
+            summary: "directory with files that inject faults and set instance states; the call history is also \
+             written there",
+            variable: None,
+        },
         KindOption {
             key: "describe-delay",
-            summary: "how long a listing takes, such as 200ms",
+            summary: "delay added to each instance listing, such as 200ms [default: 0s]",
             variable: Some("INFRAKIT_SIMULATOR_DESCRIBE_DELAY"),
         },
         KindOption {
             key: "provision-delay",
-            summary: "how long it takes to create an instance",
+            summary: "delay added to the creation of each instance [default: 0s]",
             variable: Some("INFRAKIT_SIMULATOR_PROVISION_DELAY"),
         },
     ],
@@ -178,17 +185,20 @@ async fn publish_states(kind: String, states: States, store: Weak<Mutex<Store>>,
     }
 }
 
-/// A simulated instance. Whatever else is written here is kept with it, and shown by its listing.
+/// A simulated instance. Any other properties are accepted, stored with the instance and shown when it is
+/// listed.
 #[derive(serde::Deserialize, JsonSchema, Default)]
 #[serde(default)]
 #[schemars(extend("additionalProperties" = true))]
 struct Wishes {
-    /// How many instances of this type there may be; one more is refused.
+    /// The maximum number of instances of this type, across all groups. At the limit, provisioning fails with
+    /// an out-of-capacity error. By default, there is no limit.
     simulator_cap: Option<usize>,
-    /// How long it takes to create an instance, such as `200ms`.
+    /// How long creating an instance takes, such as `200ms`. Defaults to the plugin's `provision-delay`
+    /// option.
     simulator_delay: Option<String>,
-    /// The state that an instance begins with: `running`, `starting`, `stopped`, `paused`, `failed` or `unknown`, and an exit
-    /// code if there is one, as in `failed 137`.
+    /// The initial state of each instance: `running`, `starting`, `stopped`, `paused`, `failed` or `unknown`,
+    /// optionally followed by an exit code, as in `failed 137`.
     #[schemars(extend("default" = "running"))]
     simulator_state: Option<String>,
 }
@@ -220,7 +230,7 @@ impl Simulator {
             "outcome": outcome,
         });
         if let Err(error) = writeln!(file, "{line}") {
-            tracing::warn!(%error, "the history cannot be written");
+            tracing::warn!(%error, "cannot write the call history");
         }
     }
 

@@ -32,7 +32,7 @@ pub(crate) fn parse(text: &str) -> Result<InstanceState, String> {
 
 /// Of an instance whose file cannot be read.
 pub(crate) fn unreadable(why: &str) -> InstanceState {
-    let message = format!("the file cannot be read: {why}");
+    let message = format!("cannot read the instance file: {why}");
     InstanceState { status: RunStatus::Unknown, message, ..running() }
 }
 

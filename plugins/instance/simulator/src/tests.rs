@@ -65,7 +65,7 @@ async fn one_file_that_cannot_be_read_hides_no_other_instance() {
     let torn = all.iter().find(|it| it.id.as_str() == "torn").expect("it is listed");
     assert!(
         torn.pack().is_unreadable()
-            && torn.state.as_ref().is_some_and(|it| it.message.contains("cannot be read"))
+            && torn.state.as_ref().is_some_and(|it| it.message.contains("cannot read the instance file"))
     );
     let ours = disks.describe(&spec.tags, true).await.expect("a listing");
     assert!(ours.len() == 1 && ours[0].id == made, "{ours:?}");

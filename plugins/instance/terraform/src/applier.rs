@@ -63,7 +63,7 @@ struct Rounds {
 
 /// Terraform's text may quote secrets, which only the managers can redact.
 fn log_failure(what: &str, why: &dyn std::fmt::Display) {
-    tracing::warn!("{what}; the cause is reported to the managers, and logged at the level debug");
+    tracing::warn!("{what}; the cause is reported to the managers and logged at debug level");
     tracing::debug!("{why}");
 }
 
@@ -75,7 +75,7 @@ impl Applier {
             changing: tokio::sync::Mutex::default(),
             state: watch::Sender::new(Err(Error::new(
                 Class::Unavailable,
-                "terraform: it has not told its state yet",
+                "terraform: the state has not been read yet",
             ))),
             refused: Mutex::default(),
             labelled: Mutex::default(),
@@ -154,7 +154,7 @@ impl Applier {
     }
 
     fn refuse(&self, id: &InstanceId, error: Error) {
-        log_failure(&format!("{id} was not created or not destroyed"), &error);
+        log_failure(&format!("failed to create or destroy {id}"), &error);
         let mut refused = self.refused.lock().expect("nobody panics while holding this");
         if refused.len() >= MOST_REFUSED {
             refused.clear();
@@ -214,7 +214,7 @@ impl Applier {
         // and `plan` accept an empty state with exit code 0 and would create everything again.
         let file = self.directory.path().join("terraform.tfstate");
         if std::fs::metadata(&file).is_ok_and(|it| it.len() == 0) && !self.directory.known()?.is_empty() {
-            let why = format!("{} is empty; put terraform.tfstate.backup in its place", file.display());
+            let why = format!("{} is empty; restore it from terraform.tfstate.backup", file.display());
             return Err(failed(&why));
         }
         let is_new = answer.said.trim().is_empty();
@@ -302,7 +302,7 @@ impl Applier {
         match self.plan(&targets, &[], may).await? {
             Ok(()) => self.carry_out(turn).await.map(drop),
             Err(problem) => {
-                log_failure("the provider keeps the old tags", &problem.why);
+                log_failure("cannot update the tags at the provider", &problem.why);
                 Ok(())
             }
         }

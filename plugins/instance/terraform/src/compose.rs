@@ -147,17 +147,22 @@ fn check(fragment: &Fragment) -> Result<(), Error> {
     let machines: Vec<_> = all.clone().filter(|(kind, _, it)| is_machine(kind, it)).collect();
     if let [_, others @ ..] = &machines[..] {
         for (kind, name, _) in others {
-            let what = "an instance is one machine, and this is another".to_owned();
+            let what = "this is a second machine resource, but an instance can have only one".to_owned();
             problems.push(problem(format!("resource.{kind}.{name}"), what, "keep one of them"));
         }
     } else {
-        let what = format!("no machine is among the resources; known are {}", names());
+        let what =
+            format!("none of the resources is a machine; the recognized machine types are {}", names());
         problems.push(problem("resource".to_owned(), what, "add one, or mark one with `@machine`"));
     }
     for (kind, name, arguments) in all {
         for key in ["count", "for_each"].iter().filter(|it| arguments.contains_key(**it)) {
-            let what = "an instance has one of each resource".to_owned();
-            problems.push(problem(format!("resource.{kind}.{name}.{key}"), what, "write each by itself"));
+            let what = "`count` and `for_each` are not supported".to_owned();
+            problems.push(problem(
+                format!("resource.{kind}.{name}.{key}"),
+                what,
+                "declare each resource separately",
+            ));
         }
         if let Some(Err(error)) = arguments.get(MACHINE).map(MachineFields::deserialize) {
             let remedy = "write {tags: ARGUMENT, user_data: ARGUMENT, base64: false}; each is optional";
@@ -173,10 +178,10 @@ fn check(fragment: &Fragment) -> Result<(), Error> {
             None => is_plain(it),
         });
         if !is_known {
-            let what = format!("{scope} is no scope");
+            let what = format!("{scope} is not a valid scope");
             problems.push(problem(path, what, "write @default, @dedicated, @dedicated-NAME or a name"));
         } else if is_machine(kind, arguments) && scope != DEFAULT {
-            let what = "a machine is never shared".to_owned();
+            let what = "the machine resource cannot be shared or dedicated".to_owned();
             problems.push(problem(path, what, "remove the scope"));
         }
     }
@@ -292,32 +297,38 @@ mod tests {
     #[test]
     fn what_is_no_machine_is_refused_with_its_place() {
         for (resource, said) in [
-            (json!({}), "resource: no machine is among the resources; known are aws_instance"),
-            (json!({"aws_vpc": {"a": {}}}), "no machine is among"),
+            (
+                json!({}),
+                "resource: none of the resources is a machine; the recognized machine types are aws_instance",
+            ),
+            (json!({"aws_vpc": {"a": {}}}), "none of the resources is a machine"),
             (
                 json!({"aws_instance": {"a": {}, "b": {}}}),
-                "resource.aws_instance.b: an instance is one machine",
+                "resource.aws_instance.b: this is a second machine resource",
             ),
             (
                 json!({"aws_instance": {"a": {}}, "terraform_data": {"b": {}}}),
-                "resource.terraform_data.b: an instance",
+                "resource.terraform_data.b: this is a second",
             ),
             (
                 json!({"aws_instance": {"a": {"@scope": "all"}}}),
-                "resource.aws_instance.a.@scope: a machine is never shared",
+                "resource.aws_instance.a.@scope: the machine resource cannot be shared",
             ),
             (
                 json!({"aws_instance": {"a": {}}, "aws_vpc": {"v": {"@scope": "../x"}}}),
-                "\"../x\" is no scope",
+                "\"../x\" is not a valid scope",
             ),
-            (json!({"aws_instance": {"a": {}}, "aws_vpc": {"v": {"@scope": "@other"}}}), "is no scope"),
+            (
+                json!({"aws_instance": {"a": {}}, "aws_vpc": {"v": {"@scope": "@other"}}}),
+                "is not a valid scope",
+            ),
             (
                 json!({"aws_instance": {"a": {}}, "aws_vpc": {"v": {"count": 2}}}),
-                "resource.aws_vpc.v.count: an instance has one",
+                "resource.aws_vpc.v.count: `count` and `for_each` are not supported",
             ),
             (json!({"x_server": {"a": {"@machine": {"tag": "t"}}}}), "a.@machine: unknown field `tag`"),
-            (json!({"x_server": {"a": {"@machine": {}}}}), "no argument takes it"),
-            (json!({"aws_instance": {"a": {"tags": "t"}}}), "resource.aws_instance: tags: it must be a map"),
+            (json!({"x_server": {"a": {"@machine": {}}}}), "has no known argument for it"),
+            (json!({"aws_instance": {"a": {"tags": "t"}}}), "resource.aws_instance: tags: must be a map"),
         ] {
             let error = composed(resource.clone(), None, &Beside::default()).expect_err("it is refused");
             assert!(error.message.contains(said), "{resource}: {error}");

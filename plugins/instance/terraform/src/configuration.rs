@@ -11,11 +11,16 @@ use crate::machine::{Arguments, Machine, MachineFields, machine};
 /// Resources by their type and name.
 pub(crate) type Resources = BTreeMap<String, BTreeMap<String, Arguments>>;
 
-/// The properties of an instance: a part of a Terraform configuration.
+/// The Terraform resources to create for each instance.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Fragment {
-    /// Resources by their type and name, with their arguments as in Terraform's JSON syntax. Exactly one is the machine: a
-    /// resource of a known type, or one with `@machine: {tags: ARGUMENT, user_data: ARGUMENT, base64: false}`.
+    /// Resources by type and then by name, with their arguments in Terraform's JSON syntax. Exactly one
+    /// resource must be the machine, which receives the instance's tags and boot data: either a recognized
+    /// type such as `aws_instance`, or a resource marked with `@machine: {tags: ARGUMENT, user_data:
+    /// ARGUMENT, base64: false}`. Any other resource can set `@scope`: `@default` (the default) creates and
+    /// destroys it with the machine, `@dedicated` or `@dedicated-NAME` hands it over to the machine's
+    /// replacement, and any other name shares it among all machines that use that name. `count` and
+    /// `for_each` are not supported.
     pub(crate) resource: Resources,
 }
 

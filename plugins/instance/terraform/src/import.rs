@@ -62,7 +62,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Import>, Error> {
     let draft = draft::read(&group.display().to_string(), &text(&group)?, Yaml::Unsaid);
     let draft = draft.map_err(|problems| Error::invalid(problems.to_string()))?;
     let [spec] = &draft.specs[..] else {
-        return Err(failed(&group, &"it has several groups; name a file with one"));
+        return Err(failed(&group, &"the file must declare exactly one group"));
     };
     let imports =
         written.machines.into_iter().map(|it| import(spec, it).map_err(|error| failed(path, &error)));
@@ -78,7 +78,7 @@ fn import(group: &GroupSpec, machine: Machine) -> Result<Import, Error> {
         let Some(arguments) = found else {
             let known: Vec<String> = addresses(&fragment.resource).collect();
             return Err(Error::invalid(format!(
-                "the group has no resource `{name}`; it has {}",
+                "the group has no resource `{name}`; its resources are {}",
                 known.join(", ")
             )));
         };
@@ -140,7 +140,9 @@ impl Applier {
                 continue;
             }
             if let Some(part) = import.whole.iter().find(|it| imported.contains(*it)) {
-                return Err(Error::invalid(format!("terraform: {part} was taken over with another machine")));
+                return Err(Error::invalid(format!(
+                    "terraform: {part} was already imported with another machine"
+                )));
             }
             let (id, whole_now) = (import.id.clone(), import.whole.clone());
             match self.directory.find(&id)? {
@@ -155,10 +157,14 @@ impl Applier {
             let beside = made.note.iter().flat_map(|it| it.beside.values());
             let whole: Vec<String> = beside.chain([&made.resource]).flat_map(addresses).collect();
             if let Some(other) = whole.iter().find(|it| !before.has(it) && !ids.contains_key(*it)) {
-                return Err(Error::invalid(format!("terraform: {other} is not there; say its id, too")));
+                return Err(Error::invalid(format!(
+                    "terraform: {other} is not in the Terraform state; add its ID to the import file"
+                )));
             }
             if let Some(address) = ids.iter().find_map(|(address, id)| before.other(address, id)) {
-                return Err(Error::invalid(format!("terraform: its state has that already, as {address}")));
+                return Err(Error::invalid(format!(
+                    "terraform: a resource to import is already in the Terraform state, as {address}"
+                )));
             }
             self.directory.doubt(&id, Some(BROKEN_OFF))?;
             self.directory.give(&id, &mut made)?;

@@ -39,31 +39,34 @@ use state::State;
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "terraform",
-    summary: "machines of any provider, by Terraform or OpenTofu",
+    summary: "creates machines with any Terraform provider, using Terraform or OpenTofu",
     options: &[
         KindOption {
             key: "dir",
-            summary: "the directory of the configuration and of the machines; required",
+            summary: "Terraform working directory, which holds the provider configuration and the files \
+                      generated for each machine; required",
             variable: Some("INFRAKIT_INSTANCE_TERRAFORM_DIR"),
         },
         KindOption {
             key: "program",
-            summary: "terraform, tofu, or the path of either [default: terraform]",
+            summary: "executable to run: terraform, tofu, or a path to either [default: terraform]",
             variable: None,
         },
         KindOption {
             key: "import",
-            summary: "a file with machines that somebody else has made, to take over",
+            summary: "file that lists existing machines to import into a group at startup",
             variable: None,
         },
         KindOption {
             key: "refresh",
-            summary: "how often providers are asked which machines are still there, or `never` [default: 30s]",
+            summary: "how often to refresh the Terraform state to detect deleted or stopped machines, or \
+                      `never` [default: 30s]",
             variable: None,
         },
         KindOption {
             key: "timeout",
-            summary: "how long one run of Terraform may take before it is interrupted, or `never` [default: 1h]",
+            summary: "timeout for one Terraform run, after which it is interrupted, or `never` [default: \
+                      1h]",
             variable: None,
         },
     ],
@@ -174,7 +177,7 @@ impl Instances for Machines {
                         note.tags.entry(tags::INTENT.to_owned()).or_insert_with(|| token.clone());
                     }
                     if let Some((other, address)) = applier.directory.has_any(&made)? {
-                        let why = format!("terraform: {address} is still that of {other}");
+                        let why = format!("terraform: {address} is still in use by {other}");
                         return Err(Error::new(Class::Exhausted, why));
                     }
                     applier.forgive(&id);
@@ -188,9 +191,9 @@ impl Instances for Machines {
         match entry {
             Some(entry) if is_done && Self::is_made(&state, &entry) => Ok(id),
             Some(Entry { doubt: Some(doubt), .. }) => Err(Error::unsure(doubt)),
-            Some(_) => Err(Error::unsure(format!("terraform: it is still making {id}"))),
+            Some(_) => Err(Error::unsure(format!("terraform: {id} is still being created"))),
             None => Err(applier.refusal(&id).unwrap_or_else(|| {
-                Error::unsure(format!("terraform: {id} was destroyed while it was made"))
+                Error::unsure(format!("terraform: {id} was destroyed while it was being created"))
             })),
         }
     }
@@ -227,7 +230,7 @@ impl Instances for Machines {
         match (applier.directory.find(instance).map_err(Error::unsure)?, applier.refusal(instance)) {
             (None, _) => Ok(()),
             (Some(_), Some(refusal)) if is_done => Err(refusal),
-            (Some(_), _) => Err(Error::unsure(format!("terraform: it is still destroying {instance}"))),
+            (Some(_), _) => Err(Error::unsure(format!("terraform: {instance} is still being destroyed"))),
         }
     }
 
@@ -274,7 +277,7 @@ fn describe(entry: Entry, state: &State, drift: &str, properties: bool) -> Descr
     };
     let made = configuration.address().and_then(|it| state.get(&it));
     let told = match (&entry, made) {
-        (Entry { leaving: Some(_), .. }, _) => is(RunStatus::Unknown, "terraform destroys it"),
+        (Entry { leaving: Some(_), .. }, _) => is(RunStatus::Unknown, "Terraform is destroying the machine"),
         (Entry { doubt: Some(doubt), .. }, _) => is(RunStatus::Unknown, doubt),
         (_, made) => match made.map(|it| machine::state(&it.values)) {
             // A machine without a state counts as running.

@@ -65,13 +65,16 @@ pub(crate) async fn check(
     let Some(first) = gone.first() else { return Ok(()) };
     let refused = |what: String, file: &str| {
         let place = directory.path().display();
-        let why =
-            format!("terraform: its state {what}; put it back, or remove {file} in {place} if they are gone");
+        let why = format!(
+            "terraform: the state {what}; restore the correct state, or remove {file} in {place} if \
+                 the machines really are gone"
+        );
         Err(Error::new(Class::Unavailable, why))
     };
     let staying = |of: &[&Entry]| of.iter().filter(|it| it.leaving.is_none()).count();
     if staying(&there) == 0 && staying(&gone) >= MANY {
-        let what = format!("has none of the {} machines that it had, and may be another one", staying(&gone));
+        let what =
+            format!("contains none of the {} known machines and may be the wrong state", staying(&gone));
         return refused(what, "infrakit-known.json");
     }
     let Some(before) = remembered(directory) else { return Ok(()) };

@@ -105,7 +105,7 @@ impl Machine<'_> {
             }
             TagField::List => {
                 let all = arguments.entry("tags").or_insert_with(|| Value::Array(Vec::new()));
-                let all = all.as_array_mut().ok_or("tags: it must be a list of `key:value`")?;
+                let all = all.as_array_mut().ok_or("tags: must be a list of `key:value` strings")?;
                 let is_ours = |it: &Value| {
                     let key = it.as_str().and_then(|it| it.split_once(':')).map(|it| it.0);
                     key.is_some_and(|key| tags.keys().any(|ours| ours.to_lowercase() == key))
@@ -122,13 +122,14 @@ impl Machine<'_> {
         }
         let script = self.script.filter(|_| kit::boot::require_script(init).is_ok());
         let path = script.or(self.user_data).ok_or(
-            "the flavor has boot data, and no argument takes it; name one in `@machine: {user_data: ARGUMENT}`",
+            "the flavor provides boot data, but this resource has no known argument for it; name the \
+             argument with `@machine: {user_data: ARGUMENT}`",
         )?;
         let (place, last) = place(arguments, path)?;
         let own = match place.get(last) {
             None | Some(Value::Null) => "",
             Some(Value::String(own)) => own,
-            Some(_) => return Err(format!("{path}: it must be a text")),
+            Some(_) => return Err(format!("{path}: must be a string")),
         };
         let whole = match script {
             Some(_) if own.is_empty() => literal(init),
@@ -205,7 +206,7 @@ impl Machine<'_> {
 }
 
 fn not_a_map(path: &str) -> String {
-    format!("{path}: it must be a map, because tags or boot data are put into it")
+    format!("{path}: must be a map, because the plugin adds tags or boot data to it")
 }
 
 /// The map that holds the last key of a path, and that key. Missing maps are created.
@@ -301,7 +302,7 @@ mod tests {
             ("ibm_compute_vm_instance", json!({"tags": {}})),
         ] {
             let error = filled(name, arguments, "a").expect_err(name);
-            assert!(error.contains("it must be a "), "{error}");
+            assert!(error.contains(": must be a "), "{error}");
         }
     }
 

@@ -73,7 +73,8 @@ impl Terraform {
             tokio::time::sleep(Duration::from_secs(1)).await;
             let Some(pid) = self.overdue() else { continue };
             tracing::warn!(
-                "terraform has not ended in time, and is interrupted; `--set timeout=TIME` allows more"
+                "Terraform timed out and is being interrupted; raise the limit with `--set \
+                 timeout=DURATION`"
             );
             // Once: at a second interrupt it ends without writing its state.
             if File::create_new(self.directory.join(INTERRUPTED)).is_ok() {
@@ -91,7 +92,7 @@ impl Terraform {
     }
 
     fn failed(&self, error: &std::io::Error) -> Error {
-        Error::new(Class::Unavailable, format!("terraform: `{}`: {error}", self.program.display()))
+        Error::new(Class::Unavailable, format!("cannot run `{}`: {error}", self.program.display()))
     }
 
     fn command(&self, directory: &Path, words: &[&str]) -> Command {
@@ -185,10 +186,7 @@ impl Terraform {
             false => Runner::new(limit).max_output(MAX_OUTPUT).run(&mut command).await,
         };
         let output = output.map_err(|error| {
-            Error::new(
-                Class::Unavailable,
-                format!("terraform: `{} {}` {error}", self.program.display(), words[0]),
-            )
+            Error::new(Class::Unavailable, format!("`{} {}` {error}", self.program.display(), words[0]))
         })?;
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         Ok(Answer { is_yes: output.status.success(), said, errors: output.stderr })

@@ -228,7 +228,7 @@ impl RunLog {
         let own = self.problems.iter().find(|it| it.address.as_deref() == Some(address));
         match own.or(self.problems.first()) {
             Some(problem) => problem.what(),
-            None if self.rest.trim().is_empty() => "it ended without a reason".to_owned(),
+            None if self.rest.trim().is_empty() => "Terraform exited without an error message".to_owned(),
             None => self.rest.split_whitespace().collect::<Vec<_>>().join(" "),
         }
     }
@@ -268,7 +268,7 @@ mod tests {
         assert!(
             log.rest.len() <= LAST_WORDS + '…'.len_utf8() && log.rest.ends_with("{\"type\":\"apply_comp")
         );
-        assert_eq!(RunLog::read("").why("a.1"), "it ended without a reason");
+        assert_eq!(RunLog::read("").why("a.1"), "Terraform exited without an error message");
         assert_eq!(RunLog::read("killed:\n  out of memory").why("a.1"), "killed: out of memory");
     }
 

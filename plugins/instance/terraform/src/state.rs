@@ -57,9 +57,12 @@ impl State {
     /// providers, which no longer match the state after an upgrade.
     pub(crate) fn read(text: &str) -> Result<Self, String> {
         let file: StateFile =
-            serde_json::from_str(text).map_err(|error| format!("it is not valid JSON: {error}"))?;
+            serde_json::from_str(text).map_err(|error| format!("the state is not valid JSON: {error}"))?;
         if file.version != FORMAT {
-            return Err(format!("it has the format {}, and only {FORMAT} is known", file.version));
+            return Err(format!(
+                "the state has format version {}, but only version {FORMAT} is supported",
+                file.version
+            ));
         }
         let mut all = BTreeMap::new();
         for it in file.resources.into_iter().filter(|it| it.mode == "managed") {

@@ -229,7 +229,7 @@ async fn if_terraform_is_killed_nothing_is_made_a_second_time() {
     assert_eq!(bed.world().len(), 1, "one machine for a token");
     let id = spec("t-1", &fatal).name(&Call::default());
     let error = machines.destroy(&id, "terminate", &Call::default()).await.expect_err("of what?");
-    assert!(error.message.contains("only its provider knows"), "{error}");
+    assert!(error.message.contains("check at the provider"), "{error}");
     // Somebody has looked: it is there.
     let (address, there) = (format!("terraform_data.{id}"), bed.world().remove(0));
     bed.run(&["import", &address, &there]);
@@ -302,7 +302,10 @@ async fn a_state_that_is_lost_is_no_loss_of_machines() {
     let (state, elsewhere) = (bed.terraform().join("terraform.tfstate"), bed.dir.path().join("elsewhere"));
     std::fs::rename(&state, &elsewhere).expect("it is there");
     let error = made(&machines, "t-4", &properties).await.expect_err("it may be the state of another");
-    assert!(error.class == Class::Unavailable && error.message.contains("none of the 3 machines"), "{error}");
+    assert!(
+        error.class == Class::Unavailable && error.message.contains("none of the 3 known machines"),
+        "{error}"
+    );
     assert_eq!((all(&machines).await.len(), bed.world().len()), (3, 3));
     std::fs::rename(&elsewhere, &state).expect("it is put back");
     for id in [ids.0, ids.1, ids.2] {
@@ -359,8 +362,11 @@ async fn machines_of_somebody_else_are_taken_over_whole_or_not_at_all() {
         machines.applier.import(imports).await
     };
     for (text, said) in [
-        ("- Resources: {terraform_data.machin: m-1}\n", "it has terraform_data.disk, terraform_data.machine"),
-        ("- Resources: {terraform_data.machine: m-1}\n", "say its id, too"),
+        (
+            "- Resources: {terraform_data.machin: m-1}\n",
+            "its resources are terraform_data.disk, terraform_data.machine",
+        ),
+        ("- Resources: {terraform_data.machine: m-1}\n", "add its ID to the import file"),
         ("- Resource: {}\n", "did you mean `Resources`?"),
     ] {
         let error = import(text).await.expect_err(text);
@@ -381,7 +387,7 @@ async fn machines_of_somebody_else_are_taken_over_whole_or_not_at_all() {
     machines.applier.done(Instant::now() + CALL_TIMEOUT).await;
     assert_eq!(machines.describe(&Tags::new(), false).await.expect("a listing").len(), 1);
     let error = import(&whole(1).replace("d-1", "d-9")).await.expect_err("one machine would be two");
-    assert!(error.message.contains("m-1 was taken over"), "{error}");
+    assert!(error.message.contains("m-1 was already imported"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

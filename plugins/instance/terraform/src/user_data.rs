@@ -11,7 +11,7 @@ pub(crate) fn join(own: &str, init: &str, base64: bool) -> Result<String, String
         return expression(own, init, base64);
     }
     let decoded = || String::from_utf8(BASE64.decode(own.trim().as_bytes()).ok()?).ok();
-    let own = if base64 { decoded().ok_or("it must be text in base64")? } else { own.to_owned() };
+    let own = if base64 { decoded().ok_or("the value must be base64-encoded text")? } else { own.to_owned() };
     let joined = boot::user_data(&join_texts(&own, init)?);
     Ok(if base64 { BASE64.encode(joined.as_bytes()) } else { literal(&joined) })
 }
@@ -59,7 +59,9 @@ fn archive(init: &str, is_archive: &str) -> Result<String, String> {
     // An archive is nested unchanged, so this one marks the place of the first part.
     const PLACE: &str = "MIME-Version: 1.0\nX-Place: own";
     let skeleton = join_texts(PLACE, init)?;
-    let (before, after) = skeleton.split_once(PLACE).ok_or("its place in the archive is lost (a bug)")?;
+    let (before, after) = skeleton
+        .split_once(PLACE)
+        .ok_or("internal error: the placeholder is missing from the MIME archive")?;
     // cloud-init takes the type of a `text/plain` part from its first line.
     let headers =
         quoted("Content-Type: text/plain; charset=\"utf-8\"\nContent-Transfer-Encoding: base64\n\n");

@@ -53,7 +53,7 @@ impl Job<'_> {
             "0" => return Ok(Progress::Done),
             "" if is_locked => return Ok(Progress::UnderWay),
             "" if log.metadata()?.len() == 0 => return Ok(Progress::NotBegun),
-            "" => "it was broken off".to_owned(),
+            "" => "the command was interrupted".to_owned(),
             code => format!("exit code {code}"),
         };
         let said = fs::read_to_string(&path).unwrap_or_default();

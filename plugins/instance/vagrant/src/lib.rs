@@ -35,27 +35,29 @@ use machine::Machine;
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "vagrant",
-    summary: "machines of any provider of Vagrant, on this host",
+    summary: "runs instances as Vagrant machines on this host, with any Vagrant provider",
     options: &[
         KindOption {
             key: "dir",
-            summary: "the directory of the machines; required",
+            summary: "directory that holds a Vagrant project for each machine; required",
             variable: Some("INFRAKIT_VAGRANT_DIR"),
         },
         KindOption {
             key: "template",
-            summary: "a template of the Vagrantfile: a file or a URL [default: one for VirtualBox, libvirt and Docker]",
+            summary: "Vagrantfile template, as a file or URL [default: a built-in template for \
+                      VirtualBox, libvirt and Docker]",
             variable: Some("INFRAKIT_VAGRANT_TEMPLATE_URL"),
         },
         KindOption {
             key: "provider",
-            summary: "the provider, such as docker [default: Vagrant's choice]",
+            summary: "Vagrant provider, such as docker [default: chosen by Vagrant]",
             variable: None,
         },
-        KindOption { key: "program", summary: "the program [default: vagrant]", variable: None },
+        KindOption { key: "program", summary: "Vagrant executable [default: vagrant]", variable: None },
         KindOption {
             key: "refresh",
-            summary: "how often Vagrant is asked how the machines are, which takes it seconds, or `never` [default: 1m]",
+            summary: "how often to run `vagrant status`, which takes a few seconds per machine, or \
+                      `never` [default: 1m]",
             variable: None,
         },
     ],
@@ -63,21 +65,25 @@ pub const KIND: Kind = Kind {
     make: |setup| Box::pin(make(setup)),
 };
 
-/// What a Vagrantfile is made of. A template may use more than these.
+/// The values for the Vagrantfile template. Additional properties are accepted if a custom template refers to
+/// them.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 #[schemars(extend("additionalProperties" = true))]
 struct Properties {
-    /// The box, or whatever the template makes a machine of.
+    /// The Vagrant box, such as `debian/bookworm64`. With the built-in template and the Docker provider, this
+    /// is an image that runs an SSH server.
     #[schemars(length(min = 1))]
     r#box: String,
-    /// How many processors a machine has; 2 by default.
+    /// The number of virtual CPUs. The built-in template applies it with VirtualBox and libvirt.
     #[serde(rename = "CPUs", default)]
+    #[schemars(extend("default" = 2))]
     cpus: Option<u32>,
-    /// Its memory in MiB; 512 by default.
+    /// The memory size in MiB. The built-in template applies it with VirtualBox and libvirt.
     #[serde(default)]
+    #[schemars(extend("default" = 512))]
     memory: Option<u32>,
-    /// What else a template uses, as `.Properties.Options`.
+    /// Additional values for a custom template, available there as `.Properties.Options`.
     #[serde(default)]
     options: BTreeMap<String, Value>,
 }
@@ -138,7 +144,7 @@ fn read(properties: &Opaque, template: &str) -> Result<Map<String, Value>, Error
     let plain = |c: char| c.is_alphanumeric() || "-_./:+~@%".contains(c);
     if read.r#box.is_empty() || !read.r#box.chars().all(plain) {
         let why = format!(
-            "vagrant: Box: `{}` is not a valid name of a box; write one such as debian/bookworm64",
+            "vagrant: Box: `{}` is not a valid box name; use a name such as debian/bookworm64",
             read.r#box
         );
         return Err(Error::invalid(why));
@@ -278,7 +284,7 @@ impl Instances for Machines {
     async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
         let (until, id) = (operations::deadline(call), spec.name(call));
         let Some(_turn) = self.turns.turn(id.as_str(), until).await else {
-            return Err(Error::unsure(format!("vagrant: another call about {id} has not ended")));
+            return Err(Error::unsure(format!("vagrant: another call for {id} is still in progress")));
         };
         let machine = match self.find(&id)? {
             Some(machine) => machine,
@@ -294,7 +300,9 @@ impl Instances for Machines {
                 }
                 Progress::Done => {
                     machine.destroy(&self.program, until).await.map_err(Error::unsure)?;
-                    return Err(Error::unsure(format!("vagrant: an earlier {id} is destroyed first")));
+                    return Err(Error::unsure(format!(
+                        "vagrant: a previous machine named {id} must be destroyed first"
+                    )));
                 }
                 Progress::NotBegun if Instant::now() < until => {
                     if let Err(error) = machine.begin(&self.program, self.provider.as_deref()) {
@@ -303,7 +311,7 @@ impl Instances for Machines {
                     }
                 }
                 Progress::NotBegun | Progress::UnderWay => {
-                    return Err(Error::unsure(format!("vagrant: {id} is still being made")));
+                    return Err(Error::unsure(format!("vagrant: {id} is still being created")));
                 }
                 Progress::Failed(why) => {
                     let class = match machine.destroy(&self.program, until).await {

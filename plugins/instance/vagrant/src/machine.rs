@@ -96,7 +96,7 @@ impl Machine {
     pub(crate) fn begin(&self, vagrant: &Path, provider: Option<&str>) -> Result<(), Error> {
         let option = provider.map(|it| format!("--provider={it}"));
         self.up().begin(vagrant, option.as_deref()).map_err(|error| {
-            Error::new(Class::Unavailable, format!("vagrant: `{}`: {error}", vagrant.display()))
+            Error::new(Class::Unavailable, format!("cannot run `{}`: {error}", vagrant.display()))
         })
     }
 

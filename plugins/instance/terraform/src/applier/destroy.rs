@@ -46,7 +46,7 @@ impl Applier {
                     Ok(log) => (Class::Unsure, log.why(left)),
                     Err(problem) => (problem.class, problem.why.clone()),
                 };
-                self.refuse(&id, Error::new(class, format!("terraform: {left} is still there: {why}")));
+                self.refuse(&id, Error::new(class, format!("terraform: {left} was not destroyed: {why}")));
                 if outcome.is_err() && !given_up {
                     self.directory.leave(&id, None)?;
                 }

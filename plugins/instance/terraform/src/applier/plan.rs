@@ -26,7 +26,7 @@ impl Applier {
             log.planned.iter().filter(|(address, action)| *action == "update" && !may(address, action));
         let drifted: BTreeSet<String> = forbidden.map(|(address, _)| address.clone()).collect();
         if !drifted.is_empty() {
-            tracing::warn!(resources = ?drifted, "drift: these differ from their configuration, and stay as they are");
+            tracing::warn!(resources = ?drifted, "drift detected: these resources differ from their configuration and are left unchanged");
             self.directory.ignore_changes(&drifted)?;
             let again = self.run_plan(targets, &words).await;
             self.directory.ignore_changes(&BTreeSet::new())?;
@@ -35,8 +35,8 @@ impl Applier {
         }
         if let Some((address, action)) = log.planned.iter().find(|(address, action)| !may(address, action)) {
             let why = format!(
-                "it would {action} {address}, which no member needs changed; review this drift with `terraform plan` in \
-                 {}, and apply it or correct the configuration",
+                "the plan would {action} {address}, a change that no member requires; review this drift \
+                 with `terraform plan` in {}, then apply it or correct the configuration",
                 self.directory.path().display()
             );
             let address = Some(address.clone());

@@ -43,7 +43,7 @@ impl Applier {
             self.recheck_drift().await?;
         } else {
             let error = Error::new(Class::Unavailable, log.why(""));
-            log_failure("the refresh has failed", &error);
+            log_failure("refreshing the Terraform state failed", &error);
             self.note_refresh(Err(error));
         }
         Ok(state)
@@ -60,7 +60,10 @@ impl Applier {
         match &*self.failed_refreshes.lock().unwrap_or_else(PoisonError::into_inner) {
             Some((MAX_FAILED_REFRESHES.., error)) => Err(Error::new(
                 Class::Unavailable,
-                format!("the refresh keeps failing, so it is unknown which machines run: {error}"),
+                format!(
+                    "refreshing the Terraform state keeps failing, so the status of the machines is \
+                     unknown: {error}"
+                ),
             )),
             _ => Ok(()),
         }
@@ -72,6 +75,6 @@ impl Applier {
         let Some(first) = all.first() else { return Ok(String::new()) };
         let more = if all.len() > 1 { format!(" and {} more", all.len() - 1) } else { String::new() };
         let place = self.directory.path().display();
-        Ok(format!("drift in {first}{more} was left as it is; review it with `terraform plan` in {place}"))
+        Ok(format!("drift in {first}{more} was left unchanged; review it with `terraform plan` in {place}"))
     }
 }

@@ -46,7 +46,7 @@ impl Applier {
                 continue;
             }
             if is_known && !state.has(&address) {
-                tracing::warn!(instance = %id, "its provider does not have it any more");
+                tracing::warn!(instance = %id, "the machine no longer exists at its provider");
                 match addresses(&self.resources(&entry)?).any(|it| state.has(&it)) {
                     true => self.directory.leave(id, Some(GIVEN_UP))?,
                     false => self.directory.set_aside(id)?,
@@ -78,9 +78,9 @@ impl Applier {
 
 fn doubt(directory: &Path, address: &str, id: &InstanceId, why: &str) -> String {
     format!(
-        "the creation of {address} has no known outcome, and only its provider knows whether it exists. An operator must \
-         look there. If it exists, run `terraform import {address} ID` in {}; if not, remove the file {id}.unsure there. \
-         The cause: {why}",
+        "it is unknown whether {address} was created; check at the provider. If it exists, run \
+         `terraform import {address} ID` in {}; if not, remove the file {id}.unsure from that directory. \
+         Cause: {why}",
         directory.display()
     )
 }

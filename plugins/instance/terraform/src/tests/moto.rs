@@ -77,8 +77,10 @@ impl Cloud {
 
     /// Repeats a call, as the managers do, until its outcome is no longer pending.
     async fn provision(&self, token: &str, properties: &Value) -> Result<InstanceId, Error> {
-        let is_pending =
-            |it: &Error| it.message.contains("still making") || it.message.contains("its state yet");
+        let is_pending = |it: &Error| {
+            it.message.contains("still being created")
+                || it.message.contains("the state has not been read yet")
+        };
         until("the call has an outcome", async || {
             Some(made(&self.machines, token, properties).await)
                 .filter(|it| !it.as_ref().is_err_and(is_pending))
@@ -134,8 +136,7 @@ async fn a_provider_that_is_killed_during_a_create_never_leads_to_a_second_machi
         let filter = format!("DescribeInstances&Filter.1.Name=tag:infrakit.intent&Filter.1.Value.1={token}");
         let count = cloud.ec2(&filter).matches("<instanceId>").count();
         println!("killed after {delay:?}: {count} machines; {outcome:?}");
-        let is_doubt =
-            |it: &Error| it.class == Class::Unsure && it.message.contains("only its provider knows");
+        let is_doubt = |it: &Error| it.class == Class::Unsure && it.message.contains("check at the provider");
         assert!(
             first.as_ref().err().is_none_or(is_doubt),
             "the managers would use a new token after {first:?}"
@@ -186,5 +187,5 @@ async fn a_port_closed_by_hand_stays_closed_and_a_failing_refresh_is_reported() 
         cloud.machines.applier.round(true).await.expect("the round continues");
     }
     let error = cloud.machines.describe(&Tags::new(), false).await.expect_err("nothing is known");
-    assert!(error.message.contains("the refresh keeps failing"), "{error}");
+    assert!(error.message.contains("refreshing the Terraform state keeps failing"), "{error}");
 }
