@@ -96,8 +96,8 @@ pub fn user_data(text: &str) -> String {
 /// Boot data for cloud-init that was given to an instance which only runs scripts.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the boot data needs cloud-init, and this plugin runs it as a script; write every part as a script for the same \
-     interpreter"
+    "the boot data requires cloud-init, but this plugin can only run a script; write every part as a \
+     script for the same interpreter"
 )]
 pub struct NotAScript;
 
@@ -126,8 +126,8 @@ pub fn meta_data(instance: &str, hostname: &str) -> String {
 /// Two parts that no format can hold together, by the names of their sources.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the boot data of {0} and {1} cannot be joined, because JSON documents and Windows scripts must stand alone; \
-     keep one of them"
+    "the boot data of {0} and {1} cannot be combined, because JSON documents and Windows scripts must \
+     stand alone; keep one of them"
 )]
 pub struct JoinError(String, String);
 

@@ -79,7 +79,7 @@ impl<T: Clone + Send + Sync + 'static> Operations<T> {
         let waited = timeout_at(until, finished.wait_for(Option::is_some)).await;
         let result = waited.ok().map(|it| match it.as_deref() {
             Ok(Some((_, result))) => result.clone(),
-            Ok(None) | Err(_) => Err(Error::unsure(format!("{what} was cut off"))),
+            Ok(None) | Err(_) => Err(Error::unsure(format!("{what} was interrupted"))),
         });
         let mut all = self.lock();
         // Another waiter may have collected the result and started a new operation under this key.

@@ -111,8 +111,9 @@ impl<'a> Runner<'a> {
             timeout(OUTPUT_TIMEOUT, &mut stderr.0).await.map(Result::unwrap_or_default).unwrap_or_default();
         let Ok(status) = exited else { return Err(RunError::TimedOut { after: self.timeout, stderr }) };
         let stdout = timeout(OUTPUT_TIMEOUT, &mut stdout.0).await;
-        let stdout =
-            stdout.map_err(|_| io::Error::other("a process that it left running holds its output open"))?;
+        let stdout = stdout.map_err(|_| {
+            io::Error::other("a background process that it started is keeping its standard output open")
+        })?;
         Ok(Output { status: status?, stdout: stdout.map_err(io::Error::other)??, stderr })
     }
 }

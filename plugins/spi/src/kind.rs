@@ -202,7 +202,9 @@ fn parse(kind: &Kind, arguments: &[String]) -> Result<(String, BTreeMap<String, 
                 return Err(format!("unknown argument `{argument}`; see --help"));
             }
             None if name.is_some() => {
-                return Err(format!("unexpected argument `{argument}`: only one NAME is allowed; see --help"));
+                return Err(format!(
+                    "unexpected argument `{argument}`: only one NAME is allowed; see --help"
+                ));
             }
             None => name = Some(argument.clone()),
         }

@@ -14,14 +14,19 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "forward",
-    summary: "sends the events of other plugins to a URL, each as JSON in a POST",
+    summary: "forwards events from other plugins to a URL, each as JSON in an HTTP POST request",
     options: &[
         KindOption {
             key: "from",
-            summary: "whose events, as PLUGIN/TOPIC;PLUGIN/TOPIC; without a topic, all of a plugin. Required",
+            summary: "events to forward, as PLUGIN/TOPIC;PLUGIN/TOPIC; omit the topic for all of a \
+                      plugin's events; required",
             variable: None,
         },
-        KindOption { key: "to", summary: "the URL, http:// or https://. Required", variable: None },
+        KindOption {
+            key: "to",
+            summary: "http:// or https:// URL to send the events to; required",
+            variable: None,
+        },
     ],
     schema: Schema::of::<()>("1.0.0"),
     make: |setup| Box::pin(async move { make(&setup).map_err(NotMade::Options) }),
@@ -40,12 +45,12 @@ fn make(setup: &Setup) -> Result<Plugin, String> {
     let to = option("to").to_owned();
     if !http::is_url(&to) {
         return Err(format!(
-            "the option to must be an http:// or https:// URL, and not `{to}`; give --set to=URL"
+            "the option `to` must be an http:// or https:// URL, not `{to}`; use --set to=URL"
         ));
     }
     let sources: Vec<&str> = option("from").split(';').map(str::trim).filter(|it| !it.is_empty()).collect();
     if sources.is_empty() {
-        return Err("events of nobody cannot be sent; give --set from=PLUGIN/TOPIC".to_owned());
+        return Err("the option `from` is required; use --set from=PLUGIN/TOPIC".to_owned());
     }
     let (found, events) = mpsc::channel(WAITING);
     let progress = Arc::new(Mutex::new(Progress::default()));
@@ -53,7 +58,8 @@ fn make(setup: &Setup) -> Result<Plugin, String> {
         let (plugin, topic) = source.split_once('/').unwrap_or((source, "."));
         if plugin == setup.name {
             return Err(format!(
-                "`{plugin}` is this plugin, and has no events; name another in the option from"
+                "`{plugin}` is this plugin, which publishes no events; name another plugin in the option \
+                 `from`"
             ));
         }
         let source = Source { plugin: plugin.into(), topic: topic.to_owned() };
@@ -135,15 +141,15 @@ async fn deliver(to: String, mut events: mpsc::Receiver<Value>, progress: Shared
                 // The same would be refused again, unless it was too many or too slow.
                 Ok(status @ 400..=499) if ![408, 425, 429].contains(&status) => {
                     let mut progress = lock(&progress);
-                    tracing::warn!(to, status, "an event was refused");
+                    tracing::warn!(to, status, "the receiver rejected an event; dropping it");
                     (progress.lost, progress.trouble) =
-                        (progress.lost + 1, Some(format!("refused with {status}")));
+                        (progress.lost + 1, Some(format!("rejected with HTTP {status}")));
                     break;
                 }
-                Ok(status) => format!("it answers with {status}"),
+                Ok(status) => format!("the receiver returned HTTP {status}"),
                 Err(why) => why,
             };
-            tracing::debug!(to, trouble, "an event is sent again");
+            tracing::debug!(to, trouble, "sending an event failed; retrying");
             lock(&progress).trouble = Some(trouble);
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(LAST_PAUSE);
@@ -241,8 +247,8 @@ mod tests {
     #[tokio::test]
     async fn what_cannot_be_sent_is_refused_at_the_start() {
         for (from, to, said) in [
-            ("group/groups", "ftp://x", "must be an http:// or https:// URL, and not `ftp://x`"),
-            (";", "http://x", "give --set from=PLUGIN/TOPIC"),
+            ("group/groups", "ftp://x", "must be an http:// or https:// URL, not `ftp://x`"),
+            (";", "http://x", "use --set from=PLUGIN/TOPIC"),
             ("forward/x", "http://x", "`forward` is this plugin"),
         ] {
             let options = [("from", from), ("to", to)].map(|(key, value)| (key.to_owned(), value.to_owned()));

@@ -12,10 +12,11 @@ use tail::Tail;
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "tailer",
-    summary: "publishes an event for each new line of files",
+    summary: "follows files and publishes an event for each new line",
     options: &[KindOption {
         key: "path",
-        summary: "the files, as FILE;FILE, each of them a topic; they need not be there yet. Required",
+        summary: "files to follow, as FILE;FILE; each file is a topic and does not have to exist yet; \
+                  required",
         variable: Some("INFRAKIT_TAILER_PATH"),
     }],
     schema: Schema::of::<()>("1.0.0"),

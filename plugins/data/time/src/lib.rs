@@ -12,7 +12,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "time",
-    summary: "tells the time: now/sec and now/nano, and events from ten in a second to one in an hour",
+    summary: "provides the current time as metadata (now/sec, now/nano) and timer events at intervals \
+              from 100ms to 1h",
     options: &[],
     schema: Schema::of::<()>("1.0.0"),
     make: |_| Box::pin(async { Ok(plugin()) }),

@@ -13,16 +13,18 @@ use template::{Pass, Scope};
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "vars",
-    summary: "keeps values by their paths, for scripts and templates",
+    summary: "stores values by path, for use in scripts and templates",
     options: &[
         KindOption {
             key: "file",
-            summary: "the file that keeps them, in JSON [default: none; they end with the plugin]",
+            summary: "JSON file in which the values are stored [default: none; values are lost when the \
+                      plugin stops]",
             variable: None,
         },
         KindOption {
             key: "initial",
-            summary: "a template with the first values, in YAML or JSON: a file, a URL, or str://TEXT",
+            summary: "YAML or JSON template with the initial values, as a file, a URL or str://TEXT; \
+                      ignored if `file` already exists",
             variable: Some("INFRAKIT_VARS_TEMPLATE"),
         },
     ],
@@ -49,7 +51,11 @@ fn read(path: &Path) -> Result<Option<Value>, String> {
         text => text.map_err(|error| failed(error.to_string()))?,
     };
     let tree: Value = serde_json::from_slice(&text).map_err(|error| failed(error.to_string()))?;
-    if tree.is_object() { Ok(Some(tree)) } else { Err(failed("it must be a JSON object".to_owned())) }
+    if tree.is_object() {
+        Ok(Some(tree))
+    } else {
+        Err(failed("the file must contain a JSON object".to_owned()))
+    }
 }
 
 /// What a template says: the map that it is, and every variable that it sets.
@@ -63,7 +69,7 @@ async fn initial(url: &str) -> Result<Value, String> {
         tree = serde_json::from_str(&read.json).map_err(|error| format!("{url}: {error}"))?;
     }
     if !tree.is_object() {
-        return Err(format!("{url}: it must be a map of values"));
+        return Err(format!("{url}: the template must render to a map of values"));
     }
     for (name, value) in &rendered.variables {
         spi::put(&mut tree, name, value.to_json()?).map_err(|error| format!("{url}: {error}"))?;
@@ -155,7 +161,7 @@ mod tests {
         std::fs::write(&torn, "{\"a\":").expect("a file");
         for (option, value, said) in [
             ("file", torn.as_str(), "torn: EOF while parsing"),
-            ("initial", "str://[1, 2]", "must be a map of values"),
+            ("initial", "str://[1, 2]", "must render to a map of values"),
             ("initial", "str://a: {{ var `nosuch` }}", "nosuch"),
             ("initial", "/nonexistent/values.yaml", "/nonexistent/values.yaml: No such file"),
         ] {

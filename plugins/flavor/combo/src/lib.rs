@@ -37,7 +37,8 @@ struct Combo {
     directory: Directory,
 }
 
-/// The flavors, in the order in which they prepare an instance.
+/// The flavors to combine, in the order in which they prepare an instance. Their boot data, tags and
+/// attachments are merged. At least one flavor is required.
 #[derive(JsonSchema)]
 #[schemars(untagged)]
 enum Written<'a> {
@@ -45,22 +46,23 @@ enum Written<'a> {
     Older(Older<'a>),
 }
 
-/// The older form of the same.
+/// An alternative form, with the list of flavors under the key `Flavors`.
 #[derive(Deserialize, JsonSchema)]
 struct Older<'a> {
-    /// The flavors.
+    /// The flavors to combine, in the order in which they prepare an instance.
     #[serde(rename = "Flavors", borrow)]
     flavors: Vec<Child<'a>>,
 }
 
-/// A flavor with its properties.
+/// A flavor plugin and its properties.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(extend("x-infrakit-plugin" = "Flavor"))]
 struct Child<'a> {
-    /// The flavor plugin: `NAME` or `NAME/TYPE`, and `@1` behind it for a major version.
+    /// The name of the flavor plugin, as `NAME` or `NAME/TYPE`. Append a major version, as in `NAME@1`, to
+    /// require that version.
     #[serde(rename = "Plugin")]
     plugin: String,
-    /// What that plugin takes.
+    /// The properties for the flavor plugin named in `Plugin`. By default, the plugin gets no properties.
     #[serde(rename = "Properties", default, borrow)]
     properties: Option<&'a RawValue>,
 }
@@ -130,7 +132,7 @@ fn of_child(name: &PluginName) -> impl Fn(Error) -> Error + '_ {
 impl Combo {
     /// Each child that can; an error if none can.
     async fn maintain(&self, properties: &Opaque, instance: &Description, begins: bool) -> Result<(), Error> {
-        let mut last = Error::invalid("combo: it has no flavors");
+        let mut last = Error::invalid("combo: no flavors are configured");
         let mut some_can = false;
         for child in self.children(properties)? {
             let done = match begins {
@@ -182,7 +184,7 @@ impl Flavors for Combo {
                 .attachments
                 .extend(part.attachments.into_iter().filter(|it| !spec.attachments.contains(it)));
         }
-        let base = std::iter::once(("the base", spec.init.as_str()));
+        let base = std::iter::once(("the instance spec", spec.init.as_str()));
         let added = added_by.iter().map(|(name, text)| (name.as_str(), text.as_str()));
         let parts: Vec<(&str, &str)> = base.chain(added).collect();
         whole.init = kit::boot::join(&parts).map_err(|why| Error::invalid(format!("combo: {why}")))?;

@@ -5,32 +5,35 @@ use std::net::{IpAddr, SocketAddr};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A Docker engine.
+/// A connection to Docker Engine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Written {
-    /// `unix://PATH` or `tcp://HOST:PORT`.
+    /// The address of Docker Engine, as `unix://PATH` or `tcp://HOST:PORT`. The port defaults to 2375, or
+    /// 2376 with `TLS`. Required if `Docker` is set.
     pub(crate) host: Option<String>,
-    /// The files of a connection with TLS, on the machine of the plugin.
+    /// TLS settings for a `tcp://` address. All files are read on the plugin's host. By default, the
+    /// connection does not use TLS.
     #[serde(rename = "TLS")]
     pub(crate) tls: Option<Tls>,
 }
 
-/// The files of a connection with TLS, on the machine of the plugin.
+/// TLS settings for the connection to Docker Engine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Tls {
-    /// The authorities that vouch for the engine; without it, those of the machine.
+    /// The path of a PEM file with the CA certificates that verify Docker Engine's certificate. Defaults to
+    /// the system's trusted CAs.
     #[serde(rename = "CAFile")]
     pub(crate) ca_file: Option<String>,
-    /// The certificate of the plugin.
+    /// The path of a PEM file with the client certificate that the plugin presents. Requires `KeyFile`.
     pub(crate) cert_file: Option<String>,
-    /// Its key.
+    /// The path of a PEM file with the private key of the client certificate. Requires `CertFile`.
     pub(crate) key_file: Option<String>,
-    /// Take whatever certificate the engine has.
+    /// Skips verification of Docker Engine's certificate, which is insecure.
     pub(crate) insecure_skip_verify: bool,
-    /// Docker's InfraKit trusts the authorities of the machine, too, unless this is set. Here they never count beside
-    /// `CAFile`.
+    /// Ignored. Accepted for compatibility with Docker's InfraKit. If `CAFile` is set, the system's CAs are
+    /// never trusted.
     pub(crate) exclusive_root_pools: bool,
 }
 
@@ -53,13 +56,16 @@ impl Address {
         let tls = written.tls.clone().map(Tls::checked).transpose()?;
         let host = written.host.as_deref().filter(|host| !host.is_empty());
         let Some(host) = host else {
-            return Err("Host: it is missing; write unix://PATH or tcp://HOST:PORT".to_owned());
+            return Err("Host: this field is required; write unix://PATH or tcp://HOST:PORT".to_owned());
         };
         let way = match (host.split_once("://"), &tls) {
             (None, _) if host.starts_with('/') => Address::Unix(host.to_owned()),
             (Some(("unix", path)), _) if path.starts_with('/') => Address::Unix(path.to_owned()),
             (Some(("https", _)), None) => {
-                return Err(format!("Host: `{host}` needs TLS, with the CAFile of who vouches for it"));
+                return Err(format!(
+                    "Host: `{host}` requires TLS settings; set TLS.CAFile to the CA certificate for the \
+                     server"
+                ));
             }
             (Some(("tcp" | "http" | "https", rest)), _) => match with_port(rest, tls.is_some()) {
                 Some(rest) => Address::Tcp(rest, tls.clone()),
@@ -69,7 +75,7 @@ impl Address {
         };
         if let (Address::Unix(_), Some(_)) = (&way, tls) {
             return Err(format!(
-                "TLS: nobody speaks TLS at `{host}`; leave it out, or write tcp://HOST:PORT"
+                "TLS: the Unix socket `{host}` does not support TLS; remove TLS, or write tcp://HOST:PORT"
             ));
         }
         Ok(way)
@@ -98,15 +104,15 @@ impl std::fmt::Display for Address {
 impl Tls {
     fn checked(self) -> Result<Self, String> {
         match (&self.cert_file, &self.key_file) {
-            (Some(_), None) => Err("TLS.KeyFile: it is missing, and TLS.CertFile needs it".to_owned()),
-            (None, Some(_)) => Err("TLS.CertFile: it is missing, and TLS.KeyFile needs it".to_owned()),
+            (Some(_), None) => Err("TLS.KeyFile: required when TLS.CertFile is set".to_owned()),
+            (None, Some(_)) => Err("TLS.CertFile: required when TLS.KeyFile is set".to_owned()),
             (Some(_), Some(_)) | (None, None) => Ok(self),
         }
     }
 }
 
 fn no_address(host: &str) -> String {
-    format!("Host: `{host}` is not the address of an engine; write unix://PATH or tcp://HOST:PORT")
+    format!("Host: `{host}` is not a valid Docker Engine address; write unix://PATH or tcp://HOST:PORT")
 }
 
 fn with_port(rest: &str, is_tls: bool) -> Option<String> {
@@ -160,6 +166,6 @@ mod tests {
     #[test]
     fn a_certificate_and_its_key_come_together() {
         let half = Tls { cert_file: Some("cert.pem".into()), ..Tls::default() };
-        assert!(read("tcp://a", Some(half)).expect_err("half").starts_with("TLS.KeyFile: it is missing"));
+        assert!(read("tcp://a", Some(half)).expect_err("half").starts_with("TLS.KeyFile: required when"));
     }
 }

@@ -13,7 +13,7 @@ pub(crate) fn about(info: models::SwarmInfo) -> About {
         Local::ACTIVE if info.control_available == Some(true) => Membership::Manager,
         Local::ACTIVE => Membership::Worker,
         Local::LOCKED => Membership::Locked,
-        Local::PENDING => Membership::Unsettled("it looks for the managers of its Swarm".to_owned()),
+        Local::PENDING => Membership::Unsettled("the node is trying to reach the Swarm managers".to_owned()),
         Local::ERROR => Membership::Unsettled(why),
     };
     About { membership, node: info.node_id.unwrap_or_default() }

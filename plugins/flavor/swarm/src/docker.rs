@@ -58,8 +58,8 @@ impl Remote {
         let spoken = docker.client_version();
         if (spoken.major_version, spoken.minor_version) < OLDEST {
             return Err(Trouble::Refused(format!(
-                "the engine at {} is too old: it speaks version {}.{} of the API, and Swarm came with {}.{}; update \
-                 Docker on that machine",
+                "Docker Engine at {} is too old: its API version is {}.{}, and Swarm requires {}.{}; \
+                 upgrade Docker on that machine",
                 self.address, spoken.major_version, spoken.minor_version, OLDEST.0, OLDEST.1
             )));
         }
@@ -75,7 +75,7 @@ impl Remote {
         let asked = async { call(self.docker().await?).await.map_err(|fault| self.trouble(&fault)) };
         let answer = tokio::time::timeout(ANSWERS, asked).await;
         let answer = answer.unwrap_or_else(|_| {
-            Err(Trouble::Unreachable(format!("{}: no answer within {ANSWERS:?}", self.address)))
+            Err(Trouble::Unreachable(format!("{}: no response within {ANSWERS:?}", self.address)))
         });
         if let Err(Trouble::Unreachable(_)) = answer {
             // Another version may be there when it is back.
@@ -93,7 +93,7 @@ impl Remote {
         match fault {
             Fault::DockerResponseServerError { status_code, message } => refused(*status_code, message),
             Fault::JsonDataError { .. } | Fault::JsonSerdeError { .. } => {
-                Trouble::Refused(format!("{} answers what nobody understands: {fault}", self.address))
+                Trouble::Refused(format!("{} returned an invalid response: {fault}", self.address))
             }
             other => Trouble::Unreachable(format!("{}: {}", self.address, cause(other))),
         }
@@ -114,11 +114,13 @@ fn refused(status: u16, message: &str) -> Trouble {
         return Trouble::NoLeader(message);
     }
     if says(&["not a swarm manager", "not part of a swarm"]) {
-        let remedy = "the engine is no manager of a Swarm; write the address of one as Docker.Host";
+        let remedy = "this Docker Engine is not a Swarm manager; set Docker.Host to the address of a manager";
         return Trouble::Refused(remedy.to_owned());
     }
     if says(&["needs to be unlocked"]) {
-        return Trouble::Refused("the engine is locked; run `docker swarm unlock` on its machine".to_owned());
+        return Trouble::Refused(
+            "the Swarm is locked on this Docker Engine; run `docker swarm unlock` on its machine".to_owned(),
+        );
     }
     Trouble::Refused(message)
 }
@@ -151,7 +153,8 @@ impl Engine for Remote {
 
     async fn swarm(&self) -> Result<Swarm, Trouble> {
         let found = self.ask(|docker| async move { docker.inspect_swarm().await }).await?;
-        convert::swarm(found).ok_or_else(|| Trouble::Refused("the engine tells no join tokens".to_owned()))
+        convert::swarm(found)
+            .ok_or_else(|| Trouble::Refused("Docker Engine returned no join tokens".to_owned()))
     }
 
     async fn nodes(&self) -> Result<Vec<Node>, Trouble> {
@@ -240,7 +243,7 @@ mod tests {
             (
                 503,
                 "This node is not a swarm manager. Use \"docker swarm init\"",
-                "write the address of one as Docker.Host",
+                "set Docker.Host to the address of a manager",
             ),
             (
                 503,

@@ -63,7 +63,7 @@ impl<'a> Drain<'a> {
                     let waits_for = self.waits_for.lock().expect("nobody panics while holding this").clone();
                     return Err(Error::new(
                         Class::Conflict,
-                        format!("swarm: {waits_for}, and nothing ends it"),
+                        format!("swarm: {waits_for}, and the drain timeout has passed"),
                     ));
                 }
             }
@@ -92,7 +92,9 @@ impl<'a> Drain<'a> {
     async fn node_of(&self, who: &Who) -> Result<Node, Error> {
         let nodes = self.nodes().await?;
         let found = who.among(&nodes).into_iter().find(|it| it.state == State::Ready).cloned();
-        found.ok_or_else(|| Error::new(Class::Conflict, "swarm: the instance has no node that is ready"))
+        found.ok_or_else(|| {
+            Error::new(Class::Conflict, "swarm: the instance has no Swarm node in the Ready state")
+        })
     }
 
     async fn in_time(&self, work: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
@@ -100,7 +102,7 @@ impl<'a> Drain<'a> {
             Ok(ended) => ended,
             Err(_) => {
                 let waits_for = self.waits_for.lock().expect("nobody panics while holding this").clone();
-                Err(Error::unsure(format!("swarm: {waits_for}; it goes on with the next call")))
+                Err(Error::unsure(format!("swarm: {waits_for}; draining continues with the next call")))
             }
         }
     }
@@ -117,8 +119,9 @@ impl<'a> Drain<'a> {
                 return Err(Error::new(
                     Class::Conflict,
                     format!(
-                        "swarm: the nodes {} all have the link of this instance; if it has joined again, the old one \
-                         is down within a minute, and if not, remove the right one by hand; nothing was changed",
+                        "swarm: the nodes {} all have this instance's link label; if the machine \
+                         rejoined, its old node will be reported down within a minute; otherwise remove \
+                         the instance's node manually; nothing was changed",
                         ids.join(", ")
                     ),
                 ));
@@ -141,7 +144,7 @@ impl<'a> Drain<'a> {
                     if since(node).unwrap_or_default() < self.patience {
                         return Ok(());
                     }
-                    tracing::warn!(node = %node.id, "removed before its tasks run elsewhere");
+                    tracing::warn!(node = %node.id, "drain timed out; removing the node before its tasks are running elsewhere");
                 }
             }
             State::Down => {}
@@ -151,7 +154,7 @@ impl<'a> Drain<'a> {
         }
         match self.engine.remove(&node.id).await {
             Ok(()) => {
-                tracing::info!(node = %node.id, hostname = %node.hostname, "removed from the Swarm");
+                tracing::info!(node = %node.id, hostname = %node.hostname, "removed the node from the Swarm");
                 Ok(())
             }
             Err(trouble) => self.passes(trouble, node).await,
@@ -171,7 +174,7 @@ impl<'a> Drain<'a> {
             Ok(Tasks { here, nowhere }) if here.is_empty() && nowhere.is_empty() => Ok(Left::Nothing),
             Ok(Tasks { here, nowhere }) if here.is_empty() => {
                 let what =
-                    format!("what {} had does not run elsewhere yet: {}", name(node), listed(&nowhere));
+                    format!("tasks from {} are not running elsewhere yet: {}", name(node), listed(&nowhere));
                 self.pause(what).await;
                 Ok(Left::Elsewhere)
             }
@@ -193,7 +196,7 @@ impl<'a> Drain<'a> {
                 return Ok(());
             }
             if node.spec.role == Role::Worker {
-                self.pause(format!("{} is about to become a worker", name(node))).await;
+                self.pause(format!("{} is being demoted to a worker", name(node))).await;
                 continue;
             }
             self.may_leave(node, &nodes).await?;
@@ -205,7 +208,7 @@ impl<'a> Drain<'a> {
     async fn may_leave(&self, node: &Node, nodes: &[Node]) -> Result<(), Error> {
         let refused = |why: String| {
             let left = match node.spec.availability {
-                Availability::Drain => "it stays a manager, and drained",
+                Availability::Drain => "the node remains a manager, with availability Drain",
                 Availability::Active | Availability::Pause => "nothing was changed",
             };
             Err(Error::new(
@@ -221,8 +224,7 @@ impl<'a> Drain<'a> {
         match self.engine.about().await {
             // It could not remove itself afterwards.
             Ok(about) if about.node == node.id => refused(
-                "it is the manager that this plugin speaks with; drain it through the engine of another one"
-                    .to_owned(),
+                "the plugin is connected to this manager; set Docker.Host to another manager".to_owned(),
             ),
             Ok(_) => Ok(()),
             Err(trouble) => Err(trouble.into()),

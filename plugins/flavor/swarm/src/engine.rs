@@ -168,9 +168,9 @@ impl Trouble {
 impl std::fmt::Display for Trouble {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Trouble::Outdated => f.write_str("somebody else changes the node again and again"),
+            Trouble::Outdated => f.write_str("another client keeps changing the node"),
             Trouble::NoLeader(why) => write!(f, "the Swarm has no leader at the moment: {why}"),
-            Trouble::Unreachable(why) => write!(f, "the engine does not answer: {why}"),
+            Trouble::Unreachable(why) => write!(f, "Docker Engine is not responding: {why}"),
             Trouble::Refused(why) => f.write_str(why),
         }
     }

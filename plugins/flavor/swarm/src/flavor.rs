@@ -159,7 +159,7 @@ impl Known {
                         tracing::info!(node, "the node of a lost machine was removed from the Swarm");
                     }
                     Err(error) => {
-                        tracing::warn!(node, %error, "the node of a lost machine stays in the Swarm for now")
+                        tracing::warn!(node, %error, "cannot remove the node of a lost machine from the Swarm; will retry")
                     }
                 }
             });
@@ -173,9 +173,9 @@ impl Known {
         match self.engine.rotate(role).await {
             Ok(()) => {
                 self.issued.replaced(link);
-                tracing::info!(%swarm, role = role.as_str(), "the join token was replaced after its use");
+                tracing::info!(%swarm, role = role.as_str(), "rotated the join token after use");
             }
-            Err(trouble) => tracing::warn!(%swarm, %trouble, "the join token is not replaced yet"),
+            Err(trouble) => tracing::warn!(%swarm, %trouble, "cannot rotate the join token; will retry"),
         }
     }
 }
@@ -217,25 +217,28 @@ impl Nodes {
                 for other in managers(allocation).filter(|it| *it != properties.join) {
                     if engine.is_manager(other).await {
                         return Err(not_yet(format!(
-                            "the engine is in no Swarm, and yet a manager listens at {other}; write the address of \
-                             that one as Docker.Host, or destroy it if its Swarm is to go"
+                            "the configured Docker Engine is not in a Swarm, but a Swarm manager is \
+                             listening at {other}; set Docker.Host to that manager, or destroy it to \
+                             start a new Swarm"
                         )));
                     }
                 }
                 Ok(None)
             }
             Membership::None => Err(not_yet(format!(
-                "there is no Swarm yet: the manager {} makes it, and the engine that is asked has to be part of it",
+                "there is no Swarm yet: waiting for the manager {} to initialize it; the Docker Engine \
+                 in Docker.Host must be part of that Swarm",
                 properties.join
             ))),
             Membership::Worker => Err(not_yet(
-                "the engine is a worker, and knows nothing of its Swarm; write the address of a manager as Docker.Host",
+                "the configured Docker Engine is a Swarm worker; set Docker.Host to the address of a \
+                 manager",
             )),
-            Membership::Locked => {
-                Err(not_yet("the engine is locked; run `docker swarm unlock` on its machine"))
-            }
+            Membership::Locked => Err(not_yet(
+                "the Swarm is locked on this Docker Engine; run `docker swarm unlock` on its machine",
+            )),
             Membership::Unsettled(why) => {
-                Err(not_yet(format!("the engine is not in its Swarm at the moment: {why}")))
+                Err(not_yet(format!("the configured Docker Engine is not connected to its Swarm: {why}")))
             }
         }
     }
@@ -279,7 +282,7 @@ impl Nodes {
             Some((swarm, nodes)) => {
                 let managers = script::managers_to_join(properties.join, address, nodes);
                 if managers.is_empty() {
-                    return Err(not_yet("no other manager can be reached, and nobody joins himself"));
+                    return Err(not_yet("no other manager is reachable for this machine to join"));
                 }
                 Entry::Join { cluster: &swarm.id, token: swarm.token(self.role), managers }
             }
@@ -334,8 +337,7 @@ impl Flavors for Nodes {
         let known = self.engines.of(&read)?;
         let logical_id = spec.logical_id.as_ref().map_or("", |id| id.as_str()).to_owned();
         if self.role == Role::Manager && !managers(allocation).any(|it| logical_id.parse() == Ok(it)) {
-            let why =
-                format!("swarm: the logical id `{logical_id}` of the instance is none of the LogicalIDs");
+            let why = format!("swarm: the instance's logical ID `{logical_id}` is not in LogicalIDs");
             return Err(Error::invalid(why));
         }
 
@@ -407,7 +409,8 @@ impl Flavors for Nodes {
         let known = self.engines.of(&Properties::read(properties)?)?;
         let who = Who::is(instance);
         if who == Who::Nobody {
-            let left = "it has no link tag: if it has a node, that stays in the Swarm";
+            let left = "the instance has no link tag, so its node, if any, cannot be identified and is not \
+                 removed from the Swarm";
             tracing::warn!(instance = %instance.id, "{left}");
             return Ok(());
         }

@@ -27,7 +27,7 @@ service_do() {
   else return 1; fi >/dev/null 2>&1
 }
 install_engine() {
-  say "this machine has no Docker engine; its own packages are installed"
+  say "Docker Engine is not installed; installing it from the distribution's packages"
   if has apt-get; then
     export DEBIAN_FRONTEND=noninteractive
     apt-get -o DPkg::Lock::Timeout=300 -qq update
@@ -38,19 +38,19 @@ install_engine() {
   elif has zypper; then zypper -q --non-interactive install docker
   elif has apk; then apk add -q docker
   fi >&2
-  has dockerd && has docker || fail "no Docker engine could be installed: put one into the image of the machine"
+  has dockerd && has docker || fail "cannot install Docker Engine: include it in the machine image"
 }
 
-[ "$(id -u)" = 0 ] || fail "the script of a Swarm node must run as root"
-has awk || fail "awk is missing, which puts the engine's labels into its configuration: install it in the image"
+[ "$(id -u)" = 0 ] || fail "the Swarm boot script must run as root"
+has awk || fail "awk is required to add labels to the Docker Engine configuration: install it in the machine image"
 
 member() { [ "$(engine '{{.Swarm.LocalNodeState}}')" = active ]; }
 if docker --version 2>/dev/null | grep -qE '^Docker version (0|1\.([0-9]|1[01]))\.'; then
-  fail "the Docker engine of this machine is too old: Swarm came with 1.12. Update it"
+  fail "Docker Engine is too old: upgrade it to 1.12 or later, which Swarm requires"
 fi
 # Its labels say for which Swarm it was made; the first node of a Swarm could not know that.
 if member && ! labels | grep -qF -e "infrakit_link_context=swarm::${CLUSTER:-?}::" -e 'infrakit_link_context=swarm::?::'; then
-  fail "this engine is a node of another Swarm already: run docker swarm leave --force on it if it is to move"
+  fail "this machine is already a node of another Swarm: to move it, run docker swarm leave --force on it"
 fi
 
 # The labels say which machine the node is. They are in place before the engine starts or joins.
@@ -61,7 +61,7 @@ new=$file.infrakit-new old=$file.infrakit-old
 cp -p "$file" "$new" # with its owner and mode
 LABELS=$LABELS awk -v FILE="$file" '
 @MERGE@
-' >"$new" </dev/null || { rm -f "$new"; fail "the configuration of the engine is left as it is: mend it first"; }
+' >"$new" </dev/null || { rm -f "$new"; fail "cannot add labels to the Docker Engine configuration, which was left unchanged: fix the file first"; }
 changed=
 if cmp -s "$file" "$new"; then rm -f "$new"; else
   cp -p "$file" "$old"
@@ -70,7 +70,7 @@ if cmp -s "$file" "$new"; then rm -f "$new"; else
 fi
 undo() {
   if [ "$changed" ]; then mv "$old" "$file"; fi
-  fail "$1; see its log. $file is as it was before. The engine takes no label both from there and as --label"
+  fail "$1; see its log. $file is unchanged. Labels cannot be set both in that file and with dockerd --label"
 }
 
 # One that was ended while it started is started again.
@@ -82,12 +82,12 @@ started() {
 has dockerd && has docker || install_engine
 if ! answers; then
   if [ -d /run/systemd/system ]; then systemctl enable docker >/dev/null 2>&1 || true; fi
-  until_true 60 started || undo "the Docker engine does not start"
+  until_true 60 started || undo "Docker Engine did not start"
 fi
 if [ "$changed" ] || ! labelled; then
   # It reads its labels again on this signal, and its containers run on.
   kill -HUP "$(cat /var/run/docker.pid 2>/dev/null || pidof dockerd)" 2>/dev/null || service_do reload || true
-  until_true 15 labelled || undo "the Docker engine does not take its labels"
+  until_true 15 labelled || undo "Docker Engine did not apply its labels"
 fi
 rm -f "$old"
 
@@ -97,7 +97,7 @@ listens() { has bash && has timeout && timeout 1 bash -c ": </dev/tcp/$1/2377" 2
 enter() {
   if [ -z "$JOIN" ]; then
     for other in $OTHERS; do
-      if listens "$other"; then fail "a Swarm has a manager at $other already: a second one is not made beside it"; fi
+      if listens "$other"; then fail "a Swarm manager is already listening at $other: refusing to initialize a second Swarm"; fi
     done
     try docker swarm init --advertise-addr "$ADDRESS"
     return
@@ -118,7 +118,7 @@ until member; do
     inactive) entered=1; enter && continue ;;
     locked) fail "the Swarm is locked: run docker swarm unlock on this machine" ;;
     error)
-      said="the engine cannot take part in its Swarm: $(engine '{{.Swarm.Error}}' | hidden)"
+      said="Docker Engine reports a Swarm error: $(engine '{{.Swarm.Error}}' | hidden)"
       # One that was a node before this script ran may hold what the others have lost.
       [ "$entered" ] || fail "$said"
       say "$said"
@@ -126,13 +126,13 @@ until member; do
   esac
   tries=$((tries + 1))
   # Managers that elect a leader take nobody in for up to a minute.
-  [ "$tries" -lt 14 ] || fail "this machine did not become a node of the Swarm: its managers refuse it or cannot be reached"
+  [ "$tries" -lt 14 ] || fail "cannot join the Swarm: the managers reject this machine or are unreachable"
   # Each attempt may leave a node behind that never was one.
   sleep "$((tries < 6 ? 2 * tries : 30))"
 done
 id=$(engine '{{with .Swarm.Cluster}}{{.ID}}{{end}}')
 if [ "$CLUSTER" ] && [ "$id" ] && [ "$id" != "$CLUSTER" ]; then
-  fail "this engine belongs to the Swarm $id and not to $CLUSTER: run docker swarm leave --force on it if it is to move"
+  fail "this machine belongs to the Swarm $id, not $CLUSTER: to move it, run docker swarm leave --force on it"
 fi
 say "this machine is a node of the Swarm"
 )

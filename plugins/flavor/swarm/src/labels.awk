@@ -8,7 +8,7 @@ function text(i) {
     if (substr(s, i, 1) == "\\") i++
     else if (substr(s, i, 1) == "\"") return i + 1
   }
-  bad("a text does not end")
+  bad("unterminated string")
 }
 # The place after the value at i; of an object or a list, calls itself for each part.
 function value(i,  c, end, from) {
@@ -41,21 +41,21 @@ BEGIN {
   for (k = 1; k <= n; k++) ours[name(added[k])] = 1
 
   i = start = skip(1)
-  if (substr(s, i, 1) != "{") bad("it is no JSON object")
+  if (substr(s, i, 1) != "{") bad("not a JSON object")
   i = skip(i + 1)
   empty = substr(s, i, 1) == "}"
   while (!empty) {
     end = text(i); key = substr(s, i, end - i)
     from = colon(end); i = value(from)
-    if (key == "\"labels\"") { if (to) bad("it has labels twice"); at = from; to = i }
+    if (key == "\"labels\"") { if (to) bad("duplicate labels key"); at = from; to = i }
     i = skip(i)
     if (substr(s, i, 1) == "}") break
     i = comma(i)
   }
-  if (skip(i + 1) <= length(s)) bad("something follows the JSON object")
+  if (skip(i + 1) <= length(s)) bad("unexpected text after the JSON object")
 
   if (to) {
-    if (substr(s, at, 1) != "[") bad("its labels are no list")
+    if (substr(s, at, 1) != "[") bad("labels must be a list")
     for (i = skip(at + 1); substr(s, i, 1) != "]"; ) {
       end = text(i); label = substr(s, i, end - i)
       if (!(name(label) in ours)) list = list label ", "

@@ -46,31 +46,36 @@ use flavor::{Engines, Nodes};
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "swarm",
-    summary: "managers and workers of a Docker Swarm, which join, are checked and are drained",
+    summary: "joins instances to a Docker Swarm as managers or workers, checks their health and drains \
+              them",
     options: &[
         KindOption {
             key: "host",
-            summary: "the engine of groups that name none: unix://PATH or tcp://HOST:PORT [default: unix:///var/run/docker.sock]",
+            summary: "Docker Engine for groups that do not set Docker.Host: unix://PATH or \
+                      tcp://HOST:PORT [default: unix:///var/run/docker.sock]",
             variable: Some("DOCKER_HOST"),
         },
         KindOption {
             key: "certificates",
-            summary: "the directory with ca.pem, cert.pem and key.pem for that engine",
+            summary: "directory with ca.pem, cert.pem and key.pem, for a TLS connection to `host`",
             variable: Some("DOCKER_CERT_PATH"),
         },
         KindOption {
             key: "scripts",
-            summary: "directories and URL prefixes, separated by commas, from which groups may take scripts",
+            summary: "directories and URL prefixes, separated by commas, that InitScriptTemplateURL may \
+                      refer to [default: none]",
             variable: None,
         },
         KindOption {
             key: "drain",
-            summary: "how long the tasks of a node may take to end before it is removed [default: 45s]",
+            summary: "how long to wait for a node's tasks to move to other nodes before the node is \
+                      removed [default: 45s]",
             variable: None,
         },
         KindOption {
             key: "rotate",
-            summary: "true if a join token is replaced when the machines that got it have joined [default: false]",
+            summary: "set to true to rotate a join token once all machines that received it have joined \
+                      [default: false]",
             variable: None,
         },
     ],

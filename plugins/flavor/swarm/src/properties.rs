@@ -12,36 +12,39 @@ use crate::address::{Address, Written as WrittenAddress};
 use crate::engine::Role;
 use crate::link;
 
-/// The managers or the workers of one Docker Swarm.
+/// The settings for a group of Docker Swarm managers (`swarm/manager`) or workers (`swarm/worker`).
 #[derive(Debug, Clone, Default, Deserialize, Serialize, JsonSchema)]
 #[serde(default)]
 #[schemars(extend("required" = ["SwarmJoinIP"]))]
 pub(crate) struct Written {
-    /// What instances get attached, by logical id, or `*` for all.
+    /// Resources, such as volumes, for the instance plugin to attach. Each key is one of the group's logical
+    /// IDs, or `*` for all members.
     #[serde(rename = "Attachments")]
     attachments: Option<BTreeMap<String, Vec<Attached>>>,
-    /// The URL of a template of the boot script, in place of the built-in one. The plugin's option `scripts` says which it may
-    /// read.
+    /// The URL of a boot script template to use instead of the built-in script. The URL must be allowed by
+    /// the plugin's `scripts` option.
     #[serde(rename = "InitScriptTemplateURL")]
     script: Option<String>,
-    /// The address of the manager that makes the Swarm; the others join it.
+    /// The IP address, without a port, of the manager that initializes the Swarm and that other nodes join.
+    /// In a manager group, it must be one of the `LogicalIDs`.
     #[serde(rename = "SwarmJoinIP")]
     join_ip: Option<String>,
-    /// Labels of the engines, beside those that are there.
+    /// Labels to add to Docker Engine on each machine. Existing labels are kept.
     #[serde(rename = "EngineLabels")]
     labels: Option<BTreeMap<String, String>>,
-    /// The engine to ask, which has to be a manager, or the one that becomes the first; by default that of the plugin.
+    /// The Docker Engine through which the plugin manages the Swarm. It must be a Swarm manager, or the
+    /// machine that will become the first manager. Defaults to the plugin's `host` option.
     #[serde(rename = "Docker")]
     docker: Option<WrittenAddress>,
 }
 
-/// What is attached to an instance.
+/// A resource to attach to an instance.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
 pub(crate) struct Attached {
-    /// Its id.
+    /// The ID of the resource, such as a volume name. The instance plugin interprets it.
     #[serde(rename = "ID")]
     pub(crate) id: String,
-    /// Its type.
+    /// The type of the resource, such as `volume`. The instance plugin defines the valid types.
     #[serde(rename = "Type")]
     pub(crate) kind: String,
 }
@@ -75,10 +78,10 @@ impl Properties {
         let mut wrong = Vec::new();
         let join = written.join_ip.as_deref().unwrap_or_default();
         let join_ip = join.parse().map_err(|_| match join {
-            "" => {
-                "SwarmJoinIP: it is missing; write the address of the manager that makes the Swarm".to_owned()
-            }
-            _ => format!("SwarmJoinIP: `{join}` is not an IP address; write one, without a port"),
+            "" => "SwarmJoinIP: this field is required; write the IP address of the manager that \
+                 initializes the Swarm"
+                .to_owned(),
+            _ => format!("SwarmJoinIP: `{join}` is not an IP address; write an IP address without a port"),
         });
         let labels = written.labels.clone().unwrap_or_default();
         wrong.extend(labels.iter().filter_map(|(key, value)| wrong_label(key, value)));
@@ -108,14 +111,15 @@ impl Properties {
         let mut wrong = match role {
             Role::Manager => self.wrong_managers(&ids),
             Role::Worker if ids.iter().any(|id| self.is_first(id)) => vec![format!(
-                "SwarmJoinIP: {} is one of these workers; write the address of a manager",
+                "SwarmJoinIP: {} is a worker in this group; write the address of a manager",
                 self.join
             )],
             Role::Worker => Vec::new(),
         };
         for key in self.attachments.keys().filter(|key| *key != EVERYBODY && !ids.contains(&key.as_str())) {
             wrong.push(format!(
-                "Attachments.{key}: it is not among the LogicalIDs; write one of them, or `*` for all"
+                "Attachments.{key}: the key is not in LogicalIDs; write a logical ID of the group, or \
+                 `*` for all members"
             ));
         }
         if wrong.is_empty() { Ok(()) } else { Err(refused(&wrong)) }
@@ -124,17 +128,21 @@ impl Properties {
     fn wrong_managers(&self, ids: &[&str]) -> Vec<String> {
         let mut wrong = Vec::new();
         if ids.is_empty() {
-            let why = "LogicalIDs: there are none, and each manager needs a lasting address; write the IP addresses of 1, 3 or 5 managers";
+            let why = "LogicalIDs: required, because each manager needs a fixed address; write the IP \
+                 addresses of 1, 3 or 5 managers";
             return vec![why.to_owned()];
         }
         let mut seen = BTreeSet::new();
         for id in ids {
             match id.parse::<IpAddr>() {
                 Err(_) => wrong.push(format!(
-                    "LogicalIDs: `{id}` is not an IP address, and the other managers need one; write it without a port"
+                    "LogicalIDs: `{id}` is not an IP address; write the manager's IP address without a \
+                     port"
                 )),
                 Ok(address) if !seen.insert(address) => {
-                    wrong.push(format!("LogicalIDs: {id} is there twice; every manager needs its own address"));
+                    wrong.push(format!(
+                        "LogicalIDs: {id} is listed twice; every manager needs its own address"
+                    ));
                 }
                 Ok(_) => {}
             }
@@ -142,12 +150,14 @@ impl Properties {
         if ids.len().is_multiple_of(2) {
             let (one, less, more) = (ids.len(), ids.len() - 1, ids.len() + 1);
             wrong.push(format!(
-                "LogicalIDs: {one} managers tolerate the loss of no more than {less} do, and split more easily; write {less} or {more}"
+                "LogicalIDs: the number of managers must be odd, because {one} managers tolerate no more \
+                 failures than {less}; write {less} or {more} addresses"
             ));
         }
         if !ids.iter().any(|id| self.is_first(id)) {
             wrong.push(format!(
-                "SwarmJoinIP: {} is none of the LogicalIDs, so that nobody would make the Swarm; write one of them",
+                "SwarmJoinIP: {} is not in LogicalIDs, so no manager would initialize the Swarm; write \
+                 one of the LogicalIDs",
                 self.join
             ));
         }
@@ -182,18 +192,18 @@ const RESERVED: [&str; 3] = ["com.docker.", "io.docker.", "org.dockerproject."];
 fn wrong_label(key: &str, value: &str) -> Option<String> {
     let is_odd = |c: char| c.is_whitespace() || c.is_control() || c == '=';
     let why = if key.is_empty() {
-        "its name is empty".to_owned()
+        "the label name is empty".to_owned()
     } else if key.contains(is_odd) {
-        "its name has a blank or `=` in it".to_owned()
+        "the label name contains whitespace or `=`".to_owned()
     } else if value.contains(char::is_control) {
-        "its value has more than one line, or a control character".to_owned()
+        "the label value contains a line break or control character".to_owned()
     } else if key.starts_with(link::KEY) {
-        format!("labels that begin with `{}` say which machine a node is", link::KEY)
+        format!("labels that begin with `{}` are reserved for linking nodes to instances", link::KEY)
     } else {
         let reserved = RESERVED.iter().find(|reserved| key.starts_with(*reserved))?;
-        format!("engines refuse names that begin with `{reserved}`")
+        format!("Docker Engine reserves labels that begin with `{reserved}`")
     };
-    Some(format!("EngineLabels.{}: {why}; choose another", key.escape_debug()))
+    Some(format!("EngineLabels.{}: {why}; change or remove the label", key.escape_debug()))
 }
 
 fn wrong_attachments(attachments: &BTreeMap<String, Vec<Attached>>) -> Vec<String> {

@@ -12,11 +12,11 @@ pub(crate) fn can_lose(nodes: &[Node], leaving: &str) -> Result<(), String> {
     let reachable = left.iter().filter(|(_, place)| place.reachable == Some(true)).count();
     let needed = left.len() / 2 + 1;
     if left.is_empty() {
-        return Err("it is the last manager, and the Swarm would end with it".to_owned());
+        return Err("it is the last manager, and removing it would destroy the Swarm".to_owned());
     }
     if reachable < needed {
         return Err(format!(
-            "the Swarm would have {} managers without it, and of the {needed} that they need for a quorum, \
+            "without it the Swarm would have {} managers and need {needed} for a quorum, but only \
              {reachable} can be reached",
             left.len()
         ));

@@ -64,7 +64,7 @@ fn values(facts: &Facts<'_>) -> Result<Value, Error> {
 
 fn scope(facts: &Facts<'_>) -> Result<Scope, Error> {
     let Value::Object(values) = values(facts)? else {
-        return Err(Error::internal("the values have no names (a bug)"));
+        return Err(Error::internal("internal error: the template values are not a map"));
     };
     // Nobody renders it again: what nobody has set would stay in it.
     Ok(values.into_iter().fold(Scope::default().pass(Pass::Complete), |scope, (name, value)| {
@@ -87,7 +87,7 @@ pub(crate) async fn script(scripts: &Scripts, url: &str, facts: &Facts<'_>) -> R
     let scope = scope(facts)?;
     let text = scripts.render(url, scope).await.map_err(|error| refused(&error.message))?.text;
     match text.trim_start() {
-        "" => Err(refused(&format!("{url} renders to nothing"))),
+        "" => Err(refused(&format!("{url} renders to an empty script"))),
         script => Ok(script.to_owned()),
     }
 }

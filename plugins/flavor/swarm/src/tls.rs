@@ -37,9 +37,9 @@ fn config(tls: &Tls) -> Result<ClientConfig, String> {
         _ if tls.insecure_skip_verify => {
             builder.dangerous().with_custom_certificate_verifier(Arc::new(Unverified(provider)))
         }
-        None => {
-            builder.with_native_roots().map_err(|error| format!("the machine has no authorities: {error}"))?
-        }
+        None => builder
+            .with_native_roots()
+            .map_err(|error| format!("cannot load the system's CA certificates: {error}"))?,
         Some(file) => {
             let mut roots = RootCertStore::empty();
             for certificate in certificates("TLS.CAFile", file)? {
@@ -64,7 +64,7 @@ fn config(tls: &Tls) -> Result<ClientConfig, String> {
 fn certificates(field: &str, file: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let read = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     match read {
-        Ok(found) if found.is_empty() => Err(format!("{field}: {file} has no certificate")),
+        Ok(found) if found.is_empty() => Err(format!("{field}: {file} contains no certificate")),
         Ok(found) => Ok(found),
         Err(error) => Err(format!("{field}: {file}: {error}")),
     }

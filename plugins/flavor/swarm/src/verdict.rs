@@ -69,8 +69,10 @@ pub(crate) fn judge(role: Role, who: &Who, nodes: &[Node], past: Past) -> Verdic
         found.iter().filter(|node| node.state == State::Ready).map(|node| node.id.as_str()).collect();
     if let [one, other, ..] = ready[..] {
         // The old node of a machine that has joined again is down within half a minute.
-        let message =
-            format!("the nodes {one} and {other} both have its link; if both stay, two machines are copies");
+        let message = format!(
+            "the nodes {one} and {other} both have this instance's link label; if this persists, one \
+                 machine is a clone of the other"
+        );
         return verdict(Health::Unknown, message);
     }
     let best = found.iter().map(|node| of_node(role, node)).min_by_key(|it| match it.health {
@@ -81,18 +83,18 @@ pub(crate) fn judge(role: Role, who: &Who, nodes: &[Node], past: Past) -> Verdic
     match best {
         Some(best) => best,
         None if *who == Who::Nobody => {
-            let message =
-                "it has neither a link tag nor an address as its logical id, so that its node is unknown";
+            let message = "cannot identify the instance's Swarm node: the instance has no link tag, and no IP \
+                 address as its logical ID";
             verdict(Health::Unknown, message.to_owned())
         }
         None if past.has_joined => {
-            verdict(Health::Unhealthy, "its node was removed from the Swarm".to_owned())
+            verdict(Health::Unhealthy, "the instance's node was removed from the Swarm".to_owned())
         }
         None if past.age.is_some_and(|age| age > JOINS_WITHIN) => verdict(
             Health::Unhealthy,
-            "it is no node of the Swarm: it never joined, or was removed".to_owned(),
+            "the instance is not a Swarm node: it never joined, or was removed".to_owned(),
         ),
-        None => verdict(Health::Unknown, "it is no node of the Swarm yet".to_owned()),
+        None => verdict(Health::Unknown, "the instance has not joined the Swarm yet".to_owned()),
     }
 }
 
@@ -121,18 +123,19 @@ fn of_node(role: Role, node: &Node) -> Verdict {
         (State::Unknown, ..) => verdict(Health::Unknown, "has not reported to the new leader yet".to_owned()),
         (State::Ready, Role::Worker, _) => Verdict::healthy(),
         (State::Ready, Role::Manager, Some(place)) => match place.reachable {
-            Some(true) if may_be_behind(node) => {
-                verdict(Health::Unknown, "has just joined, and gets the log of the Swarm".to_owned())
-            }
+            Some(true) if may_be_behind(node) => verdict(
+                Health::Unknown,
+                "has just joined and is catching up on the Swarm's Raft log".to_owned(),
+            ),
             Some(true) => Verdict::healthy(),
             Some(false) => verdict(Health::Unhealthy, "cannot be reached by the other managers".to_owned()),
-            None => verdict(Health::Unknown, "is a manager of which the leader does not know yet".to_owned()),
+            None => verdict(Health::Unknown, "is a manager whose reachability is not known yet".to_owned()),
         },
         (State::Ready, Role::Manager, None) if node.spec.role == Role::Manager => {
-            verdict(Health::Unknown, "is about to become a manager".to_owned())
+            verdict(Health::Unknown, "is being promoted to a manager".to_owned())
         }
         (State::Ready, Role::Manager, None) => {
-            verdict(Health::Unhealthy, "is a worker, and should be a manager".to_owned())
+            verdict(Health::Unhealthy, "is a worker but should be a manager".to_owned())
         }
     }
 }
@@ -197,7 +200,7 @@ mod tests {
         assert_eq!(said(Role::Worker, &[old.clone(), new.clone()], 0).0, Health::Healthy);
         assert_eq!(said(Role::Worker, &[new.clone(), old], 0).0, Health::Healthy);
         let (health, message) = said(Role::Worker, &[new, fake::node("copy", "x")], 0);
-        assert!(health == Health::Unknown && message.contains("copies"), "{message}");
+        assert!(health == Health::Unknown && message.contains("is a clone of"), "{message}");
     }
 
     #[test]

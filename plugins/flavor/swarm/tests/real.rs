@@ -169,7 +169,7 @@ async fn machines_join_are_checked_and_are_drained() {
     groups.until("worker", &worker.tags, Health::Healthy, 60).await;
     said("a worker is back after a reboot", began.elapsed());
     let refused = boot(w, &all[0].2.init).expect_err("a node of one Swarm does not make another");
-    assert!(refused.contains("a node of another Swarm already"), "{refused}");
+    assert!(refused.contains("already a node of another Swarm"), "{refused}");
     assert_eq!(within(w, id).expect("it answers"), before);
 
     for (_, machine, _) in &all {

@@ -21,16 +21,18 @@ use probe::{Probe, Watch};
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "vanilla",
-    summary: "a boot script, tags, attachments and an optional health probe",
+    summary: "gives instances a boot script, tags, attachments and an optional health check",
     options: &[
         KindOption {
             key: "scripts",
-            summary: "directories and URL prefixes, separated by commas, from which groups may take scripts",
+            summary: "directories and URL prefixes, separated by commas, that InitScriptTemplateURL may \
+                      refer to [default: none]",
             variable: None,
         },
         KindOption {
             key: "commands",
-            summary: "true if health probes may run commands on this machine [default: false]",
+            summary: "set to true to allow Health.Command, which runs commands on the plugin's host \
+                      [default: false]",
             variable: None,
         },
     ],
@@ -57,56 +59,64 @@ pub struct Config {
     pub commands: bool,
 }
 
-/// What instances begin with, and how it is known that they are healthy.
+/// The boot script, tags, attachments and health check for the instances of a group.
 #[derive(Deserialize, JsonSchema, Default, PartialEq)]
 #[serde(default)]
 struct Properties {
-    /// The lines of the boot script.
+    /// The boot script, as a list of lines. The instance plugin runs it on each new instance. Cannot be
+    /// combined with `InitScriptTemplateURL`.
     #[serde(rename = "Init")]
     init: Option<Vec<String>>,
-    /// The URL of a template of the boot script, in place of `Init`. The plugin's option `scripts` says which it may read.
+    /// The URL of a template that renders to the boot script. The URL must be allowed by the plugin's
+    /// `scripts` option. Cannot be combined with `Init`.
     #[serde(rename = "InitScriptTemplateURL")]
     script: Option<String>,
-    /// Tags of every instance.
+    /// Tags to add to every instance.
     #[serde(rename = "Tags")]
     tags: Option<BTreeMap<String, String>>,
-    /// What is attached to every instance, such as volumes.
+    /// Resources, such as volumes, for the instance plugin to attach to the instances.
     #[serde(rename = "Attachments")]
     attachments: Option<Vec<Attached>>,
-    /// The health probe; without it, an instance that runs is healthy.
+    /// The health check, run from the plugin's host. Set exactly one of `TCP`, `HTTP` and `Command`. In
+    /// these, `{ID}` is replaced by the instance ID, `{LogicalID}` by the logical ID and `{IP}` by the
+    /// instance's IP address. By default, every running instance is healthy.
     #[serde(rename = "Health")]
     health: Option<HealthSpec>,
 }
 
-/// Something to attach; the instance plugin interprets it.
+/// A resource to attach to an instance.
 #[derive(Deserialize, JsonSchema, PartialEq)]
 struct Attached {
-    /// Its id.
+    /// The ID of the resource, such as a volume name. The instance plugin interprets it.
     #[serde(rename = "ID")]
     id: String,
-    /// Its type.
+    /// The type of the resource, such as `volume`. The instance plugin defines the valid types.
     #[serde(rename = "Type")]
     kind: String,
 }
 
-/// The health probe of an instance: one of `TCP`, `HTTP` and `Command`, whose texts may have `{ID}`, `{LogicalID}` and `{IP}`.
+/// A health check: exactly one of `TCP`, `HTTP` and `Command`, which may contain `{ID}`, `{LogicalID}` and
+/// `{IP}`.
 #[derive(Deserialize, JsonSchema, Default, PartialEq)]
 #[serde(default)]
 struct HealthSpec {
-    /// A `host:port` that must accept a connection.
+    /// A `HOST:PORT` address, such as `{IP}:80`. The check passes if a TCP connection succeeds.
     #[serde(rename = "TCP")]
     tcp: Option<String>,
-    /// A URL that must answer with a status below 400.
+    /// An `http://` or `https://` URL, such as `http://{IP}/health`. The check passes if a GET request
+    /// returns a status below 400. TLS certificates are not verified.
     #[serde(rename = "HTTP")]
     http: Option<String>,
-    /// A command that must exit with 0.
+    /// A program and its arguments, run on the plugin's host without a shell. The check passes if the exit
+    /// code is 0. Requires the plugin option `commands=true`.
     #[serde(rename = "Command")]
     command: Option<Vec<String>>,
-    /// How long a probe may take, at most `10s`.
+    /// How long one check may take before it counts as failed. Must be greater than 0 and at most `10s`.
     #[serde(rename = "Timeout")]
     #[schemars(extend("default" = "3s"))]
     timeout: Option<String>,
-    /// For how long after the first probe a failure says nothing yet, such as `1m`.
+    /// A grace period, such as `1m`, that starts with an instance's first check. During this period, a failed
+    /// check reports the health as unknown instead of unhealthy.
     #[serde(rename = "Grace")]
     #[schemars(extend("default" = "0s"))]
     grace: Option<String>,
@@ -133,7 +143,7 @@ fn read(properties: &Opaque) -> Result<Properties, Error> {
     let properties = spi::secrets::decode_except(properties, "InitScriptTemplateURL");
     let read: Properties = spi::properties::read_opaque("vanilla properties", &properties)?;
     if read.init.is_some() && read.script.is_some() {
-        return Err(Error::invalid("vanilla: Init and InitScriptTemplateURL exclude each other"));
+        return Err(Error::invalid("vanilla: Init and InitScriptTemplateURL cannot both be set"));
     }
     for it in read.attachments.iter().flatten() {
         if it.id.is_empty() || it.kind.is_empty() {
@@ -209,7 +219,7 @@ impl Flavors for Vanilla {
         };
         // A `#!` must stay the first two bytes, so nothing ever comes before it.
         let script = without_blanks_before(script);
-        let joined = kit::boot::join(&[("the base", &spec.init), ("Init", &script)]);
+        let joined = kit::boot::join(&[("the instance spec", &spec.init), ("Init", &script)]);
         spec.init = joined.map_err(|why| Error::invalid(format!("vanilla: {why}")))?;
         spec.tags.extend(read.tags.unwrap_or_default());
         let attachments = read.attachments.unwrap_or_default().into_iter();

@@ -77,7 +77,7 @@ async fn what_is_wrong_with_its_properties_is_said_at_the_door() {
     for (properties, said) in [
         (r#"{"Inits":[]}"#, "unknown field `Inits`"),
         (r#"{"Init":"x"}"#, "invalid type"),
-        (r#"{"Init":[],"InitScriptTemplateURL":"str://x"}"#, "exclude each other"),
+        (r#"{"Init":[],"InitScriptTemplateURL":"str://x"}"#, "cannot both be set"),
         (r#"{"Attachments":[{"ID":"","Type":"ebs"}]}"#, "needs an ID and a Type"),
         (r#"{"Health":{}}"#, "exactly one of"),
         (r#"{"Health":{"TCP":"x"}}"#, "is not HOST:PORT"),

@@ -46,10 +46,13 @@ impl Ensemble {
                     let id = key.strip_prefix("server.").and_then(|id| id.parse().ok());
                     let server = id.and_then(|id| server(id, value));
                     servers.push(server.ok_or_else(|| {
-                        format!("its members are not declared by their addresses alone: `{line}`")
+                        format!(
+                            "unsupported server entry in the ensemble configuration (servers must be \
+                             declared by IP address): `{line}`"
+                        )
                     })?);
                 }
-                None => return Err(format!("its configuration cannot be read: `{line}`")),
+                None => return Err(format!("cannot parse the ensemble configuration: `{line}`")),
             }
         }
         Ok(Self { servers, is_fixed })

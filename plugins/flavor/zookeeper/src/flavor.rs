@@ -101,8 +101,8 @@ impl Members {
             let since = *waiting.entry(address).or_insert_with(Instant::now);
             if since.elapsed() < WAITS {
                 return Err(not_yet(format!(
-                    "the others have no quorum, or do not answer; this machine, which may have been a member before, waits \
-                     {WAITS:?} for them to come back with their data"
+                    "the other members have no quorum or are not responding; this machine may replace a \
+                     previous member, so provisioning waits {WAITS:?} for them to return with their data"
                 )));
             }
         }
@@ -130,13 +130,13 @@ impl Members {
         {
             let missing = if ensemble.is_fixed { "reconfigEnabled" } else { "Password" };
             return Err(not_yet(format!(
-                "the ensemble consists of {}, and without {missing} it gets no other member",
+                "the ensemble consists of {}, and members cannot be added without {missing}",
                 listed(ensemble.voters())
             )));
         }
         let of = |address, votes| {
             let id = ensemble.id_of(address, members);
-            let id = id.ok_or_else(|| Error::invalid("zookeeper: all numbers of members are used"))?;
+            let id = id.ok_or_else(|| Error::invalid("zookeeper: all server IDs are in use"))?;
             Ok::<_, Error>(Server { id, address, votes })
         };
         // One without data decides nothing, unless all are new, or nobody would tell it that it has a vote.
@@ -161,22 +161,25 @@ impl Members {
         }
         let ensemble = match self.ensemble(address, None).await {
             Ok(ensemble) => ensemble,
-            Err(trouble) => return ill(format!("it does not serve clients: {trouble}")),
+            Err(trouble) => return ill(format!("the server is not serving clients: {trouble}")),
         };
         if has_vote(&ensemble) {
             return Verdict::healthy();
         }
         let Some(id) = instance.tags.get(ID).and_then(|id| id.parse().ok()) else {
-            return ill("it follows an ensemble that it does not belong to".to_owned());
+            return ill("the server follows an ensemble that it is not a member of".to_owned());
         };
         if let Some(other) = ensemble.servers.iter().find(|it| it.id == id && it.address != address) {
             return ill(format!(
-                "{} has its number {id}; run `infrakit instance replace` for this member",
+                "{} already has this member's server ID {id}; run `infrakit instance replace` for this \
+                 member",
                 other.address
             ));
         }
         let Some(password) = &properties.password else {
-            return ill("it has all data, and without Password it gets no vote".to_owned());
+            return ill(
+                "the server is in sync, but cannot be made a voting member unless Password is set".to_owned()
+            );
         };
         let change = Change::Add(Server { id, address, votes: true });
         match self.ensemble(address, Some((password, change))).await {
@@ -184,7 +187,7 @@ impl Members {
                 tracing::info!(%address, members = listed(ensemble.voters()), "a member has joined its ensemble");
                 Verdict::healthy()
             }
-            Err(trouble) => ill(format!("it has all data, and no vote yet: {trouble}")),
+            Err(trouble) => ill(format!("the server is in sync, but is not a voting member yet: {trouble}")),
         }
     }
 
@@ -204,8 +207,9 @@ impl Members {
 
     /// Takes the vote of a member away, or makes sure that the others do without it.
     async fn leave(&self, properties: &Properties, address: IpAddr) -> Result<(), Error> {
-        let stays =
-            |why: String| Error::new(Class::Conflict, format!("zookeeper: {address} stays for now: {why}"));
+        let stays = |why: String| {
+            Error::new(Class::Conflict, format!("zookeeper: cannot remove {address} yet: {why}"))
+        };
         let own = self.ask(address).await;
         let known = self.known(address).map(|(ensemble, _)| ensemble);
         let others = known.iter().flat_map(|it| it.voters()).filter(|it| *it != address);
@@ -226,16 +230,16 @@ impl Members {
                 return Ok(());
             }
             return Err(stays(
-                "its ensemble has no quorum, and may need what is on its disk. If that may be lost, \
-                 `SkipBeforeInstanceDestroy: drain` in Updating replaces it all the same"
+                "the ensemble has no quorum and may need this member's data. To replace the member \
+                 anyway and risk losing the data, set `SkipBeforeInstanceDestroy: drain` in Updating"
                     .to_owned(),
             ));
         };
         let ensemble = self.ensemble(via, None).await.map_err(|trouble| stays(trouble.to_string()))?;
         if ensemble.voters().all(|it| it == address) {
             return Err(stays(
-                "it is the only member, and the data would go with it. If they may be lost, \
-                 `SkipBeforeInstanceDestroy: drain` in Updating replaces it all the same"
+                "it is the only member, so its data would be lost. To replace the member anyway, set \
+                 `SkipBeforeInstanceDestroy: drain` in Updating"
                     .to_owned(),
             ));
         }
@@ -262,7 +266,8 @@ impl Members {
         if serve <= voters / 2 {
             let needed = voters / 2 + 1;
             return Err(stays(format!(
-                "the ensemble needs {needed} of its {voters} members, and without it {serve} would serve"
+                "the ensemble needs {needed} of its {voters} members for a quorum, but only {serve} \
+                 would be serving without this member"
             )));
         }
         Ok(())
@@ -285,8 +290,9 @@ impl Flavors for Members {
         match is_same {
             true => Ok(()),
             false => Err(Error::invalid(format!(
-                "zookeeper: LogicalIDs: the ensemble that runs there consists of {}, and without Password nobody can change \
-                 that; commit a Password first, and other LogicalIDs when every member was replaced",
+                "zookeeper: LogicalIDs: the running ensemble consists of {}, and its membership cannot \
+                 be changed without Password; commit a Password first, then change LogicalIDs after \
+                 every member has been replaced",
                 listed(ensemble.voters())
             ))),
         }
@@ -304,7 +310,7 @@ impl Flavors for Members {
         let logical_id = spec.logical_id.as_ref().map_or("", |id| id.as_str());
         let address = logical_id.parse().ok().filter(|it| members.contains(it)).ok_or_else(|| {
             Error::invalid(format!(
-                "zookeeper: the logical id `{logical_id}` of the instance is none of the LogicalIDs"
+                "zookeeper: the instance's logical ID `{logical_id}` is not in LogicalIDs"
             ))
         })?;
         let (id, servers) = self.servers(address, &members, &properties, &spec.tags).await?;
@@ -323,26 +329,23 @@ impl Flavors for Members {
         let properties = Properties::read(properties)?;
         let verdict = |health, message: &str| Ok(Verdict::new(health, message.to_owned()));
         let Some(address) = address_of(instance) else {
-            return verdict(
-                Health::Unknown,
-                "its logical id is not an IP address, so that it cannot be asked",
-            );
+            return verdict(Health::Unknown, "cannot check the server: its logical ID is not an IP address");
         };
         match self.ask(address).await {
             Answer::Serves { leads } => {
                 Ok(Verdict { leads, ..self.join(&properties, instance, address).await })
             }
-            Answer::Observes => {
-                verdict(Health::Unhealthy, "it is an observer, which has the data and no vote")
-            }
+            Answer::Observes => verdict(Health::Unhealthy, "the server is an observer, not a voting member"),
             Answer::NoQuorum => verdict(
                 Health::Unhealthy,
-                "it runs, and there is no quorum: too few members reach each other",
+                "the server is running but has no quorum: too few members can reach each other",
             ),
             Answer::Silent(why) => {
-                verdict(Health::Unhealthy, &format!("nobody answers at {address}, port {}: {why}", self.port))
+                verdict(Health::Unhealthy, &format!("no response from {address}, port {}: {why}", self.port))
             }
-            Answer::Unclear(why) => verdict(Health::Unknown, &format!("it does not say how it is: {why}")),
+            Answer::Unclear(why) => {
+                verdict(Health::Unknown, &format!("unexpected response to the `srvr` command: {why}"))
+            }
         }
     }
 

@@ -13,7 +13,7 @@ service_do() {
   if [ -d /run/systemd/system ]; then systemctl "$1" zookeeper
   else /etc/init.d/zookeeper "$1"; fi >/dev/null 2>&1
 }
-[ "$(id -u)" = 0 ] || fail "the script of a ZooKeeper member must run as root"
+[ "$(id -u)" = 0 ] || fail "the ZooKeeper boot script must run as root"
 
 # A disk that was another machine's keeps its data. Who belongs to the ensemble may have changed since.
 configure() (
@@ -39,7 +39,7 @@ END
 )
 
 if [ "$IN_DOCKER" ]; then
-  has docker || fail "UseDocker: this machine has no Docker engine: put one into its image, or leave UseDocker out"
+  has docker || fail "UseDocker: Docker Engine is not installed: include it in the machine image, or remove UseDocker"
   if ! docker container inspect zk >/dev/null 2>&1; then
     configure
     docker run --detach --name zk --restart always --network host --volume "$data:$data" --env "ZOO_DATA_DIR=$data" \
@@ -48,8 +48,8 @@ if [ "$IN_DOCKER" ]; then
 else
   if ! grep -qs "^ZOOCFG=$data/" "$defaults"; then
     if [ ! -x /etc/init.d/zookeeper ]; then
-      has apt-get || fail "this machine has no ZooKeeper: put one into its image that /etc/init.d/zookeeper starts, or write UseDocker"
-      say "this machine has no ZooKeeper; Debian's package is installed"
+      has apt-get || fail "ZooKeeper is not installed: include it in the machine image, with /etc/init.d/zookeeper, or set UseDocker"
+      say "ZooKeeper is not installed; installing the Debian package"
       # It would start by itself, and serve clients alone.
       policy=/usr/sbin/policy-rc.d
       if [ -e "$policy" ]; then policy=; else printf '#!/bin/sh\nexit 101\n' >"$policy"; chmod 755 "$policy"; fi
@@ -69,11 +69,11 @@ ZOOCFG=$data/zoo.cfg
 CLASSPATH=\$CLASSPATH:/usr/share/java/slf4j-log4j12.jar:/usr/share/java/log4j-1.2.jar
 END
   fi
-  service_do start || fail "ZooKeeper does not start; its log is in /var/log/zookeeper"
+  service_do start || fail "ZooKeeper did not start; its log is in /var/log/zookeeper"
 fi
 left=180
 until listens; do
-  [ "$left" -gt 0 ] || fail "ZooKeeper does not listen at port 2181; see /var/log/zookeeper, or docker logs zk"
+  [ "$left" -gt 0 ] || fail "ZooKeeper is not listening on port 2181; see /var/log/zookeeper, or docker logs zk"
   left=$((left - 1)); sleep 1
 done
 say "this machine runs member $ID of the ensemble"

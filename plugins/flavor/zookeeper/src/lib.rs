@@ -31,7 +31,7 @@ use flavor::Members;
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
     name: "zookeeper",
-    summary: "the members of a ZooKeeper ensemble, which join, are checked and leave one after another",
+    summary: "runs a ZooKeeper ensemble: adds members, checks their health and removes them one at a time",
     options: &[],
     schema: Schema::of::<properties::Written>("1.0.0"),
     make: |_| Box::pin(async { Ok(plugin()) }),

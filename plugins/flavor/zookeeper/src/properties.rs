@@ -8,16 +8,19 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::Error;
 
-/// The members of one ZooKeeper ensemble.
+/// The settings for a ZooKeeper ensemble. The group's `LogicalIDs` must be an odd number of IP addresses.
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Written {
-    /// What they are.
+    /// The role of the servers. Only `member`, a voting member, is supported.
     #[schemars(extend("enum" = ["member", null], "default" = "member"))]
     r#type: Option<String>,
-    /// Run ZooKeeper in a container on each machine, and not as a package of it.
+    /// Runs ZooKeeper in a Docker container on each machine instead of as a system package. The machine image
+    /// must include Docker Engine.
+    #[schemars(extend("default" = false))]
     use_docker: Option<bool>,
-    /// Of the superuser of ZooKeeper: with it, the ensemble follows changes of the `LogicalIDs`.
+    /// The password of ZooKeeper's superuser. If set, the plugin reconfigures the ensemble when `LogicalIDs`
+    /// changes. By default there is no password, and the ensemble's membership cannot be changed.
     #[schemars(length(min = 1))]
     password: Option<String>,
 }
@@ -40,12 +43,14 @@ impl Properties {
             None | Some("member") => {}
             Some(other) => {
                 return Err(Error::invalid(format!(
-                    "zookeeper: Type: `{other}` is unknown; write `member`, or nothing"
+                    "zookeeper: Type: unknown type `{other}`; write `member`, or omit the field"
                 )));
             }
         }
         if written.password.as_deref() == Some("") {
-            return Err(Error::invalid("zookeeper: Password: it is empty; write one, or leave it out"));
+            return Err(Error::invalid(
+                "zookeeper: Password: must not be empty; set a password, or omit the field",
+            ));
         }
         Ok(Self { in_docker: written.use_docker.unwrap_or_default(), password: written.password })
     }
@@ -55,17 +60,16 @@ impl Properties {
 pub(crate) fn members(allocation: &Allocation) -> Result<Vec<IpAddr>, Error> {
     let Allocation::LogicalIds(ids) = allocation else {
         return Err(Error::invalid(
-            "zookeeper: LogicalIDs: there are none, and the members find each other by lasting addresses; write the IP \
-             addresses of 1, 3 or 5 machines",
+            "zookeeper: LogicalIDs: required, because members find each other by fixed addresses; write \
+             the IP addresses of 1, 3 or 5 machines",
         ));
     };
     let (mut members, mut wrong) = (Vec::new(), Vec::new());
     let mut seen = BTreeSet::new();
     for id in ids.iter() {
         match id.as_str().parse::<IpAddr>() {
-            Err(_) => wrong.push(format!(
-                "`{id}` is not an IP address, and the other members need one; write it without a port"
-            )),
+            Err(_) => wrong
+                .push(format!("`{id}` is not an IP address; write the member's IP address without a port")),
             Ok(address) if !seen.insert(address) => {
                 wrong.push(format!("{id} is repeated; every member needs its own address"));
             }
@@ -75,7 +79,8 @@ pub(crate) fn members(allocation: &Allocation) -> Result<Vec<IpAddr>, Error> {
     if ids.len().is_multiple_of(2) {
         let (count, less, more) = (ids.len(), ids.len().saturating_sub(1), ids.len() + 1);
         wrong.push(format!(
-            "{count} members tolerate the loss of no more than {less} do; write {less} or {more}"
+            "the number of members must be odd, because {count} members tolerate no more failures than \
+             {less}; write {less} or {more} addresses"
         ));
     }
     match wrong.is_empty() {
@@ -108,8 +113,8 @@ mod tests {
             assert_eq!(read(properties), Ok(expected), "{properties}");
         }
         for (properties, said) in [
-            (r#"{"Type":"observer"}"#, "Type: `observer` is unknown; write `member`"),
-            (r#"{"Password":""}"#, "Password: it is empty"),
+            (r#"{"Type":"observer"}"#, "Type: unknown type `observer`; write `member`"),
+            (r#"{"Password":""}"#, "Password: must not be empty"),
             (r#"{"UseDocker":"yes"}"#, "UseDocker: invalid type"),
             (r#"{"UseDoker":true}"#, "did you mean `UseDocker`?"),
         ] {
@@ -124,11 +129,11 @@ mod tests {
         assert_eq!(of(&["10.0.0.2", "10.0.0.1", "fd00::1"]).map(|it| it.len()), Ok(3));
         assert_eq!(of(&["10.0.0.1"]).map(|it| it.len()), Ok(1));
         for (ids, said) in [
-            (&["10.0.0.1", "10.0.0.2"][..], "2 members tolerate the loss of no more than 1 do; write 1 or 3"),
+            (&["10.0.0.1", "10.0.0.2"][..], "2 members tolerate no more failures than 1; write 1 or 3"),
             (&["10.0.0.1", "10.0.0.2", "10.0.0.1"], "10.0.0.1 is repeated"),
             (&["fd00::1", "fd00::2", "fd00:0::1"], "fd00:0::1 is repeated"),
             (&["zk-1"], "`zk-1` is not an IP address"),
-            (&["10.0.0.1:2181"], "write it without a port"),
+            (&["10.0.0.1:2181"], "write the member's IP address without a port"),
         ] {
             let error = of(ids).expect_err(said);
             assert!(error.message.contains(said), "{ids:?}: {error}");

@@ -39,11 +39,13 @@ impl From<std::io::Error> for Trouble {
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Trouble::NoQuorumWithout => f.write_str("the other members have no quorum without it"),
-            Trouble::Busy => f.write_str("another change of the ensemble is going on"),
-            Trouble::NotAllowed => f.write_str("Password is not that of the superuser of the ensemble"),
-            Trouble::Fixed => f.write_str("its leader was started without reconfigEnabled"),
-            Trouble::Refused(code) => write!(f, "ZooKeeper refuses it with the error {code}"),
+            Trouble::NoQuorumWithout => {
+                f.write_str("the other members would have no quorum without this member")
+            }
+            Trouble::Busy => f.write_str("another reconfiguration of the ensemble is in progress"),
+            Trouble::NotAllowed => f.write_str("Password does not match the ensemble's superuser password"),
+            Trouble::Fixed => f.write_str("the ensemble's leader was started without reconfigEnabled"),
+            Trouble::Refused(code) => write!(f, "ZooKeeper rejected the request with error code {code}"),
             Trouble::Lost(why) => write!(f, "the session ended: {why}"),
         }
     }
@@ -86,7 +88,7 @@ pub(crate) async fn ensemble(at: SocketAddr, change: Option<(&str, Change)>) -> 
         let ended = session.call(CLOSE, &[]).await;
         ensemble.and_then(|ensemble| ended.map(|_| ensemble))
     };
-    let late = |_| Err(Trouble::Lost(format!("no answer within {PATIENCE:?}")));
+    let late = |_| Err(Trouble::Lost(format!("no response within {PATIENCE:?}")));
     timeout(PATIENCE, agreed).await.unwrap_or_else(late)
 }
 
@@ -171,7 +173,7 @@ impl Session {
     async fn receive(&mut self) -> Result<Vec<u8>, Trouble> {
         let length = self.stream.read_i32().await?;
         let length = usize::try_from(length).ok().filter(|length| *length <= LONGEST);
-        let length = length.ok_or_else(|| Trouble::Lost("its answer is too long".to_owned()))?;
+        let length = length.ok_or_else(|| Trouble::Lost("the server's response is too long".to_owned()))?;
         let mut message = vec![0; length];
         self.stream.read_exact(&mut message).await?;
         Ok(message)
@@ -187,7 +189,9 @@ fn text(to: &mut Vec<u8>, text: Option<&[u8]>) {
 
 fn int(message: &[u8], at: usize) -> Result<i32, Trouble> {
     let bytes = message.get(at..at + 4).and_then(|it| it.try_into().ok());
-    bytes.map(i32::from_be_bytes).ok_or_else(|| Trouble::Lost("its answer is too short".to_owned()))
+    bytes
+        .map(i32::from_be_bytes)
+        .ok_or_else(|| Trouble::Lost("the server's response is too short".to_owned()))
 }
 
 /// The ensemble that a reply begins with.

@@ -36,9 +36,9 @@ pub(crate) async fn ask(at: SocketAddr) -> Answer {
     match (read(&text), heard) {
         (Some(answer), _) => answer,
         (None, Ok(Err(error))) => Answer::Silent(error.to_string()),
-        (None, Err(_)) => Answer::Silent(format!("it does not answer within {PATIENCE:?}")),
+        (None, Err(_)) => Answer::Silent(format!("timed out after {PATIENCE:?}")),
         (None, Ok(Ok(()))) if text.trim().is_empty() => {
-            Answer::Silent("it ends the connection without an answer".to_owned())
+            Answer::Silent("the server closed the connection without a response".to_owned())
         }
         (None, Ok(Ok(()))) => Answer::Unclear(text.lines().next().unwrap_or_default().trim().to_owned()),
     }
@@ -63,7 +63,7 @@ fn read(text: &str) -> Option<Answer> {
         Some(mode @ ("leader" | "follower")) => Some(Answer::Serves { leads: mode == "leader" }),
         Some("observer") => Some(Answer::Observes),
         Some("read-only") => Some(Answer::NoQuorum),
-        Some(other) => Some(Answer::Unclear(format!("its mode is `{other}`"))),
+        Some(other) => Some(Answer::Unclear(format!("the server's mode is `{other}`"))),
         None => line.contains("not currently serving requests").then_some(Answer::NoQuorum),
     })
 }
@@ -85,7 +85,7 @@ mod tests {
             ("This ZooKeeper instance is not currently serving requests\n", Answer::NoQuorum),
             ("Mode: read-only\n", Answer::NoQuorum),
             ("Mode: observer\n", Answer::Observes),
-            ("Mode: standalone\n", unclear("its mode is `standalone`")),
+            ("Mode: standalone\n", unclear("the server's mode is `standalone`")),
             (
                 "srvr is not executed because it is not in the whitelist.\n",
                 unclear("srvr is not executed because it is not in the whitelist."),
@@ -98,7 +98,7 @@ mod tests {
             assert_eq!(ask(fake.at).await, answer, "{said:?}");
         }
         let mute = Fake::saying("").await;
-        assert!(matches!(ask(mute.at).await, Answer::Silent(why) if why.contains("without an answer")));
+        assert!(matches!(ask(mute.at).await, Answer::Silent(why) if why.contains("without a response")));
         let closed =
             std::net::TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a port");
         assert!(matches!(ask(closed).await, Answer::Silent(why) if why.contains("refused")));
@@ -108,6 +108,6 @@ mod tests {
     async fn one_that_never_answers_is_not_waited_for() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let at = listener.local_addr().expect("an address");
-        assert!(matches!(ask(at).await, Answer::Silent(why) if why.contains("within 2s")));
+        assert!(matches!(ask(at).await, Answer::Silent(why) if why.contains("timed out after 2s")));
     }
 }

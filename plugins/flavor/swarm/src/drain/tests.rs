@@ -82,7 +82,7 @@ async fn a_manager_stays_that_the_others_need() {
     ];
     let fake = Fake::of(managers.clone());
     let error = drained(&fake, "b").await.expect_err("no quorum would be left");
-    for part in ["node 2 (localhost)", "they need for a quorum", "nothing was changed"] {
+    for part in ["node 2 (localhost)", "need 2 for a quorum", "nothing was changed"] {
         assert!(error.message.contains(part), "{error}");
     }
     assert_eq!(fake.world().nodes, managers);
@@ -107,7 +107,7 @@ async fn of_two_managers_that_are_drained_at_once_one_stays_if_it_is_needed() {
     let (one, other) = tokio::join!(one.run(&a), other.run(&b));
     let [stays] =
         [one, other].into_iter().filter_map(Result::err).collect::<Vec<_>>().try_into().expect("one");
-    assert!(stays.message.ends_with("it stays a manager, and drained"), "{stays}");
+    assert!(stays.message.ends_with("the node remains a manager, with availability Drain"), "{stays}");
     assert_eq!(fake.ids().len(), 3);
 }
 
@@ -120,7 +120,7 @@ async fn tasks_have_their_time_and_no_more() {
     let first = Drain::new(&fake, PATIENCE, &turn).run(&who).await.expect_err("a task runs");
     assert_eq!(first.class, Class::Unsure);
     assert!(
-        first.message.contains("node 4 (localhost) still runs task 1 of service web; it goes on"),
+        first.message.contains("node 4 (localhost) still runs task 1 of service web; draining continues"),
         "{first}"
     );
     let long_ago = jiff::Timestamp::now() - PATIENCE;
@@ -141,8 +141,7 @@ async fn a_node_stays_until_its_tasks_run_elsewhere_or_it_has_waited_long_enough
     (fake.world().tasks, fake.world().starts) = ([("4".to_owned(), 0)].into(), 1_000_000);
     let (turn, who) = (Mutex::default(), Who::Link("w".into()));
     let error = Drain::new(&fake, PATIENCE, &turn).run(&who).await.expect_err("they fit nowhere");
-    let why =
-        "what node 4 (localhost) had does not run elsewhere yet: task 1 of service web (no suitable node)";
+    let why = "tasks from node 4 (localhost) are not running elsewhere yet: task 1 of service web (no suitable node)";
     assert!(error.message.contains(why), "{error}");
     let long_ago = jiff::Timestamp::now() - PATIENCE;
     fake.world().nodes[3].spec.labels.insert(SINCE.into(), long_ago.to_string());
@@ -161,7 +160,7 @@ async fn a_machine_that_joined_again_loses_both_its_nodes() {
     // Two that are up may be two machines.
     fake.world().nodes.extend([fake::node("5", "x"), fake::node("6", "x")]);
     let error = drained(&fake, "x").await.expect_err("which of them is it?");
-    assert!(error.message.contains("the nodes 5, 6 all have the link"), "{error}");
+    assert!(error.message.contains("the nodes 5, 6 all have this instance's link label"), "{error}");
     assert_eq!(fake.ids().concat(), "12356");
 }
 
@@ -170,7 +169,7 @@ async fn a_manager_does_not_take_itself_out() {
     let fake = three_managers_and_a_worker();
     fake.world().own = "1".into();
     let error = drained(&fake, "a").await.expect_err("it could not remove itself");
-    assert!(error.message.contains("through the engine of another one; nothing was changed"), "{error}");
+    assert!(error.message.contains("set Docker.Host to another manager; nothing was changed"), "{error}");
     fake.is_away(true);
     let error = Drain::new(&fake, PATIENCE, &Mutex::default()).run(&Who::Link("w".into())).await;
     assert!(error.expect_err("nobody answers").message.contains("connection refused"));

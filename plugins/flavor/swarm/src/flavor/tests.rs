@@ -52,14 +52,18 @@ async fn the_first_manager_makes_the_swarm_and_everybody_else_waits_for_it() {
     assert!(!first.tags.contains_key(link::CLUSTER) && first.tags.contains_key(link::KEY));
     for (it, id) in [(&managers, Some("10.0.0.2")), (&workers, None)] {
         let error = prepare(it, PROPERTIES, base(id, "2")).await.expect_err("there is no Swarm");
-        assert!(error.class == Class::Unavailable && error.message.contains("10.0.0.1 makes it"), "{error}");
+        assert!(
+            error.class == Class::Unavailable
+                && error.message.contains("the manager 10.0.0.1 to initialize it"),
+            "{error}"
+        );
     }
     let error = prepare(&managers, PROPERTIES, base(Some("10.0.0.9"), "2")).await.expect_err("a stranger");
-    assert!(error.message.contains("none of the LogicalIDs"), "{error}");
+    assert!(error.message.contains("not in LogicalIDs"), "{error}");
     fake.world().strangers.push("10.0.0.3".parse().expect("an address"));
     let error =
         prepare(&managers, PROPERTIES, base(Some("10.0.0.1"), "1")).await.expect_err("a second Swarm");
-    assert!(error.message.contains("a manager listens at 10.0.0.3"), "{error}");
+    assert!(error.message.contains("a Swarm manager is listening at 10.0.0.3"), "{error}");
 }
 
 #[tokio::test]

@@ -20,21 +20,21 @@ fn what_is_wrong_with_managers_is_said_at_the_door() {
     assert_eq!(said(Role::Manager, good, &three), "");
     assert_eq!(said(Role::Manager, good, &pets(&["10.0.0.1"])), "");
     for (properties, allocation, part) in [
-        (good, Allocation::Size(3), "LogicalIDs: there are none"),
-        (good, Allocation::Size(0), "LogicalIDs: there are none"),
+        (good, Allocation::Size(3), "LogicalIDs: required"),
+        (good, Allocation::Size(0), "LogicalIDs: required"),
         (good, pets(&["10.0.0.1", "10.0.0.2"]), "write 1 or 3"),
-        (good, pets(&["10.0.0.1", "10.0.0.2", "10.0.0.2"]), "LogicalIDs: 10.0.0.2 is there twice"),
-        (good, pets(&["10.0.0.2"]), "SwarmJoinIP: 10.0.0.1 is none of the LogicalIDs"),
+        (good, pets(&["10.0.0.1", "10.0.0.2", "10.0.0.2"]), "LogicalIDs: 10.0.0.2 is listed twice"),
+        (good, pets(&["10.0.0.2"]), "SwarmJoinIP: 10.0.0.1 is not in LogicalIDs"),
         (good, pets(&["10.0.0.1", "b", "c"]), "LogicalIDs: `b` is not an IP address"),
-        ("null", three.clone(), "SwarmJoinIP: it is missing"),
-        ("{}", three.clone(), "SwarmJoinIP: it is missing"),
+        ("null", three.clone(), "SwarmJoinIP: this field is required"),
+        ("{}", three.clone(), "SwarmJoinIP: this field is required"),
         (
             r#"{"SwarmJoinIP":"10.0.0.1:2377"}"#,
             three.clone(),
-            "is not an IP address; write one, without a port",
+            "is not an IP address; write an IP address without a port",
         ),
         (r#"{"SwarmJoinIPs":"10.0.0.1"}"#, three.clone(), "did you mean `SwarmJoinIP`?"),
-        (r#"{"SwarmJoinIP":"10.0.0.1","Docker":{}}"#, three.clone(), "Docker.Host: it is missing"),
+        (r#"{"SwarmJoinIP":"10.0.0.1","Docker":{}}"#, three.clone(), "Docker.Host: this field is required"),
         (
             r#"{"SwarmJoinIP":"10.0.0.1","Docker":{"Host":"ssh://x"}}"#,
             three.clone(),
@@ -43,12 +43,12 @@ fn what_is_wrong_with_managers_is_said_at_the_door() {
         (
             r#"{"SwarmJoinIP":"10.0.0.1","Docker":{"Host":"tcp://x","TLS":{"KeyFile":"k"}}}"#,
             three.clone(),
-            "Docker.TLS.CertFile: it is missing",
+            "Docker.TLS.CertFile: required when",
         ),
         (
             r#"{"SwarmJoinIP":"10.0.0.1","Attachments":{"10.0.0.9":[{"ID":"v","Type":"ebs"}]}}"#,
             three.clone(),
-            "Attachments.10.0.0.9: it is not among the LogicalIDs",
+            "Attachments.10.0.0.9: the key is not in LogicalIDs",
         ),
         (
             r#"{"SwarmJoinIP":"10.0.0.1","Attachments":{"*":[{"ID":"v","Type":""}]}}"#,
@@ -79,12 +79,12 @@ fn a_label_that_an_engine_would_refuse_is_refused_here() {
     for (label, part) in [
         (r#""rack":"7""#, ""),
         (r#""rack":"""#, ""),
-        (r#""":"7""#, "its name is empty"),
-        (r#""a b":"7""#, "EngineLabels.a b: its name has a blank"),
-        (r#""a=b":"7""#, "`=` in it"),
-        (r#""rack":"7\n8""#, "more than one line"),
-        (r#""infrakit_link":"x""#, "say which machine a node is"),
-        (r#""com.docker.rack":"7""#, "engines refuse names that begin with `com.docker.`"),
+        (r#""":"7""#, "the label name is empty"),
+        (r#""a b":"7""#, "EngineLabels.a b: the label name contains whitespace"),
+        (r#""a=b":"7""#, "whitespace or `=`"),
+        (r#""rack":"7\n8""#, "contains a line break"),
+        (r#""infrakit_link":"x""#, "reserved for linking nodes to instances"),
+        (r#""com.docker.rack":"7""#, "Docker Engine reserves labels that begin with `com.docker.`"),
     ] {
         let properties = format!(r#"{{"SwarmJoinIP":"10.0.0.1","EngineLabels":{{{label}}}}}"#);
         let message = said(Role::Worker, &properties, &Allocation::Size(1));

@@ -64,15 +64,15 @@ fn labels_are_put_into_the_configuration_that_is_there() {
 #[test]
 fn what_an_engine_would_not_read_is_refused() {
     for (config, why) in [
-        ("[1]", "no JSON object"),
+        ("[1]", "not a JSON object"),
         (r#"{"a":1"#, "a comma is expected"),
         (r#"{"a":1,}"#, "a quote is expected"),
-        (r#"{"a":1} x"#, "something follows"),
+        (r#"{"a":1} x"#, "unexpected text after"),
         (r#"{"a":yes}"#, "no value"),
-        (r#"{"a":"x}"#, "does not end"),
-        (r#"{"labels":{"a":1}}"#, "no list"),
+        (r#"{"a":"x}"#, "unterminated string"),
+        (r#"{"labels":{"a":1}}"#, "must be a list"),
         (r#"{"labels":["a=1" "b=1"]}"#, "a comma is expected"),
-        (r#"{"labels":[],"labels":[]}"#, "labels twice"),
+        (r#"{"labels":[],"labels":[]}"#, "duplicate labels key"),
     ] {
         assert!(merged(config).expect_err(config).contains(why), "{config}");
     }

@@ -79,13 +79,13 @@ async fn the_first_members_make_an_ensemble_and_every_later_one_joins_it() {
     let new = prepare(&flavor, WITH, &[1, 2, 3, 5, 4], base(5, 1)).await.expect("it is prepared");
     assert_eq!(roles(&new), ["1 participant", "2 participant", "3 participant", "4 observer"]);
     let error = prepare(&flavor, WITHOUT, &[1, 2, 3, 4, 5], base(5, 1)).await.expect_err("nobody may add it");
-    assert!(error.message.contains("without Password it gets no other member"), "{error}");
+    assert!(error.message.contains("members cannot be added without Password"), "{error}");
     // Of those that Docker's InfraKit made, nobody tells a member that it has a vote.
     lab.state().version = 0;
     let again = prepare(&flavor, WITH, &[1, 2, 3], base(2, 2)).await.expect("it is prepared");
     assert_eq!(roles(&again), all);
     let other = prepare(&flavor, WITH, &[1, 2, 3], base(9, 1)).await.expect_err("it is no member");
-    assert!(other.message.contains("`127.0.0.9` of the instance is none of the LogicalIDs"), "{other}");
+    assert!(other.message.contains("`127.0.0.9` is not in LogicalIDs"), "{other}");
 }
 
 #[tokio::test]
@@ -96,7 +96,7 @@ async fn a_machine_that_lost_its_disk_begins_nothing_while_the_others_have_no_qu
     assert!(prepare(&flavor, WITH, &[1, 2, 3], base(2, 1)).await.is_ok(), "the first ones come one by one");
     let error = prepare(&flavor, WITH, &[1, 2, 3], base(2, 2)).await.expect_err("its data may come back");
     assert_eq!(error.class, Class::Unavailable, "{error}");
-    assert!(error.message.contains("the others have no quorum"), "{error}");
+    assert!(error.message.contains("the other members have no quorum or are not responding"), "{error}");
     lab.kill(1).await;
     prepare(&flavor, WITH, &[1, 2, 3], base(2, 2)).await.expect_err("the others may be rebooting");
     let long_ago = Instant::now().checked_sub(WAITS).expect("the machine runs for longer");
@@ -123,14 +123,14 @@ async fn a_member_is_healthy_with_a_quorum_and_a_vote() {
         1,
         "a session is a change, so there is one and not one for each question"
     );
-    for (how, said) in [(How::NoQuorum, "there is no quorum"), (How::Hangs, "does not answer within")] {
+    for (how, said) in [(How::NoQuorum, "is running but has no quorum"), (How::Hangs, "timed out after")] {
         lab.state().members.insert(ip(1), how);
         let (health, message) = health(&flavor, WITHOUT, 1).await;
         assert!(health == Health::Unhealthy && message.contains(said), "{message}");
     }
     lab.kill(1).await;
     let (gone, message) = health(&flavor, WITHOUT, 1).await;
-    assert!(gone == Health::Unhealthy && message.contains("nobody answers at 127.0.0.1"), "{message}");
+    assert!(gone == Health::Unhealthy && message.contains("no response from 127.0.0.1"), "{message}");
     let nameless = Description { logical_id: None, tags: Tags::new(), ..instance(1) };
     let verdict = flavor.healthy(&json(WITHOUT), &nameless).await.expect("a verdict");
     assert_eq!(verdict.health, Health::Unknown);
@@ -145,15 +145,13 @@ async fn an_ensemble_grows_and_shrinks_one_vote_at_a_time() {
     lab.start(5, How::Serves).await;
     let (without, message) = health(&flavor, WITHOUT, 4).await;
     assert!(
-        without == Health::Unhealthy && message.contains("without Password it gets no vote"),
+        without == Health::Unhealthy
+            && message.contains("cannot be made a voting member unless Password is set"),
         "{message}"
     );
     let wrong = WITH.replace(PASSWORD, "guess");
     let (wrong, message) = health(&flavor, &wrong, 4).await;
-    assert!(
-        wrong == Health::Unhealthy && message.contains("Password is not that of the superuser"),
-        "{message}"
-    );
+    assert!(wrong == Health::Unhealthy && message.contains("Password does not match"), "{message}");
     assert_eq!(lab.ids(), [1, 2, 3]);
     for last in [4, 5] {
         assert_eq!(health(&flavor, WITH, last).await.0, Health::Healthy);
@@ -162,11 +160,15 @@ async fn an_ensemble_grows_and_shrinks_one_vote_at_a_time() {
     let copy = Description { tags: Tags::from([(ID.to_owned(), "2".to_owned())]), ..instance(6) };
     lab.start(6, How::Serves).await;
     let verdict = flavor.healthy(&json(WITH), &copy).await.expect("a verdict");
-    assert!(verdict.message.contains("127.0.0.2 has its number 2"), "{}", verdict.message);
+    assert!(
+        verdict.message.contains("127.0.0.2 already has this member's server ID 2"),
+        "{}",
+        verdict.message
+    );
 
     lab.state().refuses.push(-14);
     let busy = flavor.drain(&json(WITH), &instance(5)).await.expect_err("another change goes on");
-    assert!(busy.class == Class::Conflict && busy.message.contains("another change"), "{busy}");
+    assert!(busy.class == Class::Conflict && busy.message.contains("another reconfiguration"), "{busy}");
     lab.state().ends_sessions = true;
     assert_eq!(flavor.drain(&json(WITH), &instance(5)).await, Ok(()), "the others know what it did not say");
     lab.state().ends_sessions = false;
@@ -182,8 +184,8 @@ async fn an_ensemble_grows_and_shrinks_one_vote_at_a_time() {
 #[tokio::test]
 async fn a_member_goes_only_when_the_others_can_decide_without_it() {
     for (properties, said) in [
-        (WITH, "the other members have no quorum without it"),
-        (WITHOUT, "the ensemble needs 2 of its 3 members, and without it 1 would serve"),
+        (WITH, "the other members would have no quorum without this member"),
+        (WITHOUT, "the ensemble needs 2 of its 3 members for a quorum, but only 1 would be serving"),
     ] {
         let mut lab = Lab::of(&[1, 2, 3]).await;
         let flavor = Members::at(lab.port);
@@ -193,7 +195,7 @@ async fn a_member_goes_only_when_the_others_can_decide_without_it() {
         lab.kill(3).await;
         let needed = flavor.drain(&json(properties), &instance(1)).await.expect_err("it is needed");
         assert!(
-            needed.message.contains("127.0.0.1 stays for now") && needed.message.contains(said),
+            needed.message.contains("cannot remove 127.0.0.1 yet") && needed.message.contains(said),
             "{needed}"
         );
         assert_eq!(
@@ -208,7 +210,7 @@ async fn a_member_goes_only_when_the_others_can_decide_without_it() {
             lab.state().members.insert(ip(last), How::NoQuorum);
         }
         let stuck = flavor.drain(&json(properties), &instance(1)).await.expect_err("its disk may be needed");
-        assert!(stuck.message.contains("its ensemble has no quorum"), "{stuck}");
+        assert!(stuck.message.contains("the ensemble has no quorum"), "{stuck}");
         assert_eq!(flavor.drain(&json(properties), &instance(9)).await, Ok(()), "it was never there");
     }
     let lab = Lab::of(&[1]).await;
