@@ -6,6 +6,7 @@ use crate::error::{Error, Failure, Fault};
 use crate::format::plain;
 use crate::functions;
 use crate::run::Run;
+use crate::time::Moment;
 use crate::tree::{Branch, Called, Command, Expr, Node, Pipe, Tree, What};
 use crate::value::Value;
 use crate::weight::PART;
@@ -35,6 +36,22 @@ fn halt(at: usize) -> impl FnOnce(Failure) -> Halt {
         Failure::Why { why, remedy } => Halt::Here(Fault { at, why, remedy }),
         Failure::Inner(error) => Halt::Inner(Box::new(error)),
     }
+}
+
+/// Puts the name of the function or method that failed before the reason.
+fn named(name: &str, failure: Failure) -> Failure {
+    match failure {
+        Failure::Why { why, remedy } => Failure::Why { why: format!("{name}: {why}"), remedy },
+        inner => inner,
+    }
+}
+
+/// The arguments after a chain of fields. The last field gets them if it is a method.
+struct Passed<'p> {
+    arguments: &'p [Expr],
+    dot: &'p Found,
+    /// The value of the previous command of the pipeline.
+    last: Option<Found>,
 }
 
 fn stop<T>(at: usize, why: impl Into<String>, remedy: impl Into<String>) -> Outcome<T> {
@@ -219,16 +236,17 @@ impl Walk<'_, '_, '_> {
     fn command(&mut self, command: &Command, dot: &Found, last: Option<Found>) -> Outcome<Found> {
         let Expr { at, what } = &command.first;
         let has_arguments = !command.arguments.is_empty() || last.is_some();
+        let passed = |last| has_arguments.then_some(Passed { arguments: &command.arguments, dot, last });
         match what {
             What::Function(name, called) => self.call(*at, name, *called, &command.arguments, dot, last),
-            What::Field(names) => self.fields(*at, dot.clone(), names, has_arguments),
+            What::Field(names) => self.fields(*at, dot.clone(), names, passed(last)),
             What::Variable(name, names) if !names.is_empty() => {
                 let value = self.variable(*at, name)?;
-                self.fields(*at, value, names, has_arguments)
+                self.fields(*at, value, names, passed(last))
             }
             What::Chain(inner, names) => {
                 let value = self.expr(inner, dot)?;
-                self.fields(*at, value, names, has_arguments)
+                self.fields(*at, value, names, passed(last))
             }
             _ if has_arguments => {
                 stop(*at, "a value that is not a function cannot be called", "begin with a function")
@@ -249,10 +267,10 @@ impl Walk<'_, '_, '_> {
                 }
                 _ => Ok(Some(value.clone())),
             },
-            What::Field(names) => self.fields(expr.at, dot.clone(), names, false),
+            What::Field(names) => self.fields(expr.at, dot.clone(), names, None),
             What::Variable(name, names) => {
                 let value = self.variable(expr.at, name)?;
-                self.fields(expr.at, value, names, false)
+                self.fields(expr.at, value, names, None)
             }
             What::Function(name, called) => self.call(expr.at, name, *called, &[], dot, None),
             What::Pipe(pipe) => {
@@ -263,7 +281,7 @@ impl Walk<'_, '_, '_> {
             }
             What::Chain(inner, names) => {
                 let value = self.expr(inner, dot)?;
-                self.fields(expr.at, value, names, false)
+                self.fields(expr.at, value, names, None)
             }
         }
     }
@@ -283,16 +301,24 @@ impl Walk<'_, '_, '_> {
         self.run.handle(self.variables.len() * (1 + name.len() / PART)).map_err(halt(at))
     }
 
-    fn fields(&mut self, at: usize, value: Found, names: &[String], has_arguments: bool) -> Outcome<Found> {
+    fn fields(
+        &mut self,
+        at: usize,
+        value: Found,
+        names: &[String],
+        mut passed: Option<Passed<'_>>,
+    ) -> Outcome<Found> {
         self.run.handle(names.iter().map(String::len).sum()).map_err(halt(at))?;
         let mut value = value;
         for (index, name) in names.iter().enumerate() {
+            let passed = passed.take_if(|_| index + 1 == names.len());
             value = match value {
+                Some(Value::Time(time)) => self.method(at, &time, name, passed)?,
                 None if self.run.is_strict() => {
                     return stop(at, format!("there is no `{name}` in nothing"), "");
                 }
                 None => None,
-                Some(Value::Map(_)) if has_arguments && index + 1 == names.len() => {
+                Some(Value::Map(_)) if passed.is_some() => {
                     return stop(
                         at,
                         format!("`{name}` is a value, not a function"),
@@ -310,6 +336,21 @@ impl Walk<'_, '_, '_> {
             };
         }
         Ok(value)
+    }
+
+    fn method(&mut self, at: usize, time: &Moment, name: &str, passed: Option<Passed<'_>>) -> Outcome<Found> {
+        let mut values = Vec::new();
+        if let Some(Passed { arguments, dot, last }) = passed {
+            // The frames of `fields` and of this function are on the stack while the arguments are evaluated.
+            self.run.enter().map_err(halt(at))?;
+            for argument in arguments {
+                values.push(self.expr(argument, dot)?.unwrap_or_default());
+            }
+            self.run.leave();
+            values.extend(last.map(Option::unwrap_or_default));
+        }
+        let answer = functions::call_time_method(self.run, time, name, &values);
+        answer.map(Some).map_err(|failure| halt(at)(named(name, failure)))
     }
 
     fn call(
@@ -334,11 +375,7 @@ impl Walk<'_, '_, '_> {
             Called::Builtin(builtin) => functions::call(builtin, self.run, &values),
             _ => functions::call_of_scope(name, self.run, &values, is_piped),
         };
-        let explained = answer.map_err(|failure| match failure {
-            Failure::Why { why, remedy } => Failure::Why { why: format!("{name}: {why}"), remedy },
-            inner => inner,
-        });
-        explained.map(Some).map_err(halt(at))
+        answer.map(Some).map_err(|failure| halt(at)(named(name, failure)))
     }
 
     /// `and` gives the first value that is not true, `or` the first that is, or else the last.

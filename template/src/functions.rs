@@ -9,12 +9,14 @@ mod maths;
 mod own;
 mod paths;
 mod text;
+mod time_methods;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 pub(crate) use builtin::{Builtin, call, call_of_scope};
+pub(crate) use time_methods::call_time_method;
 
 /// By name. Where two have the same, InfraKit's own wins.
 static ALL: LazyLock<BTreeMap<&'static str, &'static Builtin>> = LazyLock::new(|| {

@@ -1,5 +1,7 @@
 //! A whole rendering, and templates within it.
 
+use std::collections::BTreeMap;
+
 use crate::error::{Error, Failure};
 use crate::rendered::Rendered;
 use crate::run::Run;
@@ -21,7 +23,8 @@ impl Run<'_> {
         Ok(Rendered { text, read, unknown, variables, said })
     }
 
-    /// Renders the template at a URL in place of a function. What it does to variables stays if they are shared.
+    /// Renders the template at a URL in place of a function. Variables that it sets with `var` stay set, as in Docker's
+    /// InfraKit. Those that it sets with `global` and `def` stay set only if `is_shared`.
     pub(crate) fn include(
         &mut self,
         path: &str,
@@ -47,9 +50,12 @@ impl Run<'_> {
                 self.context.apart()
             }
         };
-        let names = self.variables.keys().chain(self.defaults.keys()).filter(|_| !is_shared);
-        self.handle(names.map(|name| BUILT_PART + name.len()).sum())?;
-        let before = (!is_shared).then(|| (self.variables.clone(), self.defaults.clone()));
+        let mut outer_defaults = None;
+        if !is_shared {
+            self.handle(self.defaults.keys().map(|name| BUILT_PART + name.len()).sum())?;
+            outer_defaults = Some(self.defaults.clone());
+            self.shadowed.push(BTreeMap::new());
+        }
         let outer_url = std::mem::replace(&mut self.url, url);
         let outer_context = std::mem::replace(&mut self.context, context.clone());
         self.enter_by(LEVELS_OF_INCLUDE)?;
@@ -57,9 +63,14 @@ impl Run<'_> {
         self.depth -= LEVELS_OF_INCLUDE;
         self.url = outer_url;
         self.context = outer_context;
-        if let Some((variables, defaults)) = before {
-            self.variables = variables;
+        if let Some(defaults) = outer_defaults {
             self.defaults = defaults;
+            for (name, earlier) in self.shadowed.pop().unwrap_or_default() {
+                match earlier {
+                    Some(value) => self.variables.insert(name, value),
+                    None => self.variables.remove(&name),
+                };
+            }
         }
         Ok(rendered)
     }

@@ -20,7 +20,7 @@ pub const MOST_HANDLED: usize = 128 << 20;
 /// is done by recursion, and must do with the 2 MB of a thread's stack.
 pub const DEEPEST_CALL: usize = 150;
 
-/// A rendering reads at most this many files and URLs.
+/// A rendering makes at most this many requests for files, URLs and metadata.
 const MAX_FETCHES: usize = 10_000;
 
 pub(crate) struct Run<'a> {
@@ -28,6 +28,8 @@ pub(crate) struct Run<'a> {
     pub(crate) scope: &'a Scope,
     pub(crate) names: BTreeSet<String>,
     pub(crate) variables: BTreeMap<String, Value>,
+    /// For each `include` in progress, the earlier values of the variables that `global` has set in it.
+    pub(crate) shadowed: Vec<BTreeMap<String, Option<Value>>>,
     /// What `def` has said.
     pub(crate) defaults: BTreeMap<String, Value>,
     /// The URL of the template that is being rendered, and what its dot was at the beginning.
@@ -58,6 +60,7 @@ impl<'a> Run<'a> {
             scope,
             names: scope.names(),
             variables,
+            shadowed: Vec::new(),
             defaults: BTreeMap::new(),
             url: url.to_owned(),
             context: scope.context.apart(),
@@ -130,6 +133,29 @@ impl<'a> Run<'a> {
         found
     }
 
+    /// Sets a variable for the rest of the rendering, even from within an included template.
+    pub(crate) fn set_variable(&mut self, name: &str, value: Value) -> Result<(), Failure> {
+        self.handle(self.shadowed.len() * name.len())?;
+        for shadowed in &mut self.shadowed {
+            shadowed.remove(name);
+        }
+        self.variables.insert(name.to_owned(), value);
+        Ok(())
+    }
+
+    /// Sets a variable that gets its earlier value back when the current `include` ends.
+    pub(crate) fn set_until_include_ends(&mut self, name: &str, value: Value) {
+        let earlier = self.variables.insert(name.to_owned(), value);
+        if let Some(shadowed) = self.shadowed.last_mut() {
+            shadowed.entry(name.to_owned()).or_insert(earlier);
+        }
+    }
+
+    /// Charges for one request to a file, a server or a plugin.
+    pub(crate) fn charge_request(&mut self) -> Result<(), Failure> {
+        self.handle(MOST_HANDLED / MAX_FETCHES)
+    }
+
     pub(crate) fn is_strict(&self) -> bool {
         self.scope.pass == Pass::Strict
     }
@@ -140,7 +166,7 @@ impl<'a> Run<'a> {
             return Ok(text.to_owned());
         }
         let url = url::resolve(&self.url, path)?;
-        self.handle(MOST_HANDLED / MAX_FETCHES)?;
+        self.charge_request()?;
         let text = self.host.fetch(&url, headers);
         let text = text.map_err(|why| Failure::new(format!("{url} cannot be read: {why}"), ""))?;
         self.handle(text.len())?;

@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use jiff::civil::DateTime;
+use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
 
 /// A time zone at one moment.
@@ -92,14 +92,31 @@ impl Moment {
 
     /// The moment that is so much later, or earlier.
     pub(crate) fn moved(&self, nanoseconds: i128) -> Self {
-        let whole = i128::from(self.seconds) * 1_000_000_000 + i128::from(self.nanoseconds) + nanoseconds;
+        let whole = self.unix_nanoseconds() + nanoseconds;
         let seconds = i64::try_from(whole.div_euclid(1_000_000_000)).unwrap_or(i64::MAX);
         let rest = u32::try_from(whole.rem_euclid(1_000_000_000)).unwrap_or(0);
         Moment { seconds, nanoseconds: rest, zone: self.zone.clone() }
     }
 
+    /// Nanoseconds since the beginning of 1970, UTC.
+    pub(crate) fn unix_nanoseconds(&self) -> i128 {
+        i128::from(self.seconds) * 1_000_000_000 + i128::from(self.nanoseconds)
+    }
+
+    /// The same time of day on another date. As in Go, a day beyond the end of a month carries over into the next month.
+    /// `None` if the year is out of range.
+    pub(crate) fn add_date(&self, years: i64, months: i64, days: i64) -> Option<Self> {
+        let today = self.civil().date();
+        let year = i128::from(today.year()) + i128::from(years);
+        let month = year * 12 + i128::from(today.month() - 1) + i128::from(months);
+        let (year, month) = (month.div_euclid(12), month.rem_euclid(12) + 1);
+        let first = Date::new(year.try_into().ok()?, month.try_into().ok()?, 1).ok()?;
+        let days = i128::from(today.day() - 1) + i128::from(days);
+        Some(self.moved(first.duration_since(today).as_nanos() + days * 86_400_000_000_000))
+    }
+
     /// What calendar and clock show. A moment beyond the year 9999 is shown as the last one.
-    fn civil(&self) -> DateTime {
+    pub(crate) fn civil(&self) -> DateTime {
         let shown = self.seconds.saturating_add(i64::from(self.zone.offset_seconds));
         let shown =
             Timestamp::from_second(shown).unwrap_or(if shown < 0 { Timestamp::MIN } else { Timestamp::MAX });

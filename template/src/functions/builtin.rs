@@ -85,7 +85,7 @@ fn size(value: &Value) -> usize {
 }
 
 /// The arguments of a call. Their number was checked before.
-pub(crate) struct Arguments<'a>(&'a [Value]);
+pub(crate) struct Arguments<'a>(pub(super) &'a [Value]);
 
 impl<'a> Arguments<'a> {
     pub(super) fn all(&self) -> &'a [Value] {

@@ -7,7 +7,7 @@ use crate::time::Zone;
 use crate::time::{Moment, span};
 use crate::value::Value;
 
-const LOCAL: &str = "Local";
+pub(super) const LOCAL: &str = "Local";
 const DAY: &str = "2006-01-02";
 const MAX_LAYOUT: usize = 1024;
 const LAYOUT_COST: usize = 64;
@@ -33,7 +33,12 @@ fn now(run: &mut Run<'_>) -> Result<Moment, Failure> {
     moment(run, now.as_secs().try_into().unwrap_or(i64::MAX), now.subsec_nanos(), LOCAL)
 }
 
-fn moment(run: &mut Run<'_>, seconds: i64, nanoseconds: u32, zone: &str) -> Result<Moment, Failure> {
+pub(super) fn moment(
+    run: &mut Run<'_>,
+    seconds: i64,
+    nanoseconds: u32,
+    zone: &str,
+) -> Result<Moment, Failure> {
     let found = match zone {
         "" | "UTC" => Some(Zone::utc()),
         zone => {
@@ -48,15 +53,20 @@ fn moment(run: &mut Run<'_>, seconds: i64, nanoseconds: u32, zone: &str) -> Resu
 /// A time, or seconds since the beginning of 1970, by a layout. What is neither is taken for the present, as Sprig
 /// does it.
 fn by(run: &mut Run<'_>, layout: &str, date: &Value, zone: &str) -> Answer {
-    if layout.len() > MAX_LAYOUT {
-        return Err(format!("the layout is longer than {MAX_LAYOUT} bytes").into());
-    }
-    // Every character is compared with every part of a layout.
-    run.handle(layout.len() * LAYOUT_COST)?;
+    charge_layout(run, layout)?;
     let (seconds, nanoseconds) = match date {
         Value::Time(date) => (date.seconds, date.nanoseconds),
         Value::Int(seconds) => (*seconds, 0),
         _ => now(run).map(|now| (now.seconds, now.nanoseconds))?,
     };
     Ok(moment(run, seconds, nanoseconds, zone)?.by(layout).into())
+}
+
+/// Charges for formatting a time with this layout.
+pub(super) fn charge_layout(run: &mut Run<'_>, layout: &str) -> Result<(), Failure> {
+    if layout.len() > MAX_LAYOUT {
+        return Err(format!("the layout is longer than {MAX_LAYOUT} bytes").into());
+    }
+    // Every character is compared with every part of a layout.
+    run.handle(layout.len() * LAYOUT_COST)
 }

@@ -23,11 +23,18 @@ pub(super) const ALL: &[Builtin] = &[
         let Extra { headers, .. } = extra(a)?;
         Ok(run.fetch(a.text(0)?, &headers)?.into())
     }),
-    function(&["var"], (1, 2), |run, a| match a.len() {
+    function(&["var"], (1, ANY), |run, a| match a.len() {
         1 => variable(run, a),
-        _ => set(run, a),
+        // The last argument is the value. Any before it describe the variable.
+        count => {
+            run.set_variable(a.text(0)?, a.value(count - 1).clone())?;
+            Ok("".into())
+        }
     }),
-    function(&["global"], (2, 2), set),
+    function(&["global"], (2, 2), |run, a| {
+        run.set_until_include_ends(a.text(0)?, a.value(1).clone());
+        Ok("".into())
+    }),
     function(&["ref"], (1, 1), variable),
     function(&["def"], (2, 3), |run, a| {
         // Between the name and the value there may be a description.
@@ -88,11 +95,6 @@ fn variable(run: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
     }
 }
 
-fn set(run: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
-    run.variables.insert(a.text(0)?.to_owned(), a.value(1).clone());
-    Ok("".into())
-}
-
 /// `metadata path`, `metadata path value`, or `metadata path every timeout [true]`: the last waits for a value, and
 /// fails without one if so wished.
 fn metadata(run: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
@@ -105,6 +107,7 @@ fn metadata(run: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
         2 => Wish::Write(a.value(1)),
         _ => Wish::Await { every: span(1)?, timeout: span(2)? },
     };
+    run.charge_request()?;
     let is_write = matches!(wish, Wish::Write(_));
     match run.host.metadata(path, wish)? {
         _ if is_write => Ok("".into()),

@@ -63,17 +63,83 @@ fn error(text: &str) -> String {
 }
 
 #[test]
-fn an_included_template_keeps_its_variables_and_a_sourced_one_shares_them() {
+fn an_included_template_gets_a_context_and_headers_and_shares_its_variables() {
     let world = world(&[
         ("file:///t/lib/a.sh", "{{ var `x` 2 }}{{ . }}{{ include `b.sh` }}"),
         ("file:///t/lib/b.sh", "b"),
     ]);
     let scope = Scope::default().pass(Pass::Final).variable("x", 1).context("dot");
     let rendered = render_in(&world, &scope, "{{ include `lib/a.sh` `c` `K=v` }}{{ var `x` }}").unwrap();
-    assert_eq!(rendered.text, "cb1");
+    assert_eq!(rendered.text, "cb2");
     assert_eq!(rendered.read.into_iter().collect::<Vec<_>>(), ["file:///t/lib/a.sh", "file:///t/lib/b.sh"]);
     assert!(world.asked.borrow()[0].contains(r#"("K", "v")"#));
     assert_eq!(render_in(&world, &scope, "{{ source `lib/a.sh` }}{{ var `x` }}").unwrap().text, "dotb2");
+}
+
+#[test]
+fn only_var_outlasts_an_include() {
+    for (template, expected) in [
+        ("{{ include `str://{{ var \"x\" 2 }}` }}{{ var `x` }}", "2"),
+        ("{{ global `x` 1 }}{{ include `str://{{ global \"x\" 2 }}{{ ref \"x\" }}` }}{{ var `x` }}", "21"),
+        (
+            "{{ include `str://{{ global \"x\" 2 }}{{ def \"y\" 3 }}` }}{{ var `x` }}{{ var `y` }}",
+            "<no value><no value>",
+        ),
+        ("{{ include `str://{{ global \"x\" 2 }}{{ var \"x\" 3 }}{{ global \"x\" 4 }}` }}{{ var `x` }}", "3"),
+        ("{{ source `str://{{ global \"x\" 2 }}` }}{{ var `x` }}", "2"),
+    ] {
+        assert_eq!(text(template), expected, "{template}");
+    }
+    let nested =
+        world(&[("file:///t/a", "{{ global `x` 1 }}{{ include `b` }}"), ("file:///t/b", "{{ var `x` 2 }}")]);
+    assert_eq!(render_in(&nested, &Scope::default(), "{{ include `a` }}{{ var `x` }}").unwrap().text, "2");
+}
+
+#[test]
+fn var_sets_its_last_argument() {
+    assert_eq!(
+        text("{{ var `x` `The size` 3 }}{{ var `x` }} {{ 4 | var `x` `The size` }}{{ var `x` }}"),
+        "3 4"
+    );
+}
+
+#[test]
+fn a_time_has_the_methods_that_it_has_in_go() {
+    for (template, expected) in [
+        (
+            "{{ now.Year }} {{ now.Month }} {{ now.Day }} {{ now.Weekday }} {{ now.YearDay }}",
+            "2017 July 14 Friday 195",
+        ),
+        (
+            "{{ now.Hour }} {{ now.UTC.Hour }} {{ now.UTC.Local.Hour }} {{ now.Minute }} {{ now.Second }}",
+            "4 2 4 40 0",
+        ),
+        (
+            "{{ now.Unix }} {{ now.UnixMilli }} {{ (now).UnixNano }}",
+            "1500000000 1500000000500 1500000000500000000",
+        ),
+        ("{{ now.UTC.Format `2006-01-02T15:04:05Z07:00` }}", "2017-07-14T02:40:00Z"),
+        ("{{ $t := now }}{{ `15:04` | $t.Format }} {{ with now }}{{ .Format `Jan` }}{{ end }}", "04:40 Jul"),
+        ("{{ (now.Add 60000000000).Minute }} {{ (now.Add `-24h`).Day }}", "41 13"),
+        ("{{ (now.AddDate 1 -17 17).Format `2006-01-02 15:04` }}", "2017-03-03 04:40"),
+        ("{{ (now.Truncate `1h`).String }} {{ (now.Round `1h`).Hour }}", "2017-07-14 04:00:00 +0200 CEST 5"),
+        (
+            "{{ now.Before (now.Add 1) }} {{ now.After now }} {{ now.Equal now.UTC }} {{ now.IsZero }}",
+            "true false true false",
+        ),
+    ] {
+        assert_eq!(text(template), expected, "{template}");
+    }
+    for (template, expected) in [
+        ("{{ now.Yaer }}", "Yaer: a time has no such method; use one of Add, AddDate"),
+        ("{{ now.Format }}", "Format: takes 1 arguments, found 0"),
+        ("{{ now.Year 1 }}", "Year: takes 0 arguments, found 1"),
+        ("{{ now.Add `soon` }}", "invalid duration"),
+        ("{{ now.AddDate 9223372036854775807 0 0 }}", "out of range"),
+        ("{{ (now.AddDate 0 0 9223372036854775807).UnixNano }}", "does not fit"),
+    ] {
+        assert!(error(template).contains(expected), "{}", error(template));
+    }
 }
 
 #[test]
@@ -258,6 +324,7 @@ fn a_rendering_that_would_not_end_is_stopped() {
     for text in [
         "{{ define `a` }}{{ template `a` }}{{ end }}{{ template `a` }}",
         "{{ define `a` }}{{ if true }}{{ with (list (list 1)) }}{{ template `a` . }}{{ end }}{{ end }}{{ end }}{{ template `a` }}",
+        &format!("{{{{ {}now{} }}}}", "now.Equal (".repeat(90), ")".repeat(90)),
         "{{ repeat 1000000000 `a` }}",
         "{{ until 9000000000 }}",
         "{{ range until 5000 }}{{ range until 5000 }}{{ end }}{{ end }}",
