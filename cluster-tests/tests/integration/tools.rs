@@ -105,7 +105,19 @@ async fn a_group_is_declared_scaled_and_destroyed_by_the_socket_though_the_leade
     let described = done("Controller.Describe", json!({"Name": "group/groups", "Metadata": null})).await;
     assert_eq!(described["Objects"][0]["metadata"], json!({"id": "web", "name": "group/web", "tags": null}));
     let value = json!({"Name": "group/web", "Path": "status/ready"});
-    assert_eq!(done("Metadata.Get", value).await["Value"], 5);
+    assert_eq!(done("Metadata.Get", value.clone()).await["Value"], 5);
+    // The original command line reads a group through `Updatable`, because the socket has that interface.
+    assert_eq!(done("Updatable.Get", value).await["Value"], 5);
+    let top = json!({"Name": "group/web", "Path": "."});
+    for method in ["Metadata.Keys", "Updatable.Keys"] {
+        assert_eq!(
+            done(method, top.clone()).await["Nodes"],
+            json!(["members", "spec", "status"]),
+            "{method}"
+        );
+    }
+    let no_changes = json!({"Name": "group/web", "Changes": []});
+    assert_eq!(ask(&socket, "Updatable.Changes", no_changes).await, Some(Err("readonly".to_owned())));
 
     for name in ["", "simulator", "group"] {
         let answer = ask(&socket, "Controller.Free", json!({"Name": name, "Metadata": null})).await;

@@ -42,8 +42,9 @@ pub trait Updatable: Send + Sync + 'static {
     async fn store(&self, name: &str, proposed: &Value, version: &str) -> Result<bool, Error>;
 }
 
-/// Trees, as they are served.
-pub(crate) struct Served(pub(crate) Arc<dyn Updatable>);
+/// Trees, as they are served. The second field has read-only trees that the handshake lists under `Metadata` only: Docker's
+/// InfraKit reads every tree of a plugin through `Updatable` if the plugin has that interface.
+pub(crate) struct Served(pub(crate) Arc<dyn Updatable>, pub(crate) Option<metadata::Served>);
 
 #[async_trait]
 impl Object for Served {
@@ -51,9 +52,17 @@ impl Object for Served {
         self.0.names()
     }
 
-    async fn answer(&self, method: &'static str, request: &Request, _: &Call) -> rpc::Result {
+    async fn answer(&self, method: &'static str, request: &Request, call: &Call) -> rpc::Result {
         let at: At = request.params()?;
         let names = self.0.names();
+        let is_own = metadata::meant(&names, &at.name).is_ok();
+        if !is_own && let Some(read_only) = &self.1 {
+            if matches!(method, "Keys" | "Get") {
+                return read_only.answer(method, request, call).await;
+            }
+            metadata::meant(&read_only.names(), &at.name)?;
+            return Err(Fault::new("readonly"));
+        }
         let tree = metadata::meant(&names, &at.name)?;
         let (original, version) = self.0.tree(tree).await?;
         if matches!(method, "Keys" | "Get") {

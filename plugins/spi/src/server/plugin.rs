@@ -94,7 +94,7 @@ impl Plugin {
     /// Serves trees of values that can be changed.
     #[must_use]
     pub fn with_updatable(self, values: Arc<dyn Updatable>) -> Self {
-        self.with_named("Updatable", &updatable::INTERFACE, Arc::new(updatable::Served(values)))
+        self.with_named("Updatable", &updatable::INTERFACE, Arc::new(updatable::Served(values, None)))
     }
 
     /// The plugin creates no second instance for a token that it has seen (`Fence/0.1.0`).
@@ -216,10 +216,11 @@ impl Plugin {
     pub fn with_cluster<C: Groups + Leadership + Metadata + Updatable>(self, cluster: Arc<C>) -> Self {
         let stack =
             stack::Served { leadership: cluster.clone(), groups: controller::Served(cluster.clone()) };
+        let values = updatable::Served(cluster.clone(), Some(metadata::Served(cluster.clone())));
         self.with_named("Group", &group::INTERFACE, Arc::new(group::Served(cluster.clone())))
             .with_named("Controller", &controller::INTERFACE, Arc::new(controller::Served(cluster.clone())))
-            .with_metadata(cluster.clone())
-            .with_updatable(cluster)
+            .with_metadata(cluster)
+            .with_named("Updatable", &updatable::INTERFACE, Arc::new(values))
             // Its methods are not named after it.
             .with_named("Manager", &stack::INTERFACE, Arc::new(stack))
     }
