@@ -14,6 +14,11 @@ pub trait Caller: Send + Sync {
         false
     }
 
+    /// Fails, with the reason, if the script may not change metadata.
+    fn check_metadata_write(&self) -> Result<(), String> {
+        Ok(())
+    }
+
     /// A variable of the environment, empty if it is not set; an error if the script may not see it.
     fn env(&self, name: &str) -> Result<String, String>;
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use template::{Error, Host, Pass, Scope, Template, Value};
 
 use crate::backend::directives;
+use crate::metadata::{MetadataGuard, Writes};
 use crate::script::Script;
 
 /// A playbook has at most so many scripts and indexes: one that names itself has no end.
@@ -36,20 +37,42 @@ pub struct Whole {
     pub url: String,
     /// The scripts, by the names that lead to each.
     pub scripts: Vec<(Vec<String>, Script)>,
+    /// The entries of its indexes that cannot be used.
+    pub broken: Vec<Broken>,
     /// All texts by their addresses, also of what scripts include by a path that is written out.
     pub texts: BTreeMap<String, String>,
+}
+
+/// An entry of an index that cannot be read or parsed.
+#[derive(Debug)]
+pub struct Broken {
+    /// The names that lead to it.
+    pub path: Vec<String>,
+    pub url: String,
+    /// Whether the file could not be read at all, which may be temporary.
+    pub is_unreadable: bool,
+    pub error: Error,
 }
 
 /// Reads what is at an address. A text with a directive is a script, any other an index.
 pub fn read(url: &str, host: &dyn Host) -> Result<Entry, Error> {
     let (url, text) = fetched(url, host)?;
+    parse(url, text, host)
+}
+
+fn parse(url: String, text: String, host: &dyn Host) -> Result<Entry, Error> {
     if let Some(directives) = directives(&text) {
         let mut script = Script::parse(&url, &text, &directives, host)?;
         script.texts.insert(url, text);
         return Ok(Entry::Script(Box::new(script)));
     }
     let scope = Scope::default().pass(Pass::Final);
-    let rendered = Template::parse(&url, &text, &scope.names())?.render(&scope, host)?;
+    // An index is rendered by commands that only list or copy a playbook.
+    let guard = MetadataGuard::new(
+        host,
+        Writes::Refused("only scripts can write metadata, indexes cannot".to_owned()),
+    );
+    let rendered = Template::parse(&url, &text, &scope.names())?.render(&scope, &guard)?;
     let wrong = |why: &str| Error {
         url: url.clone(),
         line: None,
@@ -75,7 +98,7 @@ pub fn read(url: &str, host: &dyn Host) -> Result<Entry, Error> {
     Ok(Entry::Index(Index { url, names, texts }))
 }
 
-/// Reads a playbook with all that its indexes name.
+/// Reads a playbook with all that its indexes name. Broken entries are listed, and are an error only if no script is usable.
 pub fn whole(url: &str, host: &dyn Host) -> Result<Whole, Error> {
     let mut whole = Whole::default();
     let mut left = vec![(Vec::new(), url.to_owned())];
@@ -92,7 +115,23 @@ pub fn whole(url: &str, host: &dyn Host) -> Result<Whole, Error> {
                 remedy: "look for an index that names itself".into(),
             });
         }
-        let found = match read(&url, host)? {
+        let (url, text) = match fetched(&url, host) {
+            Ok(found) => found,
+            Err(error) => {
+                whole.broken.push(Broken { path, url, is_unreadable: true, error });
+                continue;
+            }
+        };
+        let entry = match parse(url.clone(), text.clone(), host) {
+            Ok(entry) => entry,
+            Err(error) => {
+                // The copy of a remote playbook needs the text, so that running the script reports the same error.
+                whole.texts.insert(url.clone(), text);
+                whole.broken.push(Broken { path, url, is_unreadable: false, error });
+                continue;
+            }
+        };
+        let found = match entry {
             Entry::Script(mut script) => {
                 whole.texts.append(&mut script.texts);
                 let url = script.url.clone();
@@ -111,7 +150,11 @@ pub fn whole(url: &str, host: &dyn Host) -> Result<Whole, Error> {
         }
     }
     whole.scripts.sort_by(|(one, _), (other, _)| one.cmp(other));
-    Ok(whole)
+    whole.broken.sort_by(|one, other| one.path.cmp(&other.path));
+    match whole.broken.first().filter(|_| whole.scripts.is_empty()) {
+        Some(first) => Err(first.error.clone()),
+        None => Ok(whole),
+    }
 }
 
 /// The text at an address, or of the index if it is a folder, with its own address.

@@ -56,8 +56,8 @@ impl Told {
                 self.note(|notes| notes.files.push(file));
                 Ok("".into())
             }
-            // For the controller of resources, which fills it in.
-            "depend" => Ok(format!("@depend('{}')@", text_at(own, 0).or(last_text(piped))?).into()),
+            // A resource controller resolves it. Without the quotes it is not valid JSON or YAML.
+            "depend" => Ok(format!("\"@depend('{}')@\"", text_at(own, 0).or(last_text(piped))?).into()),
             "env" => self.caller.env(text_at(own, 0).or(last_text(piped))?).map(Value::from),
             _ => self.flag(own, piped, is_list),
         }

@@ -38,11 +38,12 @@ mod declared;
 mod entry;
 mod functions;
 mod kind;
+mod metadata;
 mod script;
 
 pub use backend::Backend;
 pub use caller::{Caller, Question};
 pub use declared::Flag;
-pub use entry::{Entry, Index, MOST_FILES, Whole, read, whole};
+pub use entry::{Broken, Entry, Index, MOST_FILES, Whole, read, whole};
 pub use kind::Kind;
 pub use script::{File, Filled, Script};

@@ -9,6 +9,7 @@ use crate::backend::{self, Backend, Called};
 use crate::caller::Caller;
 use crate::declared::{Declared, Flag};
 use crate::functions::{self, Notes, STARS, Told};
+use crate::metadata::{MetadataGuard, Writes};
 
 /// A script that was read without an error.
 #[derive(Debug)]
@@ -44,6 +45,8 @@ pub struct Filled {
     pub backend: Backend,
     /// To be written before the backend gets the text.
     pub files: Vec<File>,
+    /// In a dry run, the metadata paths that a real run would have written.
+    pub metadata_writes: Vec<String>,
     /// What the script said with `echo`.
     pub said: Vec<String>,
     secrets: BTreeSet<String>,
@@ -85,9 +88,15 @@ impl Script {
         caller: Arc<dyn Caller>,
         host: &dyn Host,
     ) -> Result<Filled, Error> {
+        let writes = match caller.check_metadata_write() {
+            Err(why) => Writes::Refused(why),
+            Ok(()) if caller.only_looks() => Writes::Simulated,
+            Ok(()) => Writes::Stored,
+        };
+        let host = MetadataGuard::new(host, writes);
         let flags = self.flags.clone();
         let told = Arc::new(Told { flags, given, caller, notes: Mutex::default() });
-        let filled = self.render(&told, host);
+        let filled = self.render(&told, &host);
         let Notes { secrets, files, .. } = notes(&told);
         match filled {
             Ok((text, backend, said)) => {
@@ -95,7 +104,14 @@ impl Script {
                 let file = |(path, text): (String, String)| File { path, is_secret: is_secret(&text), text };
                 let files = files.into_iter().map(file).collect();
                 let said = said.iter().map(|line| masked(line, &secrets)).collect();
-                Ok(Filled { text, backend, files, said, secrets })
+                Ok(Filled {
+                    text,
+                    backend,
+                    files,
+                    metadata_writes: host.into_simulated_paths(),
+                    said,
+                    secrets,
+                })
             }
             Err(error) => Err(Error {
                 why: masked(&error.why, &secrets),

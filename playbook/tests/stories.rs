@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use playbook::{Backend, Caller, Entry, Filled, Kind, Question, Script, read, whole};
 use template::{Error, Host, Nowhere, Value, Wish, Zone};
 
-/// Files by their URLs.
-struct Files(BTreeMap<String, String>);
+/// Files by their URLs, and metadata by its paths.
+struct Files(BTreeMap<String, String>, Mutex<BTreeMap<String, Value>>);
 
 impl Host for Files {
     fn fetch(&self, url: &str, _: &[(String, String)]) -> Result<String, String> {
@@ -30,8 +30,12 @@ impl Host for Files {
         Nowhere.random(buffer);
     }
 
-    fn metadata(&self, _: &str, _: Wish<'_>) -> Result<Option<Value>, String> {
-        Ok(None)
+    fn metadata(&self, path: &str, wish: Wish<'_>) -> Result<Option<Value>, String> {
+        let mut values = self.1.lock().unwrap();
+        if let Wish::Write(value) = wish {
+            values.insert(path.to_owned(), value.clone());
+        }
+        Ok(values.get(path).cloned())
     }
 
     fn variable(&self, _: &str) -> Option<Value> {
@@ -44,9 +48,14 @@ impl Host for Files {
 struct Person {
     answers: BTreeMap<&'static str, &'static str>,
     asked: Mutex<Vec<Question>>,
+    is_dry: bool,
 }
 
 impl Caller for Person {
+    fn only_looks(&self) -> bool {
+        self.is_dry
+    }
+
     fn ask(&self, question: &Question) -> Result<Value, String> {
         self.asked.lock().unwrap().push(question.clone());
         question.read(self.answers.get(question.text.as_str()).copied().unwrap_or_default())
@@ -60,7 +69,10 @@ impl Caller for Person {
 const URL: &str = "file:///book/start.ikt";
 
 fn files(files: &[(&str, &str)]) -> Files {
-    Files(files.iter().map(|(name, text)| (format!("file:///book/{name}"), (*text).to_owned())).collect())
+    Files(
+        files.iter().map(|(name, text)| (format!("file:///book/{name}"), (*text).to_owned())).collect(),
+        Mutex::default(),
+    )
 }
 
 fn script(text: &str) -> Result<Script, Error> {
@@ -78,7 +90,7 @@ fn filled(text: &str, given: &[(&str, &str)], person: &Arc<Person>) -> Result<Fi
 }
 
 fn person(answers: &[(&'static str, &'static str)]) -> Arc<Person> {
-    Arc::new(Person { answers: answers.iter().copied().collect(), asked: Mutex::default() })
+    Arc::new(Person { answers: answers.iter().copied().collect(), ..Person::default() })
 }
 
 #[test]
@@ -113,7 +125,7 @@ fn a_value_is_given_or_asked_for_or_the_default() {
             1,
         ),
         ("{{ source `part.ikt` }}", &[("part", "8")], &[], "8", 0),
-        ("{{ env `HOME` }}{{ depend `net/ID` }}", &[], &[], "/home/ann@depend('net/ID')@", 0),
+        ("{{ env `HOME` }}{{ depend `net/ID` }}", &[], &[], "/home/ann\"@depend('net/ID')@\"", 0),
         (
             "{{ flag `t` `duration` `How long` `90s` }} {{ flag `a` `ip` `Where` `::1` }}",
             &[],
@@ -290,6 +302,40 @@ fn an_index_leads_to_scripts_and_other_indexes() {
     ] {
         assert_eq!(whole(url, &book).unwrap_err().why, why);
     }
+}
+
+#[test]
+fn a_broken_entry_is_reported_and_the_other_scripts_are_usable() {
+    let book = files(&[
+        ("index.yml", "bad: bad.ikt\ngone: gone.ikt\ngood: good.ikt\n"),
+        ("only.yml", "bad: bad.ikt\n"),
+        ("bad.ikt", "=% sh %={{ k }}"),
+        ("good.ikt", "=% sh %="),
+    ]);
+    let found = whole("file:///book", &book).unwrap();
+    assert_eq!(found.scripts.iter().map(|(path, _)| path.join(" ")).collect::<Vec<_>>(), ["good"]);
+    let broken: Vec<_> = found.broken.iter().map(|it| (it.path.join(" "), it.is_unreadable)).collect();
+    assert_eq!(broken, [("bad".to_owned(), false), ("gone".to_owned(), true)]);
+    assert!(found.texts.contains_key("file:///book/bad.ikt"));
+    assert_eq!(whole("file:///book/only.yml", &book).unwrap_err().url, "file:///book/bad.ikt");
+}
+
+#[test]
+fn only_a_real_run_of_a_script_writes_metadata() {
+    let script =
+        script("{{ metadata `vars/a` `new` }}{{ metadata `vars/a` `1s` `1m` }}{{/* =% print %= */}}")
+            .unwrap();
+    for is_dry in [true, false] {
+        let host = files(&[]);
+        let filled =
+            script.fill(BTreeMap::new(), Arc::new(Person { is_dry, ..Person::default() }), &host).unwrap();
+        assert_eq!(filled.text, "new");
+        assert_eq!(filled.metadata_writes, Vec::from_iter(is_dry.then_some("vars/a")));
+        assert_eq!(host.1.lock().unwrap().is_empty(), is_dry);
+    }
+    let host = files(&[("index.yml", "{{ metadata `vars/a` 1 }}a: b")]);
+    assert!(whole("file:///book", &host).unwrap_err().why.contains("indexes cannot"));
+    assert!(host.1.lock().unwrap().is_empty());
 }
 
 #[test]

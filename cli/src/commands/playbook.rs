@@ -11,12 +11,13 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use playbook::{Caller, Entry, Index, Script};
 use serde_json::{Value, json};
-use spi::Scripts;
+use spi::{Directory, Scripts};
 use template::Host;
 
 use self::books::Book;
 use self::options::Told;
 use self::person::Person;
+use crate::commands::{other_host, plugins_dir};
 use crate::global::Global;
 use crate::output;
 use crate::report::{self, Failure};
@@ -106,7 +107,12 @@ async fn add(name: String, source: &str, allow: &[String], global: &Global) -> R
 /// elsewhere. Returns how many scripts it has, and which files are not as they were.
 async fn copied(name: &str, book: &Book) -> Result<(usize, Vec<String>), Failure> {
     let source = book.origin();
-    let whole = reading(&book.at_origin(), move |host| playbook::whole(&source, host)).await?;
+    let whole = reading(book.at_origin().host(), move |host| playbook::whole(&source, host)).await?;
+    for broken in &whole.broken {
+        let script = broken.path.join(" ");
+        let error = broken.error.to_string();
+        report::warn(&format!("`{name} {script}` cannot be run: {}", error.trim_start_matches("file://")));
+    }
     let changed = if book.is_remote() { books::copy(name, &whole)? } else { Vec::new() };
     Ok((whole.scripts.len(), changed))
 }
@@ -153,7 +159,7 @@ pub(crate) async fn run_script(args: RunArgs, mut global: Global) -> Result<u8, 
     let scripts = book.scripts(&name, &[])?;
     let (mut url, mut path) = (book.address(&name)?, name.clone());
     let script = loop {
-        let index = match reading(&scripts, move |host| playbook::read(&url, host)).await? {
+        let index = match reading(scripts.host(), move |host| playbook::read(&url, host)).await? {
             Entry::Script(script) => break script,
             Entry::Index(index) => index,
         };
@@ -189,9 +195,11 @@ async fn fill(
 ) -> Result<u8, Failure> {
     let Told { given, arguments, is_dry, accepts_defaults, allow, wait } = told;
     let sees_all = allow.iter().any(|it| it == books::ENVIRONMENT);
-    let person = Arc::new(Person::new(accepts_defaults, sees_all, is_dry));
+    let remote_cluster = other_host(global).map(str::to_owned);
+    let person = Arc::new(Person::new(accepts_defaults, sees_all, is_dry, remote_cluster));
     let caller: Arc<dyn Caller> = Arc::clone(&person) as _;
-    let filled = reading(scripts, move |host| script.fill(given, caller, host)).await;
+    let host = scripts.interactive_host(plugins_dir(global).ok().map(Directory::new));
+    let filled = reading(host, move |host| script.fill(given, caller, host)).await;
     // Why a question has no answer says more than that the script could not go on.
     let filled = person.failure().map_or(filled, Err)?;
     filled.said.iter().for_each(|said| report::note(said));
@@ -210,7 +218,7 @@ async fn scripts_of(index: Index, scripts: &Scripts, global: &Global) -> Result<
         }
         Err(error) => format!("cannot be used: {error}"),
     };
-    let all: BTreeMap<String, String> = reading(scripts, move |host| {
+    let all: BTreeMap<String, String> = reading(scripts.host(), move |host| {
         Ok(index.names.into_iter().map(|(name, url)| (name, about(playbook::read(&url, host)))).collect())
     })
     .await?;
@@ -222,12 +230,11 @@ async fn scripts_of(index: Index, scripts: &Scripts, global: &Global) -> Result<
     Ok(0)
 }
 
-/// Reads and renders on a thread that may wait, and as far as the scripts may read.
+/// Reads and renders on a thread that may wait, with the access that `host` allows.
 async fn reading<T: Send + 'static>(
-    scripts: &Scripts,
+    host: impl Host + Send + 'static,
     read: impl FnOnce(&dyn Host) -> Result<T, template::Error> + Send + 'static,
 ) -> Result<T, Failure> {
-    let host = scripts.host();
     let read = tokio::task::spawn_blocking(move || read(&host)).await;
     let read = read.map_err(|_| Failure::new("a script broke its reader (a bug)"))?;
     read.map_err(|error| {

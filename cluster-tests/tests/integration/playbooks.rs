@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use cluster_tests::Cluster;
+use cluster_tests::{Cluster, until};
 use tempfile::TempDir;
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/examples/playbook");
@@ -215,6 +215,52 @@ fn a_playbook_from_elsewhere_runs_as_it_was_copied() {
     assert_eq!(person.told(&["playbook", "run", "far", "send"], "").1, "to the end\n");
     assert_eq!(person.run(&["playbook", "rm", "far"], b"").status.code(), Some(0));
     assert!(!person.home.path().join("playbooks/far").exists());
+}
+
+#[test]
+fn a_broken_script_blocks_only_itself() {
+    let person = Person::new();
+    person.write("served/index.yml", "good: good.ikt\nbad: bad.ikt\ngone: gone.ikt\nother: other.ikt\n");
+    let good = person.write("served/good.ikt", "{{/* =% print %= */}}fine");
+    person.write("served/other.ikt", "{{/* =% print %= */}}");
+    person.write("served/bad.ikt", "{{/* =% print %= */}}{{ nosuch }}");
+    let url = format!("{}/index.yml", serve(&person.home.path().join("served")));
+    for (name, source) in [("near", "served"), ("far", url.as_str())] {
+        let (code, out, error) = person.told(&["playbook", "add", name, source], "");
+        assert!(code == 0 && out.contains("2 scripts"), "{out}{error}");
+        assert!(
+            error.contains("bad.ikt:1:") && error.contains(&format!("`{name} gone` cannot be run")),
+            "{error}"
+        );
+        assert_eq!(person.told(&["playbook", "run", name, "good"], "").1, "fine");
+        let (code, _, error) = person.told(&["playbook", "run", name, "bad"], "");
+        assert!(code == 65 && error.contains("`nosuch`"), "{error}");
+    }
+    // An update keeps the copy rather than lose a script that cannot be downloaded.
+    std::fs::remove_file(good).expect("it exists");
+    assert_eq!(person.told(&["playbook", "update", "far"], "").0, 65);
+    assert_eq!(person.told(&["playbook", "run", "far", "good"], "").1, "fine");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_reads_and_writes_metadata() {
+    let cluster = Cluster::of(1).await;
+    cluster.set("region", "eu").await.expect("it is set");
+    let mut person = Person::new();
+    person.plugins = cluster.plugins_dir().display().to_string();
+    person.host = "local".to_owned();
+    let stored = |path: &str| person.told(&["local", "group/vars", "cat", path], "").1;
+    until("the socket is served", async || (stored("region") == "eu\n").then_some(())).await;
+    let text = "{{/* =% print %= */}}{{ metadata `group/vars/region` | metadata `group/vars/copy` }}{{ metadata `group/vars/copy` }}";
+    let script = person.write("book/copy.ikt", text);
+    assert_eq!(person.run(&["playbook", "add", "copy", &script], b"").status.code(), Some(0));
+    let (code, out, error) = person.told(&["playbook", "run", "copy", "--dry-run"], "");
+    assert!(code == 0 && out == "eu" && error.contains("`group/vars/copy` would be set"), "{out}{error}");
+    let (code, _, error) = person.told(&["playbook", "run", "copy", "-H", &cluster.addresses()], "");
+    assert!(code == 65 && error.contains("-H local"), "{error}");
+    assert_eq!(stored("copy"), "");
+    assert_eq!(person.told(&["playbook", "run", "copy"], "").1, "eu");
+    assert_eq!(stored("copy"), "eu\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

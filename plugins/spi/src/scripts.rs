@@ -5,6 +5,7 @@ mod place;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -180,8 +181,23 @@ impl Scripts {
         self.noting(Arc::default())
     }
 
+    /// Like [`Scripts::host`], for a script that a user runs: `metadata` reaches the plugins in `plugins`, and there is no
+    /// deadline, because the script may wait for the user's answers.
+    pub fn interactive_host(&self, plugins: Option<Directory>) -> impl Host + Send + Sync + use<> {
+        Outside { plugins, deadline: None, ..self.noting(Arc::default()) }
+    }
+
     fn noting(&self, read: Read) -> Outside {
-        Outside { scripts: self.clone(), runtime: Handle::current(), read, began: Instant::now() }
+        let is_trusted = *self == Scripts::Anywhere;
+        let plugins = Directory::by_environment(|name| std::env::var(name).ok(), std::env::home_dir());
+        Outside {
+            scripts: self.clone(),
+            runtime: Handle::current(),
+            read,
+            deadline: (!is_trusted).then(|| Instant::now() + RENDER_TIMEOUT),
+            plugins: plugins.filter(|_| is_trusted).map(Directory::new),
+            has_warned: AtomicBool::new(false),
+        }
     }
 }
 
@@ -212,12 +228,17 @@ struct Outside {
     scripts: Scripts,
     runtime: Handle,
     read: Read,
-    began: Instant,
+    /// When reading files and URLs stops being allowed.
+    deadline: Option<Instant>,
+    /// The plugins that `metadata` reaches.
+    plugins: Option<Directory>,
+    /// Whether an ignored metadata write has been logged.
+    has_warned: AtomicBool,
 }
 
 impl Host for Outside {
     fn fetch(&self, url: &str, headers: &[(String, String)]) -> Result<String, String> {
-        if self.scripts != Scripts::Anywhere && self.began.elapsed() > RENDER_TIMEOUT {
+        if self.deadline.is_some_and(|deadline| Instant::now() > deadline) {
             return Err(format!("the rendering has taken more than {RENDER_TIMEOUT:?}"));
         }
         // Templates are rendered on threads that may wait.
@@ -251,11 +272,14 @@ impl Host for Outside {
     }
 
     fn metadata(&self, path: &str, wish: Wish<'_>) -> Result<Option<Value>, String> {
-        let directory = Directory::by_environment(|name| self.env(name), std::env::home_dir());
-        match directory.filter(|_| self.scripts == Scripts::Anywhere) {
-            Some(directory) => self.runtime.block_on(metadata::ask(&Directory::new(directory), path, wish)),
-            None => Ok(None),
+        if let Some(plugins) = &self.plugins {
+            return self.runtime.block_on(metadata::ask(plugins, path, wish));
         }
+        // An error would stop a committed group from replacing its members.
+        if matches!(wish, Wish::Write(_)) && !self.has_warned.swap(true, Ordering::Relaxed) {
+            tracing::warn!("ignored a `metadata` write: templates rendered here have no access to metadata");
+        }
+        Ok(None)
     }
 
     fn variable(&self, _: &str) -> Option<Value> {

@@ -104,7 +104,10 @@ fn metadata(run: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
     };
     let wish = match a.len() {
         1 => Wish::Read,
-        2 => Wish::Write(a.value(1)),
+        2 => {
+            run.handle(build_cost(a.value(1))?)?;
+            Wish::Write(a.value(1))
+        }
         _ => Wish::Await { every: span(1)?, timeout: span(2)? },
     };
     run.charge_request()?;

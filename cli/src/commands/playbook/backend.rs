@@ -34,7 +34,10 @@ pub(super) fn show(filled: &Filled, global: &Global) -> Result<u8, Failure> {
     };
     let (what, text) = (filled.shown(&what), filled.shown(&filled.text));
     let files: Vec<String> = filled.files.iter().map(|file| filled.shown(&file.path)).collect();
-    if !output::object(global.output, "Script", json!({ "text": text, "does": what, "writes": files }))? {
+    let metadata: Vec<String> = filled.metadata_writes.iter().map(|path| filled.shown(path)).collect();
+    let script = json!({ "text": text, "does": what, "writes": files, "metadataWrites": metadata });
+    if !output::object(global.output, "Script", script)? {
+        metadata.iter().for_each(|path| report::note(&format!("metadata `{path}` would be set")));
         files.iter().for_each(|path| report::note(&format!("{path} would be written")));
         report::note(&format!("{what}; nothing was done"));
         output::raw(text.as_bytes())?;

@@ -225,6 +225,16 @@ pub(super) fn copy(name: &str, whole: &Whole) -> Result<Vec<String>, Failure> {
             .exit(report::INVALID_FILE));
     }
     let copy = copy_of(name)?;
+    // A server that fails for a moment must not cost the user a script that works.
+    let is_in_copy = |url: &str| {
+        let path = url.strip_prefix(folder).and_then(|path| path.split(['?', '#']).next());
+        path.is_some_and(|path| copy.join(path).exists())
+    };
+    if let Some(lost) = whole.broken.iter().find(|it| it.is_unreadable && is_in_copy(&it.url)) {
+        return Err(Failure::new(lost.error.to_string())
+            .remedy(format!("try again; if the file is gone for good, run `infrakit playbook rm {name}` and add the playbook again"))
+            .exit(report::INVALID_FILE));
+    }
     let is_changed =
         |path: &str, text: &str| std::fs::read(copy.join(path)).ok().as_deref() != Some(text.as_bytes());
     let changed =

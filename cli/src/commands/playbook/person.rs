@@ -28,15 +28,29 @@ pub(super) struct Person {
     accepts_defaults: bool,
     shows_environment: bool,
     only_looks: bool,
+    /// The managers that `--host` names, unless they are on this machine for certain.
+    remote_cluster: Option<String>,
     runtime: Handle,
     /// Why a question has no answer.
     failure: Mutex<Option<Failure>>,
 }
 
 impl Person {
-    pub(super) fn new(accepts_defaults: bool, shows_environment: bool, only_looks: bool) -> Self {
+    pub(super) fn new(
+        accepts_defaults: bool,
+        shows_environment: bool,
+        only_looks: bool,
+        remote_cluster: Option<String>,
+    ) -> Self {
         let runtime = Handle::current();
-        Self { accepts_defaults, shows_environment, only_looks, runtime, failure: Mutex::default() }
+        Self {
+            accepts_defaults,
+            shows_environment,
+            only_looks,
+            remote_cluster,
+            runtime,
+            failure: Mutex::default(),
+        }
     }
 
     /// Why a question had no answer, if one had none.
@@ -86,6 +100,17 @@ impl Caller for Person {
             *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(failure);
             what
         })
+    }
+
+    fn check_metadata_write(&self) -> Result<(), String> {
+        match &self.remote_cluster {
+            // The local plugins may belong to another cluster than the one that the user means.
+            Some(host) => Err(format!(
+                "the write would go to the plugins on this machine, but --host names `{host}`; pass `-H local` to write \
+                 locally, or use `infrakit var set` for that cluster"
+            )),
+            None => Ok(()),
+        }
     }
 
     fn env(&self, name: &str) -> Result<String, String> {

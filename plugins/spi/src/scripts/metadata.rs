@@ -1,5 +1,7 @@
 //! `metadata` in templates: the values of the plugins of this machine, by `PLUGIN/PATH`.
 
+use std::time::Duration;
+
 use template::{Value, Wish};
 use tokio::time::{Instant, sleep};
 
@@ -7,6 +9,9 @@ use crate::directory::Directory;
 use crate::error::{Class, Error};
 use crate::interface::metadata::Values;
 use crate::interface::{METADATA, UPDATABLE};
+
+/// A template that asks for a shorter polling interval would keep the plugin busy.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Reads a value, waits for it, or changes it. Nothing if there is no such plugin, or no such value.
 pub(super) async fn ask(directory: &Directory, path: &str, wish: Wish<'_>) -> Result<Option<Value>, String> {
@@ -25,7 +30,7 @@ pub(super) async fn ask(directory: &Directory, path: &str, wish: Wish<'_>) -> Re
                 if found.is_some() || left.is_zero() {
                     return Ok(found);
                 }
-                sleep(every.min(left)).await;
+                sleep(every.max(MIN_POLL_INTERVAL).min(left)).await;
             }
         }
     }
@@ -81,7 +86,6 @@ async fn write(directory: &Directory, path: &str, value: serde_json::Value) -> R
 #[cfg(test)]
 mod tests {
     use std::sync::{Arc, Mutex};
-    use std::time::Duration;
 
     use async_trait::async_trait;
     use serde_json::json;
