@@ -1,5 +1,6 @@
 //! The tips of wrong usage: a tip must never lead to a command that does more than the one that was meant.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 use clap::builder::{OsStr, Resettable};
@@ -64,11 +65,56 @@ pub(crate) fn mend(error: &mut Error) {
         error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(tips));
     }
     let usage = error.get(ContextKind::Usage).map(ToString::to_string).unwrap_or_default();
-    if usage.contains("infrakit group") && ["rm", "remove", "delete"].contains(&typed.as_str()) {
-        let tip =
-            "`infrakit group free` leaves the instances as they are, `infrakit group destroy` destroys them";
+    let tip = match usage.contains("infrakit group") {
+        true => for_group_verb(&typed).map(str::to_owned),
+        false => for_plugin_name(&typed),
+    };
+    if let Some(tip) = tip {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
+}
+
+/// The tip for a `group` verb that other tools have, or that Docker's InfraKit had in 2016.
+fn for_group_verb(verb: &str) -> Option<&'static str> {
+    Some(match verb {
+        "rm" | "remove" | "delete" => {
+            "`infrakit group free` leaves the instances as they are, `infrakit group destroy` destroys them"
+        }
+        "watch" => {
+            "to start managing a group, use `infrakit group commit FILE`; for a live view, use `infrakit watch NAME`"
+        }
+        "unwatch" => "to stop managing a group and keep its instances, use `infrakit group free NAME`",
+        "update" => {
+            "to update a group, use `infrakit group commit FILE`; `infrakit group plan FILE` shows the changes first"
+        }
+        "stop" => "to stop an update in progress, use `infrakit rollout pause NAME`",
+        _ => return None,
+    })
+}
+
+/// The tip for a plugin name of Docker's InfraKit, such as `instance-file` or `infrakit-flavor-vanilla`, whose kind is built in.
+pub(crate) fn for_plugin_name(name: &str) -> Option<String> {
+    for_plugin_names(std::iter::once(name))
+}
+
+/// The same for all plugins that a spec file names and that are not running.
+pub(crate) fn for_plugin_names<'a>(names: impl Iterator<Item = &'a str>) -> Option<String> {
+    let entries: BTreeSet<String> = names.filter_map(start_entry).collect();
+    let entries = Vec::from_iter(entries).join(" ");
+    (!entries.is_empty()).then(|| {
+        format!(
+            "built-in plugins have no `instance-` or `flavor-` prefix; drop it, or keep the name with `infrakit plugin start \
+             {entries}`"
+        )
+    })
+}
+
+/// The `KIND:NAME` that serves a built-in plugin under such a name.
+fn start_entry(name: &str) -> Option<String> {
+    let plugin = name.split('/').next().unwrap_or_default();
+    let plugin = plugin.strip_prefix("infrakit-").unwrap_or(plugin);
+    let kind = plugin.strip_prefix("instance-").or_else(|| plugin.strip_prefix("flavor-"))?;
+    builtin::kind(kind).map(|_| format!("{kind}:{plugin}"))
 }
 
 #[cfg(test)]
@@ -92,6 +138,23 @@ mod tests {
         assert!(error.to_string().contains("--host"), "clap has changed: {error}");
         let told = without_environment(error, given, &arguments).to_string();
         assert!(told.contains("Usage: infrakit group scale <NAME> <SIZE>"), "{told}");
+    }
+
+    #[test]
+    fn names_of_dockers_infrakit_lead_to_their_replacements() {
+        for (words, tip) in [
+            (&["group", "watch", "web.json"][..], "`infrakit group commit FILE`"),
+            (&["group", "unwatch", "web"], "`infrakit group free NAME`"),
+            (&["group", "update", "web.json"], "`infrakit group plan FILE`"),
+            (&["group", "stop", "web"], "`infrakit rollout pause NAME`"),
+            (&["instance-file", "describe"], "`infrakit plugin start file:instance-file`"),
+            (&["infrakit-flavor-vanilla"], "`infrakit plugin start vanilla:flavor-vanilla`"),
+        ] {
+            assert!(told(words).contains(tip), "{words:?}: {}", told(words));
+        }
+        let both = for_plugin_names(["instance-file", "flavor-vanilla", "instance-file"].into_iter());
+        assert!(both.expect("a tip").ends_with("plugin start file:instance-file vanilla:flavor-vanilla`"));
+        assert_eq!((for_plugin_name("instance-nosuch"), for_plugin_name("file")), (None, None));
     }
 
     #[test]

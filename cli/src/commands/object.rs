@@ -215,8 +215,9 @@ async fn unknown(name: &PluginName, global: &Global) -> Failure {
     let all = all(global).await.unwrap_or_default();
     let known: Vec<&str> = all.iter().map(|(name, _)| name.as_str()).collect();
     let meant = nearest(name.as_str(), &known).map(|near| format!("; did you mean `{near}`?"));
+    let tip = tips::for_plugin_name(name.as_str());
     Failure::new(format!("there is no object `{name}`{}", meant.unwrap_or_default()))
-        .remedy("`infrakit local` lists the objects with their verbs")
+        .remedy(tip.as_deref().unwrap_or("`infrakit local` lists the objects with their verbs"))
         .exit(report::NOT_FOUND)
 }
 

@@ -195,7 +195,10 @@ fn external(kind: &str, name: &str, options: &Options, directory: &Path) -> Comm
 fn unknown(kind: &str, error: &std::io::Error, command: &Command) -> Failure {
     Failure::usage(format!("unknown plugin kind `{kind}`"))
         .cause(format!("{}: {error}", command.get_program().display()))
-        .remedy(format!("the built-in kinds are {}", names()))
+        .remedy(
+            crate::tips::for_plugin_name(kind)
+                .unwrap_or_else(|| format!("the built-in kinds are {}", names())),
+        )
 }
 
 /// Runs such a program beside this one, and tells it to stop when the sender of `stop` is gone.

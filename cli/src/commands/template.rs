@@ -1,6 +1,6 @@
 //! `infrakit template`: renders a template as the managers and plugins would.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use model::draft::{self, Yaml};
@@ -28,6 +28,10 @@ pub(crate) struct TemplateArgs {
     /// Do not render it, but print the JSON or YAML document in this format
     #[arg(long, value_name = "FORMAT", value_parser = ["json", "yaml"], conflicts_with_all = ["is_final", "strict"])]
     convert: Option<String>,
+    /// Write the result to this file instead of standard output. `-o FILE` does the same, unless FILE is the name of an
+    /// output format
+    #[arg(long, value_name = "FILE")]
+    output_file: Option<PathBuf>,
 }
 
 pub(crate) async fn run(args: TemplateArgs, global: &Global) -> Result<u8, Failure> {
@@ -36,6 +40,7 @@ pub(crate) async fn run(args: TemplateArgs, global: &Global) -> Result<u8, Failu
         (_, true) => Pass::Strict,
         _ => Pass::Early,
     };
+    let output_file = args.output_file.filter(|path| path.as_os_str() != "-");
     let (name, bytes) = files::read(&args.file).await?;
     if let Some(format) = args.convert {
         let converted = draft::to_json(&name, &bytes, Yaml::V1_1)?;
@@ -43,17 +48,33 @@ pub(crate) async fn run(args: TemplateArgs, global: &Global) -> Result<u8, Failu
         let value: Value = serde_json::from_str(&converted.json)
             .map_err(|error| Failure::new(format!("{name}: {error}")))?;
         let text = if format == "json" { format!("{value:#}") } else { yaml::write(&value) };
-        return output::block(text.trim_end()).map(|()| 0);
+        return match &output_file {
+            Some(path) => write(path, &format!("{}\n", text.trim_end())).map(|()| 0),
+            None => output::block(text.trim_end()).map(|()| 0),
+        };
     }
     let rendered = args.variables.render(&name, bytes, pass).await?;
     // What it says is for its author, not for whoever reads the text.
     rendered.said.iter().for_each(|said| report::note(said));
+    if let Some(path) = &output_file {
+        write(path, &rendered.text)?;
+    }
     if matches!(global.output, Format::Json | Format::Yaml) {
         let value =
             json!({"text": rendered.text, "read": rendered.read, "unknownVariables": rendered.unknown});
         output::object(global.output, "Rendered", value)?;
         return Ok(0);
     }
-    output::raw(rendered.text.as_bytes())?;
+    if output_file.is_none() {
+        output::raw(rendered.text.as_bytes())?;
+    }
     Ok(0)
+}
+
+fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    std::fs::write(path, text)
+        .map_err(|error| Failure::new(format!("cannot write {}", path.display())).cause(error.to_string()))?;
+    // A misspelt format, as in `-o jsno`, is taken for a file name.
+    report::note(&format!("wrote {}", path.display()));
+    Ok(())
 }

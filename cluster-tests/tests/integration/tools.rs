@@ -400,6 +400,8 @@ async fn the_lines_of_old_scripts_drive_a_cluster_and_its_plugins() {
         assert_eq!(said(line, &web), told);
     }
     cluster.settles("web", 2).await;
+    let committed = cluster.run(&["-H", "local", "group", "controller", "commit", "-y", "-"], web.as_bytes());
+    assert_eq!(String::from_utf8_lossy(&committed.stdout), "Committed web\n", "{committed:?}");
     assert_eq!(said("group/web scale 3", ""), "Group web at 2 instances, scale to 3");
     cluster.settles("web", 3).await;
     let members: Value = serde_json::from_str(&said("group/web ls -r", "")).expect("JSON");
@@ -509,4 +511,20 @@ async fn a_template_reads_the_variables_of_a_cluster() {
     let template = "str://{{ metadata `group/vars/region` `1s` `10s` }} {{ metadata `nosuch/x` }}";
     let shown = cluster.run(&["template", template], b"");
     assert_eq!(String::from_utf8_lossy(&shown.stdout).trim(), "eu <no value>");
+}
+
+#[test]
+fn a_template_is_written_to_the_output_file_only_if_it_renders() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let run = |template: &str, output: &str| {
+        let mut command = std::process::Command::new(cluster_tests::program());
+        command.args(["template", template, "-o", output]).current_dir(directory.path());
+        command.output().expect("the program runs")
+    };
+    let written = run("str://{{ add 1 2 }}", "out.txt");
+    assert!(written.status.success() && written.stdout.is_empty(), "{written:?}");
+    assert_eq!(run("str://{{ if }}", "out.txt").status.code(), Some(65));
+    assert_eq!(std::fs::read_to_string(directory.path().join("out.txt")).expect("a file"), "3");
+    let printed: Value = serde_json::from_slice(&run("str://text", "json").stdout).expect("JSON");
+    assert!(printed["text"] == "text" && !directory.path().join("json").exists(), "{printed}");
 }

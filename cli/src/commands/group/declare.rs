@@ -160,7 +160,10 @@ fn placed(error: api::Error, parts: &Parts) -> Failure {
         )))
     };
     let lines: Vec<String> = error.objections.iter().filter_map(line).collect();
+    let absent = error.objections.iter().filter(|it| it.absent).map(|it| it.plugin.as_str());
+    let tip = crate::tips::for_plugin_names(absent);
     let failure = Failure::from(error);
+    let failure = Failure { remedy: tip.unwrap_or(failure.remedy), ..failure };
     match lines.len() {
         0 => failure,
         1 => Failure { what: lines.concat(), cause: String::new(), ..failure },
