@@ -64,22 +64,31 @@ fn backend(name: &str, values: &[Value]) -> Result<Backend, String> {
         "print" | "text" | "doc" => Backend::Print { before: texts.collect() },
         "http" => {
             let (Some(method), Some(url)) = (texts.next(), texts.next()) else {
-                return Err("takes a method and a URL: http `POST` `https://example.com`".to_owned());
+                return Err(
+                    "takes a method and a URL, for example: http `POST` `https://example.com`".to_owned()
+                );
             };
             let header = |text: String| match text.split_once('=') {
                 Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
-                None => Err(format!("`{text}` is not a header: write NAME=VALUE")),
+                None => Err(format!("`{text}` is not a valid header; use NAME=VALUE")),
             };
             let headers: Result<_, _> = texts.map(header).collect();
             Backend::Http { method: method.to_ascii_uppercase(), url, headers: headers? }
         }
         "instanceProvision" => match texts.next().filter(|plugin| !plugin.is_empty()) {
             Some(plugin) => Backend::Provision { plugin },
-            None => return Err("takes the name of an instance plugin: `simulator/compute`".to_owned()),
+            None => {
+                return Err("takes the name of an instance plugin, such as `simulator/compute`".to_owned());
+            }
         },
         name if COMMITS.contains(&name) => Backend::Commit,
-        "ssh" => return Err("is not there: run `ssh` in a script for `sh`".to_owned()),
-        name => return Err(format!("`{name}` of Docker's InfraKit is not there")),
+        "ssh" => {
+            return Err(
+                "this directive is not supported; use the `sh` directive and run `ssh` in the script"
+                    .to_owned(),
+            );
+        }
+        name => return Err(format!("the `{name}` directive of Docker's InfraKit is not supported")),
     })
 }
 

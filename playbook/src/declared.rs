@@ -39,11 +39,8 @@ impl Declared {
             let next = pipeline.get(at + 1);
             match call.function.as_str() {
                 "cond" if !next.is_some_and(is_prompt) => {
-                    let remedy = "write it before one: `flag .. | cond $b | prompt ..`";
-                    return Err(wrong(
-                        "it decides whether `prompt` asks, and none follows".to_owned(),
-                        remedy,
-                    ));
+                    let remedy = "write `flag ... | cond $condition | prompt ...`";
+                    return Err(wrong("must be followed by `prompt`".to_owned(), remedy));
                 }
                 "prompt" | "listprompt" => {
                     kind(call).map_err(|why| wrong(why, ""))?;
@@ -55,7 +52,7 @@ impl Declared {
                 _ if is_flag(call) => {
                     let prompt = pipeline[at + 1..].iter().find(|it| is_prompt(it));
                     let flag = flag(call, at > 0, prompt).map_err(|why| wrong(why, ""))?;
-                    self.put(flag).map_err(|why| wrong(why, "give it another name"))?;
+                    self.put(flag).map_err(|why| wrong(why, "use the same type, or another name"))?;
                 }
                 _ => {}
             }
@@ -67,7 +64,7 @@ impl Declared {
     fn put(&mut self, flag: Flag) -> Result<(), String> {
         match self.flags.iter().find(|known| known.name == flag.name) {
             Some(known) if (known.kind, known.is_list) != (flag.kind, flag.is_list) => {
-                Err(format!("`{}` is {} elsewhere", flag.name, known.kind.name()))
+                Err(format!("option `{}` is already declared with type {}", flag.name, known.kind.name()))
             }
             Some(_) => Ok(()),
             None => {
@@ -90,10 +87,8 @@ fn is_prompt(call: &Call) -> bool {
 fn kind(call: &Call) -> Result<Kind, String> {
     match call.arguments.get(1) {
         Some(Some(Value::String(name))) => Kind::named(name),
-        Some(_) => Err("the kind of its value must be written out, such as \"string\"".to_owned()),
-        None => {
-            Err("it takes a name or a question, and the kind of the value, such as \"string\"".to_owned())
-        }
+        Some(_) => Err("the type must be a string literal, such as \"string\"".to_owned()),
+        None => Err("takes a name or a question, followed by a type such as \"string\"".to_owned()),
     }
 }
 
@@ -101,11 +96,11 @@ fn flag(call: &Call, is_piped: bool, prompt: Option<&Call>) -> Result<Flag, Stri
     let written = |call: &Call, at: usize| call.arguments.get(at).cloned().flatten();
     let name = match written(call, 0) {
         Some(Value::String(name)) => name.to_string(),
-        _ => return Err("the name of an option must be written out, in quotes".to_owned()),
+        _ => return Err("the option name must be a string literal".to_owned()),
     };
     let fits = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
     if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(fits) || name == "help" {
-        return Err(format!("`{name}` cannot be the name of an option"));
+        return Err(format!("`{name}` is not a valid option name"));
     }
     let kind = kind(call)?;
     let has_default = is_piped || !matches!(call.arguments.get(3), None | Some(Some(Value::Nil)));
@@ -115,7 +110,7 @@ fn flag(call: &Call, is_piped: bool, prompt: Option<&Call>) -> Result<Flag, Stri
     };
     let is_list = call.function.starts_with("list");
     if let Some(default) = default.as_ref().filter(|it| !is_list && !it.is_empty()) {
-        kind.read(default).map_err(|why| format!("its default does not fit: {why}"))?;
+        kind.read(default).map_err(|why| format!("invalid default: {why}"))?;
     }
     let text = |value: Option<Value>| match value {
         Some(Value::String(text)) => Some(text.to_string()),

@@ -77,18 +77,21 @@ fn parse(url: String, text: String, host: &dyn Host) -> Result<Entry, Error> {
         url: url.clone(),
         line: None,
         column: None,
-        why: format!("neither a script nor an index: {why}"),
-        remedy: "a script says what is done with it: `{{/* =% sh %= */}}`; an index has lines `NAME: FILE`"
-            .to_owned(),
+        why: format!("the file is neither a script nor an index: {why}"),
+        remedy:
+            "a script needs a directive such as `{{/* =% sh %= */}}`; an index consists of `NAME: FILE` lines"
+                .to_owned(),
     };
     let Value::Map(map) = template::from_yaml(&rendered.text).map_err(|why| wrong(&why))? else {
-        return Err(wrong("it has no names"));
+        return Err(wrong("it is not a YAML map"));
     };
     let mut names = BTreeMap::new();
     for (name, value) in map.entries() {
-        let Value::String(path) = value else { return Err(wrong(&format!("`{name}` leads to no file"))) };
+        let Value::String(path) = value else {
+            return Err(wrong(&format!("the value of `{name}` is not a path")));
+        };
         if name.is_empty() || name.starts_with('-') || name.contains(char::is_whitespace) {
-            return Err(wrong(&format!("`{name}` cannot be the name of a script")));
+            return Err(wrong(&format!("`{name}` is not a valid script name")));
         }
         names.insert(name.to_string(), template::resolve(&url, &path).map_err(|why| wrong(&why))?);
     }
@@ -106,13 +109,13 @@ pub fn whole(url: &str, host: &dyn Host) -> Result<Whole, Error> {
     while let Some((path, url)) = left.pop() {
         count += 1;
         if count > MOST_FILES {
-            let why = format!("more than {MOST_FILES} scripts and indexes");
+            let why = format!("the playbook has more than {MOST_FILES} scripts and indexes");
             return Err(Error {
                 url,
                 line: None,
                 column: None,
                 why,
-                remedy: "look for an index that names itself".into(),
+                remedy: "check for an index that refers to itself".into(),
             });
         }
         let (url, text) = match fetched(&url, host) {
@@ -185,7 +188,7 @@ fn fetched(url: &str, host: &dyn Host) -> Result<(String, String), Error> {
             url: url.to_owned(),
             line: None,
             column: None,
-            why: format!("it cannot be read: {why}"),
+            why: format!("cannot read the file: {why}"),
             remedy: String::new(),
         }
     })

@@ -51,7 +51,7 @@ impl Told {
             "prompt" | "listprompt" => self.prompt(own, piped, is_list),
             "cond" => cond(own, piped),
             "file" => {
-                let text = own.get(1).or(piped).ok_or("takes a path and a text")?;
+                let text = own.get(1).or(piped).ok_or("takes a path and the content of the file")?;
                 let file = (text_at(own, 0)?.to_owned(), text_of(text)?.unwrap_or_default());
                 self.note(|notes| notes.files.push(file));
                 Ok("".into())
@@ -66,8 +66,8 @@ impl Told {
     fn flag(&self, own: &[Value], piped: Option<&Value>, is_list: bool) -> Result<Value, String> {
         let (name, kind) = (text_at(own, 0)?, Kind::named(text_at(own, 1)?)?);
         if !self.flags.iter().any(|flag| flag.name == name) {
-            let why = "was not found when the script was read: name it in quotes, in this file or in one that is \
-                       included by a path in quotes";
+            let why = "was not found when the script was parsed; declare the option in this file, or in a file that is \
+                       included by a literal path";
             return Err(format!("`{name}` {why}"));
         }
         let default = own.get(3).or(piped).map_or(Ok(None), text_of)?;
@@ -134,10 +134,10 @@ fn cond(own: &[Value], piped: Option<&Value>) -> Result<Value, String> {
 fn text_at(values: &[Value], at: usize) -> Result<&str, String> {
     match values.get(at) {
         Some(Value::String(text)) => Ok(text),
-        _ => Err(format!("argument {} must be text", at + 1)),
+        _ => Err(format!("argument {} must be a string", at + 1)),
     }
 }
 
 fn last_text(piped: Option<&Value>) -> Result<&str, String> {
-    piped.map_or(Err("takes a text".to_owned()), |value| text_at(std::slice::from_ref(value), 0))
+    piped.map_or(Err("takes a string".to_owned()), |value| text_at(std::slice::from_ref(value), 0))
 }

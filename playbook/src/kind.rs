@@ -37,7 +37,7 @@ impl Kind {
     pub(crate) fn named(name: &str) -> Result<Self, String> {
         ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
             let all = ALL.map(Kind::name).join(", ");
-            format!("there is no kind `{name}` of values: write one of {all}")
+            format!("unknown type `{name}`; use one of {all}")
         })
     }
 
@@ -63,7 +63,7 @@ impl Kind {
             },
             Kind::Duration => match template::duration(word) {
                 Some(_) => Ok(word.into()),
-                None => wrong("a span of time such as 90s or 1h30m"),
+                None => wrong("a duration such as 90s or 1h30m"),
             },
         }
     }
@@ -89,7 +89,9 @@ pub(crate) fn text_of(value: &Value) -> Result<Option<String>, String> {
             let items: Result<Vec<_>, _> = items.iter().map(text_of).collect();
             items?.into_iter().flatten().collect::<Vec<_>>().join(",")
         }
-        Value::Map(_) | Value::Time(_) => return Err("this must be text, a number, true or false".to_owned()),
+        Value::Map(_) | Value::Time(_) => {
+            return Err("the value must be a string, a number or a boolean".to_owned());
+        }
     }))
 }
 

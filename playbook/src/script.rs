@@ -129,10 +129,10 @@ impl Script {
             let missing: Vec<String> =
                 options.chain(rendered.unknown.iter().map(|name| format!("the variable `{name}`"))).collect();
             let line = rendered.text[..at].matches('\n').count() + 1;
-            let why = format!("line {line} of its text would have `{NO_VALUE}`");
+            let why = format!("line {line} of the rendered script contains `{NO_VALUE}`");
             let remedy = match missing.is_empty() {
-                true => "test with `if` what may be absent".to_owned(),
-                false => format!("nobody gave {}", missing.join(", ")),
+                true => "guard optional values with `if`".to_owned(),
+                false => format!("provide a value for {}", missing.join(", ")),
             };
             return Err(self.error(why, remedy));
         }
@@ -144,10 +144,10 @@ impl Script {
         match (called.pop(), called.is_empty()) {
             (Some(backend), true) => Ok((rendered.text, backend, rendered.said)),
             (None, _) => {
-                Err(self.error("it does not say what is done with its text", "write `{{/* =% sh %= */}}`"))
+                Err(self.error("the script ran no directive", "add one, such as `{{/* =% sh %= */}}`"))
             }
             (Some(_), false) => {
-                Err(self.error("it says twice what is done with its text", "remove one `=% .. %=`"))
+                Err(self.error("the script ran more than one directive", "keep only one `=% ... %=`"))
             }
         }
     }

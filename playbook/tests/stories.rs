@@ -174,31 +174,27 @@ fn what_is_wrong_with_a_script_is_told_with_its_place() {
     for (text, expected) in [
         (
             "=% sh %=\n {{ flag `a` `strng` `A` }}",
-            "start.ikt:2:5: flag: there is no kind `strng` of values: write one of string, int, float, bool, ip, duration, \
+            "start.ikt:2:5: flag: unknown type `strng`; use one of string, int, float, bool, ip, duration, \
              password",
         ),
         (
             "=% sh %={{ flag (env `HOME`) `string` `A` }}",
-            "start.ikt:1:12: flag: the name of an option must be written out, in quotes",
+            "start.ikt:1:12: flag: the option name must be a string literal",
         ),
-        (
-            "=% sh %={{ flag `-a` `string` `A` }}",
-            "start.ikt:1:12: flag: `-a` cannot be the name of an option",
-        ),
+        ("=% sh %={{ flag `-a` `string` `A` }}", "start.ikt:1:12: flag: `-a` is not a valid option name"),
         (
             "=% sh %={{ flag `a` `int` `A` `x` }}",
-            "start.ikt:1:12: flag: its default does not fit: `x` is not a whole number",
+            "start.ikt:1:12: flag: invalid default: `x` is not a whole number",
         ),
         (
             "=% sh %={{ flag `a` `int` `A` }}{{ flag `a` `bool` `A` }}",
-            "start.ikt:1:36: flag: `a` is int elsewhere; give it another name",
+            "start.ikt:1:36: flag: option `a` is already declared with type int; use the same type, or another name",
         ),
         (
             "=% sh %={{ flag `a` `int` `A` | cond true }}",
-            "start.ikt:1:33: cond: it decides whether `prompt` asks, and none follows; write it before one: `flag .. | cond \
-             $b | prompt ..`",
+            "start.ikt:1:33: cond: must be followed by `prompt`; write `flag ... | cond $condition | prompt ...`",
         ),
-        ("\n=% she %=", "start.ikt:2:4: there is no function `she`; did you mean `sh`?"),
+        ("\n=% she %=", "start.ikt:2:4: unknown function `she`; did you mean `sh`?"),
     ] {
         let error = script(text).unwrap_err().to_string();
         assert_eq!(error.strip_prefix("file:///book/"), Some(expected), "{text}");
@@ -210,24 +206,27 @@ fn a_script_that_cannot_be_filled_in_says_what_it_lacks() {
     for (text, expected) in [
         (
             "=% sh %=\nrm -r {{ flag `size` `int` `S` }}/{{ var `dir` }}",
-            "line 2 of its text would have `<no value>`; nobody gave --size, the variable `dir`",
+            "line 2 of the rendered script contains `<no value>`; provide a value for --size, the variable `dir`",
         ),
         ("{{ env `KEY` }}=% sh %=", "env: `KEY` may not be seen"),
         (
             "{{ include `../secret` }}=% sh %=",
-            "include: file:///secret cannot be read: file:///secret: it is not allowed",
+            "include: cannot read file:///secret: file:///secret: it is not allowed",
         ),
         (
             "=% if false %==% sh %==% end %=",
-            "it does not say what is done with its text; write `{{/* =% sh %= */}}`",
+            "the script ran no directive; add one, such as `{{/* =% sh %= */}}`",
         ),
-        ("=% sh %==% print %=", "it says twice what is done with its text; remove one `=% .. %=`"),
-        ("=% ssh %=", "ssh: is not there: run `ssh` in a script for `sh`"),
+        ("=% sh %==% print %=", "the script ran more than one directive; keep only one `=% ... %=`"),
+        (
+            "=% ssh %=",
+            "ssh: this directive is not supported; use the `sh` directive and run `ssh` in the script",
+        ),
         ("{{ prompt `N?` `int` }}=% sh %=", "prompt: `` is not a whole number"),
         // What was typed as a password is in no error.
         (
             "{{ prompt `P?` `password` | var `p` }}{{ include (print `x` (var `p`)) }}=% sh %=",
-            "include: file:///book/x******** cannot be read: file:///book/x********: it is not allowed",
+            "include: cannot read file:///book/x********: file:///book/x********: it is not allowed",
         ),
     ] {
         let error = filled(text, &[], &person(&[("P?", "hunter2")])).unwrap_err();
@@ -296,9 +295,9 @@ fn an_index_leads_to_scripts_and_other_indexes() {
     let texts: Vec<&str> = whole_book.texts.keys().map(|url| &url["file:///book/".len()..]).collect();
     assert_eq!(texts, ["index.yml", "key.pub", "start.ikt", "vm/make.sh", "vm/playbook.yml"]);
     for (url, why) in [
-        ("file:///book/loop", "more than 1000 scripts and indexes"),
-        ("file:///book/bad.yml", "neither a script nor an index: `a` leads to no file"),
-        ("file:///book/none", "it cannot be read: it is not allowed"),
+        ("file:///book/loop", "the playbook has more than 1000 scripts and indexes"),
+        ("file:///book/bad.yml", "the file is neither a script nor an index: the value of `a` is not a path"),
+        ("file:///book/none", "cannot read the file: it is not allowed"),
     ] {
         assert_eq!(whole(url, &book).unwrap_err().why, why);
     }

@@ -197,8 +197,8 @@ impl Walk<'_, '_, '_> {
         let Some(body) = tree.defined.get(name) else {
             return stop(
                 at,
-                format!("there is no template `{name}`"),
-                format!("`define` it: {}", known(tree)),
+                format!("template `{name}` is not defined"),
+                format!("add a `define` block for it ({})", known(tree)),
             );
         };
         self.run.enter().map_err(halt(at))?;
@@ -248,9 +248,11 @@ impl Walk<'_, '_, '_> {
                 let value = self.expr(inner, dot)?;
                 self.fields(*at, value, names, passed(last))
             }
-            _ if has_arguments => {
-                stop(*at, "a value that is not a function cannot be called", "begin with a function")
-            }
+            _ if has_arguments => stop(
+                *at,
+                "a value that is not a function cannot be called",
+                "start the command with a function name",
+            ),
             _ => self.expr(&command.first, dot),
         }
     }
@@ -315,23 +317,25 @@ impl Walk<'_, '_, '_> {
             value = match value {
                 Some(Value::Time(time)) => self.method(at, &time, name, passed)?,
                 None if self.run.is_strict() => {
-                    return stop(at, format!("there is no `{name}` in nothing"), "");
+                    return stop(at, format!("cannot read field `{name}` of nil"), "");
                 }
                 None => None,
                 Some(Value::Map(_)) if passed.is_some() => {
                     return stop(
                         at,
                         format!("`{name}` is a value, not a function"),
-                        "remove what follows it",
+                        "remove the arguments after it",
                     );
                 }
                 Some(Value::Map(map)) => match map.get(name) {
-                    None if self.run.is_strict() => return stop(at, format!("there is no `{name}`"), ""),
+                    None if self.run.is_strict() => {
+                        return stop(at, format!("the map has no key `{name}`"), "");
+                    }
                     found => found,
                 },
                 Some(other) => {
-                    let why = format!("`{name}` is asked of {}", other.kind());
-                    return stop(at, why, "test with `if` what may be absent");
+                    let why = format!("cannot read field `{name}` of {}", other.kind());
+                    return stop(at, why, "guard optional values with `if`");
                 }
             };
         }
@@ -409,7 +413,7 @@ fn count(index: usize) -> Value {
 
 fn known(tree: &Tree) -> String {
     match tree.defined.is_empty() {
-        true => "there are none".to_owned(),
-        false => format!("there are {}", tree.defined.keys().cloned().collect::<Vec<_>>().join(", ")),
+        true => "no templates are defined".to_owned(),
+        false => format!("defined: {}", tree.defined.keys().cloned().collect::<Vec<_>>().join(", ")),
     }
 }

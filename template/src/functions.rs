@@ -44,20 +44,22 @@ pub(crate) fn unknown(name: &str, names: &BTreeSet<String>) -> (String, String) 
     let why = match name {
         "flag" | "param" | "listflag" | "listparam" | "prompt" | "listprompt" | "cond" | "file"
         | "depend" => {
-            format!("`{name}` is a function of playbooks")
+            format!("`{name}` is available only in playbooks")
         }
-        "k" => "`k` is no function: InfraKit had removed it".to_owned(),
-        "escape" | "unescape" => format!("`{name}` is no function: InfraKit's own took no text"),
+        "k" => "`k` is not supported: Docker's InfraKit removed this function".to_owned(),
+        "escape" | "unescape" => {
+            format!("`{name}` is not supported: in Docker's InfraKit it did not accept strings")
+        }
         "genPrivateKey" | "derivePassword" => {
-            format!("`{name}` is no function: a secret has no place in a template")
+            format!("`{name}` is not supported: store the value with `infrakit secret set` instead")
         }
-        _ => format!("there is no function `{name}`"),
+        _ => format!("unknown function `{name}`"),
     };
     let known = ALL.keys().copied().chain(names.iter().map(String::as_str)).chain(["and", "or"]);
     let known = known.filter(|known| known.len().abs_diff(name.len()) <= name.len() / 3);
     let nearest = known.map(|known| (strsim::levenshtein(name, known), known)).min();
     let remedy = match nearest {
-        Some((distance, known)) if distance <= name.len() / 3 && why.starts_with("there") => {
+        Some((distance, known)) if distance <= name.len() / 3 && why.starts_with("unknown") => {
             format!("did you mean `{known}`?")
         }
         _ if why.ends_with("playbooks") => "pass the value as a variable, and read it with `var`".to_owned(),

@@ -14,7 +14,7 @@ pub(crate) fn read(text: &str) -> Result<Value, Failure> {
     let entries = reader.entries()?;
     match reader.peek() {
         None => Ok(entries),
-        Some(c) => Err(reader.wrong(&format!("`{c}` closes nothing"))),
+        Some(c) => Err(reader.wrong(&format!("unmatched `{c}`"))),
     }
 }
 
@@ -27,7 +27,7 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn wrong(&self, why: &str) -> Failure {
         let line = self.text[..self.at].matches('\n').count() + 1;
-        format!("line {line} of the HCL: {why}").into()
+        format!("invalid HCL at line {line}: {why}").into()
     }
 
     fn rest(&self) -> &'a str {
@@ -60,7 +60,7 @@ impl<'a> Reader<'a> {
     fn entries(&mut self) -> Result<Value, Failure> {
         self.depth += 1;
         if self.depth > DEEPEST_VALUE / 2 {
-            return Err(self.wrong("too many levels"));
+            return Err(self.wrong("too many levels of nesting"));
         }
         let mut entries: BTreeMap<Arc<str>, Value> = BTreeMap::new();
         let mut blocks: BTreeMap<Arc<str>, Vec<Value>> = BTreeMap::new();
@@ -139,13 +139,13 @@ impl<'a> Reader<'a> {
                 if let Some(digits) = word.strip_prefix("0x") {
                     return i64::from_str_radix(digits, 16)
                         .map(Value::Int)
-                        .map_err(|_| self.wrong("no number"));
+                        .map_err(|_| self.wrong("invalid number"));
                 }
                 let whole = word.parse().map(Value::Int);
                 let is_number = word.starts_with(|c: char| c.is_ascii_digit() || c == '-');
                 whole.or_else(|_| word.parse().map(Value::Float)).ok().filter(|_| is_number).ok_or_else(
                     || {
-                        let why = format!("`{word}` is no value; a text needs quotes");
+                        let why = format!("`{word}` is not a valid value; strings need quotes");
                         self.wrong(&why)
                     },
                 )
@@ -156,7 +156,7 @@ impl<'a> Reader<'a> {
     fn list(&mut self) -> Result<Value, Failure> {
         self.depth += 1;
         if self.depth > DEEPEST_VALUE / 2 {
-            return Err(self.wrong("too many levels"));
+            return Err(self.wrong("too many levels of nesting"));
         }
         self.take('[');
         let mut items = Vec::new();
@@ -188,7 +188,7 @@ impl<'a> Reader<'a> {
                     Some((_, 't')) => out.push('\t'),
                     Some((_, 'r')) => out.push('\r'),
                     Some((_, c @ ('"' | '\\'))) => out.push(c),
-                    _ => return Err(self.wrong("an unknown `\\` in a text")),
+                    _ => return Err(self.wrong("unknown escape sequence in a string")),
                 },
                 c => {
                     match c {
@@ -206,14 +206,16 @@ impl<'a> Reader<'a> {
                 }
             }
         }
-        Err(self.wrong("a text has no end"))
+        Err(self.wrong("unterminated string"))
     }
 
     /// `<<NAME`, lines, and `NAME` alone; `<<-NAME` takes away the blanks that all lines begin with.
     fn heredoc(&mut self) -> Result<Value, Failure> {
         let rest = self.rest();
         let begun = rest.strip_prefix("<<").and_then(|rest| rest.split_once('\n'));
-        let Some((mark, body)) = begun else { return Err(self.wrong("`<<` needs a name and lines")) };
+        let Some((mark, body)) = begun else {
+            return Err(self.wrong("a heredoc (`<<`) needs a marker followed by a new line"));
+        };
         let is_indented = mark.starts_with('-');
         let mark = mark.trim_start_matches('-').trim();
         let mut lines = Vec::new();
@@ -228,6 +230,6 @@ impl<'a> Reader<'a> {
             length += line.len();
             lines.push(line);
         }
-        Err(self.wrong(&format!("`{mark}` does not end")))
+        Err(self.wrong(&format!("the heredoc has no closing `{mark}`")))
     }
 }

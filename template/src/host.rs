@@ -51,7 +51,7 @@ pub struct Nowhere;
 
 impl Host for Nowhere {
     fn fetch(&self, _: &str, _: &[(String, String)]) -> Result<String, String> {
-        Err("nothing can be fetched here".to_owned())
+        Err("files and URLs cannot be read here".to_owned())
     }
 
     fn now(&self) -> Duration {

@@ -12,7 +12,7 @@ use crate::weight::weigh;
 
 pub(crate) fn read(text: &str) -> Result<Value, Failure> {
     let read: serde_json::Value =
-        serde_json::from_str(text).map_err(|error| format!("this is not JSON: {error}"))?;
+        serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
     Ok(Value::from(read))
 }
 
@@ -40,7 +40,7 @@ impl Writer<'_> {
                 let _ = write!(self.out, "{it}");
             }
             Value::Float(it) => {
-                let shown = json_float(*it).ok_or_else(|| format!("JSON has no number {it}"))?;
+                let shown = json_float(*it).ok_or_else(|| format!("{it} cannot be represented in JSON"))?;
                 self.out.push_str(&shown);
             }
             Value::String(it) => self.text(it),

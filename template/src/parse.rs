@@ -30,7 +30,11 @@ fn length_of(pieces: &[Piece<'_>]) -> usize {
 pub(crate) fn parse(url: &str, text: &str, names: &BTreeSet<String>) -> Result<Tree, Fault> {
     let pieces = scan(text)?;
     if length_of(&pieces) > MAX_CODE {
-        return Err(Fault::new(0, "the actions of the template are larger than 1 MiB", "split the template"));
+        return Err(Fault::new(
+            0,
+            "the `{{ }}` actions of the template are together larger than 1 MiB",
+            "split the template",
+        ));
     }
     let mut reader = Reader {
         pieces: pieces.into_iter(),
@@ -72,7 +76,11 @@ impl<'a> Reader<'a> {
                     let (keyword, from, rest) = first_word(at, inner);
                     match keyword {
                         "end" | "else" => {
-                            return Err(Fault::new(at, format!("`{keyword}` without a block"), "remove it"));
+                            return Err(Fault::new(
+                                at,
+                                format!("`{keyword}` has no matching block"),
+                                "remove it",
+                            ));
                         }
                         "define" => self.define(at, from, rest)?,
                         _ => root.push(self.node(at, inner)?),
@@ -106,7 +114,7 @@ impl<'a> Reader<'a> {
                 _ => nodes.push(self.node(at, inner)?),
             }
         }
-        Err(Fault::new(opened, format!("`{word}` has no `end`"), "add `{{ end }}` where it stops"))
+        Err(Fault::new(opened, format!("`{word}` has no `end`"), "close the block with `{{ end }}`"))
     }
 
     fn node(&mut self, at: usize, inner: &'a str) -> Result<Node, Fault> {
@@ -142,15 +150,18 @@ impl<'a> Reader<'a> {
     fn branch(&mut self, word: &str, at: usize, from: usize, rest: &str) -> Result<Node, Fault> {
         self.depth += 1;
         if self.depth > DEEPEST_BLOCK {
-            let why = format!("more than {DEEPEST_BLOCK} blocks within each other");
-            return Err(Fault::new(at, why, "use `define` and `template`"));
+            let why = format!("more than {DEEPEST_BLOCK} nested blocks");
+            return Err(Fault::new(
+                at,
+                why,
+                "move inner blocks into named templates with `define` and `template`",
+            ));
         }
         let seen = self.variables.len();
         let is_range = word == "range";
         let pipe = self.pipe(if is_range { Verb::Range } else { Verb::Branch }, from, rest)?;
         if is_range && pipe.assigns {
-            let why =
-                "`range` cannot fill variables that are there already: InfraKit gave them the whole list";
+            let why = "`range` cannot assign to existing variables";
             return Err(Fault::new(at, why, "write `:=` instead of `=`"));
         }
         self.loops += usize::from(is_range);
@@ -179,7 +190,7 @@ impl<'a> Reader<'a> {
         nothing_after("else", from, rest)?;
         match self.list(at, word)? {
             (nodes, Stop::End) => Ok(nodes),
-            (_, Stop::Else(at, _)) => Err(Fault::new(at, "a second `else`", "remove it")),
+            (_, Stop::Else(at, _)) => Err(Fault::new(at, "the block has a second `else`", "remove it")),
         }
     }
 
@@ -196,14 +207,18 @@ impl<'a> Reader<'a> {
     fn apart(&mut self, word: &str, at: usize) -> Result<Vec<Node>, Fault> {
         self.depth += 1;
         if self.depth > DEEPEST_BLOCK {
-            let why = format!("more than {DEEPEST_BLOCK} blocks within each other");
-            return Err(Fault::new(at, why, "use `define` and `template`"));
+            let why = format!("more than {DEEPEST_BLOCK} nested blocks");
+            return Err(Fault::new(
+                at,
+                why,
+                "move inner blocks into named templates with `define` and `template`",
+            ));
         }
         let variables = std::mem::replace(&mut self.variables, vec!["$".into()]);
         let loops = std::mem::take(&mut self.loops);
         let (body, stop) = self.list(at, word)?;
         if let Stop::Else(at, _) = stop {
-            return Err(Fault::new(at, format!("`else` in `{word}`"), "remove it"));
+            return Err(Fault::new(at, format!("`else` is not allowed in `{word}`"), "remove it"));
         }
         self.variables = variables;
         self.loops = loops;
@@ -218,7 +233,9 @@ impl<'a> Reader<'a> {
         match self.defined.get(name) {
             Some(before) if !is_blank(before) => match is_blank(&body) {
                 true => Ok(()),
-                false => Err(Fault::new(at, format!("`{name}` is defined twice"), "rename one of them")),
+                false => {
+                    Err(Fault::new(at, format!("template `{name}` is defined twice"), "rename one of them"))
+                }
             },
             _ => {
                 self.defined.insert(name.to_owned(), body);
@@ -259,6 +276,6 @@ fn first_word(at: usize, inner: &str) -> (&str, usize, &str) {
 fn nothing_after(word: &str, at: usize, rest: &str) -> Result<(), Fault> {
     match rest.trim_matches(is_blank).is_empty() {
         true => Ok(()),
-        false => Err(Fault::new(at, format!("`{word}` stands alone"), "remove what follows")),
+        false => Err(Fault::new(at, format!("`{word}` takes no arguments"), "remove what follows")),
     }
 }

@@ -40,7 +40,7 @@ pub(crate) fn read(
     match node {
         theirs::Node::Action(theirs::ActionNode { pipe, .. })
         | theirs::Node::Range(theirs::BranchNode { pipe, .. }) => reader.pipe(pipe),
-        _ => Err(reader.odd("a word that only begins an action")),
+        _ => Err(reader.odd("this keyword is allowed only at the start of an action")),
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn named(
             let name = Expr { at, what: What::Literal(Value::from(name.as_str())) };
             Ok((name, pipe.map(|pipe| reader.pipe(pipe)).transpose()?))
         }
-        _ => Err(reader.odd("no name")),
+        _ => Err(reader.odd("a name is missing")),
     }
 }
 
@@ -78,15 +78,15 @@ fn node<'a>(
     let whole = format!("{before}{text} }}}}");
     let reader = Reader { text, at, before: before.len(), names, variables };
     if text.trim_matches(is_blank).is_empty() {
-        let why = if verb == Verb::Action { "an action is empty" } else { "a value is missing" };
-        return Err(Fault::new(at, why, "write what it is about"));
+        let why = if verb == Verb::Action { "the action is empty" } else { "a value is missing" };
+        return Err(Fault::new(at, why, "add an expression, for example `{{ .Name }}`"));
     }
     let parsed = theirs::Parser::new(&whole, "{{", "}}").and_then(theirs::Parser::parse);
     let (list, _) = parsed.map_err(|error| reader.refused(&error))?;
     let mut nodes = list.nodes.into_iter();
     match (nodes.next(), nodes.next()) {
         (Some(node), None) => Ok((node, reader)),
-        _ => Err(reader.odd("a word that only begins an action")),
+        _ => Err(reader.odd("this keyword is allowed only at the start of an action")),
     }
 }
 
@@ -107,7 +107,7 @@ impl Reader<'_> {
 
     fn odd(&self, why: &str) -> Fault {
         let text = self.text.trim_matches(is_blank);
-        Fault::new(self.at, format!("`{text}` cannot be read: {why}"), "")
+        Fault::new(self.at, format!("cannot parse `{text}`: {why}"), "")
     }
 
     fn refused(&self, error: &TemplateError) -> Fault {
@@ -122,7 +122,11 @@ impl Reader<'_> {
         let declared: Vec<Arc<str>> = pipe.decl.iter().map(|name| name.as_str().into()).collect();
         let commas = || self.text.split('=').next().map_or(0, |before| before.matches(',').count());
         if !declared.is_empty() && commas() != declared.len() - 1 {
-            return Err(Fault::new(at, "one comma must stand between two variables", "write `$i, $v := ..`"));
+            return Err(Fault::new(
+                at,
+                "two variables must be separated by one comma",
+                "write `$i, $v := ..`",
+            ));
         }
         let mut commands = Vec::new();
         for (index, command) in pipe.commands.into_iter().enumerate() {
@@ -148,7 +152,7 @@ impl Reader<'_> {
         for (index, argument) in command.args.into_iter().enumerate() {
             let at = self.place(argument.pos());
             if index > 0 && !self.text[..at - self.at].ends_with(is_blank) {
-                return Err(Fault::new(at, "this follows something else without a blank", "write a blank"));
+                return Err(Fault::new(at, "a space is missing between two operands", "add a space"));
             }
             exprs.push(self.expr(at, argument)?);
         }
@@ -158,10 +162,10 @@ impl Reader<'_> {
         let is_value = matches!(first.what, What::Literal(_) | What::Dot);
         if is_value && (is_later || !arguments.is_empty()) {
             let why = "a value that is not a function cannot be called";
-            return Err(Fault::new(first.at, why, "begin with the name of a function"));
+            return Err(Fault::new(first.at, why, "start the command with a function name"));
         }
         if matches!(first.what, What::Literal(Value::Nil)) {
-            return Err(Fault::new(first.at, "`nil` alone says nothing", "remove it"));
+            return Err(Fault::new(first.at, "`nil` cannot be used as a command", "remove it"));
         }
         Ok(Command { first, arguments })
     }
@@ -172,7 +176,7 @@ impl Reader<'_> {
             theirs::Expr::Dot(_) => What::Dot,
             theirs::Expr::Field(_, names) => {
                 if self.text[at - self.at..].starts_with("..") {
-                    return Err(Fault::new(at, "two dots", "remove one of them"));
+                    return Err(Fault::new(at, "two consecutive dots", "remove one of them"));
                 }
                 What::Field(fields(names))
             }
@@ -190,7 +194,11 @@ impl Reader<'_> {
                 let end = digits.find(|c: char| !c.is_ascii_digit()).unwrap_or(digits.len());
                 // Go reads `017` as 15, and `08` not at all.
                 if digits.starts_with('0') && digits[..end].contains(['8', '9']) {
-                    return Err(Fault::new(at, "a number of base 8 has no 8 and no 9", "remove the first 0"));
+                    return Err(Fault::new(
+                        at,
+                        "a number with a leading 0 is octal and cannot contain 8 or 9",
+                        "remove the leading 0",
+                    ));
                 }
                 What::Literal(Value::Int(it))
             }
@@ -201,8 +209,8 @@ impl Reader<'_> {
                 return Err(Fault::new(at, "the number is too large", ""));
             }
             theirs::Expr::Number(_, theirs::Number::Uint(it)) => {
-                let why = format!("{it} is too large for a whole number");
-                return Err(Fault::new(at, why, "write it with a fraction"));
+                let why = format!("{it} is too large for an integer");
+                return Err(Fault::new(at, why, "write it as a float by appending `.0`"));
             }
             theirs::Expr::Bool(_, it) => What::Literal(Value::Bool(it)),
             theirs::Expr::Nil(_) => What::Literal(Value::Nil),
@@ -219,7 +227,8 @@ impl Reader<'_> {
         match self.variables.iter().any(|known| **known == *name) {
             true => Ok(()),
             false => {
-                let remedy = format!("declare it before, in the same block: `{name} := ..`");
+                let remedy =
+                    format!("declare it earlier in this or an enclosing block with `{name} := VALUE`");
                 Err(Fault::new(at, format!("the variable `{name}` is not declared"), remedy))
             }
         }

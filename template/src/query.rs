@@ -24,17 +24,17 @@ const MAP_COST: usize = 256;
 pub(crate) fn search(run: &mut Run<'_>, expression: &str, value: &Value) -> Result<Value, Failure> {
     let signs = expression.chars().filter(|c| !c.is_alphanumeric() && !c.is_whitespace()).count();
     if signs > MOST_SIGNS {
-        return Err(Failure::new("the expression is too long", "ask in several steps"));
+        return Err(Failure::new("the expression is too long", "split it into several queries"));
     }
     let (size, growth) = (measure([value])?, growth(expression));
     if size.weight as f64 * growth > 2.0 * HEAVIEST_VALUE as f64 {
-        return Err(Failure::new("the answer could be endless", "ask for less, or in several steps"));
+        return Err(Failure::new("the result could be too large", "select less data, or split the query"));
     }
     // The whole expression may be applied to every part.
     let per_part = expression.len() + signs * PART + expression.matches('{').count() * MAP_COST;
     run.handle((size.parts as f64 * growth * per_part as f64) as usize + SETUP_COST)?;
     let remedy = match expression.contains('`') {
-        true => "a text is written in single quotes: 'a'",
+        true => "write string literals in single quotes, such as 'a'",
         false => "",
     };
     let wrong = |error: JmespathError| {
@@ -86,7 +86,10 @@ impl Function for Metered {
         if self.charge(repeated) && arguments.iter().all(|it| self.charge_for(it)) {
             return self.inner.evaluate(arguments, context);
         }
-        Err(JmespathError::from_ctx(context, ErrorReason::Parse("its functions handle too much data".into())))
+        Err(JmespathError::from_ctx(
+            context,
+            ErrorReason::Parse("the functions in the query process too much data".into()),
+        ))
     }
 }
 
@@ -128,9 +131,9 @@ fn growth(expression: &str) -> f64 {
 /// Whole numbers stay whole here.
 fn from(found: &Variable, depth: usize, left: &mut usize) -> Result<Value, Failure> {
     let weight = if let Variable::String(text) = found { PART + text.len() } else { PART };
-    *left = left.checked_sub(weight).ok_or("the answer is too large")?;
+    *left = left.checked_sub(weight).ok_or("the result is too large")?;
     if depth > DEEPEST_VALUE {
-        return Err("the answer is too deep".into());
+        return Err("the result is nested too deeply".into());
     }
     Ok(match found {
         Variable::Null | Variable::Expref(_) => Value::Nil,

@@ -78,7 +78,7 @@ impl<'a> Run<'a> {
     pub(crate) fn step(&mut self) -> Result<(), Failure> {
         self.steps += 1;
         match self.steps > MOST_STEPS {
-            true => Err(endless(format!("it takes more than {MOST_STEPS} steps"))),
+            true => Err(endless(format!("it took more than {MOST_STEPS} steps"))),
             false => Ok(()),
         }
     }
@@ -86,7 +86,7 @@ impl<'a> Run<'a> {
     pub(crate) fn wrote(&mut self, bytes: usize) -> Result<(), Failure> {
         self.written = self.written.saturating_add(bytes);
         match self.written > LARGEST_TEXT {
-            true => Err(endless(format!("it writes more than {} MB", LARGEST_TEXT >> 20))),
+            true => Err(endless(format!("it produced more than {} MiB of output", LARGEST_TEXT >> 20))),
             false => Ok(()),
         }
     }
@@ -95,7 +95,9 @@ impl<'a> Run<'a> {
     pub(crate) fn handle(&mut self, bytes: usize) -> Result<(), Failure> {
         self.handled = self.handled.saturating_add(bytes);
         match self.handled > MOST_HANDLED {
-            true => Err(endless(format!("its functions handle more than {} MB", MOST_HANDLED >> 20))),
+            true => {
+                Err(endless(format!("its functions processed more than {} MiB of data", MOST_HANDLED >> 20)))
+            }
             false => Ok(()),
         }
     }
@@ -113,7 +115,7 @@ impl<'a> Run<'a> {
     pub(crate) fn enter_by(&mut self, levels: usize) -> Result<(), Failure> {
         self.depth += levels;
         match self.depth > DEEPEST_CALL {
-            true => Err(endless(format!("it goes more than {DEEPEST_CALL} levels deep"))),
+            true => Err(endless(format!("calls are nested more than {DEEPEST_CALL} levels deep"))),
             false => Ok(()),
         }
     }
@@ -168,7 +170,7 @@ impl<'a> Run<'a> {
         let url = url::resolve(&self.url, path)?;
         self.charge_request()?;
         let text = self.host.fetch(&url, headers);
-        let text = text.map_err(|why| Failure::new(format!("{url} cannot be read: {why}"), ""))?;
+        let text = text.map_err(|why| Failure::new(format!("cannot read {url}: {why}"), ""))?;
         self.handle(text.len())?;
         self.read.insert(url);
         Ok(text)
@@ -176,13 +178,16 @@ impl<'a> Run<'a> {
 }
 
 fn endless(why: String) -> Failure {
-    Failure::new(format!("the rendering was stopped: {why}"), "look for a loop, or an `include` of itself")
+    Failure::new(
+        format!("rendering stopped because {why}"),
+        "check for a very long loop, or for a template that includes itself",
+    )
 }
 
 /// Refuses a text that is longer than a rendering may write.
 pub(crate) fn check_length(bytes: usize) -> Result<(), Failure> {
     match bytes > LARGEST_TEXT {
-        true => Err(Failure::new(format!("the result is larger than {} MB", LARGEST_TEXT >> 20), "")),
+        true => Err(Failure::new(format!("the result is larger than {} MiB", LARGEST_TEXT >> 20), "")),
         false => Ok(()),
     }
 }

@@ -74,11 +74,11 @@ fn close_at(text: &str, at: usize) -> Option<End> {
 
 fn comment_end(text: &str, open: usize, from: usize) -> Result<End, Fault> {
     let Some(found) = text[from..].find("*/") else {
-        return Err(Fault::new(open, "a comment does not end", "end it with `*/}}`"));
+        return Err(Fault::new(open, "unterminated comment", "end it with `*/}}`"));
     };
     let at = from + found + 2;
     close_at(text, at).ok_or_else(|| {
-        Fault::new(at, "`}}` must stand right after the `*/` of a comment", "write `*/}}` or `*/ -}}`")
+        Fault::new(at, "`}}` must directly follow the `*/` of a comment", "write `*/}}` or `*/ -}}`")
     })
 }
 
@@ -93,7 +93,7 @@ fn action_end(text: &str, open: usize, from: usize) -> Result<End, Fault> {
             };
         }
         let Some(next) = text[at..].chars().next() else {
-            return Err(Fault::new(open, "an action does not end", "end it with `}}`"));
+            return Err(Fault::new(open, "unterminated action", "end it with `}}`"));
         };
         match next {
             '"' | '\'' | '`' => {
@@ -102,10 +102,14 @@ fn action_end(text: &str, open: usize, from: usize) -> Result<End, Fault> {
             }
             '(' => parentheses.push(at),
             ')' if parentheses.pop().is_none() => {
-                return Err(Fault::new(at, "`)` closes nothing", "remove it"));
+                return Err(Fault::new(at, "unmatched `)`", "remove it"));
             }
             c if c.is_whitespace() && !is_blank(c) => {
-                return Err(Fault::new(at, "a blank that is none for a template", "type a plain space"));
+                return Err(Fault::new(
+                    at,
+                    "unsupported whitespace character, such as a non-breaking space",
+                    "replace it with a plain space",
+                ));
             }
             '0'..='9' => {
                 at = number_end(text, at)?;
@@ -132,7 +136,7 @@ fn word_end(text: &str, from: usize) -> Result<usize, Fault> {
     let end = text.len() - rest.len();
     match rest.chars().next() {
         Some(c) if !is_blank(c) && !".,|:()".contains(c) && !rest.starts_with(CLOSE) => {
-            Err(Fault::new(end, format!("`{c}` follows a name without a blank"), "write a blank before it"))
+            Err(Fault::new(end, format!("`{c}` directly follows a name"), "add a space before it"))
         }
         _ => Ok(end),
     }
@@ -158,7 +162,7 @@ fn number_end(text: &str, from: usize) -> Result<usize, Fault> {
     let has_odd_mark = number.contains('_')
         && number[if is_hex { 2 } else { 0 }..].split('_').skip(usize::from(is_hex)).any(parts_digits);
     if has_odd_mark || is_hex_fraction {
-        return Err(Fault::new(from, format!("`{number}` is no number"), ""));
+        return Err(Fault::new(from, format!("`{number}` is not a valid number"), ""));
     }
     Ok(from + number.len())
 }
@@ -176,8 +180,8 @@ fn quoted_end(text: &str, open: usize, quote: char) -> Result<usize, Fault> {
         }
         at += c.len_utf8();
     }
-    let remedy = "close it; only ` .. ` may hold several lines";
-    Err(Fault::new(open, format!("a text in {quote} does not end"), remedy))
+    let remedy = "add the closing quote; only strings in backticks can span several lines";
+    Err(Fault::new(open, format!("the string opened with {quote} is not terminated"), remedy))
 }
 
 /// How many bytes the `\` before this text takes with it.
@@ -192,15 +196,20 @@ fn escaped(text: &str, quote: char) -> Result<usize, Fault> {
         Some('U') => (1, 8, 16),
         Some('0'..='7') => (0, 3, 8),
         Some(_) => {
-            return wrong("an unknown `\\` in a text", "write `\\\\` for the sign itself, or use ` .. `");
+            return wrong(
+                "unknown escape sequence in a string",
+                "write `\\\\` for a backslash, or put the string in backticks",
+            );
         }
     };
     let digits = text.get(from..from + length).filter(|digits| digits.chars().all(|c| c.is_digit(radix)));
     match digits.and_then(|digits| u32::from_str_radix(digits, radix).ok()) {
         // Go would write this one byte, which is no character.
-        Some(0x80..) if length < 4 => wrong("a `\\` for half a character", "write the character itself"),
+        Some(0x80..) if length < 4 => {
+            wrong("byte escapes above 127 are not supported", "write the character itself")
+        }
         Some(number) if char::from_u32(number).is_some() => Ok(from + length),
-        _ => wrong("a `\\` without the digits of a character", "write the character itself"),
+        _ => wrong("the escape sequence is not a valid character code", "write the character itself"),
     }
 }
 

@@ -17,7 +17,7 @@ pub(crate) fn resolve(base: &str, path: &str) -> Result<String, Failure> {
             return Ok(path.to_owned());
         }
         return Err(Failure::new(
-            format!("`{scheme}` is no scheme that templates can read"),
+            format!("unsupported URL scheme `{scheme}`"),
             "use file, http, https or str",
         ));
     }

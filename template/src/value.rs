@@ -79,11 +79,11 @@ impl Value {
     /// What it is, for a sentence.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
-            Value::Nil => "nothing",
-            Value::Bool(_) => "a truth value",
-            Value::Int(_) => "a whole number",
-            Value::Float(_) => "a number with a fraction (as are all of JSON)",
-            Value::String(_) => "text",
+            Value::Nil => "nil",
+            Value::Bool(_) => "a boolean",
+            Value::Int(_) => "an integer",
+            Value::Float(_) => "a float (every number from JSON or YAML is a float)",
+            Value::String(_) => "a string",
             Value::List(_) => "a list",
             Value::Map(_) => "a map",
             Value::Time(_) => "a time",

@@ -20,7 +20,10 @@ impl Map {
     pub(crate) fn set(&self, name: &str, value: Value) -> Result<usize, Failure> {
         let mut scale = Scale::default();
         if holds(&value, self, &mut scale)? {
-            return Err(Failure::new("a map cannot hold itself", "set a copy: `pick` or `omit` make one"));
+            return Err(Failure::new(
+                "a map cannot contain itself",
+                "use a copy of the map, made with `pick` or `omit`",
+            ));
         }
         self.put(name, value);
         Ok(scale.parts * PART)
@@ -43,10 +46,10 @@ impl Scale {
             _ => PART,
         };
         if self.depth > DEEPEST_VALUE {
-            return Err(format!("a value nests deeper than {DEEPEST_VALUE} levels").into());
+            return Err(format!("a value is nested more than {DEEPEST_VALUE} levels deep").into());
         }
         if self.weight > HEAVIEST_VALUE {
-            return Err(format!("a value is larger than {} MB", HEAVIEST_VALUE >> 20).into());
+            return Err(format!("a value is larger than {} MiB", HEAVIEST_VALUE >> 20).into());
         }
         Ok(())
     }

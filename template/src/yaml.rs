@@ -65,23 +65,23 @@ impl<'a> Reader<'a> {
             }
             None => Ok(Event::StreamEnd),
             Some(Err(error)) => {
-                Err(format!("this is not YAML: line {}: {}", error.marker().line(), error.info()).into())
+                Err(format!("invalid YAML at line {}: {}", error.marker().line(), error.info()).into())
             }
         }
     }
 
     fn wrong(&self, why: &str, remedy: &str) -> Failure {
-        Failure::new(format!("line {} of the YAML: {why}", self.line), remedy)
+        Failure::new(format!("invalid YAML at line {}: {why}", self.line), remedy)
     }
 
     fn node(&mut self, event: Event<'a>, depth: usize) -> Result<Value, Failure> {
         if depth > DEEPEST_VALUE {
-            return Err(self.wrong(&format!("more than {DEEPEST_VALUE} levels"), ""));
+            return Err(self.wrong(&format!("more than {DEEPEST_VALUE} levels of nesting"), ""));
         }
         let (anchor, value) = match event {
             Event::Alias(anchor) => {
                 let value = self.anchors.get(&anchor).cloned();
-                return value.ok_or_else(|| self.wrong("an alias names nothing before it", ""));
+                return value.ok_or_else(|| self.wrong("an alias refers to an undefined anchor", ""));
             }
             Event::Scalar(text, style, anchor, tag) => {
                 let is_block = matches!(style, ScalarStyle::Literal | ScalarStyle::Folded);
@@ -114,7 +114,7 @@ impl<'a> Reader<'a> {
             let (text, style, tag) = match self.next()? {
                 Event::MappingEnd => return Ok(Value::Map(Map::new(entries))),
                 Event::Scalar(text, style, _, tag) => (text, style, tag),
-                _ => return Err(self.wrong("a key is no text", "use a plain name as the key")),
+                _ => return Err(self.wrong("a key is not a string", "use a plain name as the key")),
             };
             let is_merge = &*text == "<<" && style == ScalarStyle::Plain && tag.is_none();
             let name = match is_merge {
@@ -131,8 +131,9 @@ impl<'a> Reader<'a> {
                 None => {
                     for (name, value) in self.merged(value)? {
                         if own.contains(&name) {
-                            let why =
-                                format!("`{name}` stands before a `<<` that has it too: readers differ");
+                            let why = format!(
+                                "key `{name}` comes before a `<<` merge that also sets it, and YAML parsers disagree on which value wins"
+                            );
                             return Err(self.wrong(&why, "put `<<` first"));
                         }
                         entries.insert(name, value);
@@ -151,7 +152,9 @@ impl<'a> Reader<'a> {
         let mut merged = BTreeMap::new();
         for map in maps.into_iter().rev() {
             let Value::Map(map) = map else {
-                return Err(self.wrong("`<<` takes a map or a list of maps", "quote it if it is a name"));
+                return Err(
+                    self.wrong("`<<` takes a map or a list of maps", "quote `<<` if it is an ordinary key")
+                );
             };
             let entries = map.entries();
             self.merged += PART + entries.keys().map(|name| BUILT_PART + name.len()).sum::<usize>();

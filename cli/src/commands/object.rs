@@ -57,7 +57,7 @@ static INTERFACES: [(&str, &[Verb]); 10] = [
 
 #[derive(Args, Default)]
 pub(crate) struct LocalArgs {
-    /// PLUGIN or PLUGIN/OBJECT, then a verb of it and what that takes
+    /// PLUGIN or PLUGIN/OBJECT, followed by one of its verbs and the verb's arguments
     #[arg(trailing_var_arg = true, value_name = "OBJECT VERB")]
     words: Vec<String>,
     /// The verb comes first, and its paths begin with the object, as in `infrakit metadata cat`
@@ -206,8 +206,8 @@ async fn find(name: &str, global: &Global) -> Result<(PluginName, spi::Client, V
     if others.is_empty() {
         return Err(unknown(&name, global).await);
     }
-    Err(Failure::new(format!("`{name}` serves nothing that has verbs here"))
-        .cause(format!("it serves {}", others.join(", ")))
+    Err(Failure::new(format!("`infrakit local` has no verbs for the interfaces of `{name}`"))
+        .cause(format!("it implements {}", others.join(", ")))
         .exit(report::NOT_FOUND))
 }
 
@@ -216,7 +216,7 @@ async fn unknown(name: &PluginName, global: &Global) -> Failure {
     let known: Vec<&str> = all.iter().map(|(name, _)| name.as_str()).collect();
     let meant = nearest(name.as_str(), &known).map(|near| format!("; did you mean `{near}`?"));
     let tip = tips::for_plugin_name(name.as_str());
-    Failure::new(format!("there is no object `{name}`{}", meant.unwrap_or_default()))
+    Failure::new(format!("object `{name}` not found{}", meant.unwrap_or_default()))
         .remedy(tip.as_deref().unwrap_or("`infrakit local` lists the objects with their verbs"))
         .exit(report::NOT_FOUND)
 }

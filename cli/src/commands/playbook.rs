@@ -26,34 +26,34 @@ use crate::report::{self, Failure};
 pub(crate) enum PlaybookVerb {
     /// Add a playbook: a script, an index of scripts, or a folder with an `index.yml`
     ///
-    /// One behind a URL is copied, and runs as it was copied until `infrakit playbook update`. Its scripts may read its own
-    /// folder or address, and nothing else.
+    /// A playbook at a URL is downloaded, and the local copy is used until `infrakit playbook update`. Scripts can read files
+    /// only below the playbook's own folder or URL, unless --allow adds more. A broken script causes only a warning.
     Add {
-        /// The name that it gets here
+        /// A local name for the playbook
         name: String,
         /// A file, a folder, or an `http://` or `https://` URL
         source: String,
-        /// A folder or URL that its scripts may read, too, or `env` for the whole environment; may be given several times
+        /// An additional folder or URL that the scripts may read, or `env` for all environment variables (repeatable)
         #[arg(long, value_name = "PLACE")]
         allow: Vec<String>,
     },
     /// List the playbooks
     #[command(alias = "list")]
     Ls,
-    /// Forget a playbook, and remove its copy
+    /// Remove a playbook and its downloaded copy
     #[command(aliases = ["delete", "remove"])]
     Rm {
-        /// Its name
+        /// The name of the playbook
         name: String,
     },
-    /// Copy playbooks from where they came again
+    /// Download playbooks again from their URLs
     Update {
-        /// Their names [default: all]
+        /// The playbooks to update [default: all]
         name: Vec<String>,
     },
     /// Run a script of a playbook
     ///
-    /// Without the name of a script it lists them. `infrakit playbook run NAME SCRIPT --help` shows what the script takes.
+    /// Without SCRIPT, lists the scripts. `infrakit playbook run NAME SCRIPT --help` shows the options of a script.
     Run(RunArgs),
 }
 
@@ -62,7 +62,7 @@ pub(crate) enum PlaybookVerb {
     override_usage = "infrakit playbook run [GLOBAL OPTION]... NAME [SCRIPT]... [OPTION]... [ARGUMENT]..."
 )]
 pub(crate) struct RunArgs {
-    /// The playbook, the script in it, and what the script takes
+    /// The playbook name, followed by the script name and the script's options
     #[arg(value_name = "NAME", required = true, trailing_var_arg = true, allow_hyphen_values = true)]
     words: Vec<String>,
 }
@@ -73,7 +73,7 @@ pub(crate) async fn run(verb: PlaybookVerb, global: Global) -> Result<u8, Failur
         PlaybookVerb::Ls => list(&global),
         PlaybookVerb::Rm { name } => {
             books::remove(&name)?;
-            output::done(global.output, &format!("playbook `{name}` is removed"))?;
+            output::done(global.output, &format!("removed playbook `{name}`"))?;
             Ok(0)
         }
         PlaybookVerb::Update { name } => update(name, &global).await,
@@ -89,7 +89,7 @@ pub(crate) fn names() -> Result<Vec<String>, Failure> {
 async fn add(name: String, source: &str, allow: &[String], global: &Global) -> Result<u8, Failure> {
     let book = Book::new(&name, source, allow)?;
     if books::load()?.get(&name).is_some_and(|known| *known != book) {
-        return Err(Failure::new(format!("there is a playbook `{name}` already"))
+        return Err(Failure::new(format!("playbook `{name}` already exists"))
             .remedy(format!("choose another name, or remove it with `infrakit playbook rm {name}`"))
             .exit(report::CONFLICT));
     }
@@ -98,7 +98,7 @@ async fn add(name: String, source: &str, allow: &[String], global: &Global) -> R
     let what = if scripts == 1 { "one script".to_owned() } else { format!("{scripts} scripts") };
     output::done(
         global.output,
-        &format!("playbook `{name}` has {what}: `infrakit playbook run {name} --help`"),
+        &format!("added playbook `{name}` with {what}; see `infrakit playbook run {name} --help`"),
     )?;
     Ok(0)
 }
@@ -126,13 +126,15 @@ async fn update(names: Vec<String>, global: &Global) -> Result<u8, Failure> {
         let changed = match copied(&name, &book).await {
             Ok((_, changed)) => changed,
             Err(failure) => {
-                told.push(format!("{name}: stays as it was: {}", failure.what));
+                told.push(format!("{name}: not updated: {}", failure.what));
                 failed.get_or_insert(failure);
                 continue;
             }
         };
         told.push(match (book.is_remote(), changed.is_empty()) {
-            (false, _) => format!("{name}: it is read where it is, in {}", book.source),
+            (false, _) => {
+                format!("{name}: nothing to download; scripts are read directly from {}", book.source)
+            }
             (true, true) => format!("{name}: unchanged"),
             (true, false) => format!("{name}: changed: {}", changed.join(", ")),
         });
@@ -165,7 +167,7 @@ pub(crate) async fn run_script(args: RunArgs, mut global: Global) -> Result<u8, 
         };
         let Some(word) = words.next_if(|word| !word.starts_with('-')) else {
             return match words.next().filter(|word| !["-h", "--help"].contains(&word.as_str())) {
-                Some(word) => Err(Failure::usage(format!("`{word}` follows no script"))
+                Some(word) => Err(Failure::usage(format!("option `{word}` must come after a script name"))
                     .remedy(format!("`infrakit playbook run {path}` lists the scripts"))),
                 None => scripts_of(index, &scripts, &global).await,
             };
@@ -173,7 +175,7 @@ pub(crate) async fn run_script(args: RunArgs, mut global: Global) -> Result<u8, 
         let Some(next) = index.names.get(&word) else {
             let known: Vec<&str> = index.names.keys().map(String::as_str).collect();
             return Err(Failure::new(format!("`{path}` has no script `{word}`"))
-                .remedy(format!("it has {}", known.join(", ")))
+                .remedy(format!("available scripts: {}", known.join(", ")))
                 .exit(report::NOT_FOUND));
         };
         url = next.clone();
@@ -214,9 +216,9 @@ async fn scripts_of(index: Index, scripts: &Scripts, global: &Global) -> Result<
     let about = |found: Result<Entry, template::Error>| match found {
         Ok(Entry::Script(script)) => script.about,
         Ok(Entry::Index(index)) => {
-            format!("more: {}", index.names.into_keys().collect::<Vec<_>>().join(", "))
+            format!("contains: {}", index.names.into_keys().collect::<Vec<_>>().join(", "))
         }
-        Err(error) => format!("cannot be used: {error}"),
+        Err(error) => format!("broken: {error}"),
     };
     let all: BTreeMap<String, String> = reading(scripts.host(), move |host| {
         Ok(index.names.into_iter().map(|(name, url)| (name, about(playbook::read(&url, host)))).collect())
@@ -236,7 +238,7 @@ async fn reading<T: Send + 'static>(
     read: impl FnOnce(&dyn Host) -> Result<T, template::Error> + Send + 'static,
 ) -> Result<T, Failure> {
     let read = tokio::task::spawn_blocking(move || read(&host)).await;
-    let read = read.map_err(|_| Failure::new("a script broke its reader (a bug)"))?;
+    let read = read.map_err(|_| Failure::new("the script renderer crashed; this is a bug"))?;
     read.map_err(|error| {
         let remedy = error.remedy.clone();
         let what = template::Error { remedy: String::new(), ..error }.to_string();

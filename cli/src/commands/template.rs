@@ -15,17 +15,17 @@ use crate::yaml;
 
 #[derive(Args)]
 pub(crate) struct TemplateArgs {
-    /// The template: a file, a URL, or `-`
+    /// The template: a file, a URL, `str://TEXT`, or `-` for standard input
     file: PathBuf,
     #[command(flatten)]
     variables: Variables,
-    /// Nothing comes after this: an unknown variable is printed as `<no value>`, not kept for a later pass
+    /// Print unset variables as `<no value>` instead of leaving them for a later rendering pass
     #[arg(long = "final", short = 'f')]
     is_final: bool,
-    /// An unknown variable, and an absent key of a map, is an error
+    /// Fail on an unset variable or a missing map key
     #[arg(long, conflicts_with = "is_final")]
     strict: bool,
-    /// Do not render it, but print the JSON or YAML document in this format
+    /// Convert a JSON or YAML file to this format instead of rendering it
     #[arg(long, value_name = "FORMAT", value_parser = ["json", "yaml"], conflicts_with_all = ["is_final", "strict"])]
     convert: Option<String>,
     /// Write the result to this file instead of standard output. `-o FILE` does the same, unless FILE is the name of an

@@ -73,7 +73,7 @@ fn a_script_takes_options_asks_and_runs_without_a_cluster() {
         (&["playbook", "run", "example", "greet"], "Bob\n", 0, "Hello, Bob!"),
         (&["playbook", "run", "example", "greet"], "\n", 0, "Hello, world!"),
         (&["playbook", "run", "example", "greet", "--accept-defaults"], "", 0, "Hello, world!"),
-        (&["playbook", "run", "example", "greet"], "", 64, "give --name"),
+        (&["playbook", "run", "example", "greet"], "", 64, "pass --name"),
         (&["playbook", "run", "example", "greet", "--nam", "Ann"], "", 64, "'--nam'"),
         (
             &["playbook", "run", "example", "largest", "--folder", "folder", "--count", "1"],
@@ -82,7 +82,7 @@ fn a_script_takes_options_asks_and_runs_without_a_cluster() {
             "\tfolder\n",
         ),
         (&["playbook", "run", "example", "largest", "--count", "few"], "", 64, "`few` is not a whole number"),
-        (&["playbook", "run", "example", "nosuch"], "", 4, "it has greet, largest, pages"),
+        (&["playbook", "run", "example", "nosuch"], "", 4, "available scripts: greet, largest, pages"),
         (&["playbook", "run", "nosuch"], "", 4, "playbook `nosuch` not found"),
         (
             &["playbook", "run", "example", "pages", "--size", "7", "--dry-run"],
@@ -97,9 +97,9 @@ fn a_script_takes_options_asks_and_runs_without_a_cluster() {
             "\"kind\":\"Script\"",
         ),
         (&["playbook", "ls", "-o", "name"], "", 0, "example"),
-        (&["playbook", "update"], "", 0, "it is read where it is"),
-        (&["playbook", "add", "example", "folder"], "", 5, "there is a playbook `example` already"),
-        (&["playbook", "add", "other", "folder"], "", 65, "cannot be read"),
+        (&["playbook", "update"], "", 0, "nothing to download"),
+        (&["playbook", "add", "example", "folder"], "", 5, "playbook `example` already exists"),
+        (&["playbook", "add", "other", "folder"], "", 65, "cannot read the file"),
         (&["playbook", "rm", "example"], "", 0, "removed"),
         (&["playbook", "rm", "example"], "", 4, "not found"),
     ] {

@@ -50,7 +50,7 @@ impl Default for Scripts {
     }
 }
 
-const OF_A_PLUGIN: &str = "start the plugin with --set scripts=PLACE[,PLACE]";
+const OF_A_PLUGIN: &str = "to allow it, start the plugin with --set scripts=DIR_OR_URL[,DIR_OR_URL]";
 
 impl Scripts {
     /// From the places that an option lists, separated by commas.
@@ -83,7 +83,7 @@ impl Scripts {
     fn check(&self, url: &str, contains: impl Fn(&str) -> bool) -> Result<(), Error> {
         match self {
             Scripts::Below(places, remedy) if !places.iter().any(|it| contains(it)) => {
-                Err(Error::invalid(format!("{url}: it is not allowed; {remedy}")))
+                Err(Error::invalid(format!("{url}: this location is not allowed; {remedy}")))
             }
             _ => Ok(()),
         }
@@ -99,10 +99,10 @@ impl Scripts {
         // Opening a pipe waits for a writer.
         let metadata = std::fs::metadata(&path).map_err(|error| not_read(&error))?;
         if !metadata.is_file() && *self != Scripts::Anywhere {
-            return Err(not_read(&"it is not a regular file"));
+            return Err(not_read(&"not a regular file"));
         }
         let bytes = read_limited(&path, LARGEST_SCRIPT).map_err(|error| not_read(&error))?;
-        if bytes.len() > LARGEST_SCRIPT { Err(not_read(&"it is larger than 1 MiB")) } else { Ok(bytes) }
+        if bytes.len() > LARGEST_SCRIPT { Err(not_read(&"the file is larger than 1 MiB")) } else { Ok(bytes) }
     }
 
     /// Follows redirects, each of which must be allowed too.
@@ -171,7 +171,7 @@ impl Scripts {
             Ok::<_, template::Error>(Rendered { text, ..rendered })
         });
         let rendered =
-            rendering.await.map_err(|_| Error::internal("a template broke its renderer (a bug)"))?;
+            rendering.await.map_err(|_| Error::internal("the template renderer crashed; this is a bug"))?;
         rendered.map_err(|error| Error::invalid(error.to_string()))
     }
 
@@ -239,7 +239,7 @@ struct Outside {
 impl Host for Outside {
     fn fetch(&self, url: &str, headers: &[(String, String)]) -> Result<String, String> {
         if self.deadline.is_some_and(|deadline| Instant::now() > deadline) {
-            return Err(format!("the rendering has taken more than {RENDER_TIMEOUT:?}"));
+            return Err(format!("rendering has exceeded its time limit of {RENDER_TIMEOUT:?}"));
         }
         // Templates are rendered on threads that may wait.
         let text = self.runtime.block_on(self.scripts.fetch_with(url, headers));
@@ -318,7 +318,7 @@ mod tests {
         let scripts = Scripts::below(&format!("{url}/allowed"));
         assert_eq!(scripts.fetch(&format!("{url}/allowed/to/allowed/a")).await.as_deref(), Ok("/allowed/a"));
         let error = scripts.fetch(&format!("{url}/allowed/to/other")).await.expect_err("it leaves");
-        assert!(error.message.contains("/other: it is not allowed"), "{error}");
+        assert!(error.message.contains("/other: this location is not allowed"), "{error}");
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -45,7 +45,10 @@ pub(crate) fn printf(format: &str, values: &[Value]) -> Result<String, Failure> 
             }
         }
         if chars.peek() == Some(&'[') {
-            return Err(Failure::new("`%[` is not supported", "give the values in the order of their verbs"));
+            return Err(Failure::new(
+                "argument indexes such as `%[1]d` are not supported",
+                "pass the values in the order in which the format uses them",
+            ));
         }
         if chars.next_if_eq(&'*').is_some() {
             match star(values, &mut next) {

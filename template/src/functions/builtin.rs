@@ -66,7 +66,7 @@ pub(crate) fn call(builtin: &Builtin, run: &mut Run<'_>, values: &[Value]) -> An
 /// A function of the scope. A template was read with the names of a scope, and may be rendered with another one.
 pub(crate) fn call_of_scope(name: &str, run: &mut Run<'_>, values: &[Value], is_piped: bool) -> Answer {
     let Some(function) = run.scope.functions.get(name) else {
-        return Err("the scope of this rendering does not have it".into());
+        return Err("this function is not available here".into());
     };
     let answer = function(values, is_piped)?;
     run.handle(build_cost(&answer)?)?;
@@ -105,7 +105,7 @@ impl<'a> Arguments<'a> {
     pub(super) fn text(&self, at: usize) -> Result<&'a str, Failure> {
         match self.value(at) {
             Value::String(text) => Ok(text),
-            other => Err(self.misfit(at, "text", other)),
+            other => Err(self.misfit(at, "a string", other)),
         }
     }
 
@@ -115,7 +115,7 @@ impl<'a> Arguments<'a> {
             Value::Int(number) => Ok(*number),
             // Beyond this size a float skips whole numbers.
             Value::Float(number) if number.fract() == 0.0 && number.abs() < 9e15 => Ok(*number as i64),
-            other => Err(self.misfit(at, "a whole number", other)),
+            other => Err(self.misfit(at, "an integer", other)),
         }
     }
 

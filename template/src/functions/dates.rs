@@ -23,7 +23,7 @@ pub(super) const ALL: &[Builtin] = &[
     function(&["dateInZone", "date_in_zone"], (3, 3), |run, a| by(run, a.text(0)?, a.value(1), a.text(2)?)),
     function(&["dateModify", "date_modify"], (2, 2), |_, a| match (span(a.text(0)?), a.value(1)) {
         (Some(span), Value::Time(moment)) => Ok(Value::Time(moment.moved(span))),
-        (None, _) => Err(Failure::new("this is no span of time", "write such as `24h` or `-1h30m`")),
+        (None, _) => Err(Failure::new("invalid duration", "use a value such as `24h` or `-1h30m`")),
         (_, other) => Err(format!("takes a time, found {}", other.kind()).into()),
     }),
 ];
@@ -46,7 +46,7 @@ pub(super) fn moment(
             run.host.zone(zone, seconds)
         }
     };
-    let found = found.ok_or_else(|| Failure::new(format!("there is no time zone `{zone}`"), "use `UTC`"))?;
+    let found = found.ok_or_else(|| Failure::new(format!("unknown time zone `{zone}`"), "use `UTC`"))?;
     Ok(Moment::new(seconds, nanoseconds, found))
 }
 

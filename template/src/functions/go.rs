@@ -50,13 +50,15 @@ pub(super) const ALL: &[Builtin] = &[
     function(&["html"], (0, ANY), |run, a| Ok(html(&joined(run, a.all())?).into())),
     function(&["js"], (0, ANY), |run, a| Ok(js(&joined(run, a.all())?).into())),
     function(&["urlquery"], (0, ANY), |run, a| Ok(urlquery(&joined(run, a.all())?).into())),
-    function(&["call"], (1, ANY), |_, _| Err("no value of a template is a function".into())),
+    function(&["call"], (1, ANY), |_, _| {
+        Err("not supported, because template values cannot be functions".into())
+    }),
 ];
 
 fn index(run: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
     let mut value = a.value(0).clone();
     if value == Value::Nil {
-        return Err("takes a list, a map or text, found nothing".into());
+        return Err("takes a list, a map or a string, found nil".into());
     }
     for key in &a.all()[1..] {
         value = match (&value, key) {
@@ -73,38 +75,38 @@ fn index(run: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
                 run.handle(name.len())?;
                 map.get(name).unwrap_or_default()
             }
-            (value, key) => return Err(format!("{} has no place {}", value.kind(), key.kind()).into()),
+            (value, key) => return Err(format!("cannot index {} with {}", value.kind(), key.kind()).into()),
         };
     }
     Ok(value)
 }
 
 fn beyond(at: i64, length: usize) -> Failure {
-    format!("there is no place {at}: the length is {length}").into()
+    format!("index {at} is out of range: the length is {length}").into()
 }
 
 fn slice(_: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
     let length = match a.value(0) {
-        Value::String(_) if a.len() == 4 => return Err("text takes at most two places".into()),
+        Value::String(_) if a.len() == 4 => return Err("a string takes at most two indexes".into()),
         Value::String(text) => text.len(),
         Value::List(list) => list.len(),
-        other => return Err(format!("takes a list or text, found {}", other.kind()).into()),
+        other => return Err(format!("takes a list or a string, found {}", other.kind()).into()),
     };
     let mut bounds = [0, length, length];
     for (bound, at) in bounds.iter_mut().zip(&a.all()[1..]) {
         let Value::Int(at) = at else {
-            return Err(format!("a place must be a whole number, found {}", at.kind()).into());
+            return Err(format!("an index must be an integer, found {}", at.kind()).into());
         };
         *bound = usize::try_from(*at).ok().filter(|at| *at <= length).ok_or_else(|| beyond(*at, length))?;
     }
     let [from, to, most] = bounds;
     if from > to || to > most {
-        return Err(format!("place {from} is behind place {to}").into());
+        return Err(format!("invalid indexes {from} and {to}: indexes must not decrease").into());
     }
     match a.value(0) {
         Value::String(text) => match text.get(from..to) {
             Some(part) => Ok(part.into()),
-            None => Err("a character would be cut in two".into()),
+            None => Err("an index falls inside a multi-byte character".into()),
         },
         Value::List(list) => Ok(Value::list(list[from..to].iter().cloned())),
         _ => Ok(Value::Nil),
@@ -131,7 +133,7 @@ fn equal(a: &Value, b: &Value) -> Result<bool, Failure> {
 fn unlike(a: &Value, b: &Value) -> Failure {
     let remedy = match (a, b) {
         (Value::Int(_), Value::Float(_)) | (Value::Float(_), Value::Int(_)) => {
-            "write `3.0`, or turn the other into a whole number with `int`"
+            "write the integer as a float, such as `3.0`, or convert the float with `int`"
         }
         _ => "",
     };

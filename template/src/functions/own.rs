@@ -40,7 +40,7 @@ pub(super) const ALL: &[Builtin] = &[
         // Between the name and the value there may be a description.
         let name = a.text(0)?;
         if run.defaults.contains_key(name) {
-            return Err(format!("`{name}` has a default already").into());
+            return Err(format!("variable `{name}` already has a default").into());
         }
         run.defaults.insert(name.to_owned(), a.value(a.len() - 1).clone());
         Ok("".into())
@@ -53,7 +53,7 @@ pub(super) const ALL: &[Builtin] = &[
         Ok(Value::list(a.text(0)?.split('\n').map(Value::from)))
     }),
     function(&["loop"], (1, 1), |run, a| {
-        let count = usize::try_from(a.whole(0)?).map_err(|_| "cannot turn less than 0 times")?;
+        let count = usize::try_from(a.whole(0)?).map_err(|_| "the count must not be negative")?;
         run.handle(count.saturating_mul(size_of::<Value>()))?;
         Ok(Value::list(std::iter::repeat_n(Value::Nil, count)))
     }),
@@ -88,9 +88,8 @@ fn variable(run: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
         (None, Pass::Final) => Ok(Value::Nil),
         (None, Pass::Strict | Pass::Complete) if run.has_default => Ok(Value::Nil),
         (None, Pass::Strict | Pass::Complete) => {
-            let remedy =
-                format!("pass it, such as with `--var {name}=VALUE`, or write `| default VALUE` after it");
-            Err(Failure::new(format!("nobody has set `{name}`"), remedy))
+            let remedy = format!("pass `--var {name}=VALUE`, or add `| default VALUE`");
+            Err(Failure::new(format!("variable `{name}` is not set"), remedy))
         }
     }
 }
@@ -100,7 +99,7 @@ fn variable(run: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
 fn metadata(run: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
     let path = a.text(0)?;
     let span = |at: usize| {
-        duration(a.text(at)?).ok_or_else(|| Failure::new("this is no span of time", "write such as `10s`"))
+        duration(a.text(at)?).ok_or_else(|| Failure::new("invalid duration", "use a value such as `10s`"))
     };
     let wish = match a.len() {
         1 => Wish::Read,
@@ -119,7 +118,7 @@ fn metadata(run: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
             Ok(value.apart())
         }
         None if a.len() == 4 && a.truth(3)? => {
-            Err(format!("there was nothing at `{path}` within {}", a.text(2)?).into())
+            Err(format!("no value appeared at `{path}` within {}", a.text(2)?).into())
         }
         None => Ok(Value::Nil),
     }

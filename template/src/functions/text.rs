@@ -49,7 +49,7 @@ pub(super) const ALL: &[Builtin] = &[
         Ok(text.replace(old, new).into())
     }),
     function(&["repeat"], (2, 2), |run, a| {
-        let count = usize::try_from(a.whole(0)?).map_err(|_| "cannot repeat less than 0 times")?;
+        let count = usize::try_from(a.whole(0)?).map_err(|_| "the count must not be negative")?;
         run.produce(count.saturating_mul(a.text(1)?.len()))?;
         Ok(a.text(1)?.repeat(count).into())
     }),
@@ -59,7 +59,7 @@ pub(super) const ALL: &[Builtin] = &[
         let from = usize::try_from(from).unwrap_or(0);
         match from <= end {
             true => Ok(text[boundary(text, from)..boundary(text, end)].into()),
-            false => Err(format!("place {from} is behind the end, {end}").into()),
+            false => Err(format!("the start index {from} is greater than the end index {end}").into()),
         }
     }),
     function(&["trunc"], (2, 2), |_, a| {
@@ -75,7 +75,7 @@ pub(super) const ALL: &[Builtin] = &[
         wrap(run, a.whole(0)?, with, true, a.text(2)?)
     }),
     function(&["indent"], (2, 2), |run, a| {
-        let spaces = usize::try_from(a.whole(0)?).map_err(|_| "cannot indent by less than 0")?;
+        let spaces = usize::try_from(a.whole(0)?).map_err(|_| "the indentation must not be negative")?;
         run.produce(spaces.saturating_mul(a.text(1)?.matches('\n').count() + 1))?;
         let pad = " ".repeat(spaces);
         Ok(format!("{pad}{}", a.text(1)?.replace('\n', &format!("\n{pad}"))).into())
@@ -134,7 +134,9 @@ fn each(a: &Arguments<'_>, show: impl Fn(&Value) -> Result<String, Failure>) -> 
 fn shell_words(value: &Value) -> Result<String, Failure> {
     match value {
         Value::List(list) => Ok(list.iter().map(shell_words).collect::<Result<Vec<_>, _>>()?.join(" ")),
-        Value::Nil => Err(Failure::new("the value is missing", "give it a default")),
+        Value::Nil => {
+            Err(Failure::new("the value is missing", "set it, or add `| default VALUE` before `shellquote`"))
+        }
         Value::String(text) if text.contains('\0') => {
             Err("a shell word cannot contain a NUL character".into())
         }
@@ -230,8 +232,8 @@ fn without_line_ends(text: &str) -> Vec<u8> {
 }
 
 fn decoded(bytes: Result<Vec<u8>, data_encoding::DecodeError>, base: &str) -> Answer {
-    let bytes = bytes.map_err(|error| format!("not base{base}: {error}"))?;
-    String::from_utf8(bytes).map(Value::from).map_err(|_| "what was encoded is not text".into())
+    let bytes = bytes.map_err(|error| format!("invalid base{base}: {error}"))?;
+    String::from_utf8(bytes).map(Value::from).map_err(|_| "the decoded data is not valid UTF-8".into())
 }
 
 /// So many characters of a set, each as likely as the other.

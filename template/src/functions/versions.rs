@@ -36,7 +36,8 @@ struct Version {
 
 impl Version {
     fn read(text: &str) -> Result<Self, Failure> {
-        let wrong = || Failure::new(format!("`{text}` is no version"), "write such as `1.2.3`");
+        let wrong =
+            || Failure::new(format!("`{text}` is not a semantic version"), "use a value such as `1.2.3`");
         let whole = text.trim().trim_start_matches('v');
         let (whole, build) = whole.split_once('+').unwrap_or((whole, ""));
         let (whole, before) = whole.split_once('-').unwrap_or((whole, ""));
@@ -110,7 +111,7 @@ fn fits_one(condition: &str, version: &Version) -> Result<bool, Failure> {
         ">=" | "=>" => order.is_ge(),
         "<" => order.is_lt(),
         "<=" | "=<" => order.is_le() || is_same,
-        _ => return Err(format!("`{operator}` is no way to compare versions").into()),
+        _ => return Err(format!("unknown version operator `{operator}`").into()),
     })
 }
 

@@ -13,7 +13,9 @@ pub(super) fn read(text: &str, is_plain: bool, tag: Option<&str>) -> Result<Valu
         Some("!!binary") => {
             let text: String = text.split_whitespace().collect();
             let bytes = data_encoding::BASE64.decode(text.as_bytes()).map_err(|error| error.to_string())?;
-            String::from_utf8(bytes).map(Value::from).map_err(|_| "`!!binary` is not text".to_owned())
+            String::from_utf8(bytes)
+                .map(Value::from)
+                .map_err(|_| "the `!!binary` value is not valid UTF-8".to_owned())
         }
         Some(tag @ ("!!int" | "!!float" | "!!bool" | "!!null")) => {
             let value = plain(text)?;
@@ -23,7 +25,7 @@ pub(super) fn read(text: &str, is_plain: bool, tag: Option<&str>) -> Result<Valu
                 Value::Nil => tag == "!!null",
                 _ => false,
             };
-            if fits { Ok(value) } else { Err(format!("`{text}` is no {}", &tag[2..])) }
+            if fits { Ok(value) } else { Err(format!("`{text}` is not a valid {}", &tag[2..])) }
         }
         // Tags of others are ignored, as by InfraKit's library.
         Some(_) => Ok(text.into()),
@@ -43,7 +45,7 @@ pub(super) fn plain(text: &str) -> Result<Value, String> {
     }
     let size = text.strip_prefix(['+', '-']).unwrap_or(text);
     if matches!(size, ".inf" | ".Inf" | ".INF") || matches!(text, ".nan" | ".NaN" | ".NAN") {
-        return Err(format!("`{text}` is no number of JSON"));
+        return Err(format!("`{text}` cannot be represented as a JSON number"));
     }
     if !text.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c)) {
         return Ok(text.into());

@@ -99,7 +99,7 @@ fn single(value: &Value, level: usize, out: &mut String) -> Result<(), Failure> 
         Value::List(_) => out.push_str("[]"),
         Value::Map(_) => out.push_str("{}"),
         Value::Float(number) => {
-            let shown = json_float(*number).ok_or_else(|| format!("YAML here has no number {number}"))?;
+            let shown = json_float(*number).ok_or_else(|| format!("{number} cannot be encoded as YAML"))?;
             // Whole numbers beyond 64 bits are written like fractions.
             let is_whole = shown.parse::<i64>().is_ok() || shown.parse::<u64>().is_ok();
             out.push_str(&if is_whole { shown } else { float(*number, 'g', None) });

@@ -151,8 +151,7 @@ fn a_variable_that_nobody_has_set_waits_is_nothing_or_is_an_error() {
     assert_eq!(told(Pass::Final).unwrap().text, "<no value>a");
     assert_eq!(
         told(Pass::Strict).unwrap_err().to_string(),
-        "file:///t/init.sh:1:4: var: nobody has set `a`; pass it, such as with `--var a=VALUE`, or write `| default VALUE` after \
-         it"
+        "file:///t/init.sh:1:4: var: variable `a` is not set; pass `--var a=VALUE`, or add `| default VALUE`"
     );
     for pass in [Pass::Final, Pass::Strict, Pass::Complete] {
         let scope = Scope::default().pass(pass);
@@ -173,20 +172,20 @@ fn what_is_wrong_with_a_template_is_found_when_it_is_read() {
     for (text, expected) in [
         (
             "a\n {{ if false }}{{ uper `a` }}{{ end }}",
-            "t:2:19: there is no function `uper`; did you mean `upper`?",
+            "t:2:19: unknown function `uper`; did you mean `upper`?",
         ),
-        ("a{{ if true }}", "t:1:4: `if` has no `end`; add `{{ end }}` where it stops"),
+        ("a{{ if true }}", "t:1:4: `if` has no `end`; close the block with `{{ end }}`"),
         (
             "{{ $x }}",
-            "t:1:4: the variable `$x` is not declared; declare it before, in the same block: `$x := ..`",
+            "t:1:4: the variable `$x` is not declared; declare it earlier in this or an enclosing block with `$x := VALUE`",
         ),
         (
             "{{ prompt `Size?` }}",
-            "t:1:4: `prompt` is a function of playbooks; pass the value as a variable, and read it with `var`",
+            "t:1:4: `prompt` is available only in playbooks; pass the value as a variable, and read it with `var`",
         ),
         (
             "{{ $v := 1 }}{{ range $v = list 1 }}{{ end }}",
-            "t:1:16: `range` cannot fill variables that are there already: InfraKit gave them the whole list; \
+            "t:1:16: `range` cannot assign to existing variables; \
              write `:=` instead of `=`",
         ),
     ] {
@@ -200,7 +199,7 @@ fn an_error_in_an_included_template_names_that_template() {
     let error = render_in(&world, &Scope::default(), "{{ include `a` }}").unwrap_err();
     assert_eq!((error.url.as_str(), error.line, error.column), ("file:///t/a", Some(2), Some(4)));
     let error = render_in(&world, &Scope::default(), "{{ include `b` }}").unwrap_err();
-    assert_eq!(error.why, "include: file:///t/b cannot be read: there is no such file");
+    assert_eq!(error.why, "include: cannot read file:///t/b: there is no such file");
 }
 
 #[test]
@@ -283,7 +282,7 @@ fn clock_environment_and_metadata_are_those_of_the_host() {
     assert_eq!(text("{{ metadata `vars/size` }}{{ metadata `x` }}"), "3<no value>");
     assert_eq!(
         error("{{ metadata `x` `1s` `10s` true }}"),
-        "file:///t/init.sh:1:4: metadata: there was nothing at `x` within 10s"
+        "file:///t/init.sh:1:4: metadata: no value appeared at `x` within 10s"
     );
     assert_eq!(text("{{ len (randAlphaNum 70) }} {{ uuidv4 }}"), "70 07070707-0707-4707-8707-070707070707");
 }

@@ -15,18 +15,18 @@ use crate::report::{self, Failure};
 pub(super) const VERBS: &[Verb] =
     &[Verb::of::<Commit>("commit"), Verb::of::<Describe>("describe"), Verb::of::<Free>("free")];
 
-/// Enforce specs, or destroy what they declare
+/// Commit specs to the controller, or destroy the resources that they declare
 #[derive(Args)]
 struct Commit {
     #[command(flatten)]
     specs: Input,
-    /// Destroy what is declared; needs --confirm
+    /// Destroy the declared resources instead; requires --confirm
     #[arg(long, requires = "confirm")]
     destroy_all: bool,
     /// Confirm --destroy-all
     #[arg(short, long)]
     confirm: bool,
-    /// Only say what that would do
+    /// Show the plan without changing anything
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     #[arg(action = ArgAction::Set, hide_default_value = true, hide_possible_values = true)]
     pretend: bool,
@@ -54,15 +54,15 @@ impl Act for Commit {
     }
 }
 
-/// List the objects; with -o wide, what each of them has
+/// List the controller's objects; -o wide lists the instances or items of each
 #[derive(Args)]
 struct Describe {
-    /// Only this one
+    /// Show only the object with this name
     name: Option<String>,
-    /// Only what has these tags
+    /// Show only objects with all of these tags
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',')]
     tags: Vec<String>,
-    /// A template for each object
+    /// Format each object with this Go template
     #[arg(short, long, value_name = "TEMPLATE")]
     view: Option<String>,
 }
@@ -120,10 +120,10 @@ fn collections(items: Vec<Value>) -> Table {
     Table { kind: "ObjectList", header: vec!["COLLECTION", "KEY", "STATE", "DATA"], rows, items }
 }
 
-/// Manage an object no longer, and keep what it has
+/// Stop managing an object without destroying its resources
 #[derive(Args)]
 struct Free {
-    /// Its name, unless it is the object itself
+    /// The name of the object [default: OBJECT in PLUGIN/OBJECT]
     name: Option<String>,
 }
 
@@ -131,7 +131,8 @@ impl Act for Free {
     async fn run(self, target: &Target) -> Result<u8, Failure> {
         // Without a name a controller frees all that it has.
         let own = Some(target.name.subtype()).filter(|it| !it.is_empty()).map(str::to_owned);
-        let name = self.name.or(own).ok_or_else(|| Failure::usage("no object is named"))?;
+        let name =
+            self.name.or(own).ok_or_else(|| Failure::usage("the name of the object to free is missing"))?;
         let freed = target.client.controller(target.name.subtype()).free(Some(&name)).await?;
         if freed.is_empty() {
             return Err(absent(target, &name));

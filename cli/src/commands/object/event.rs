@@ -15,7 +15,7 @@ use crate::report::{self, Failure};
 
 pub(super) const VERBS: &[Verb] = &[Verb::of::<Topics>("topics"), Verb::of::<Tail>("tail")];
 
-/// List the topics of events
+/// List event topics
 #[derive(Args)]
 struct Topics {
     #[command(flatten)]
@@ -34,12 +34,12 @@ impl Act for Topics {
     }
 }
 
-/// Print events as they come: their data, or all of them with -o json
+/// Stream events: prints the data of each event, or the whole event with -o json
 #[derive(Args)]
 struct Tail {
-    /// Topics; one that ends in `/` means all below it [default: all]
+    /// Topics to follow; a trailing `/` includes all subtopics [default: all]
     topics: Vec<String>,
-    /// A template for each event, with .Topic, .Type, .ID, .Message and .Data
+    /// Format each event with this Go template, which can use .Topic, .Type, .ID, .Message and .Data
     #[arg(long, value_name = "TEMPLATE")]
     view: Option<String>,
 }
@@ -63,7 +63,7 @@ impl Act for Tail {
                 output::line(&brief(&item))?;
             }
         }
-        report::note("the plugin has ended the stream");
+        report::note("the plugin closed the event stream");
         Ok(0)
     }
 }

@@ -22,10 +22,10 @@ pub(super) const VERBS: &[Verb] =
 /// The members of a group.
 #[derive(Args)]
 struct Size {
-    /// How many members the group has
+    /// The size of the group
     #[arg(long, default_value_t = 1, conflicts_with = "logical_ids")]
     size: u32,
-    /// The logical ids of the group
+    /// The logical IDs of the group
     #[arg(long, value_delimiter = ',')]
     logical_ids: Vec<String>,
 }
@@ -39,23 +39,23 @@ impl Size {
     }
 }
 
-/// Show the instance spec that the flavor makes of its properties
+/// Show the instance spec that the flavor generates from its properties
 #[derive(Args)]
 struct Prepare {
     #[command(flatten)]
     properties: Input,
     #[command(flatten)]
     size: Size,
-    /// The logical id of the instance
+    /// The logical ID of the instance
     #[arg(long)]
     logical_id: Option<String>,
     /// The name of the group
     #[arg(long, default_value = "example")]
     index_group: String,
-    /// The size of the group, as the flavor is told [default: that of the allocation]
+    /// The value of Index.Sequence that is passed to the flavor [default: the size of the group]
     #[arg(long)]
     index_sequence: Option<u32>,
-    /// A template for the spec
+    /// Format the spec with this Go template
     #[arg(long, value_name = "TEMPLATE")]
     view: Option<String>,
 }
@@ -101,21 +101,21 @@ impl Act for Validate {
     }
 }
 
-/// Ask the flavor about the health of instances
+/// Run the flavor's health check on instances
 #[derive(Args)]
 struct Healthy {
-    /// Their ids
+    /// Instance IDs
     #[arg(required = true)]
     ids: Vec<String>,
-    /// The flavor's properties, in JSON or YAML, as a template: a file, a URL, or `-`
+    /// The flavor's properties in JSON or YAML, rendered as a template: a file, a URL, or `-` for standard input
     #[arg(long, value_name = "FILE")]
     properties: Option<PathBuf>,
     #[command(flatten)]
     variables: Variables,
-    /// The tags that the instances have
+    /// Instance tags to pass to the flavor
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',')]
     tags: Vec<String>,
-    /// The ids are logical ids
+    /// Also pass each ID as the instance's logical ID
     #[arg(short, long)]
     logical_id: bool,
 }

@@ -29,8 +29,8 @@ fn meant<'a>(object: &str, words: &'a [String]) -> Result<(GroupId, &'a [String]
     let first = words.split_first();
     match object {
         "" | "groups" => first.map(|(id, rest)| (GroupId::new(id), rest)).ok_or_else(|| {
-            Failure::usage("no group is named")
-                .remedy("name it behind the verb, or as the object PLUGIN/GROUP")
+            Failure::usage("the group name is missing")
+                .remedy("put the name after the verb, or use PLUGIN/GROUP as the object")
         }),
         // Whoever names it twice means it once.
         one => {
@@ -45,7 +45,7 @@ fn alone(target: &Target, words: &[String]) -> Result<GroupId, Failure> {
     match meant(target.name.subtype(), words)? {
         (id, []) => Ok(id),
         (id, [word, ..]) => {
-            Err(Failure::usage(format!("`{word}` is one word too many: the group is `{id}`")))
+            Err(Failure::usage(format!("unexpected argument `{word}`: the group is already given as `{id}`")))
         }
     }
 }
@@ -53,7 +53,7 @@ fn alone(target: &Target, words: &[String]) -> Result<GroupId, Failure> {
 /// List the members of a group
 #[derive(Args)]
 struct Ls {
-    /// The group, unless the object is one; then members, or none for all
+    /// The group name (omit with PLUGIN/GROUP), followed by the instance IDs to show [default: all]
     #[arg(value_name = "GROUP MEMBER")]
     words: Vec<String>,
     #[command(flatten)]
@@ -69,10 +69,10 @@ impl Act for Ls {
     }
 }
 
-/// Show how many members a group is to have, or change it
+/// Show or change the desired size of a group
 #[derive(Args)]
 struct Scale {
-    /// The group, unless the object is one; then the new size
+    /// The group name (omit with PLUGIN/GROUP), followed by the new size
     #[arg(value_name = "GROUP SIZE")]
     words: Vec<String>,
 }
@@ -82,10 +82,11 @@ impl Act for Scale {
         let (id, rest) = meant(target.name.subtype(), &self.words)?;
         let wanted = match rest {
             [] => None,
-            [size] => {
-                Some(size.parse::<u32>().map_err(|_| Failure::usage(format!("`{size}` is not a size")))?)
-            }
-            [_, word, ..] => return Err(Failure::usage(format!("`{word}` is one word too many"))),
+            [size] => Some(
+                size.parse::<u32>()
+                    .map_err(|_| Failure::usage(format!("`{size}` is not a valid group size")))?,
+            ),
+            [_, word, ..] => return Err(Failure::usage(format!("unexpected argument `{word}`"))),
         };
         let groups = target.client.groups(target.name.subtype());
         let size = groups.size(&id).await?;
@@ -110,7 +111,7 @@ async fn specs(target: &Target) -> Result<Vec<(GroupId, Value)>, Failure> {
 /// Show the spec of a group
 #[derive(Args)]
 struct Inspect {
-    /// The group, unless the object is one
+    /// The group name (omit with PLUGIN/GROUP)
     group: Vec<String>,
 }
 
@@ -125,12 +126,12 @@ impl Act for Inspect {
     }
 }
 
-/// Declare groups
+/// Create or update groups from a spec file
 #[derive(Args)]
 struct Commit {
     #[command(flatten)]
     groups: Input,
-    /// Only say what that would do
+    /// Show the plan without changing anything
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "false")]
     #[arg(action = ArgAction::Set, hide_default_value = true, hide_possible_values = true)]
     pretend: bool,
@@ -157,10 +158,10 @@ impl Act for Commit {
     }
 }
 
-/// Drain and destroy all members of a group, and then the group, without asking
+/// Drain and destroy all members of a group and remove the group, without confirmation
 #[derive(Args)]
 struct Destroy {
-    /// The group, unless the object is one
+    /// The group name (omit with PLUGIN/GROUP)
     group: Vec<String>,
 }
 
@@ -172,10 +173,10 @@ impl Act for Destroy {
     }
 }
 
-/// Destroy members of a group, which gets smaller by as many, without asking
+/// Destroy members and reduce the group's size by that number, without confirmation
 #[derive(Args)]
 struct DestroyInstance {
-    /// The group, unless the object is one; then the ids of the members
+    /// The group name (omit with PLUGIN/GROUP), followed by the instance IDs
     #[arg(value_name = "GROUP MEMBER")]
     words: Vec<String>,
 }
@@ -184,7 +185,9 @@ impl Act for DestroyInstance {
     async fn run(self, target: &Target) -> Result<u8, Failure> {
         let (id, members) = meant(target.name.subtype(), &self.words)?;
         if members.is_empty() {
-            return Err(Failure::usage("no member is named").remedy("name the ids that `ls` shows"));
+            return Err(
+                Failure::usage("no instance IDs were given").remedy("pass the IDs that the `ls` verb prints")
+            );
         }
         let instances: Vec<InstanceId> = members.iter().map(InstanceId::new).collect();
         target.client.groups(target.name.subtype()).destroy_instances(&id, &instances).await?;
@@ -193,10 +196,10 @@ impl Act for DestroyInstance {
     }
 }
 
-/// Manage a group no longer, and keep its instances
+/// Stop managing a group without destroying its instances
 #[derive(Args)]
 struct Free {
-    /// The group, unless the object is one
+    /// The group name (omit with PLUGIN/GROUP)
     group: Vec<String>,
 }
 

@@ -9,10 +9,10 @@ use crate::report::Failure;
 
 pub(super) static VERB: Verb = Verb::of::<Info>("info");
 
-/// Show what the plugin says of its methods, or of the functions of its templates
+/// Show the plugin's description of its API or of its template functions
 #[derive(Args)]
 struct Info {
-    /// Which of both
+    /// The description to show
     #[arg(value_parser = ["api", "template"])]
     what: String,
 }
@@ -22,7 +22,8 @@ impl Act for Info {
         let what = if self.what == "api" { "api" } else { "functions" };
         let text = target.client.info(what).await?;
         let value: Value = serde_json::from_str(&text).map_err(|error| {
-            Failure::new(format!("`{}` does not describe itself", target.name)).cause(error.to_string())
+            Failure::new(format!("`{}` returned a description that is not valid JSON", target.name))
+                .cause(error.to_string())
         })?;
         target.value("PluginInfo", &value)
     }

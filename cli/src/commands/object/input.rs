@@ -14,11 +14,11 @@ use crate::report::{self, Failure};
 /// A file that a verb takes.
 #[derive(Args)]
 pub(super) struct Input {
-    /// What it takes, in JSON or YAML, as a template: a file, a URL, or `-`
+    /// The input in JSON or YAML, rendered as a template: a file, a URL, or `-` for standard input
     file: PathBuf,
     #[command(flatten)]
     variables: Variables,
-    /// An unknown variable becomes `<no value>`, and is not kept for a later pass
+    /// Render unset variables as `<no value>` instead of leaving them for a later rendering pass
     #[arg(long = "final", short = 'f')]
     is_final: bool,
 }

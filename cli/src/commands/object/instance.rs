@@ -20,7 +20,7 @@ pub(super) const VERBS: &[Verb] = &[
 /// List instances
 #[derive(Args)]
 struct Describe {
-    /// Only these
+    /// Show only the instances with these IDs
     ids: Vec<String>,
     #[command(flatten)]
     columns: Columns,
@@ -34,7 +34,7 @@ impl Act for Describe {
     }
 }
 
-/// Create an instance from a spec {Properties, Tags, Init, LogicalID, Attachments}, and print its id
+/// Create an instance from a spec {Properties, Tags, Init, LogicalID, Attachments}, and print its ID
 #[derive(Args)]
 struct Provision {
     #[command(flatten)]
@@ -52,7 +52,7 @@ impl Act for Provision {
     }
 }
 
-/// Validate the properties of instances
+/// Validate instance properties
 #[derive(Args)]
 struct Validate {
     #[command(flatten)]
@@ -67,10 +67,10 @@ impl Act for Validate {
     }
 }
 
-/// Destroy instances, without asking
+/// Destroy instances, without confirmation
 #[derive(Args)]
 struct Destroy {
-    /// Their ids
+    /// Instance IDs
     #[arg(required = true)]
     ids: Vec<String>,
 }

@@ -11,7 +11,7 @@ use crate::report::Failure;
 
 pub(super) const VERBS: &[Verb] = &[Verb::of::<Routes>("routes"), Verb::of::<Backends>("backends")];
 
-/// List and change what arrives at which port of the backends
+/// List and change the routes from load balancer ports to backend ports
 #[derive(Args)]
 struct Routes {
     #[command(subcommand)]
@@ -22,19 +22,19 @@ struct Routes {
 enum RoutesVerb {
     /// List the routes
     Ls,
-    /// Pass what arrives at a port of the load balancer on to a port of its backends
+    /// Forward a port of the load balancer to a port of its backends
     Add {
         /// The port of the load balancer
         frontend: u16,
         /// The port of the backends
         backend: u16,
-        /// What the backends speak
+        /// The backend protocol
         #[arg(long, default_value = "HTTP")]
         protocol: String,
-        /// What the load balancer speaks
+        /// The frontend protocol
         #[arg(long = "loadbalancerprotocol", value_name = "PROTOCOL", default_value = "HTTP")]
         frontend_protocol: String,
-        /// The certificate that the load balancer shows, by the name that its provider has for it
+        /// The provider's name for the TLS certificate that the load balancer presents
         #[arg(long = "cert", value_name = "NAME")]
         certificate: Option<String>,
     },
@@ -105,13 +105,13 @@ enum BackendsVerb {
     Ls,
     /// Add instances
     Add {
-        /// Their ids
+        /// Instance IDs
         #[arg(required = true)]
         ids: Vec<String>,
     },
-    /// Remove instances, which stay as they are
+    /// Remove instances from the load balancer without destroying them
     Rm {
-        /// Their ids
+        /// Instance IDs
         #[arg(required = true)]
         ids: Vec<String>,
     },

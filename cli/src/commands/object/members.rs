@@ -11,19 +11,19 @@ use crate::report::{self, Failure};
 
 #[derive(Args, Default)]
 pub(super) struct Columns {
-    /// Show the properties, too
+    /// Add a column with the instance properties
     #[arg(short, long)]
     properties: bool,
-    /// Only what has these tags
+    /// Show only instances with all of these tags
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',')]
     tags: Vec<String>,
-    /// A template for the properties
+    /// Format the properties column with this Go template
     #[arg(short = 'w', long, value_name = "TEMPLATE")]
     properties_view: Option<String>,
-    /// A template for the tags
+    /// Format the tags column with this Go template
     #[arg(short, long, value_name = "TEMPLATE")]
     tags_view: Option<String>,
-    /// A template for the whole line
+    /// Format each whole row with this Go template
     #[arg(short = 'z', long, value_name = "TEMPLATE")]
     description_view: Option<String>,
 }

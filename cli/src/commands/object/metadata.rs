@@ -26,7 +26,7 @@ fn values(target: &Target) -> spi::Values {
     target.client.values(target.interface, target.name.subtype())
 }
 
-/// List the names of values
+/// List metadata keys
 #[derive(Args)]
 struct Keys {
     #[command(flatten)]
@@ -40,19 +40,19 @@ impl Act for Keys {
     }
 }
 
-/// Print values
+/// Print metadata values
 #[derive(Args)]
 struct Cat {
-    /// Their paths
+    /// The paths of the values
     #[arg(required = true)]
     paths: Vec<String>,
-    /// Look again after this pause while a value is missing [default: 1s with --timeout]
+    /// Poll at this interval while a value is missing [default: 1s with --timeout]
     #[arg(long, value_name = "DURATION")]
     retry: Option<String>,
-    /// Wait this long for values that are missing [default: 1m with --retry]
+    /// How long to wait for missing values [default: 1m with --retry]
     #[arg(long, value_name = "DURATION")]
     timeout: Option<String>,
-    /// Exit with 3, and not with 4, when a value is still missing then
+    /// Exit with code 3 instead of 4 if a value is still missing after the timeout
     #[arg(long)]
     err_on_timeout: bool,
 }
@@ -90,13 +90,13 @@ pub(super) fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Show what values would change, and store them with --commit
+/// Preview changes to metadata values, or store them with --commit
 #[derive(Args)]
 struct Change {
-    /// Paths, each with its value in YAML
+    /// The changes; each VALUE is parsed as YAML
     #[arg(required = true, value_name = "PATH=VALUE")]
     changes: Vec<String>,
-    /// Store them, unless anything was changed meanwhile
+    /// Store the changes; fails if the metadata is modified concurrently
     #[arg(short, long)]
     commit: bool,
 }
@@ -110,7 +110,8 @@ fn change(written: &str) -> Result<(String, Value), Failure> {
     }
     let read = draft::to_json(path, text.as_bytes(), Yaml::V1_1).ok();
     let value = read.and_then(|it| serde_json::from_str(&it.json).ok());
-    let value = value.ok_or_else(|| wrong("the value is not valid YAML").remedy("put a text into quotes"))?;
+    let value = value
+        .ok_or_else(|| wrong("the value is not valid YAML").remedy("put quotes around a string value"))?;
     Ok((path.to_owned(), value))
 }
 
@@ -122,8 +123,8 @@ impl Act for Change {
         let (before, after) = (proposal.original.clone(), proposal.proposed.clone());
         if self.commit {
             values.commit(proposal).await.map_err(|error| match error.message.contains("cas mismatch") {
-                true => Failure::new("a value was changed meanwhile; nothing was stored")
-                    .remedy("run it again")
+                true => Failure::new("the metadata was modified concurrently; nothing was stored")
+                    .remedy("run the command again")
                     .exit(report::CONFLICT),
                 false => Failure::from(error),
             })?;
@@ -132,7 +133,8 @@ impl Act for Change {
         if !target.programs("Change", &after, whole)? {
             let (before, after) = (yaml::write(&before), yaml::write(&after));
             let difference = TextDiff::from_lines(&before, &after).unified_diff().to_string();
-            let told = if self.commit { "committed" } else { "not committed: give --commit" };
+            let told =
+                if self.commit { "committed" } else { "not committed; pass --commit to store the changes" };
             output::block(&format!("{difference}{told}"))?;
         }
         Ok(0)

@@ -17,13 +17,15 @@ pub(super) fn object_first(words: &[String], objects: &[String]) -> Result<Optio
             |object: &str| word.strip_prefix(object).filter(|it| it.is_empty() || it.starts_with('/'));
         let fitting = objects.iter().filter_map(|object| Some((object, below(object)?)));
         let (object, path) = fitting.max_by_key(|(object, _)| object.len()).ok_or_else(|| {
-            Failure::new(format!("`{word}` does not begin with an object"))
+            Failure::new(format!("path `{word}` does not start with the name of a plugin object"))
                 .remedy("`infrakit local` lists the objects with their verbs")
                 .exit(report::NOT_FOUND)
         })?;
         if let Some(other) = named.replace(object).filter(|other| *other != object) {
-            return Err(Failure::usage(format!("the paths are of `{other}` and of `{object}`"))
-                .remedy("give one command for each"));
+            return Err(Failure::usage(format!(
+                "the paths belong to different objects, `{other}` and `{object}`"
+            ))
+            .remedy("run a separate command for each object"));
         }
         rest.extend(Some(path.trim_start_matches('/').to_owned()).filter(|it| !it.is_empty()));
     }

@@ -22,7 +22,8 @@ pub(super) async fn plugins(global: &Global, within: Duration) -> Result<Vec<Fou
     }
     let directory = Directory::new(plugins_dir(global)?).with_deadline(within);
     directory.list().map_err(|error| {
-        Failure::new(format!("{} cannot be read", directory.path().display())).cause(error.to_string())
+        Failure::new(format!("cannot read the plugin directory {}", directory.path().display()))
+            .cause(error.to_string())
     })
 }
 
@@ -30,10 +31,10 @@ pub(super) async fn plugins(global: &Global, within: Duration) -> Result<Vec<Fou
 pub(super) fn refuse_managers(global: &Global) -> Result<(), Failure> {
     match other_host(global) {
         Some(host) if !hosts::all()?.contains_key(host) => Err(Failure::usage(format!(
-            "this command talks to plugins, and `{host}` names no mux"
+            "this command calls plugins directly, but the host `{host}` is not a mux listed in the hosts file"
         ))
         .remedy(
-            "use `infrakit group` or `var` for those managers, or `-H local` for the plugins of this machine",
+            "use `infrakit group` or `infrakit var` for that cluster, or pass `-H local` to call the plugins on this machine",
         )),
         Some(_) | None => Ok(()),
     }
@@ -48,16 +49,16 @@ fn endpoints(host: &str, file: PathBuf) -> Result<Option<Vec<String>>, Failure> 
         if host == LOCAL || host.contains([':', ',', '/']) || contexts::load(host)?.is_some() {
             return Ok(None);
         }
-        return Err(Failure::usage(format!("`{host}` is neither in {name} nor a saved context"))
-            .remedy("add it there, or unset INFRAKIT_HOST for the plugins of this machine"));
+        return Err(Failure::usage(format!("host `{host}` is neither in {name} nor a saved context"))
+            .remedy("add it with `infrakit remote set`, or unset INFRAKIT_HOST to call the plugins on this machine"));
     };
     if !found.ssh.is_empty() {
         let (ssh, first) = (&found.ssh, found.endpoints.split(',').next().unwrap_or_default().trim());
         return Err(Failure::usage(format!(
-            "`{host}` in {name} is behind `SSH: {ssh}`, which is not opened here"
+            "host `{host}` in {name} has `SSH: {ssh}`, but infrakit does not open SSH tunnels"
         ))
         .remedy(format!(
-            "run `ssh -N -L {}:{first} {ssh}`, and name a host with `Endpoints: {}`",
+            "run `ssh -N -L {}:{first} {ssh}`, and use a host entry with `Endpoints: {}`",
             mux::ADDRESS,
             mux::ADDRESS
         )));
@@ -72,13 +73,13 @@ async fn behind(host: &str, endpoints: &[String], within: Duration) -> Result<Ve
     for endpoint in endpoints {
         match mux::plugins_at(endpoint, within).await {
             Ok((leads, found)) if leads || endpoints.len() == 1 => return Ok(found),
-            Ok(_) => whys.push(format!("{endpoint} does not lead")),
+            Ok(_) => whys.push(format!("{endpoint} is not the leader")),
             Err(error) => whys.push(error.message),
         }
     }
-    Err(Failure::new(format!("the plugins of `{host}` cannot be reached"))
+    Err(Failure::new(format!("cannot reach the plugins of host `{host}`"))
         .cause(whys.join("; "))
-        .remedy("start the managers there with --mux, or `infrakit util mux`")
+        .remedy("on that host, start the managers with --mux, or run `infrakit util mux`")
         .exit(report::UNREACHABLE))
 }
 
@@ -98,7 +99,7 @@ mod tests {
             asked(std::slice::from_ref(&here)).await.unwrap_or_else(|failure| panic!("{}", failure.what));
         assert_eq!((found.len(), found[0].name.as_str()), (1, "far"));
         let failure = asked(&[here.clone(), here.clone()]).await.expect_err("nobody leads");
-        assert!(failure.cause.contains(&format!("{here} does not lead")), "{}", failure.cause);
+        assert!(failure.cause.contains(&format!("{here} is not the leader")), "{}", failure.cause);
         serving.abort();
     }
 

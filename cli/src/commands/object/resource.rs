@@ -18,7 +18,7 @@ const SPEC: [&str; 2] = ["ID", "Properties"];
 async fn read(spec: &Input) -> Result<(String, Opaque), Failure> {
     let (file, json) = spec.map(&SPEC).await?;
     let spec: Value = serde_json::from_str(&json).unwrap_or_default();
-    let wrong = || Failure::new(format!("{file}: ID must be a text")).exit(report::INVALID_FILE);
+    let wrong = || Failure::new(format!("{file}: ID must be a non-empty string")).exit(report::INVALID_FILE);
     let id = spec["ID"].as_str().filter(|it| !it.is_empty()).ok_or_else(wrong)?;
     Ok((id.to_owned(), Opaque::from_json(spec["Properties"].to_string())))
 }
@@ -27,12 +27,12 @@ fn tell(target: &Target, id: &str, details: &str) -> Result<u8, Failure> {
     target.done(details, &[json!({"ID": id, "Details": details})])
 }
 
-/// Make what a spec {ID, Properties} declares
+/// Create the resources in a spec {ID, Properties}
 #[derive(Args)]
 struct Commit {
     #[command(flatten)]
     spec: Input,
-    /// Only say what that would do
+    /// Show the plan without changing anything
     #[arg(short, long)]
     pretend: bool,
 }
@@ -44,7 +44,7 @@ impl Act for Commit {
     }
 }
 
-/// Show what there is of a spec {ID, Properties}
+/// Show the existing resources of a spec {ID, Properties}
 #[derive(Args)]
 struct Describe {
     #[command(flatten)]
@@ -58,12 +58,12 @@ impl Act for Describe {
     }
 }
 
-/// Destroy what a spec {ID, Properties} declares
+/// Destroy the resources in a spec {ID, Properties}
 #[derive(Args)]
 struct Destroy {
     #[command(flatten)]
     spec: Input,
-    /// Only say what that would do
+    /// Show the plan without changing anything
     #[arg(short, long)]
     pretend: bool,
 }

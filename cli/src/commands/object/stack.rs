@@ -17,7 +17,7 @@ pub(super) const VERBS: &[Verb] = &[
     Verb::of::<Leader>("leader"),
 ];
 
-/// Say whether changes are accepted here, and where the leader is
+/// Show whether this socket accepts changes (IsLeader), and the leader's address
 #[derive(Args)]
 struct Leader {}
 
@@ -30,7 +30,7 @@ impl Act for Leader {
     }
 }
 
-/// List what is declared
+/// List the committed specs
 #[derive(Args)]
 struct Specs {}
 
@@ -40,7 +40,7 @@ impl Act for Specs {
     }
 }
 
-/// List what is declared, with its state for programs
+/// List the committed specs; JSON and YAML output includes their current state
 #[derive(Args)]
 struct Inspect {}
 
@@ -55,20 +55,20 @@ impl Act for Inspect {
 struct Asked {
     #[command(flatten)]
     specs: Input,
-    /// Only say what that would do; --pretend=false does it
+    /// Show the plan without changing anything; pass --pretend=false to apply it
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value = "true")]
     #[arg(action = ArgAction::Set, hide_possible_values = true)]
     pretend: bool,
 }
 
-/// Declare several specs at once
+/// Commit all specs in a file
 #[derive(Args)]
 struct Enforce {
     #[command(flatten)]
     asked: Asked,
 }
 
-/// Destroy what several specs declare
+/// Destroy the resources of all specs in a file
 #[derive(Args)]
 struct Terminate {
     #[command(flatten)]
@@ -98,7 +98,7 @@ async fn change(asked: Asked, destroy: bool, target: &Target) -> Result<u8, Fail
             let plan = controller.change(&it.whole(), destroy, true).await?.plan.join("; ");
             told.push(format!("Committing {} would involve: {plan}", it.name));
         }
-        told.push("Nothing was changed; --pretend=false does it".to_owned());
+        told.push("Nothing was changed; pass --pretend=false to apply this plan".to_owned());
         return target.done(&told.join("\n"), &items);
     }
     let specs: Vec<Opaque> = declared.iter().map(Declared::whole).collect();

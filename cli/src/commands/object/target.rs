@@ -17,13 +17,13 @@ pub(super) struct Look {
     /// Output format
     #[arg(short, long, global = true, value_enum)]
     pub(super) output: Option<Format>,
-    /// Print no header
+    /// Omit the table header
     #[arg(short, long, global = true)]
     quiet: bool,
-    /// Print the answer as JSON, with the fields of Docker's InfraKit and nothing around it
+    /// Print plain JSON with the field names of Docker's InfraKit, without the apiVersion and kind wrapper
     #[arg(short, long, global = true)]
     raw: bool,
-    /// With --raw, print YAML. Files may be JSON or YAML without it
+    /// With --raw, print YAML instead of JSON. Not needed for input files, whose format is detected
     #[arg(short = 'y', global = true)]
     as_yaml: bool,
 }

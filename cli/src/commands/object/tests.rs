@@ -174,7 +174,7 @@ async fn of_an_object_that_is_not_there_a_close_one_is_named() {
         let args = LocalArgs { words: vec![name.to_owned(), "describe".to_owned()], ..Default::default() };
         let failure = run(args, &global).await.expect_err("it is not there");
         assert_eq!(failure.exit, report::NOT_FOUND);
-        let wanted = format!("there is no object `{name}`; did you mean `{near}`?");
+        let wanted = format!("object `{name}` not found; did you mean `{near}`?");
         assert_eq!(failure.what, wanted);
     }
     let words = ["simulator/compute", "descibe"].map(str::to_owned).into();

@@ -11,13 +11,13 @@ const MOST: usize = 10_000;
 
 #[derive(Args)]
 pub(super) struct Listing {
-    /// Where to list [default: at the top]
+    /// The path to list [default: the root]
     #[arg(default_value = "", hide_default_value = true)]
     path: String,
-    /// List all that is below, and not only the next names
+    /// List recursively
     #[arg(short, long)]
     all: bool,
-    /// Print whole paths
+    /// Print full paths
     #[arg(short, long)]
     long: bool,
 }
@@ -35,7 +35,7 @@ impl Listing {
         children: impl AsyncFn(String) -> Result<Option<Vec<String>>, spi::Error>,
     ) -> Result<u8, Failure> {
         let names = self.names(children).await?.ok_or_else(|| {
-            Failure::new(format!("{} has nothing at `{}`", target.name, self.path)).exit(report::NOT_FOUND)
+            Failure::new(format!("{} has no path `{}`", target.name, self.path)).exit(report::NOT_FOUND)
         })?;
         let items = names.iter().map(|it| json!(it)).collect();
         let rows = names.into_iter().map(|it| vec![it]).collect();
@@ -51,8 +51,8 @@ impl Listing {
         let mut found = Vec::new();
         while let Some(name) = open.pop() {
             if found.len() + open.len() > MOST {
-                return Err(Failure::new(format!("there are more than {MOST} names"))
-                    .remedy("list a path that has fewer below it"));
+                return Err(Failure::new(format!("the listing has more than {MOST} entries"))
+                    .remedy("list a more specific path"));
             }
             let inner = match self.all {
                 true => children(join(&self.path, &name)).await?.unwrap_or_default(),

@@ -26,11 +26,13 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(60);
 /// Shows what a script would do.
 pub(super) fn show(filled: &Filled, global: &Global) -> Result<u8, Failure> {
     let what = match &filled.backend {
-        Backend::Shell => "a shell would run this".to_owned(),
-        Backend::Print { .. } => "this would be printed".to_owned(),
-        Backend::Http { method, url, .. } => format!("this would be sent to {url} by {method}"),
-        Backend::Provision { plugin } => format!("`{plugin}` would make an instance of this"),
-        Backend::Commit => "the groups in this would be committed".to_owned(),
+        Backend::Shell => "this script would be run by /bin/sh".to_owned(),
+        Backend::Print { .. } => "this text would be printed".to_owned(),
+        Backend::Http { method, url, .. } => format!("this text would be sent as the body of {method} {url}"),
+        Backend::Provision { plugin } => {
+            format!("plugin `{plugin}` would provision an instance from this spec")
+        }
+        Backend::Commit => "the groups in this spec would be committed".to_owned(),
     };
     let (what, text) = (filled.shown(&what), filled.shown(&filled.text));
     let files: Vec<String> = filled.files.iter().map(|file| filled.shown(&file.path)).collect();
@@ -70,11 +72,13 @@ async fn act(
     global: &Global,
 ) -> Result<u8, Failure> {
     if let Some(argument) = arguments.first().filter(|_| filled.backend != Backend::Shell) {
-        return Err(Failure::usage(format!("`{argument}`: only scripts for `sh` take arguments")));
+        return Err(Failure::usage(format!(
+            "unexpected argument `{argument}`: only scripts with the `sh` directive take arguments"
+        )));
     }
     filled.files.iter().try_for_each(write)?;
     let text = &filled.text;
-    let name = format!("the text of `{path}`");
+    let name = format!("the output of `{path}`");
     match &filled.backend {
         Backend::Shell => Err(shell(path, text, arguments, global)),
         Backend::Print { before } => {
@@ -108,7 +112,7 @@ async fn act(
 /// Writes a file below the current directory: a script from elsewhere may not replace what is in others.
 fn write(file: &File) -> Result<(), Failure> {
     let refused =
-        |why: &str| Failure::new(format!("{} is not written", file.path)).cause(why).exit(report::REFUSED);
+        |why: &str| Failure::new(format!("cannot write {}", file.path)).cause(why).exit(report::REFUSED);
     let path = Path::new(&file.path);
     let here = std::env::current_dir().and_then(std::fs::canonicalize);
     let folder = std::fs::canonicalize(match path.parent() {
@@ -116,16 +120,18 @@ fn write(file: &File) -> Result<(), Failure> {
         _ => Path::new("."),
     });
     let (Ok(here), Ok(folder), Some(name)) = (here, folder, path.file_name()) else {
-        return Err(refused("there is no such directory"));
+        return Err(refused("its directory does not exist"));
     };
     let target = folder.join(name);
     if !folder.starts_with(here) || target.is_symlink() {
-        return Err(refused("scripts write only below the current directory"));
+        return Err(refused(
+            "scripts can write only below the current directory, and not through symbolic links",
+        ));
     }
     let mode = if file.is_secret { 0o600 } else { 0o666 };
     let opened = std::fs::File::options().create(true).truncate(true).write(true).mode(mode).open(target);
     let written = opened.and_then(|mut opened| opened.write_all(file.text.as_bytes()));
-    written.map_err(|error| Failure::new(format!("{} is not written", file.path)).cause(error.to_string()))
+    written.map_err(|error| Failure::new(format!("cannot write {}", file.path)).cause(error.to_string()))
 }
 
 /// Lets a shell run a text in place of this program; it returns only if that fails.
@@ -144,5 +150,5 @@ fn shell(path: &str, text: &str, arguments: &[String], global: &Global) -> Failu
         Ok(command.exec())
     };
     let error = start().unwrap_or_else(|error| error);
-    Failure::new("/bin/sh cannot be started").cause(error.to_string())
+    Failure::new("cannot start /bin/sh").cause(error.to_string())
 }

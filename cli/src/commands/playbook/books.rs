@@ -15,7 +15,7 @@ use crate::yaml;
 /// What allows the whole environment, in place of a folder or URL.
 pub(super) const ENVIRONMENT: &str = "env";
 
-const REMEDY: &str = "if the playbook may read it, say so with --allow PLACE";
+const REMEDY: &str = "to let the playbook read it, pass --allow with its folder or URL";
 
 /// A playbook. The names of the fields are those of Docker's InfraKit, whose file is read as well.
 #[derive(Serialize, Deserialize, PartialEq)]
@@ -57,8 +57,8 @@ impl Book {
         }
         let copy = copy_of(name)?;
         if !copy.is_dir() {
-            return Err(Failure::new(format!("playbook `{name}` was not copied yet"))
-                .remedy(format!("`infrakit playbook update {name}` does it"))
+            return Err(Failure::new(format!("playbook `{name}` has not been downloaded yet"))
+                .remedy(format!("run `infrakit playbook update {name}`"))
                 .exit(report::NOT_FOUND));
         }
         let path = self.source.split(['?', '#']).next().unwrap_or_default();
@@ -83,7 +83,7 @@ fn check(name: &str) -> Result<(), Failure> {
     if name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(fits) {
         return Ok(());
     }
-    let failure = Failure::usage(format!("`{name}` is not a valid name of a playbook"));
+    let failure = Failure::usage(format!("`{name}` is not a valid playbook name"));
     Err(failure.remedy("use letters, digits, -, _ and ."))
 }
 
@@ -94,7 +94,7 @@ fn absolute(place: &str) -> Result<String, Failure> {
     }
     let path = place.strip_prefix("file://").unwrap_or(place);
     let path = std::fs::canonicalize(path).map_err(|error| {
-        Failure::new(format!("{path} cannot be read")).cause(error.to_string()).exit(report::INVALID_FILE)
+        Failure::new(format!("cannot read {path}")).cause(error.to_string()).exit(report::INVALID_FILE)
     })?;
     Ok(path.display().to_string())
 }
@@ -146,7 +146,7 @@ fn copy_of(name: &str) -> Result<PathBuf, Failure> {
 }
 
 fn cannot(path: &Path, error: &std::io::Error) -> Failure {
-    Failure::new(format!("{} cannot be used", path.display())).cause(error.to_string())
+    Failure::new(format!("cannot access {}", path.display())).cause(error.to_string())
 }
 
 /// All playbooks, by their names.
@@ -160,9 +160,9 @@ pub(super) fn load() -> Result<BTreeMap<String, Book>, Failure> {
     let name = file.display().to_string();
     let read = draft::to_json(&name, &bytes, Yaml::V1_2)?;
     serde_json::from_str(&read.json).map_err(|error| {
-        Failure::new(format!("{name} does not list playbooks"))
+        Failure::new(format!("{name} is not a valid playbook list"))
             .cause(error.to_string())
-            .remedy("repair or remove it")
+            .remedy("fix or delete the file")
             .exit(report::INVALID_FILE)
     })
 }
@@ -175,7 +175,7 @@ fn save(books: &BTreeMap<String, Book>) -> Result<(), Failure> {
 pub(super) fn find(name: &str) -> Result<Book, Failure> {
     load()?.remove(name).ok_or_else(|| {
         Failure::new(format!("playbook `{name}` not found"))
-            .remedy("`infrakit playbook ls` lists them, and `infrakit playbook add` adds one")
+            .remedy("list playbooks with `infrakit playbook ls`, or add one with `infrakit playbook add`")
             .exit(report::NOT_FOUND)
     })
 }
@@ -215,13 +215,16 @@ pub(super) fn copy(name: &str, whole: &Whole) -> Result<Vec<String>, Failure> {
             continue;
         };
         if !Path::new(path).components().all(|part| matches!(part, Component::Normal(_))) {
-            return Err(Failure::new(format!("{url} cannot be copied")).exit(report::INVALID_FILE));
+            return Err(Failure::new(format!(
+                "cannot download {url}: its path leaves the playbook's folder"
+            ))
+            .exit(report::INVALID_FILE));
         }
         files.insert(path, text);
     }
     if let Some((_, script)) = whole.scripts.iter().find(|(_, script)| !script.url.starts_with(folder)) {
-        return Err(Failure::new(format!("{} is not below {folder}", script.url))
-            .remedy("add the folder that has all scripts of the playbook")
+        return Err(Failure::new(format!("script {} is outside the playbook's folder {folder}", script.url))
+            .remedy("add the playbook from a folder that contains all of its scripts")
             .exit(report::INVALID_FILE));
     }
     let copy = copy_of(name)?;

@@ -25,16 +25,16 @@ pub(super) struct Told {
 
 #[derive(Args)]
 struct Common {
-    /// Do nothing: show the text that the script makes, and what would be done with it
+    /// Print the rendered script and what would be done with it, without running it
     #[arg(long, aliases = ["print-only", "test"])]
     dry_run: bool,
-    /// Ask nothing: take the default of every question
+    /// Use the default answer for every prompt instead of asking
     #[arg(long)]
     accept_defaults: bool,
-    /// A folder or URL that the script may read beside what belongs to its playbook, or `env` for the whole environment
+    /// An additional folder or URL that the script may read, or `env` for all environment variables
     #[arg(long, value_name = "PLACE")]
     allow: Vec<String>,
-    /// Arguments for `sh`
+    /// Arguments passed to a shell script as $1, $2 and so on
     #[arg(value_name = "ARGUMENT")]
     arguments: Vec<String>,
 }
@@ -61,7 +61,7 @@ pub(super) fn read(
     let common = Common::from_arg_matches(&matches).map_err(|error| wrong(&error))?;
     let wait = Wait::from_arg_matches(&matches).map_err(|error| wrong(&error))?;
     if wait.wait && !script.commits {
-        return Err(Failure::usage("--wait: this script commits no groups"));
+        return Err(Failure::usage("--wait applies only to scripts that commit groups"));
     }
     let given = |flag: &Flag| Some((flag.name.clone(), matches.get_one::<String>(&id(flag))?.clone()));
     Ok(Some(Told {
@@ -79,7 +79,7 @@ fn command(path: &str, script: &Script) -> Command {
     let mut command =
         Command::new(name.clone()).bin_name(name).about(script.about.clone()).max_term_width(100);
     if !script.questions.is_empty() {
-        command = command.after_help(format!("It asks:\n  {}", script.questions.join("\n  ")));
+        command = command.after_help(format!("Prompts:\n  {}", script.questions.join("\n  ")));
     }
     command = command.args(script.flags.iter().map(option));
     let commits = script.commits;
@@ -98,7 +98,7 @@ fn beside(arg: Arg, flags: &[Flag]) -> Arg {
     let is_taken = |name: &str| flags.iter().any(|flag| flag.name == name);
     let long = arg.get_long().filter(|long| is_taken(long)).map(|long| format!("infrakit-{long}"));
     let arg = match arg.get_help_heading().is_none() && !arg.is_positional() {
-        true => arg.help_heading("Options of every script"),
+        true => arg.help_heading("Options common to all scripts"),
         false => arg,
     };
     let arg = match arg.get_all_aliases().is_some_and(|all| all.into_iter().any(is_taken)) {

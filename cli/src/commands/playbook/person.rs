@@ -60,27 +60,27 @@ impl Person {
 
     fn answer(&self, question: &Question) -> Result<Value, Failure> {
         let shown = escape::line(&question.text);
-        let option = question.flag.as_ref().map(|flag| format!("give --{flag}"));
+        let option = question.flag.as_ref().map(|flag| format!("pass --{flag}"));
         let lacks = |why: &str| {
-            let failure = Failure::usage(format!("`{shown}` has no answer")).cause(why);
-            failure.remedy(option.clone().unwrap_or_else(|| "run it on a terminal".to_owned()))
+            let failure = Failure::usage(format!("no valid answer to the prompt `{shown}`")).cause(why);
+            failure.remedy(option.clone().unwrap_or_else(|| "run the script in a terminal".to_owned()))
         };
         if self.accepts_defaults {
-            let default = question.default.as_ref().ok_or_else(|| lacks("it has no default"))?;
+            let default = question.default.as_ref().ok_or_else(|| lacks("the prompt has no default"))?;
             return question.kind.read(default).map_err(|why| lacks(&why));
         }
         loop {
             let typed = match question.kind {
                 Kind::Password if std::io::stdin().is_terminal() => {
                     let typed = self.runtime.block_on(typed(format!("{shown} ")))?;
-                    Some(String::from_utf8(typed).map_err(|_| lacks("it is not valid UTF-8"))?)
+                    Some(String::from_utf8(typed).map_err(|_| lacks("the answer is not valid UTF-8"))?)
                 }
                 _ => {
                     show(&shown, question);
                     line().map_err(|error| lacks(&error.to_string()))?
                 }
             };
-            match question.read(&typed.ok_or_else(|| lacks("the standard input has ended"))?) {
+            match question.read(&typed.ok_or_else(|| lacks("standard input is closed"))?) {
                 Ok(value) => return Ok(value),
                 Err(why) if std::io::stdin().is_terminal() => report::warn(&why),
                 Err(why) => return Err(lacks(&why)),
@@ -116,7 +116,7 @@ impl Caller for Person {
     fn env(&self, name: &str) -> Result<String, String> {
         if !self.shows_environment && !SEEN.contains(&name) {
             return Err(format!(
-                "`{name}` of the environment is not allowed; if the script may read it, give --allow env"
+                "reading the environment variable `{name}` is not allowed; to allow it, pass --allow env"
             ));
         }
         Ok(std::env::var(name).unwrap_or_default())

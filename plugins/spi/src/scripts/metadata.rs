@@ -78,7 +78,7 @@ async fn read(directory: &Directory, path: &str) -> Result<Option<Value>, Error>
 
 async fn write(directory: &Directory, path: &str, value: serde_json::Value) -> Result<(), Error> {
     let Place::Within(values, inner) = find(directory, path).await? else {
-        return Err(Error::not_found("there is no plugin that keeps such values"));
+        return Err(Error::not_found("no running plugin stores metadata at this path"));
     };
     values.commit(values.propose(vec![(inner, value)]).await?).await
 }

@@ -61,7 +61,7 @@ pub(super) fn redirect(url: &str, location: &str) -> Result<String, String> {
     };
     match next.starts_with("https://") || next.starts_with("http://") && url.starts_with("http://") {
         true => Ok(next),
-        false => Err(format!("it redirects to {next}, which is not https")),
+        false => Err(format!("the server redirects to {next}, which is not https")),
     }
 }
 
