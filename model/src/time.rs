@@ -39,7 +39,8 @@ impl Millis {
         Self(seconds * 1000)
     }
 
-    /// Parses a Go duration (`300ms`, `1m30s`, `1.5h`), as in specs: in whole nanoseconds, as Go does.
+    /// Parses a Go duration (`300ms`, `1m30s`, `1.5h`), as in specs: in whole nanoseconds, as Go does. Unlike Go, it also accepts
+    /// days of 24 hours (`7d`, `1d12h`).
     ///
     /// Spans below a millisecond are rounded up, so that a positive wait never becomes none.
     pub fn parse_go(text: &str) -> Result<Self, String> {
@@ -67,6 +68,7 @@ impl Millis {
                 "s" => 1_000_000_000,
                 "m" => 60_000_000_000,
                 "h" => 3_600_000_000_000,
+                "d" => 86_400_000_000_000,
                 _ => return Err(bad()),
             };
             nanos = nanos.saturating_add(times(number, unit).ok_or_else(bad)?);
@@ -177,6 +179,9 @@ mod tests {
             ("1.5h", 5_400_000, "1h30m0s"),
             ("1h0.5s", 3_600_500, "1h0m0.5s"),
             ("1ns", 1, "1ms"),
+            ("7d", 604_800_000, "168h0m0s"),
+            ("1d12h", 129_600_000, "36h0m0s"),
+            ("0.5d", 43_200_000, "12h0m0s"),
         ] {
             let read = Millis::parse_go(text).expect(text);
             assert_eq!(read, Millis(ms), "{text}");
@@ -187,7 +192,9 @@ mod tests {
 
     #[test]
     fn what_go_refuses_as_a_duration_is_refused() {
-        for text in ["", "10", "s", "1 s", "1x", "-1s", "1e3s", "..s", "99999999999h"] {
+        for text in
+            ["", "10", "s", "1 s", "1x", "-1s", "1e3s", "..s", "99999999999h", "d", "1w", "1day", "106752d"]
+        {
             assert!(Millis::parse_go(text).is_err(), "{text}");
         }
     }
