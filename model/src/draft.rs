@@ -3,19 +3,27 @@
 //! Accepts JSON and YAML, which are distinguished automatically, and the three forms of a group of
 //! Docker's InfraKit: `v1` (`kind: group`), legacy (`ID`, `Properties`) and the list form.
 
+mod diagnose;
+mod encoding;
 mod group;
 mod json;
 mod options;
 mod rules;
 mod scalar;
 mod spot;
+mod suspect;
 mod tree;
 mod version;
 mod yaml;
 
-use crate::problem::{MAX_PROBLEMS, Place, Problem, Problems, bounded};
+use std::ops::ControlFlow;
+
+use self::tree::{Tree, Value};
+use self::yaml::Limits;
+use crate::problem::{MAX_PROBLEMS, Problem, Problems, bounded};
 use crate::spec::GroupSpec;
 
+pub use encoding::decode_text;
 pub use group::nearest;
 pub use options::Setting;
 pub use spot::Spot;
@@ -48,38 +56,51 @@ pub struct Converted {
     pub warnings: Problems,
 }
 
+/// What to do about an unrendered template in a file that a command reads.
+const RENDER_WITH_FLAGS: &str = "pass `--var NAME=VALUE` or `--template` to render it, or quote the value if the braces are meant for a plugin";
+
 /// Reads group specs from `bytes`; `file` only names them in messages.
 pub fn read(file: &str, bytes: &[u8], yaml: Yaml) -> Result<Draft, Problems> {
-    let trees = documents(file, bytes, yaml)?;
-    let mut notes = group::Notes::default();
-    let mut specs = Vec::new();
-    for tree in &trees {
-        group::decode(tree, &mut notes, &mut specs);
-        if notes.problems.len() > MAX_PROBLEMS {
-            break;
+    let ((specs, parts), warnings) = load(file, bytes, RENDER_WITH_FLAGS, |source, notes| {
+        let mut specs = Vec::new();
+        source.with_known_keys().each_document(yaml, &mut |tree| {
+            group::decode(&tree, notes, &mut specs);
+            if notes.problems.len() > MAX_PROBLEMS {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        })?;
+        if specs.is_empty() && notes.problems.is_empty() {
+            notes.problems.push(whole("the file has no group", "declare one with `kind: group`"));
         }
-    }
-    if specs.is_empty() && notes.problems.is_empty() {
-        notes.problems.push(whole("the file has no group", "declare one with `kind: group`"));
-    }
-    // Every spec that is valid has one of each, in this order.
-    let parts = notes.parts.as_chunks().0.to_vec();
-    let warnings = finish(file, notes)?;
+        // Every spec that is valid has one of each, in this order.
+        Ok((specs, notes.parts.as_chunks().0.to_vec()))
+    })?;
     Ok(Draft { specs, parts, warnings })
 }
 
 /// Converts a JSON or YAML document to JSON, for commands that pass a file to a plugin.
 pub fn to_json(file: &str, bytes: &[u8], yaml: Yaml) -> Result<Converted, Problems> {
-    let tree = document(file, bytes, yaml)?;
-    let mut notes = group::Notes::default();
-    notes.opaque(&tree.root, "");
-    let warnings = finish(file, notes)?;
-    Ok(Converted { json: tree.json(&tree.root), warnings })
+    let (json, warnings) = load(file, bytes, RENDER_WITH_FLAGS, |source, notes| {
+        let tree = source.document(yaml)?.ok_or_else(no_document)?;
+        notes.opaque(&tree.root, "");
+        Ok(tree.json(&tree.root))
+    })?;
+    Ok(Converted { json, warnings })
 }
 
 /// Every document of a file as JSON, whatever is in it.
 pub fn all_to_json(file: &str, bytes: &[u8], yaml: Yaml) -> Result<Vec<String>, Problems> {
-    Ok(documents(file, bytes, yaml)?.iter().map(|tree| tree.json(&tree.root)).collect())
+    let (all, _) = load(file, bytes, RENDER_WITH_FLAGS, |source, _| {
+        let mut all = Vec::new();
+        source.each_document(yaml, &mut |tree| {
+            all.push(tree.json(&tree.root));
+            ControlFlow::Continue(())
+        })?;
+        Ok(all)
+    })?;
+    Ok(all)
 }
 
 /// The same as [`to_json`] for a map with these fields only.
@@ -89,85 +110,163 @@ pub fn map_to_json(
     yaml: Yaml,
     known: &[&'static str],
 ) -> Result<Converted, Problems> {
-    let tree = document(file, bytes, yaml)?;
-    let mut notes = group::Notes::default();
-    let json = group::decode_map(&tree, known, &mut notes);
-    let warnings = finish(file, notes)?;
+    let (json, warnings) = load(file, bytes, RENDER_WITH_FLAGS, |source, notes| {
+        let tree = source.with_known_keys().document(yaml)?.ok_or_else(no_document)?;
+        Ok(group::decode_map(&tree, known, notes))
+    })?;
     Ok(Converted { json, warnings })
 }
 
 /// Reads a file of options; an empty one has none.
 pub fn options(file: &str, bytes: &[u8]) -> Result<Vec<Setting>, Problems> {
-    let trees = documents(file, bytes, Yaml::Unsaid)?;
-    let read = match &trees[..] {
-        [] => return Ok(Vec::new()),
-        [tree] => options::decode(tree),
-        _ => return document(file, bytes, Yaml::Unsaid).map(|_| Vec::new()),
+    options_with_warnings(file, bytes).map(|(settings, _)| settings)
+}
+
+/// The same as [`options`], with warnings about curly quotes and other look-alike characters that became data.
+pub fn options_with_warnings(file: &str, bytes: &[u8]) -> Result<(Vec<Setting>, Problems), Problems> {
+    load(file, bytes, "render it first with `infrakit template`", |source, notes| {
+        let Some(tree) = source.with_known_keys().document(Yaml::Unsaid)? else { return Ok(Vec::new()) };
+        Ok(options::decode(&tree).unwrap_or_else(|problems| {
+            notes.problems = problems;
+            Vec::new()
+        }))
+    })
+}
+
+/// Whether the file is a JSON Schema, such as the output of `infrakit schema show`. A spec that names its schema in a
+/// `$schema` key is not one.
+pub fn is_json_schema(bytes: &[u8]) -> bool {
+    let Ok(text) = text_of(bytes) else { return false };
+    // Most specs have none of these words, and need not be parsed twice.
+    if !["$schema", "$defs", "object"].iter().any(|word| text.contains(word)) {
+        return false;
+    }
+    let source = Source { text: &text, limits: Limits::FILE }.with_known_keys();
+    let Ok(Some(tree)) = source.document(Yaml::Unsaid) else { return false };
+    let Value::Mapping(entries) = &tree.root.value else { return false };
+    let get = |name: &str| entries.iter().find(|(key, _)| key.name == name).map(|(_, node)| &node.value);
+    let names_meta_schema =
+        matches!(get("$schema"), Some(Value::String(url)) if url.contains("json-schema.org/"));
+    let has_keywords =
+        get("$defs").is_some() || matches!(get("type"), Some(Value::String(it)) if it == "object");
+    // Draft 4 of JSON Schema has a keyword `id`.
+    let is_spec_key = |name: &str| {
+        ["kind", "metadata", "ID", "Plugin"].iter().any(|it| it.eq_ignore_ascii_case(name))
+            && !(name == "id" && names_meta_schema && get("Properties").is_none())
     };
-    read.map_err(|list| Problems { file: file.to_owned(), list: bounded(list) })
+    (names_meta_schema || has_keywords) && !entries.iter().any(|(key, _)| is_spec_key(&key.name))
 }
 
-/// The warnings, if there is no problem.
-fn finish(file: &str, mut notes: group::Notes) -> Result<Problems, Problems> {
+/// Why a text was refused.
+enum Refusal {
+    /// It could not be parsed.
+    Syntax(Problem),
+    /// It was parsed, and its fields have these problems.
+    Content(Vec<Problem>),
+}
+
+/// Decodes `bytes` and runs `decode` on the text. Returns the result with its warnings. If the problems have one underlying
+/// cause, such as non-breaking spaces, only that cause is reported.
+fn load<T>(
+    file: &str,
+    bytes: &[u8],
+    template_remedy: &str,
+    decode: impl Fn(Source<'_>, &mut group::Notes) -> Result<T, Problem>,
+) -> Result<(T, Problems), Problems> {
     let named = |list| Problems { file: file.to_owned(), list: bounded(list) };
-    if notes.problems.is_empty() {
-        return Ok(named(notes.warnings));
-    }
-    notes.problems.sort_by_key(|problem| problem.place);
-    Err(named(notes.problems))
+    let text = text_of(bytes).map_err(|problem| named(vec![problem]))?;
+    let attempt = |text: &str, limits| {
+        let mut notes = group::Notes::default();
+        let value = decode(Source { text, limits }, &mut notes).map_err(Refusal::Syntax)?;
+        if notes.problems.is_empty() {
+            return Ok((value, notes.warnings));
+        }
+        notes.problems.sort_by_key(|problem| problem.place);
+        Err(Refusal::Content(notes.problems))
+    };
+    let refusal = match attempt(&text, Limits::FILE) {
+        Ok((value, warnings)) => return Ok((value, named([diagnose::warnings(&text), warnings].concat()))),
+        Err(refusal) => refusal,
+    };
+    let cause = diagnose::cause(&text, &refusal, template_remedy, |text| attempt(text, Limits::RETRY).err());
+    Err(named(match (cause, refusal) {
+        (Some(problem), _) | (None, Refusal::Syntax(problem)) => vec![problem],
+        (None, Refusal::Content(problems)) => problems,
+    }))
 }
 
-fn document(file: &str, bytes: &[u8], yaml: Yaml) -> Result<tree::Tree, Problems> {
-    let mut trees = documents(file, bytes, yaml)?;
-    if trees.len() == 1 {
-        return Ok(trees.remove(0));
-    }
-    let problem = whole(
-        format!("expected one document, found {}", trees.len()),
-        "split it into one file for each document",
-    );
-    Err(Problems { file: file.to_owned(), list: vec![problem] })
-}
-
-fn documents(file: &str, bytes: &[u8], yaml: Yaml) -> Result<Vec<tree::Tree>, Problems> {
-    let refuse = |problem| Problems { file: file.to_owned(), list: vec![problem] };
-    if bytes.len() > LARGEST_FILE {
-        return Err(refuse(whole(
+/// The text of a file that is within [`LARGEST_FILE`], both as it is stored and as UTF-8.
+fn text_of(bytes: &[u8]) -> Result<std::borrow::Cow<'_, str>, Problem> {
+    let text = (bytes.len() <= LARGEST_FILE).then(|| decode_text(bytes)).transpose()?;
+    text.filter(|text| text.len() <= LARGEST_FILE).ok_or_else(|| {
+        whole(
             format!("the file has too many bytes; at most {LARGEST_FILE} are accepted"),
             "split it into several files",
-        )));
-    }
-    let text = std::str::from_utf8(bytes).map_err(|error| {
-        refuse(whole(
-            format!("not valid UTF-8 at byte {}", error.valid_up_to() + 1),
-            "give a JSON or YAML file",
-        ))
-    })?;
-    if text.trim_start_matches('\u{feff}').trim_start().starts_with("{{") {
-        return Err(refuse(Problem {
-            place: Some(Place { line: 1, column: 1 }),
-            ..whole("the file is a template, and templates are not rendered", "render it first")
-        }));
-    }
-    parse(text, yaml).map_err(refuse)
+        )
+    })
 }
 
-/// Parses `text` as JSON when it looks like JSON, otherwise as YAML; one tree a document.
-fn parse(text: &str, yaml: Yaml) -> Result<Vec<tree::Tree>, Problem> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    if !text.trim_start().starts_with(['{', '[']) {
-        return Ok(yaml::parse(text, yaml)?.0);
+/// The text of a file, and the limits within which it is parsed.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    text: &'a str,
+    limits: Limits,
+}
+
+impl Source<'_> {
+    /// For documents whose top-level keys come from a short list: one with very many keys is refused before it is read in full.
+    fn with_known_keys(self) -> Self {
+        Self { limits: Limits { top_level_keys: Limits::KNOWN_KEYS, ..self.limits }, ..self }
     }
-    let problem = match json::parse(text) {
-        Ok(trees) => return Ok(trees),
-        Err(problem) => problem,
-    };
-    // A YAML flow mapping may begin with a brace too, and comments and last commas are YAML. When neither parser
-    // takes it, or it has numbers or words that JSON has not, the author most likely meant JSON.
-    match yaml::parse(text, yaml) {
-        Ok((trees, false)) => Ok(trees),
-        Ok((_, true)) | Err(_) => Err(problem),
+
+    /// Parses the text as JSON when it looks like JSON, otherwise as YAML. Each document goes to `visit` as soon as it is
+    /// complete, so that only one is in memory and `visit` can stop early.
+    fn each_document(
+        self,
+        yaml: Yaml,
+        visit: &mut dyn FnMut(Tree) -> ControlFlow<()>,
+    ) -> Result<(), Problem> {
+        if !looks_like_json(self.text) {
+            return yaml::parse(self.text, yaml, self.limits, visit).map(drop);
+        }
+        let problem = match json::parse(self.text) {
+            Ok(tree) => {
+                let _ = visit(tree);
+                return Ok(());
+            }
+            Err(problem) => problem,
+        };
+        // A YAML flow mapping may begin with a brace too, and comments and last commas are YAML. When neither parser
+        // takes it, or it has numbers or words that JSON has not, the author most likely meant JSON.
+        match yaml::parse(self.text, yaml, self.limits, visit) {
+            Ok(false) => Ok(()),
+            Ok(true) | Err(_) => Err(problem),
+        }
     }
+
+    /// The only document, or `None` if the text is empty.
+    fn document(self, yaml: Yaml) -> Result<Option<Tree>, Problem> {
+        let mut trees = Vec::new();
+        self.each_document(yaml, &mut |tree| {
+            trees.push(tree);
+            if trees.len() > 1 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        match &trees[..] {
+            [_, second] => Err(Problem {
+                place: Some(second.root.place),
+                ..whole("expected one document, found a second one", "put each document in its own file")
+            }),
+            _ => Ok(trees.pop()),
+        }
+    }
+}
+
+fn looks_like_json(text: &str) -> bool {
+    text.trim_start().starts_with(['{', '['])
+}
+
+fn no_document() -> Problem {
+    whole("the file is empty", "write one JSON or YAML document in it")
 }
 
 fn whole(what: impl Into<String>, remedy: impl Into<String>) -> Problem {

@@ -149,6 +149,10 @@ pub(super) fn decode_map(tree: &Tree, known: &[&'static str], notes: &mut Notes)
 /// Fields whose values only plugins read.
 const OPAQUE: [&str; 3] = ["Properties", "Options", "Tags"];
 
+/// Field names of Kubernetes, and the fields that have the same purpose here.
+const KUBERNETES_NAMES: [(&str, &str); 3] =
+    [("spec", "properties"), ("apiVersion", "version"), ("replicas", "Size")];
+
 pub(super) struct Reader<'a> {
     tree: &'a Tree,
     pub(super) notes: &'a mut Notes,
@@ -158,6 +162,8 @@ pub(super) struct Reader<'a> {
 pub(super) struct Fields<'a> {
     pub(super) place: Place,
     found: Vec<(&'static str, &'a Node)>,
+    /// Fields that were written under their Kubernetes name. That is already reported, so they are not reported as missing too.
+    misnamed: Vec<&'static str>,
 }
 
 /// The properties of a group.
@@ -245,7 +251,7 @@ impl<'a> Reader<'a> {
             &["kind", "version", "metadata", "properties", "options", "template", "depends", "$schema"],
         )?;
         let kind = self.text(&fields, path, "kind")?;
-        if kind != "group" {
+        if !kind.eq_ignore_ascii_case("group") {
             let place = fields.get("kind").map_or(node.place, |kind| kind.place);
             self.notes.wrong(
                 place,
@@ -284,9 +290,24 @@ impl<'a> Reader<'a> {
         self.group_id(&metadata, &path, "name", |text| text.rsplit_once('/').map_or(text, |(_, last)| last))
     }
 
-    /// `{ID, Properties}`.
+    /// `{ID, Properties}`, optionally with `Plugin: group`.
     fn legacy(&mut self, node: &'a Node, path: &str) -> Option<GroupSpec> {
-        let fields = self.fields(node, path, &["ID", "Properties", "$schema"])?;
+        let fields = self.fields(node, path, &["ID", "Plugin", "Properties", "$schema"])?;
+        if let Some(node) = fields.get("Plugin") {
+            let plugin = self.text(&fields, path, "Plugin")?;
+            // The properties of another group plugin follow other rules, so checking them would only add noise.
+            if plugin != "group" {
+                self.notes.wrong(
+                    node.place,
+                    &join(path, "Plugin"),
+                    format!(
+                        "the group plugin `{plugin}` is not supported, because the managers run all groups"
+                    ),
+                    "set `Plugin` to `group`, or remove it",
+                );
+                return None;
+            }
+        }
         let id = self.group_id(&fields, path, "ID", |text| text);
         let properties = self.required(&fields, path, "Properties");
         let body = properties.and_then(|node| self.body(node, &join(path, "Properties")));
@@ -372,6 +393,9 @@ impl<'a> Reader<'a> {
 
     fn allocation(&mut self, node: &'a Node, path: &str) -> Option<(Allocation, SizeLimits)> {
         let fields = self.fields(node, path, &["Size", "Min", "Max", "LogicalIDs"])?;
+        if !fields.misnamed.is_empty() {
+            return None;
+        }
         let [size, min, max] = ["Size", "Min", "Max"].map(|name| match fields.get(name) {
             None => Some(None),
             Some(node) => self.whole_number(node, &join(path, name)).map(Some),
@@ -492,7 +516,7 @@ impl<'a> Reader<'a> {
 
     fn required(&mut self, fields: &Fields<'a>, path: &str, field: &'static str) -> Option<&'a Node> {
         let found = fields.get(field);
-        if found.is_none() {
+        if found.is_none() && !fields.misnamed.contains(&field) {
             self.notes.wrong(fields.place, path, format!("`{field}` is missing"), format!("add `{field}`"));
         }
         found
@@ -518,6 +542,7 @@ impl<'a> Reader<'a> {
             self.agrees(node, path);
         }
         let mut found: Vec<(&'static str, &'a Node)> = Vec::new();
+        let mut misnamed = Vec::new();
         for (key, value) in entries {
             let here = join(path, &key.name);
             let name = match known.iter().find(|name| **name == key.name) {
@@ -532,9 +557,14 @@ impl<'a> Reader<'a> {
                         if self.notes.problems.len() > MAX_PROBLEMS {
                             continue;
                         }
-                        let remedy = match nearest(&key.name, known) {
-                            Some(name) => format!("did you mean `{name}`?"),
-                            None => format!("known fields: {}", known.join(", ")),
+                        let is_absent =
+                            |name: &&str| !entries.iter().any(|(key, _)| key.name.eq_ignore_ascii_case(name));
+                        let ours = from_kubernetes(&key.name, known).filter(is_absent);
+                        misnamed.extend(ours);
+                        let remedy = match (ours, nearest(&key.name, known)) {
+                            (Some(name), _) => format!("rename it to `{name}`"),
+                            (None, Some(name)) => format!("did you mean `{name}`?"),
+                            (None, None) => format!("known fields: {}", known.join(", ")),
                         };
                         self.notes.wrong(key.place, &here, format!("unknown field `{}`", key.name), remedy);
                         continue;
@@ -550,8 +580,14 @@ impl<'a> Reader<'a> {
             }
             found.push((name, value));
         }
-        Some(Fields { place: node.place, found })
+        Some(Fields { place: node.place, found, misnamed })
     }
+}
+
+/// The known field that Kubernetes calls `word`.
+fn from_kubernetes(word: &str, known: &[&'static str]) -> Option<&'static str> {
+    let (_, ours) = KUBERNETES_NAMES.iter().find(|(theirs, _)| theirs.eq_ignore_ascii_case(word))?;
+    known.iter().copied().find(|name| name.eq_ignore_ascii_case(ours))
 }
 
 /// The known name that a mistyped word is nearest to; none when no name is like it.

@@ -5,7 +5,7 @@ use jsonc_parser::ast;
 use super::tree::{Key, Node, Tree, Value};
 use crate::problem::{Place, Problem};
 
-pub(super) fn parse(text: &str) -> Result<Vec<Tree>, Problem> {
+pub(super) fn parse(text: &str) -> Result<Tree, Problem> {
     let strict = jsonc_parser::ParseOptions {
         allow_comments: false,
         allow_loose_object_property_names: false,
@@ -31,7 +31,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Tree>, Problem> {
     );
     // The parser accepts more than JSON, such as a form feed between values. Such a source must not be copied to a plugin.
     let is_json = serde_json::from_str::<&serde_json::value::RawValue>(text).is_ok();
-    Ok(vec![Tree { root, source: is_json.then(|| text.to_owned()) }])
+    Ok(Tree { root, source: is_json.then(|| text.to_owned()) })
 }
 
 fn from_json(value: ast::Value<'_>, lines: &Lines<'_>) -> Node {

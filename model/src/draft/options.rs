@@ -1,5 +1,7 @@
 //! Flat maps of options, such as a configuration file.
 
+use std::collections::BTreeSet;
+
 use super::tree::{Node, Remark, Tree, Value};
 use crate::problem::{Place, Problem};
 
@@ -27,12 +29,13 @@ pub(super) fn decode(tree: &Tree) -> Result<Vec<Setting>, Vec<Problem>> {
     };
     let mut problems = Vec::new();
     let mut settings: Vec<Setting> = Vec::new();
+    let mut seen = BTreeSet::new();
     for (key, node) in entries {
         let mut wrong = |place, what: String, remedy: &str| {
             let path = key.name.clone();
             problems.push(Problem { place: Some(place), path, what, remedy: remedy.to_owned() });
         };
-        if settings.iter().any(|before| before.key == key.name) {
+        if !seen.insert(&key.name) {
             wrong(key.place, format!("`{}` is repeated", key.name), "keep one of them");
         }
         let inner = match &node.value {

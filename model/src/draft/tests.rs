@@ -1,4 +1,5 @@
 mod limits;
+mod saved;
 mod schema;
 mod yaml;
 
@@ -47,7 +48,9 @@ fn all_forms_of_one_group_say_the_same() {
     let legacy = r#"{"ID":"web","Properties":@}"#;
     let listed = r#"[{"Plugin":"group","Properties":{"ID":"web","Properties":@}}]"#;
     let properties = r#"{"Allocation":{"Size":3,"LogicalIDs":null},"Instance":{"Plugin":"simulator/compute","Properties":{"image":"v1"}},"Flavor":{"Plugin":"vanilla","Properties":{"Init":["echo hi"]}},"Updating":{"Duration":"0s","Count":0,"SkipBeforeInstanceDestroy":null}}"#;
-    for form in [v1, legacy, listed] {
+    let with_plugin = r#"{"ID":"web","Plugin":"group","Properties":@}"#;
+    let capitalized = v1.replace(r#""group","#, r#""Group","#);
+    for form in [v1, legacy, listed, with_plugin, &format!("[{with_plugin}]"), &capitalized] {
         assert_eq!(specs(&form.replace('@', properties)), yaml, "{form}");
     }
 }
@@ -270,15 +273,18 @@ fn what_is_no_spec_gets_one_clear_sentence() {
         ("? [a]\n: b\n", "a key is not a string"),
         (
             "{{/* a group */}}\n",
-            "web.yaml:1:1: the file is a template, and templates are not rendered; render it first",
+            "web.yaml:1:1: the file is a template (`{{ … }}`) that was not rendered; pass `--var NAME=VALUE` or `--template`",
         ),
-        ("\n {{ $x := 1 }}{\"ID\": \"web\"}", "render it first"),
+        ("\n {{ $x := 1 }}{\"ID\": \"web\"}", "that was not rendered"),
     ] {
         let told = problems(text);
         assert!(told.contains(said), "{text:?} gave {told}");
     }
     let rubbish = read("f", &[0x7f, b'E', b'L', b'F', 0xff, 0xfe], Yaml::Unsaid).expect_err("rubbish");
-    assert_eq!(rubbish.to_string(), "f: not valid UTF-8 at byte 5; give a JSON or YAML file");
+    assert_eq!(
+        rubbish.to_string(),
+        "f:1:5: not valid UTF-8 at byte 5: the file is binary, or uses another encoding such as Windows-1252; save the file as UTF-8"
+    );
     let large = read("f", &vec![b'x'; 10 << 20], Yaml::Unsaid).expect_err("too large");
     assert!(large.to_string().contains("at most 4194304 are accepted"), "{large}");
     for deep in ["[".repeat(100_000), "- ".repeat(50_000), "{\"a\":".repeat(50_000)] {

@@ -1,6 +1,7 @@
 //! YAML documents, read into trees.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, Span, Tag};
 
@@ -17,12 +18,35 @@ const MOST_NODES: usize = 500_000;
 /// As many bytes of a text count as one value more.
 const BYTES_OF_A_NODE: usize = 32;
 
-/// The documents of a text, and whether all of it could be meant as JSON but for numbers and literals that
-/// JSON does not have.
-pub(super) fn parse(text: &str, yaml: Yaml) -> Result<(Vec<Tree>, bool), Problem> {
+/// Limits on how much of a text is parsed.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    /// Values in the whole text, after aliases and merges are expanded.
+    pub(super) values: usize,
+    /// Keys of the map at the top of a document.
+    pub(super) top_level_keys: usize,
+}
+
+impl Limits {
+    pub(super) const FILE: Self = Self { values: MOST_NODES, top_level_keys: usize::MAX };
+    /// For the additional parses of a diagnosis, which together must cost less than the first.
+    pub(super) const RETRY: Self = Self { values: MOST_NODES / 10, ..Self::FILE };
+    /// Far more top-level keys than a spec or a configuration file can have.
+    pub(super) const KNOWN_KEYS: usize = 1000;
+}
+
+/// Passes each document of a text to `visit`, until `visit` stops. Returns whether what was read could be meant as JSON but for
+/// numbers and literals that JSON does not have.
+pub(super) fn parse(
+    text: &str,
+    yaml: Yaml,
+    limits: Limits,
+    visit: &mut dyn FnMut(Tree) -> ControlFlow<()>,
+) -> Result<bool, Problem> {
     let mut reader = Reader {
         text,
         parser: Parser::new_from_str(text),
+        limits,
         said: yaml,
         version: yaml,
         directives: text
@@ -36,12 +60,11 @@ pub(super) fn parse(text: &str, yaml: Yaml) -> Result<(Vec<Tree>, bool), Problem
         bare_key: false,
         odd_literal: false,
     };
-    let mut trees = Vec::new();
     let mut end = 0;
     loop {
         let (event, span) = reader.next()?;
         match event {
-            Event::StreamEnd => return Ok((trees, reader.odd_literal && !reader.bare_key)),
+            Event::StreamEnd => break,
             Event::StreamStart | Event::Nothing => {}
             Event::DocumentEnd => end = span.start.line(),
             Event::DocumentStart(_) => {
@@ -54,17 +77,19 @@ pub(super) fn parse(text: &str, yaml: Yaml) -> Result<(Vec<Tree>, bool), Problem
             other => {
                 let root = reader.node(other, span, 0)?;
                 // An empty document (such as after a last `---`) says nothing.
-                if !matches!(root.value, Value::Null) {
-                    trees.push(Tree { root, source: None });
+                if !matches!(root.value, Value::Null) && visit(Tree { root, source: None }).is_break() {
+                    break;
                 }
             }
         }
     }
+    Ok(reader.odd_literal && !reader.bare_key)
 }
 
 struct Reader<'a> {
     text: &'a str,
     parser: Parser<'a, saphyr_parser::StrInput<'a>>,
+    limits: Limits,
     /// What the caller says.
     said: Yaml,
     /// What holds for this document.
@@ -210,8 +235,10 @@ impl<'a> Reader<'a> {
 
     fn counted(&mut self, place: Place, more: usize) -> Result<(), Problem> {
         self.nodes += more;
-        if self.nodes > MOST_NODES {
-            return Err(problem(place, format!("more than {MOST_NODES} values"), "split it"));
+        if self.nodes > self.limits.values {
+            let what =
+                format!("the file has more than {} values after aliases are expanded", self.limits.values);
+            return Err(problem(place, what, "split it into several files"));
         }
         Ok(())
     }
@@ -291,6 +318,11 @@ impl<'a> Reader<'a> {
             match key {
                 Some(key) => entries.push(key, node),
                 None => entries.merge(place, node)?,
+            }
+            if depth == 0 && entries.list.len() > self.limits.top_level_keys {
+                let what =
+                    format!("the document has more than {} top-level keys", self.limits.top_level_keys);
+                return Err(problem(place, what, "check that this is the file you meant to pass"));
             }
         }
     }

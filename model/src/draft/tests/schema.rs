@@ -79,6 +79,10 @@ fn schema_and_reader_take_the_same() {
     let properties = whole()["properties"].clone();
     let legacy = json!({"ID": "web", "Properties": properties});
     assert!(judge.takes(&legacy));
+    assert!(judge.takes(&json!({"ID": "web", "Plugin": "group", "Properties": properties})));
+    assert!(!judge.takes(&json!({"ID": "web", "Plugin": "other", "Properties": properties})));
+    assert!(judge.takes(&with("/kind", Some(json!("Group")))));
+    assert!(judge.takes(&with("/properties/Updating/Monitor", Some(json!("1d12h")))));
     assert!(judge.takes(&json!([{"Plugin": "group", "Properties": legacy}])));
     assert!(judge.takes(&with("/metadata", Some(json!({"id": "web"})))));
     let names = |ids: Value| {
