@@ -200,7 +200,7 @@ fn text_of(bytes: &[u8]) -> Result<std::borrow::Cow<'_, str>, Problem> {
     let text = (bytes.len() <= LARGEST_FILE).then(|| decode_text(bytes)).transpose()?;
     text.filter(|text| text.len() <= LARGEST_FILE).ok_or_else(|| {
         whole(
-            format!("the file has too many bytes; at most {LARGEST_FILE} are accepted"),
+            format!("the file is larger than the limit of {LARGEST_FILE} bytes"),
             "split it into several files",
         )
     })

@@ -18,7 +18,7 @@ pub fn excerpt(text: &str) -> String {
 pub fn bounded(mut problems: Vec<Problem>) -> Vec<Problem> {
     if problems.len() > MAX_PROBLEMS {
         problems.truncate(MAX_PROBLEMS);
-        let (what, remedy) = (format!("only the first {MAX_PROBLEMS} are shown"), String::new());
+        let (what, remedy) = (format!("only the first {MAX_PROBLEMS} problems are shown"), String::new());
         problems.push(Problem { place: None, path: String::new(), what, remedy });
     }
     problems

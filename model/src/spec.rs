@@ -177,7 +177,7 @@ impl GroupSpec {
     pub fn describe(&self) -> String {
         let members = match &self.allocation {
             Allocation::Size(n) => format!("size {n}"),
-            Allocation::LogicalIds(ids) => format!("{} logical ids", ids.len()),
+            Allocation::LogicalIds(ids) => format!("{} logical IDs", ids.len()),
         };
         format!("{members} of {} with {}", self.template.instance.plugin, self.template.flavor.plugin)
     }

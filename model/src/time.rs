@@ -44,12 +44,16 @@ impl Millis {
     ///
     /// Spans below a millisecond are rounded up, so that a positive wait never becomes none.
     pub fn parse_go(text: &str) -> Result<Self, String> {
-        let bad = || format!("`{text}` is not a duration: write it like `300ms`, `10s` or `1m30s`");
+        let bad = || {
+            format!(
+                "`{text}` is not a duration: write a number with a unit, such as `300ms`, `10s`, `1m30s`, `2h` or `7d`"
+            )
+        };
         if text == "0" {
             return Ok(Millis(0));
         }
         if text.starts_with('-') {
-            return Err(format!("`{text}` is negative; a duration is zero or more"));
+            return Err(format!("`{text}` is negative; a duration must be zero or more"));
         }
         let mut rest = text.strip_prefix('+').unwrap_or(text);
         let mut nanos: u128 = 0;
@@ -76,7 +80,7 @@ impl Millis {
         }
         // Go keeps durations in 63 bits of nanoseconds: about 292 years.
         if nanos > i64::MAX as u128 {
-            return Err(format!("`{text}` is longer than a duration can be (292 years)"));
+            return Err(format!("`{text}` exceeds the maximum duration of 292 years"));
         }
         Ok(Millis(nanos.div_ceil(1_000_000) as u64))
     }

@@ -12,6 +12,10 @@ use crate::problem::{MAX_PROBLEMS, Place, Problem, excerpt};
 use crate::spec::{Allocation, GroupSpec, Healing, Majors, SizeLimits, SpecError, Template, Updating};
 use crate::time::Millis;
 
+/// What to do about a value that YAML 1.1 and YAML 1.2 read differently.
+const AMBIGUOUS_YAML: &str = "use a form that both versions read alike (a quoted string, `true`, `false`, a decimal number), \
+                              or pass `--yaml 1.1` or `--yaml 1.2`";
+
 /// The problems, warnings and spots that were found.
 #[derive(Default)]
 pub(super) struct Notes {
@@ -55,7 +59,7 @@ impl Notes {
             && told.insert((remark.place, "value"))
         {
             let what = format!("{}: {}", remark.what, remark.taken);
-            self.warn(remark.place, path, what, "write it as it is meant, or say `--yaml 1.1` or `1.2`");
+            self.warn(remark.place, path, what, AMBIGUOUS_YAML);
         }
         match node.taken() {
             Value::String(text) => {
@@ -67,7 +71,7 @@ impl Notes {
                     self.wrong(
                         node.place,
                         path,
-                        format!("`{word}` stands for nothing"),
+                        format!("`{word}` is not a known placeholder"),
                         format!("write {meant}"),
                     );
                 }
@@ -88,20 +92,29 @@ impl Notes {
                             "the key `{}` is `{name}` in YAML 1.1 and `{0}` in YAML 1.2: read as `{name}`",
                             key.name
                         );
-                        self.warn(key.place, &path, what, "quote it, or say `--yaml 1.1` or `1.2`");
+                        self.warn(
+                            key.place,
+                            &path,
+                            what,
+                            "quote the key, or pass `--yaml 1.1` or `--yaml 1.2`",
+                        );
                     }
                     let Some(other) = before.insert(name.to_lowercase(), key) else {
                         self.opaque_within(item, &path, told);
                         continue;
                     };
                     if told.insert((key.place, "twice")) {
-                        let same = if other.taken() == name { "twice" } else { "twice, but for its case" };
-                        let what = format!("the key `{name}` stands here {same}, first at {}", other.place);
+                        let same = if other.taken() == name {
+                            "twice"
+                        } else {
+                            "twice with different capitalization"
+                        };
+                        let what = format!("the key `{name}` appears {same}, first at {}", other.place);
                         self.warn(
                             key.place,
                             &path,
                             what,
-                            "keep one of them: readers differ in which they take",
+                            "remove one, because plugins differ in which value they use",
                         );
                     }
                     self.opaque_within(item, &path, told);
@@ -188,11 +201,10 @@ impl<'a> Reader<'a> {
     /// Refuses what readers of YAML do not agree on in a field of ours; a merge is only told.
     fn agrees(&mut self, node: &Node, path: &str) {
         let Some(remark) = &node.remark else { return };
-        let remedy = "write it as it is meant, or say `--yaml 1.1` or `--yaml 1.2`";
         if remark.is_refused {
-            self.notes.wrong(remark.place, path, remark.what.clone(), remedy);
+            self.notes.wrong(remark.place, path, remark.what.clone(), AMBIGUOUS_YAML);
         } else {
-            self.notes.warn(remark.place, path, format!("{}: {}", remark.what, remark.taken), remedy);
+            self.notes.warn(remark.place, path, format!("{}: {}", remark.what, remark.taken), AMBIGUOUS_YAML);
         }
     }
 
@@ -217,8 +229,8 @@ impl<'a> Reader<'a> {
             self.notes.wrong(
                 node.place,
                 path,
-                "these are the properties of a group without a name",
-                "put them under `properties`, beside `kind: group` and `metadata: {name: NAME}`",
+                "these are group properties, but the group has no name",
+                "put them under `properties`, next to `kind: group` and `metadata: {name: NAME}`",
             );
             None
         } else {
@@ -236,7 +248,7 @@ impl<'a> Reader<'a> {
                     node.place,
                     path,
                     format!("the group `{}` is declared twice", spec.id),
-                    "keep one of them",
+                    "remove or rename one of the declarations",
                 );
             }
             specs.push(spec);
@@ -263,12 +275,12 @@ impl<'a> Reader<'a> {
         }
         for unused in ["template", "depends"] {
             if let Some(node) = fields.get(unused) {
-                self.notes.wrong(node.place, &join(path, unused), "not supported", "remove it");
+                self.notes.wrong(node.place, &join(path, unused), "this field is not supported", "remove it");
             }
         }
         if let Some(options) = fields.get("options") {
             let path = join(path, "options");
-            self.notes.warn(options.place, &path, "options of a group are ignored", "remove them");
+            self.notes.warn(options.place, &path, "group options are ignored", "remove them");
         }
         let id = self.metadata(&fields, path);
         let properties = self.required(&fields, path, "properties");
@@ -281,7 +293,7 @@ impl<'a> Reader<'a> {
         let path = join(path, "metadata");
         let metadata = self.fields(node, &path, &["name", "id", "tags"])?;
         if let Some(tags) = metadata.get("tags") {
-            self.notes.warn(tags.place, &join(&path, "tags"), "tags of a group are ignored", "remove them");
+            self.notes.warn(tags.place, &join(&path, "tags"), "group tags are ignored", "remove them");
         }
         if metadata.get("id").is_some() {
             return self.group_id(&metadata, &path, "id", |text| text);
@@ -334,7 +346,7 @@ impl<'a> Reader<'a> {
         match GroupId::check(part(text)) {
             Ok(id) => Some((id, place)),
             Err(why) => {
-                self.notes.wrong(place, &join(path, field), why.to_string(), "name the group");
+                self.notes.wrong(place, &join(path, field), why.to_string(), "choose a name such as `web`");
                 None
             }
         }
@@ -446,8 +458,8 @@ impl<'a> Reader<'a> {
             self.notes.warn(
                 options.place,
                 &join(path, "Options"),
-                "options of a plugin are ignored; they are set when it is started",
-                "remove them",
+                "plugin options in a spec are ignored",
+                "remove them, and set the options when you start the plugin",
             );
         }
         let properties = fields.get("Properties").cloned().map(Arc::new);
@@ -572,7 +584,7 @@ impl<'a> Reader<'a> {
                 },
             };
             if found.iter().any(|(other, _)| *other == name) {
-                self.notes.wrong(key.place, &here, format!("`{name}` is repeated"), "keep one of them");
+                self.notes.wrong(key.place, &here, format!("`{name}` is repeated"), "remove the duplicate");
                 continue;
             }
             if !OPAQUE.contains(&name) {

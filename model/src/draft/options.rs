@@ -22,8 +22,8 @@ pub(super) fn decode(tree: &Tree) -> Result<Vec<Setting>, Vec<Problem>> {
             return Err(vec![Problem {
                 place: Some(tree.root.place),
                 path: String::new(),
-                what: format!("expected options, found {}", tree.root.value.kind()),
-                remedy: "write OPTION: VALUE on each line".to_owned(),
+                what: format!("expected a map of options, found {}", tree.root.value.kind()),
+                remedy: "write one `OPTION: VALUE` per line".to_owned(),
             }]);
         }
     };
@@ -36,7 +36,7 @@ pub(super) fn decode(tree: &Tree) -> Result<Vec<Setting>, Vec<Problem>> {
             problems.push(Problem { place: Some(place), path, what, remedy: remedy.to_owned() });
         };
         if !seen.insert(&key.name) {
-            wrong(key.place, format!("`{}` is repeated", key.name), "keep one of them");
+            wrong(key.place, format!("`{}` is repeated", key.name), "remove the duplicate");
         }
         let inner = match &node.value {
             Value::Sequence(items) => items.iter().collect(),
@@ -44,7 +44,11 @@ pub(super) fn decode(tree: &Tree) -> Result<Vec<Setting>, Vec<Problem>> {
         };
         for node in std::iter::once(node).chain(inner) {
             if let Some(remark) = node.remark.as_ref().filter(|it| it.is_refused && !is_one_text(node, it)) {
-                wrong(remark.place, remark.what.clone(), "write it as it is meant");
+                wrong(
+                    remark.place,
+                    remark.what.clone(),
+                    "quote the value if it is a string, or write `true`, `false` or a decimal number",
+                );
             }
         }
         settings.push(Setting { place: key.place, key: key.name.clone(), values: values(node) });

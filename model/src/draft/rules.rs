@@ -91,17 +91,16 @@ impl<'a> Reader<'a> {
 
     /// A list of times such as `Mon-Fri 22:00-04:00`. One that is empty could mean never or always.
     fn windows(&mut self, node: &'a Node, path: &str) -> Option<Windows> {
-        let example = "write it as in `Windows: [\"Mon-Fri 22:00-04:00\"]`, in UTC";
+        let example = "for example, write `Windows: [\"Mon-Fri 22:00-04:00\"]` (times are UTC)";
         let items = match &node.value {
             Value::Sequence(items) if !items.is_empty() => items,
             Value::Sequence(_) => {
-                let remedy =
-                    "remove it to update at any time, or give a window such as `Mon-Fri 22:00-04:00`";
-                self.notes.wrong(node.place, path, "no window is given", remedy);
+                let remedy = "remove `Windows` to allow updates at any time, or add a window such as `Mon-Fri 22:00-04:00`";
+                self.notes.wrong(node.place, path, "the list of windows is empty", remedy);
                 return None;
             }
             _ => {
-                self.mistyped(node, path, "a list of times such as `Mon-Fri 22:00-04:00`");
+                self.mistyped(node, path, "a list of time ranges such as `Mon-Fri 22:00-04:00`");
                 return None;
             }
         };
@@ -109,7 +108,7 @@ impl<'a> Reader<'a> {
         for (at, item) in items.iter().enumerate() {
             let path = format!("{path}[{at}]");
             let Value::String(text) = &item.value else {
-                self.mistyped(item, &path, "a time such as `Mon-Fri 22:00-04:00`");
+                self.mistyped(item, &path, "a time range such as `Mon-Fri 22:00-04:00`");
                 continue;
             };
             match text.parse() {
@@ -119,12 +118,12 @@ impl<'a> Reader<'a> {
         }
         let windows = Windows::new(&all);
         if windows.is_none() {
-            let what = format!("{} windows; at most {} are accepted", all.len(), Windows::MOST);
+            let what = format!("{} windows exceed the limit of {}", all.len(), Windows::MOST);
             self.notes.wrong(
                 node.place,
                 path,
                 what,
-                "several days may share one, as in `Mon-Fri 22:00-04:00`",
+                "combine several days in one window, as in `Mon-Fri 22:00-04:00`",
             );
         }
         windows.filter(|_| all.len() == items.len())
@@ -175,7 +174,7 @@ impl<'a> Reader<'a> {
     /// A number of members, or a share such as `25%`.
     fn amount(&mut self, node: &'a Node, path: &str) -> Option<Amount> {
         let (Value::Number(text) | Value::String(text)) = &node.value else {
-            self.mistyped(node, path, "a number of members, or a share such as `25%`");
+            self.mistyped(node, path, "a number of members, or a percentage such as `25%`");
             return None;
         };
         match text.parse() {
@@ -190,7 +189,7 @@ impl<'a> Reader<'a> {
     /// A share in thousandths, written as a number from 0 to 1 or in percent.
     fn ratio(&mut self, node: &'a Node, path: &str) -> Option<u32> {
         let (Value::Number(text) | Value::String(text)) = &node.value else {
-            self.mistyped(node, path, "a share such as `0.1` or `10%`");
+            self.mistyped(node, path, "a ratio such as `0.1` or `10%`");
             return None;
         };
         let thousandths = match text.strip_suffix('%') {
@@ -203,7 +202,9 @@ impl<'a> Reader<'a> {
                 Some(share.round() as u32)
             }
             _ => {
-                let what = format!("`{text}` is not a share from 0 to 1 in thousandths, such as 0.1 or 10%");
+                let what = format!(
+                    "`{text}` is not a ratio from 0 to 1 with at most three decimals, such as 0.1 or 10%"
+                );
                 self.notes.wrong(node.place, path, what, "");
                 None
             }

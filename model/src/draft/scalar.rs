@@ -64,11 +64,11 @@ pub(super) fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Readi
             let decoded = data_encoding::BASE64.decode(without_line_ends(text).as_bytes());
             match decoded.ok().and_then(|bytes| String::from_utf8(bytes).ok()) {
                 Some(decoded) => Readings {
-                    newer: Err("the tag `!!binary` is of YAML 1.1".to_owned()),
+                    newer: Err("the tag `!!binary` exists only in YAML 1.1".to_owned()),
                     older: Some(Value::String(decoded)),
                     is_told: true,
                 },
-                None => never("`!!binary` is not base64 of UTF-8 text".to_owned()),
+                None => never("the `!!binary` value is not base64-encoded UTF-8 text".to_owned()),
             }
         }
         Some(core @ ("!!int" | "!!float" | "!!bool" | "!!null")) => {
@@ -85,7 +85,7 @@ pub(super) fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Readi
                 _ => true,
             };
             Readings {
-                newer: newer.ok_or_else(|| format!("`{text}` is no {}, as its tag says", &core[2..])),
+                newer: newer.ok_or_else(|| format!("`{text}` does not match its tag `{core}`")),
                 older,
                 is_told,
             }
@@ -108,7 +108,7 @@ pub(super) fn key(
         // InfraKit's reader wrote such a key with the digits of a float of 32 bits, large ones with an exponent.
         Some(Value::Number(number)) => match number.parse::<f32>() {
             Ok(float) if float == 0.0 || (1e-4..1e6).contains(&float.abs()) => float.to_string(),
-            _ => return Err("a key is a fraction".to_owned()),
+            _ => return Err("a key is a floating-point number that is very large or very small".to_owned()),
         },
         Some(Value::String(text)) => text,
     };
@@ -148,7 +148,7 @@ fn newer_plain(text: &str) -> Result<Value, String> {
     }
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     if matches!(unsigned, ".inf" | ".Inf" | ".INF") || matches!(text, ".nan" | ".NaN" | ".NAN") {
-        return Err(format!("`{text}` cannot be written as JSON"));
+        return Err(format!("`{text}` cannot be represented in JSON"));
     }
     Ok(match number(text) {
         Some(number) => Value::Number(number),

@@ -60,7 +60,7 @@ fn what_is_to_be_filled_in_has_to_mean_something() {
     let told = problems(&WEB.replace("echo hi", "manager start --join infrakit://manager"));
     assert!(told.contains("web.yaml:14:14: properties.Flavor.Properties.Init[0]"), "{told}");
     assert!(
-        told.contains("`infrakit://manager` stands for nothing")
+        told.contains("`infrakit://manager` is not a known placeholder")
             && told.contains("write infrakit://managers"),
         "{told}"
     );
@@ -156,8 +156,8 @@ fn healing_is_read_and_what_cannot_be_meant_is_refused() {
         ("{AbsentFor: 25h}", "properties.Healing.AbsentFor: 25h0m0s is not between 0s and 24h0m0s"),
         ("{BootDeadline: 0s}", "properties.Healing.BootDeadline: 0s is not between 1s and 24h0m0s"),
         ("{UnhealthyFor: 1ms}", "properties.Healing.UnhealthyFor: 1ms is not between 1s and 24h0m0s"),
-        ("{MaxUnhealthy: 0}", "properties.Healing.MaxUnhealthy: with 0, nothing would ever be done"),
-        ("{MaxUnhealthy: 200%}", "properties.Healing.MaxUnhealthy: 200% is more than all"),
+        ("{MaxUnhealthy: 0}", "properties.Healing.MaxUnhealthy: a limit of 0 would prevent"),
+        ("{MaxUnhealthy: 200%}", "properties.Healing.MaxUnhealthy: 200% exceeds the maximum of 100%"),
         ("{Start: sometimes}", "properties.Healing.Start: expected `true` or `false`, found a string"),
         ("{Absentfor: 1s, Strat: true}", "did you mean `Start`?"),
     ] {
@@ -227,29 +227,41 @@ fn how_a_group_is_updated_is_read_and_what_contradicts_itself_is_told_with_its_p
             "{MaxSurge: 0, MaxUnavailable: 0}",
             "properties.Updating.MaxUnavailable: MaxSurge and MaxUnavailable",
         ),
-        ("{MaxSurge: 110%}", "properties.Updating.MaxSurge: 110% is more than all"),
+        ("{MaxSurge: 110%}", "properties.Updating.MaxSurge: 110% exceeds the maximum of 100%"),
         ("{MaxSurge: -1}", "properties.Updating.MaxSurge: `-1` is not a number of members"),
         ("{MaxSurge: [1]}", "properties.Updating.MaxSurge: expected a number of members"),
-        ("{MaxFailureRatio: 2}", "properties.Updating.MaxFailureRatio: `2` is not a share"),
-        ("{MaxFailureRatio: 0.0001}", "is not a share from 0 to 1 in thousandths"),
+        ("{MaxFailureRatio: 2}", "properties.Updating.MaxFailureRatio: `2` is not a ratio"),
+        ("{MaxFailureRatio: 0.0001}", "is not a ratio from 0 to 1 with at most three decimals"),
         ("{OnFailure: explode}", "unknown value `explode`; write one of `Pause`, `Continue`, `Rollback`"),
-        ("{Canary: {Count: 9}}", "properties.Updating.Canary.Count: a canary of 9 in a group of"),
+        (
+            "{Canary: {Count: 9}}",
+            "properties.Updating.Canary.Count: a canary count of 9 is not valid for a group of size 3",
+        ),
         ("{Canary: {Bak: 1m}}", "did you mean `Bake`?"),
-        ("{BatchSize: 9}", "properties.Updating.BatchSize: a batch of 9 in a group of"),
-        ("{BatchSize: 0}", "properties.Updating.BatchSize: a batch of 0 in a group of"),
+        (
+            "{BatchSize: 9}",
+            "properties.Updating.BatchSize: a batch size of 9 is not valid for a group of size 3",
+        ),
+        (
+            "{BatchSize: 0}",
+            "properties.Updating.BatchSize: a batch size of 0 is not valid for a group of size 3",
+        ),
         (
             "{Windows: [22:00-22:00]}",
-            "Updating.Windows[0]: it begins and ends at 22:00, and would never open; write it as in `Windows: [\"Mon-Fri \
-             22:00-04:00\"]`, in UTC",
+            "Updating.Windows[0]: the window starts and ends at 22:00, so it would never open; for example, write `Windows: [\"Mon-Fri \
+             22:00-04:00\"]` (times are UTC)",
         ),
         (
             "{Windows: [22:00-23:00, Mon 22:00-25:00]}",
             "Windows[1]: `25:00` is not a time from 00:00 to 24:00",
         ),
         ("{Windows: [Fun 22:00-23:00]}", "Windows[0]: `Fun` is not a day of the week"),
-        ("{Windows: [3]}", "Windows[0]: expected a time such as `Mon-Fri 22:00-04:00`, found a number"),
-        ("{Windows: 22:00-23:00}", "Windows: expected a list of times such as"),
-        ("{Windows: []}", "Windows: no window is given; remove it to update at any time"),
+        ("{Windows: [3]}", "Windows[0]: expected a time range such as `Mon-Fri 22:00-04:00`, found a number"),
+        ("{Windows: 22:00-23:00}", "Windows: expected a list of time ranges such as"),
+        (
+            "{Windows: []}",
+            "Windows: the list of windows is empty; remove `Windows` to allow updates at any time",
+        ),
         ("{HealthyDeadline: 2m, ProgressDeadline: 1m}", "is longer than the ProgressDeadline of 1m"),
         ("{HealthyDeadline: 10ms}", "10ms is not between 1s and"),
     ] {
@@ -268,7 +280,7 @@ fn what_is_no_spec_gets_one_clear_sentence() {
         ("a: b: c", "not valid YAML"),
         ("42", "web.yaml:1:1: expected a group, found a number"),
         ("kind: resource\nmetadata: {name: x}\n", "unknown kind `resource`"),
-        ("Allocation: {Size: 1}\n", "without a name"),
+        ("Allocation: {Size: 1}\n", "the group has no name"),
         ("foo: bar\n", "it has neither `kind` nor `ID`"),
         ("? [a]\n: b\n", "a key is not a string"),
         (
@@ -286,12 +298,12 @@ fn what_is_no_spec_gets_one_clear_sentence() {
         "f:1:5: not valid UTF-8 at byte 5: the file is binary, or uses another encoding such as Windows-1252; save the file as UTF-8"
     );
     let large = read("f", &vec![b'x'; 10 << 20], Yaml::Unsaid).expect_err("too large");
-    assert!(large.to_string().contains("at most 4194304 are accepted"), "{large}");
+    assert!(large.to_string().contains("larger than the limit of 4194304 bytes"), "{large}");
     for deep in ["[".repeat(100_000), "- ".repeat(50_000), "{\"a\":".repeat(50_000)] {
         assert!(read("f", deep.as_bytes(), Yaml::Unsaid).is_err());
     }
     let script = "x".repeat(GroupSpec::LARGEST);
-    assert!(problems(&WEB.replace("echo hi", &script)).contains("at most 524288 are accepted"));
+    assert!(problems(&WEB.replace("echo hi", &script)).contains("more than the limit of 524288"));
 }
 
 #[test]

@@ -76,7 +76,7 @@ impl Value {
             Value::Null => "null".to_owned(),
             Value::Bool(it) => it.to_string(),
             Value::Number(number) => number.clone(),
-            Value::String(text) => format!("the text {text:?}"),
+            Value::String(text) => format!("the string {text:?}"),
             Value::Sequence(_) | Value::Mapping(_) => self.kind().to_owned(),
         }
     }
@@ -84,8 +84,8 @@ impl Value {
     /// Its type, for messages such as "found a string".
     pub(super) fn kind(&self) -> &'static str {
         match self {
-            Value::Null => "nothing (null)",
-            Value::Bool(_) => "true or false",
+            Value::Null => "no value (null)",
+            Value::Bool(_) => "a boolean",
             Value::Number(_) => "a number",
             Value::String(_) => "a string",
             Value::Sequence(_) => "a list",

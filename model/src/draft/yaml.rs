@@ -149,7 +149,11 @@ impl Entries {
             }
             other => {
                 let what = format!("`<<` takes a map or a list of maps, found {}", other.kind());
-                return Err(problem(place, what, "merge maps, or quote the key"));
+                return Err(problem(
+                    place,
+                    what,
+                    "give it a map to merge, or quote `<<` to use it as an ordinary key",
+                ));
             }
         };
         let mut own = BTreeSet::new();
@@ -157,8 +161,10 @@ impl Entries {
             let name = key.taken();
             if self.written.contains(name) {
                 // InfraKit's reader took the later one, every other reader the one that is written out.
-                let what = format!("`{name}` stands before a `<<` that has it too: readers differ");
-                return Err(problem(place, what, "put `<<` first"));
+                let what = format!(
+                    "`{name}` is set before a `<<` merge that also sets it, and YAML parsers disagree on which value wins"
+                );
+                return Err(problem(place, what, "move `<<` to the top of the map"));
             }
             if !own.insert(name.to_owned()) {
                 continue;
@@ -203,11 +209,17 @@ impl<'a> Reader<'a> {
         if self.text.contains(&format!("&{name}")) {
             problem(
                 place,
-                format!("the alias `*{name}` names an anchor of another document, or one that comes later"),
-                "an anchor holds from where it stands to the end of its document",
+                format!(
+                    "the alias `*{name}` refers to an anchor that is defined later or in another document"
+                ),
+                "define the anchor before the alias, in the same document",
             )
         } else {
-            problem(place, format!("the alias `*{name}` has no anchor `&{name}`"), "write the value out")
+            problem(
+                place,
+                format!("the alias `*{name}` has no anchor `&{name}`"),
+                "define the anchor, or quote the value if it is a string",
+            )
         }
     }
 
@@ -221,11 +233,11 @@ impl<'a> Reader<'a> {
                 "1.2" => Yaml::V1_2,
                 other => {
                     let what = format!("YAML {other} is not supported");
-                    return Err(problem(place, what, "write it in YAML 1.2, or 1.1"));
+                    return Err(problem(place, what, "use `%YAML 1.2` or `%YAML 1.1`"));
                 }
             };
             if self.said != Yaml::Unsaid && self.said != declared {
-                let what = "the document names another version of YAML than `--yaml`".to_owned();
+                let what = "the `%YAML` directive and `--yaml` name different YAML versions".to_owned();
                 return Err(problem(place, what, "remove one of them"));
             }
             return Ok(declared);
@@ -275,7 +287,11 @@ impl<'a> Reader<'a> {
             Event::Alias(id) if id <= self.earlier => return Err(self.no_anchor(place)),
             Event::Alias(id) => {
                 let Some(&Anchor { cost, height, .. }) = self.anchors.get(&id) else {
-                    return Err(problem(place, "an alias refers to itself", "write the value out"));
+                    return Err(problem(
+                        place,
+                        "an alias refers to itself",
+                        "replace the alias with a value",
+                    ));
                 };
                 self.counted(place, cost)?;
                 if depth + height > DEEPEST {
@@ -355,7 +371,7 @@ impl<'a> Reader<'a> {
         if style == ScalarStyle::Plain && !text.is_empty() && !self.odd_literal {
             self.odd_literal |= serde_json::from_str::<serde_json::Value>(text).is_err();
         }
-        let refuse = |what| problem(place, what, "quote it, or write it out");
+        let refuse = |what| problem(place, what, "remove any tag, and quote the value if it is a string");
         let remark = |what, taken, older| Remark { place, what, taken, older, is_refused: true };
         match (self.version, newer, older) {
             (Yaml::V1_2, newer, _) => newer.map(|value| (value, None)).map_err(refuse),
@@ -378,9 +394,9 @@ impl<'a> Reader<'a> {
     fn tag(&self, place: Place, tag: Option<&Tag>, own: &str) -> Result<Option<Remark>, Problem> {
         match (scalar::collection_tag(tag, own), self.version) {
             (Ok(()), _) | (Err(_), Yaml::V1_1) => Ok(None),
-            (Err(what), Yaml::V1_2) => Err(problem(place, what, "remove it")),
+            (Err(what), Yaml::V1_2) => Err(problem(place, what, "remove the tag")),
             (Err(what), Yaml::Unsaid) => {
-                let taken = "left out".to_owned();
+                let taken = "the tag is ignored".to_owned();
                 Ok(Some(Remark { place, what, taken, older: None, is_refused: true }))
             }
         }
@@ -388,8 +404,8 @@ impl<'a> Reader<'a> {
 
     fn merge_remark(&self, merge: Option<Place>) -> Option<Remark> {
         let place = merge.filter(|_| self.version == Yaml::Unsaid)?;
-        let what = "`<<` merges maps in YAML 1.1 and is a key like any other in YAML 1.2".to_owned();
-        Some(Remark { place, what, taken: "merged".to_owned(), older: None, is_refused: false })
+        let what = "`<<` merges maps in YAML 1.1 and is an ordinary key in YAML 1.2".to_owned();
+        Some(Remark { place, what, taken: "read as a merge".to_owned(), older: None, is_refused: false })
     }
 }
 
@@ -398,7 +414,7 @@ fn problem(place: Place, what: impl Into<String>, remedy: &str) -> Problem {
 }
 
 fn too_deep(place: Place) -> Problem {
-    problem(place, format!("more than {DEEPEST} levels of nesting"), "flatten it")
+    problem(place, format!("more than {DEEPEST} levels of nesting"), "reduce the nesting")
 }
 
 /// What a value counts, and how many levels are below it.

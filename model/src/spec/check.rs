@@ -105,32 +105,33 @@ impl SpecError {
     /// What to do about it; may be empty.
     pub fn remedy(&self) -> &'static str {
         match self {
-            SpecError::NeitherSizeNorNames => "give `Size: N` for cattle, or `LogicalIDs: [...]` for pets",
-            SpecError::SizeAndNames => "keep Size for cattle, or LogicalIDs for pets",
+            SpecError::NeitherSizeNorNames => {
+                "set `Size: N` for interchangeable members, or `LogicalIDs: [...]` for members with fixed identities"
+            }
+            SpecError::SizeAndNames => {
+                "keep Size for interchangeable members, or LogicalIDs for members with fixed identities"
+            }
             SpecError::TooManyMembers { .. } | SpecError::LimitTooLarge { .. } => {
-                "split it into several groups"
+                "split the members into several groups"
             }
             SpecError::LimitsWithLogicalIds => "remove Min and Max: the list sets the number of members",
             SpecError::MinAboveMax { .. } => "lower Min, or raise Max",
             SpecError::SizeOutOfRange { .. } => "change the limit, or remove Size to keep the current size",
-            SpecError::EmptyName { .. } => "give a name, or remove it",
-            SpecError::LongName { .. } => "give a shorter name",
-            SpecError::RepeatedName { .. } | SpecError::CountAndDuration => "keep one of them",
+            SpecError::EmptyName { .. } => "fill in the ID, or remove the entry",
+            SpecError::LongName { .. } => "use a shorter ID",
+            SpecError::RepeatedName { .. } => "remove the duplicate",
+            SpecError::CountAndDuration => "set only one of them",
             SpecError::Time { .. } => "",
-            SpecError::NothingMayChange { named: true } => {
-                "let at least one be away, or remove MaxUnavailable"
-            }
-            SpecError::NothingMayChange { named: false } => "let MaxSurge or MaxUnavailable be at least 1",
+            SpecError::NothingMayChange { named: true } => "set MaxUnavailable to at least 1, or remove it",
+            SpecError::NothingMayChange { named: false } => "set MaxSurge or MaxUnavailable to at least 1",
             SpecError::SurgeOfNames => {
-                "remove MaxSurge: the old one of a name goes before the new one is made"
+                "remove MaxSurge, and use MaxUnavailable to replace several members concurrently"
             }
-            SpecError::Deadlines { .. } => "make it shorter than ProgressDeadline",
-            SpecError::Canary { .. } => "give a number from 1 to the number of members",
-            SpecError::Batch { .. } => {
-                "give a number from 1 to the number of members, or a share such as 25%"
-            }
-            SpecError::TooHeavy { .. } => "move large scripts behind a URL",
-            SpecError::NobodyMayBeIll => "give at least 1, or `Replace: false` to replace nobody",
+            SpecError::Deadlines { .. } => "lower HealthyDeadline, or raise ProgressDeadline",
+            SpecError::Canary { .. } => "use a number from 1 to the group's size",
+            SpecError::Batch { .. } => "use a number from 1 to the group's size, or a percentage such as 25%",
+            SpecError::TooHeavy { .. } => "serve large scripts from a URL, and refer to that URL",
+            SpecError::NobodyMayBeIll => "use at least 1, or set `Replace: false` to turn replacement off",
         }
     }
 }
@@ -149,36 +150,36 @@ impl fmt::Display for SpecError {
             }
             SpecError::MinAboveMax { min, max } => write!(f, "Min is {min}, which is more than Max, {max}"),
             SpecError::SizeOutOfRange { size, limits } => f.write_str(&limits.violation(*size)),
-            SpecError::EmptyName { .. } => f.write_str("the logical id is empty"),
+            SpecError::EmptyName { .. } => f.write_str("the logical ID is empty"),
             SpecError::LongName { bytes, .. } => {
-                write!(f, "the logical id has {bytes} bytes; at most {} are accepted", LogicalId::LONGEST)
+                write!(f, "the logical ID has {bytes} bytes, more than the limit of {}", LogicalId::LONGEST)
             }
-            SpecError::RepeatedName { name, .. } => write!(f, "the logical id `{name}` is repeated"),
+            SpecError::RepeatedName { name, .. } => write!(f, "the logical ID `{name}` is repeated"),
             SpecError::CountAndDuration => f.write_str("both Count and Duration are given"),
             SpecError::Time { span, least, most, .. } => {
                 write!(f, "{span} is not between {least} and {most}")
             }
             SpecError::NothingMayChange { named: true } => {
-                f.write_str("no member may be away, and none can be replaced before it is")
+                f.write_str("MaxUnavailable is 0, but a member with a logical ID must be destroyed before its replacement is created")
             }
             SpecError::NothingMayChange { named: false } => {
                 f.write_str("MaxSurge and MaxUnavailable are both 0: no member could be replaced")
             }
-            SpecError::SurgeOfNames => f.write_str("two members of one logical id are never there at once"),
+            SpecError::SurgeOfNames => f.write_str("a group with LogicalIDs cannot surge, because two instances never share a logical ID"),
             SpecError::Deadlines { healthy, progress } => {
                 write!(f, "{healthy} is longer than the ProgressDeadline of {progress}")
             }
             SpecError::Canary { count, members } => {
-                write!(f, "a canary of {count} in a group of {members}")
+                write!(f, "a canary count of {count} is not valid for a group of size {members}")
             }
             SpecError::NobodyMayBeIll => {
-                f.write_str("with 0, nothing would ever be done about an ill member")
+                f.write_str("a limit of 0 would prevent any unhealthy member from being restarted or replaced")
             }
             SpecError::Batch { amount, members } => {
-                write!(f, "a batch of {amount} in a group of {members}")
+                write!(f, "a batch size of {amount} is not valid for a group of size {members}")
             }
             SpecError::TooHeavy { bytes } => {
-                write!(f, "the properties have {bytes} bytes; at most {} are accepted", GroupSpec::LARGEST)
+                write!(f, "the Instance and Flavor properties have {bytes} bytes together, more than the limit of {}", GroupSpec::LARGEST)
             }
         }
     }

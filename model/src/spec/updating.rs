@@ -123,12 +123,12 @@ impl std::str::FromStr for Amount {
     /// `5` or `25%`.
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong =
-            || format!("`{text}` is not a number of members, such as 2, or a share of them, such as 25%");
+            || format!("`{text}` is not a number of members, such as 2, or a whole percentage, such as 25%");
         match text.strip_suffix('%') {
             None => text.parse().map(Amount::Members).map_err(|_| wrong()),
             Some(share) => match share.parse() {
                 Ok(share @ 0..=100) => Ok(Amount::Percent(share)),
-                Ok(_) => Err(format!("{text} is more than all; give at most 100%")),
+                Ok(_) => Err(format!("{text} exceeds the maximum of 100%")),
                 Err(_) => Err(wrong()),
             },
         }

@@ -38,13 +38,13 @@ impl Window {
     pub fn new(days: u8, from: u16, to: u16) -> Result<Self, String> {
         let day = DAY as u16;
         if days == 0 || days > 0x7f {
-            return Err("it names no day of the week".into());
+            return Err("the window has no valid day of the week".into());
         }
         if from >= day || to > day {
-            return Err("a day has 24 hours".into());
+            return Err("the window must start before 24:00 and end no later than 24:00".into());
         }
         if from == to {
-            return Err(format!("it begins and ends at {}, and would never open", Clock(from)));
+            return Err(format!("the window starts and ends at {}, so it would never open", Clock(from)));
         }
         let lasts = if to > from { to - from } else { to + day - from };
         Ok(Self { days, from, lasts })
@@ -203,10 +203,11 @@ impl FromStr for Window {
         let (days, times) = match words[..] {
             [times] => (0x7f, times),
             [days, times] => (days_of(days)?, times),
-            _ => return Err(format!("`{text}` does not say from when to when")),
+            _ => return Err(format!("`{text}` is not a time range of the form HH:MM-HH:MM")),
         };
-        let (from, to) =
-            times.split_once('-').ok_or_else(|| format!("`{times}` does not say from when to when"))?;
+        let (from, to) = times
+            .split_once('-')
+            .ok_or_else(|| format!("`{times}` is not a time range of the form HH:MM-HH:MM"))?;
         let (Clock(from), Clock(to)) = (from.parse()?, to.parse()?);
         Window::new(days, from, to)
     }
@@ -260,16 +261,16 @@ mod tests {
         }
         for (text, said) in [
             ("Mon 22:00-22:00", "would never open"),
-            ("24:00-04:00", "a day has 24 hours"),
+            ("24:00-04:00", "must start before 24:00"),
             ("Mon 22:00-25:00", "`25:00` is not a time"),
             ("Mon 22:60-23:00", "`22:60` is not a time"),
             ("Mon 22-23", "`22` is not a time"),
             ("Mon +1:00-02:00", "`+1:00` is not a time"),
             ("Fun 22:00-23:00", "`Fun` is not a day"),
             ("Mon- 22:00-23:00", "`` is not a day"),
-            ("Mon 22:00", "does not say from when to when"),
-            ("Mon - Fri 22:00-23:00", "does not say from when to when"),
-            ("", "does not say from when to when"),
+            ("Mon 22:00", "is not a time range of the form HH:MM-HH:MM"),
+            ("Mon - Fri 22:00-23:00", "is not a time range of the form HH:MM-HH:MM"),
+            ("", "is not a time range of the form HH:MM-HH:MM"),
         ] {
             let why = text.parse::<Window>().expect_err(text);
             assert!(why.contains(said), "{text}: {why}");

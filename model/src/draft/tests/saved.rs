@@ -70,7 +70,7 @@ fn an_unsupported_encoding_is_named() {
         (b"\xff\xfea\0\x00\xd8b\0".to_vec(), "f:1:2: not valid UTF-16: a surrogate pair"),
         (
             utf16(&format!("\u{feff}#{}", "語".repeat(LARGEST_FILE / 3 + 1)), u16::to_le_bytes),
-            "too many bytes",
+            "larger than the limit",
         ),
     ] {
         let report = read("f", &bytes, Yaml::Unsaid).expect_err(expected).to_string();

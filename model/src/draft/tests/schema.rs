@@ -183,3 +183,91 @@ fn the_schema_has_every_field_that_the_reader_knows() {
         assert_eq!(fields, known.difference(&refused).copied().collect(), "{path}");
     }
 }
+
+/// A field of the schema.
+struct Field<'a> {
+    /// Its JSON pointer in a spec.
+    path: String,
+    is_required: bool,
+    /// Its own schema, then the schema that this refers to.
+    schemas: Vec<&'a Value>,
+}
+
+impl Field<'_> {
+    fn keyword(&self, name: &str) -> Option<&Value> {
+        self.schemas.iter().find_map(|schema| schema.get(name))
+    }
+}
+
+/// Every field below `map`, at any depth.
+fn fields_of<'a>(root: &'a Value, map: &'a Value, path: &str) -> Vec<Field<'a>> {
+    let mut all = Vec::new();
+    for (name, own) in map["properties"].as_object().into_iter().flatten() {
+        let target = own["$ref"].as_str().and_then(|pointer| root.pointer(&pointer[1..]));
+        let path = format!("{path}/{name}");
+        all.extend(fields_of(root, target.unwrap_or(own), &path));
+        let is_required = map["required"].as_array().is_some_and(|it| it.contains(&json!(name)));
+        all.push(Field { path, is_required, schemas: std::iter::once(own).chain(target).collect() });
+    }
+    all
+}
+
+#[test]
+fn every_field_is_described_and_every_optional_field_states_its_default_once() {
+    let schema: Value = serde_json::from_str(SCHEMA).expect("it is JSON");
+    for form in ["group", "legacy", "listed"] {
+        for field in fields_of(&schema, &schema["$defs"][form], "") {
+            let description = field.keyword("description").and_then(Value::as_str).expect(&field.path);
+            let defaults =
+                usize::from(field.keyword("default").is_some()) + description.matches("Default: ").count();
+            let is_required = field.is_required || description.contains("Required unless");
+            assert_eq!(defaults, usize::from(!is_required), "{}", field.path);
+        }
+    }
+}
+
+/// The spec with the values that the managers use for omitted fields, in a cluster of `groups` groups.
+fn effective(file: &Value, groups: usize) -> GroupSpec {
+    let mut spec = specs(&file.to_string()).remove(0);
+    let (updating, healing, allocation) = (spec.updating, spec.healing, &spec.allocation);
+    spec.updating.healthy_deadline = Some(updating.healthy_within());
+    spec.updating.progress_deadline = Some(updating.progress_within());
+    spec.healing.absent_for = Some(healing.absence(allocation.logical_ids().is_some()));
+    spec.healing.boot_deadline = Some(healing.boots_within());
+    spec.healing.unhealthy_for = Some(healing.patience());
+    spec.healing.replace = Some(healing.replaces(allocation));
+    spec.healing.check_every = Some(healing.asked_every(groups));
+    spec
+}
+
+#[test]
+fn a_spec_that_spells_out_the_defaults_means_the_same_as_one_that_omits_them() {
+    let (judge, schema) = (Judge::new(), serde_json::from_str::<Value>(SCHEMA).expect("it is JSON"));
+    for allocation in [json!({"Size": 50}), json!({"LogicalIDs": ["a", "b"]})] {
+        let properties = json!({
+            "Allocation": allocation, "Instance": {"Plugin": "docker"}, "Flavor": {"Plugin": "vanilla"},
+            "Updating": {"Canary": {}}, "Healing": {},
+        });
+        for (form, omitted) in [
+            ("group", json!({"kind": "group", "metadata": {"name": "web"}, "properties": properties})),
+            ("legacy", json!({"ID": "web", "Properties": properties})),
+        ] {
+            let mut spelled_out = omitted.clone();
+            for field in fields_of(&schema, &schema["$defs"][form], "") {
+                let Some(default) = field.keyword("default") else { continue };
+                let (parent, name) = field.path.rsplit_once('/').expect("a path");
+                spelled_out.pointer_mut(parent).expect(parent)[name] = default.clone();
+                assert!(judge.takes(&spelled_out), "{}", field.path);
+                for groups in [1, 10_000] {
+                    assert_eq!(
+                        effective(&spelled_out, groups),
+                        effective(&omitted, groups),
+                        "{}",
+                        field.path
+                    );
+                }
+            }
+            assert_ne!(spelled_out, omitted);
+        }
+    }
+}

@@ -46,8 +46,8 @@ fn yaml_is_read_by_the_rules_that_are_said() {
     assert_eq!(unsaid, older);
     assert_eq!(warnings.lines().count(), 8, "{warnings}");
     for said in [
-        "f:10:7: properties.Instance.Properties.true: the key `y` is `true` in YAML 1.1 and `y` in YAML 1.2: read as `true`; quote it, or say `--yaml 1.1` or `1.2`",
-        "f:10:10: properties.Instance.Properties.true: `on` is true in YAML 1.1 and the text \"on\" in YAML 1.2: read as true; write it as it is meant, or say `--yaml 1.1` or `1.2`",
+        "f:10:7: properties.Instance.Properties.true: the key `y` is `true` in YAML 1.1 and `y` in YAML 1.2: read as `true`; quote the key, or pass `--yaml 1.1` or `--yaml 1.2`",
+        "f:10:10: properties.Instance.Properties.true: `on` is true in YAML 1.1 and the string \"on\" in YAML 1.2: read as true; use a form that both versions read alike (a quoted string, `true`, `false`, a decimal number), or pass `--yaml 1.1` or `--yaml 1.2`",
         "f:13:12: properties.Instance.Properties.oct: `012` is 10 in YAML 1.1 and 12 in YAML 1.2: read as 10;",
     ] {
         assert!(warnings.contains(said), "{said}\n{warnings}");
@@ -67,7 +67,10 @@ fn a_directive_says_the_version_of_its_document() {
     assert_eq!(with("# a comment\n%YAML 1.2 # another", Yaml::Unsaid), Ok((image("\"yes\""), 0)));
     assert_eq!(with("# none", Yaml::Unsaid), Ok((image("true"), 1)));
     let both = with("%YAML 1.1", Yaml::V1_2).expect_err("they contradict each other").to_string();
-    assert_eq!(both, "f:1:1: the document names another version of YAML than `--yaml`; remove one of them");
+    assert_eq!(
+        both,
+        "f:1:1: the `%YAML` directive and `--yaml` name different YAML versions; remove one of them"
+    );
     // The second document is read by its own directive, and the first by none.
     let api = WEB.replace("name: web", "name: api").replace("image: v1", "image: yes");
     let two = format!("{}...\n%YAML 1.2\n---\n{api}", WEB.replace("image: v1", "image: yes"));
@@ -82,10 +85,14 @@ fn a_field_of_ours_that_readers_take_differently_is_refused() {
         (
             "Size: 3",
             "Size: 014",
-            "web.yaml:6:11: properties.Allocation.Size: `014` is 12 in YAML 1.1 and 14 in YAML 1.2; write it as it is meant, or say `--yaml 1.1` or `--yaml 1.2`",
+            "web.yaml:6:11: properties.Allocation.Size: `014` is 12 in YAML 1.1 and 14 in YAML 1.2; use a form that both versions read alike (a quoted string, `true`, `false`, a decimal number), or pass `--yaml 1.1` or `--yaml 1.2`",
         ),
-        ("Size: 3", "Size: 1_0", "properties.Allocation.Size: `1_0` is 10 in YAML 1.1 and the text"),
-        ("name: web", "name: no", "metadata.name: `no` is false in YAML 1.1 and the text \"no\" in YAML 1.2"),
+        ("Size: 3", "Size: 1_0", "properties.Allocation.Size: `1_0` is 10 in YAML 1.1 and the string"),
+        (
+            "name: web",
+            "name: no",
+            "metadata.name: `no` is false in YAML 1.1 and the string \"no\" in YAML 1.2",
+        ),
         ("Size: 3", "LogicalIDs: [a, y]", "properties.Allocation.LogicalIDs[1]: `y` is true in YAML 1.1"),
         ("Size: 3", "Size: !Ref three", "properties.Allocation.Size: the tag `!Ref` is not supported"),
         (
@@ -100,7 +107,7 @@ fn a_field_of_ours_that_readers_take_differently_is_refused() {
         ),
         ("kind: group", "!Group\nkind: group", "the tag `!Group` is not supported"),
         ("    Size: 3", "    !Ref Size: 3", "the tag `!Ref` is not supported; quote the key"),
-        ("  Healing: {}", "  Healing: {Start: yes}", "`yes` is true in YAML 1.1 and the text"),
+        ("  Healing: {}", "  Healing: {Start: yes}", "`yes` is true in YAML 1.1 and the string"),
     ] {
         let told = problems(&format!("{WEB}  Healing: {{}}\n").replace(from, to));
         assert!(told.contains(said), "{to} gave {told}");
@@ -146,10 +153,10 @@ fn tags_are_obeyed_or_told() {
         assert!(of(value, Yaml::V1_2).is_err(), "{value}");
     }
     for (value, said) in [
-        ("!!int three", "`three` is no int, as its tag says"),
-        ("!!binary /w==", "is not base64 of UTF-8 text"),
-        ("!!bool 3", "`3` is no bool"),
-        (".nan", "cannot be written as JSON"),
+        ("!!int three", "`three` does not match its tag `!!int`"),
+        ("!!binary /w==", "is not base64-encoded UTF-8 text"),
+        ("!!bool 3", "`3` does not match its tag `!!bool`"),
+        (".nan", "cannot be represented in JSON"),
     ] {
         for yaml in all {
             let told = of(value, yaml).expect_err(value);
@@ -179,7 +186,7 @@ fn numbers_that_only_one_reader_has_are_told() {
     }
     assert_eq!(specs(&WEB.replace("Size: 3", "Size: 3.0"))[0].allocation, Allocation::Size(3));
     let both = opaque("      y: 1\n      on: 2\n", Yaml::Unsaid).expect("accepted").1;
-    assert!(both.contains("the key `true` stands here twice"), "{both}");
+    assert!(both.contains("the key `true` appears twice"), "{both}");
 }
 
 #[test]
@@ -217,7 +224,10 @@ fn merges_are_followed_and_told() {
         assert!(warnings.contains("`<<` merges maps in YAML 1.1"), "{warnings}");
     }
     for (of, said) in [
-        ("{x: 9, <<: *b}", "`x` stands before a `<<` that has it too: readers differ; put `<<` first"),
+        (
+            "{x: 9, <<: *b}",
+            "`x` is set before a `<<` merge that also sets it, and YAML parsers disagree on which value wins; move `<<` to the top",
+        ),
         ("{<<: 3}", "`<<` takes a map or a list of maps, found a number"),
         ("{<<: [*b, 3]}", "`<<` takes a map or a list of maps, found a list"),
     ] {
@@ -246,17 +256,17 @@ fn merges_are_followed_and_told() {
 #[test]
 fn keys_that_stand_twice_in_properties_are_told() {
     for (text, said) in [
-        ("{x: 1, x: 2}", "the key `x` stands here twice, first at 10:"),
-        ("{Name: 1, name: 2}", "the key `name` stands here twice, but for its case, first at 10:"),
-        ("{true: 1, \"true\": 2}", "the key `true` stands here twice"),
-        ("[{x: {q: 1, q: 1}}]", "properties.Instance.Properties.a[0].x.q: the key `q` stands here twice"),
+        ("{x: 1, x: 2}", "the key `x` appears twice, first at 10:"),
+        ("{Name: 1, name: 2}", "the key `name` appears twice with different capitalization, first at 10:"),
+        ("{true: 1, \"true\": 2}", "the key `true` appears twice"),
+        ("[{x: {q: 1, q: 1}}]", "properties.Instance.Properties.a[0].x.q: the key `q` appears twice"),
     ] {
         let (_, warnings) = opaque(&format!("      a: {text}\n"), Yaml::Unsaid).expect(text);
         assert!(warnings.contains(said) && warnings.lines().count() == 1, "{warnings}");
     }
     let json = r#"{"ID":"g","Properties":{"Allocation":{"Size":1},"Flavor":{"Plugin":"vanilla"},"Instance":{"Plugin":"file","Properties":{"x":1,"X":2}}}}"#;
     let told = read("f", json.as_bytes(), Yaml::Unsaid).expect("accepted").warnings.to_string();
-    assert!(told.contains("the key `X` stands here twice, but for its case"), "{told}");
+    assert!(told.contains("the key `X` appears twice with different capitalization"), "{told}");
 }
 
 #[test]
@@ -282,11 +292,11 @@ fn an_alias_without_its_anchor_is_told_in_its_own_words() {
     let two = "a: &x 1\n---\nb: *x\n";
     assert_eq!(
         problems(two),
-        "web.yaml:3:4: the alias `*x` names an anchor of another document, or one that comes later; an anchor holds from where it stands to the end of its document"
+        "web.yaml:3:4: the alias `*x` refers to an anchor that is defined later or in another document; define the anchor before the alias, in the same document"
     );
     assert_eq!(
         problems("b: [*nobody, 1]\n"),
-        "web.yaml:1:5: the alias `*nobody` has no anchor `&nobody`; write the value out"
+        "web.yaml:1:5: the alias `*nobody` has no anchor `&nobody`; define the anchor, or quote the value if it is a string"
     );
 }
 
