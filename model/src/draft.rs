@@ -18,6 +18,7 @@ mod yaml;
 
 use std::ops::ControlFlow;
 
+use self::diagnose::Refusal;
 use self::tree::{Tree, Value};
 use self::yaml::Limits;
 use crate::problem::{MAX_PROBLEMS, Problem, Problems, bounded};
@@ -157,14 +158,6 @@ pub fn is_json_schema(bytes: &[u8]) -> bool {
     (names_meta_schema || has_keywords) && !entries.iter().any(|(key, _)| is_spec_key(&key.name))
 }
 
-/// Why a text was refused.
-enum Refusal {
-    /// It could not be parsed.
-    Syntax(Problem),
-    /// It was parsed, and its fields have these problems.
-    Content(Vec<Problem>),
-}
-
 /// Decodes `bytes` and runs `decode` on the text. Returns the result with its warnings. If the problems have one underlying
 /// cause, such as non-breaking spaces, only that cause is reported.
 fn load<T>(
@@ -226,7 +219,7 @@ impl Source<'_> {
         yaml: Yaml,
         visit: &mut dyn FnMut(Tree) -> ControlFlow<()>,
     ) -> Result<(), Problem> {
-        if !looks_like_json(self.text) {
+        if !json::looks_like_json(self.text) {
             return yaml::parse(self.text, yaml, self.limits, visit).map(drop);
         }
         let problem = match json::parse(self.text) {
@@ -259,10 +252,6 @@ impl Source<'_> {
             _ => Ok(trees.pop()),
         }
     }
-}
-
-fn looks_like_json(text: &str) -> bool {
-    text.trim_start().starts_with(['{', '['])
 }
 
 fn no_document() -> Problem {

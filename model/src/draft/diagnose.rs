@@ -7,8 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Refusal;
-use super::encoding::place_after;
+use super::json;
 use super::suspect::{self, Kind, Suspect};
 use crate::problem::{MAX_PROBLEMS, Place, Problem, excerpt};
 
@@ -18,6 +17,14 @@ const MAX_DIAGNOSED_BYTES: usize = 512 * 1024;
 /// The kinds that a replacement can fix.
 const CHARACTERS: [Kind; 6] =
     [Kind::CurlyQuote, Kind::Space, Kind::Invisible, Kind::Dash, Kind::FullWidth, Kind::Tab];
+
+/// Why a text was refused.
+pub(super) enum Refusal {
+    /// It could not be parsed.
+    Syntax(Problem),
+    /// It was parsed, and its fields have these problems.
+    Content(Vec<Problem>),
+}
 
 /// The single problem that explains `refusal`, if there is one. `retry` reads another text in the same way as `text`.
 pub(super) fn cause(
@@ -164,21 +171,14 @@ pub(super) fn warnings(text: &str) -> Vec<Problem> {
     suspects.retain(|it| it.is_likely_mistake);
     // The JSON parser skips every kind of space between values, and inside its strings a space is deliberate.
     if suspects.iter().any(|it| it.kind == Kind::Space)
-        && super::looks_like_json(text)
-        && super::json::parse(text).is_ok()
+        && json::looks_like_json(text)
+        && json::parse(text).is_ok()
     {
         suspects.retain(|it| it.kind != Kind::Space);
     }
     let mut reported = BTreeSet::new();
     let once_per_line = suspects.iter().filter(|it| reported.insert((it.place.line, it.kind)));
-    let mut warnings: Vec<Problem> = once_per_line.take(MAX_PROBLEMS + 1).map(warning).collect();
-    if let Some((read, ignored)) = text.split_once('\0')
-        && ignored.contains(|c: char| c != '\0' && !c.is_whitespace())
-    {
-        let what = "the file contains a NUL character, and the text after it is ignored";
-        warnings.push(problem(place_after(read), what, "remove it, and save the whole file as UTF-8"));
-    }
-    warnings
+    once_per_line.take(MAX_PROBLEMS + 1).map(warning).collect()
 }
 
 fn warning(suspect: &Suspect) -> Problem {

@@ -13,13 +13,16 @@ use crate::problem::{Place, Problem};
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, Problem> {
     match bytes {
         // The mark of UTF-32LE starts with that of UTF-16LE, so it is tested first.
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] | [1.., 0, 0, 0, ..] | [0, 0, 0, 1.., ..] => {
+        [0xff, 0xfe, 0, 0, ..]
+        | [0, 0, 0xfe, 0xff, ..]
+        | [1..=0xff, 0, 0, 0, ..]
+        | [0, 0, 0, 1..=0xff, ..] => {
             Err(problem(None, "the file is encoded as UTF-32, which is not supported"))
         }
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes).map(Cow::Owned),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes).map(Cow::Owned),
         // JSON and YAML start with an ASCII character, which has one zero byte in UTF-16.
-        [1.., 0, ..] | [0, 1.., ..] => Err(problem(
+        [1..=0xff, 0, ..] | [0, 1..=0xff, ..] => Err(problem(
             None,
             "the file appears to be UTF-16 without a byte-order mark, which is not supported",
         )),
@@ -53,7 +56,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Problem> {
 }
 
 /// The place of the character that follows `text`.
-pub(super) fn place_after(text: &str) -> Place {
+fn place_after(text: &str) -> Place {
     let last_line = text.rsplit('\n').next().unwrap_or_default();
     Place { line: text.matches('\n').count() + 1, column: last_line.chars().count() + 1 }
 }

@@ -5,6 +5,10 @@ use jsonc_parser::ast;
 use super::tree::{Key, Node, Tree, Value};
 use crate::problem::{Place, Problem};
 
+pub(super) fn looks_like_json(text: &str) -> bool {
+    text.trim_start().starts_with(['{', '['])
+}
+
 pub(super) fn parse(text: &str) -> Result<Tree, Problem> {
     let strict = jsonc_parser::ParseOptions {
         allow_comments: false,

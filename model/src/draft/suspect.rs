@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use super::json::looks_like_json;
 use crate::problem::Place;
 
 /// Bounds the memory that a scan needs.
@@ -48,7 +49,7 @@ fn classify(c: char) -> Option<(Kind, &'static str)> {
         '‘' | '’' | '‚' | '‛' | '＇' => (Kind::CurlyQuote, "'"),
         '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}' => (Kind::Space, " "),
         '\u{85}' | '\u{2028}' | '\u{2029}' => (Kind::Invisible, "\n"),
-        '\u{1}'..='\u{8}'
+        '\0'..='\u{8}'
         | '\u{1a}'
         | '\u{7f}'
         | '\u{ad}'
@@ -69,7 +70,7 @@ fn classify(c: char) -> Option<(Kind, &'static str)> {
 
 /// The suspects outside comments, in the order of the text.
 pub(super) fn scan(text: &str) -> Vec<Suspect> {
-    let mut scanner = Scanner { is_json: super::looks_like_json(text), ..Scanner::default() };
+    let mut scanner = Scanner { is_json: looks_like_json(text), ..Scanner::default() };
     let mut offset = 0;
     for (line, number) in lines(text).zip(1..) {
         scanner.line(line.trim_end_matches(['\r', '\n']), number, offset);

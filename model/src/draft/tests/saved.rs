@@ -117,6 +117,7 @@ fn a_look_alike_character_that_breaks_a_file_is_one_error() {
         (WEB.replace("Size: 3", "Size: 3\u{202f}"), 6, "a non-breaking space (U+202F)"),
         (WEB.replace("    Size", "\u{3000}\u{3000}Size"), 6, "a typographic space (U+3000)"),
         (WEB.replace("Size", "Size\u{200b}"), 6, "a zero-width character (U+200B); delete it"),
+        (format!("{WEB}\0"), 15, "an invisible character (U+0000)"),
         (JSON.replace("Size", "Size\u{200b}"), 4, "a zero-width character"),
         (format!("\u{200b}{JSON}"), 1, "a zero-width character"),
         (format!("{WEB}---\n\u{feff}{}", WEB.replace("web", "api")), 16, "a stray byte-order mark"),
@@ -199,7 +200,6 @@ fn a_look_alike_character_that_becomes_data_is_kept_with_a_warning() {
         ("v1", "\"v1\u{200b}\"", "f:10:17: a zero-width character"),
         (" [echo hi]", "\n        – echo hi", "f:15:9: a typographic dash"),
         ("echo hi", "\"serve –port 80\"", "f:14:21: a typographic dash"),
-        ("hi]\n", "hi]\n\0  Healing: {Start: true}\n", "f:15:1: the file contains a NUL character"),
     ] {
         let report = warnings(&WEB.replace(from, to));
         assert!(report.starts_with(expected) && report.lines().count() == 1, "{to}: {report}");
