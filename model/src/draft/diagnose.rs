@@ -15,8 +15,8 @@ use crate::problem::{MAX_PROBLEMS, Place, Problem, excerpt};
 const MAX_DIAGNOSED_BYTES: usize = 512 * 1024;
 
 /// The kinds that a replacement can fix.
-const CHARACTERS: [Kind; 6] =
-    [Kind::CurlyQuote, Kind::Space, Kind::Invisible, Kind::Dash, Kind::FullWidth, Kind::Tab];
+const CHARACTERS: [Kind; 7] =
+    [Kind::CurlyQuote, Kind::Space, Kind::Invisible, Kind::Dash, Kind::FullWidth, Kind::Tab, Kind::Comment];
 
 /// Why a text was refused.
 pub(super) enum Refusal {
@@ -78,6 +78,7 @@ fn at_syntax_error<'a>(suspects: &'a [Suspect], error: &Problem) -> Option<&'a S
     let mentions_tab = error.what.contains(" tab");
     suspects.iter().find(|it| match it.kind {
         Kind::Tab => mentions_tab && it.place.line >= place.line,
+        Kind::Comment => it.place == place || it.place.column == 1 && it.place < place,
         _ => it.place == place,
     })
 }
@@ -164,17 +165,12 @@ fn blame(suspect: &Suspect, all: &[Suspect]) -> Problem {
 
 /// Warnings about characters of an accepted file that became data, although they were probably meant as syntax.
 pub(super) fn warnings(text: &str) -> Vec<Problem> {
-    if text.bytes().all(|byte| matches!(byte, b' '..=b'~' | b'\t' | b'\r' | b'\n')) {
-        return Vec::new();
-    }
     let mut suspects = suspect::scan(text);
     suspects.retain(|it| it.is_likely_mistake);
-    // The JSON parser skips every kind of space between values, and inside its strings a space is deliberate.
-    if suspects.iter().any(|it| it.kind == Kind::Space)
-        && json::looks_like_json(text)
-        && json::parse(text).is_ok()
-    {
-        suspects.retain(|it| it.kind != Kind::Space);
+    // The JSON parser skips every kind of space between values.
+    let is_between_values = |it: &Suspect| it.kind == Kind::Space && !it.is_quoted;
+    if suspects.iter().any(is_between_values) && json::looks_like_json(text) && json::parse(text).is_ok() {
+        suspects.retain(|it| !is_between_values(it));
     }
     let mut reported = BTreeSet::new();
     let once_per_line = suspects.iter().filter(|it| reported.insert((it.place.line, it.kind)));
@@ -205,6 +201,7 @@ fn name(suspect: &Suspect) -> String {
         (Kind::Dash, _) => format!("a typographic dash ({found}, {code})"),
         (Kind::FullWidth, _) => format!("a full-width character ({found}, {code})"),
         (Kind::Tab, _) => "a tab where YAML requires spaces".to_owned(),
+        (Kind::Comment, _) => "a comment in `//` or `/* */` style".to_owned(),
         (Kind::Fence | Kind::Template, _) => format!("`{found}`"),
     }
 }
@@ -214,6 +211,7 @@ fn remedy(suspect: &Suspect) -> String {
         (Kind::CurlyQuote, straight) => format!("replace curly quotes with straight quotes ({straight})"),
         (Kind::Space, _) => "replace it with an ordinary space".to_owned(),
         (Kind::Tab, _) => "replace the tabs with spaces".to_owned(),
+        (Kind::Comment, _) => "remove it, or start the comment with `#`".to_owned(),
         (Kind::Dash, _) => "replace it with a hyphen (`-`), or with `--` before a long flag".to_owned(),
         (_, "") => "delete it".to_owned(),
         (_, "\n") => "replace it with an ordinary line break".to_owned(),

@@ -219,9 +219,14 @@ impl<'a> Reader<'a> {
             return;
         };
         let has = |name: &str| entries.iter().any(|(key, _)| key.name.eq_ignore_ascii_case(name));
+        // In the list form, `Properties` has the `ID`. If it has the allocation instead, the `ID` is missing here.
+        let has_allocation = |(key, value): &(Key, Node)| {
+            key.name == "Properties"
+                && matches!(&value.value, Value::Mapping(inner) if inner.iter().any(|(key, _)| key.name == "Allocation"))
+        };
         let spec = if has("kind") || has("metadata") {
             self.v1(node, path)
-        } else if has("ID") {
+        } else if has("ID") || entries.iter().any(has_allocation) {
             self.legacy(node, path)
         } else if has("Plugin") {
             self.listed(node, path)
@@ -444,7 +449,19 @@ impl<'a> Reader<'a> {
         for (i, item) in items.iter().enumerate() {
             self.agrees(item, &format!("{path}[{i}]"));
             match &item.value {
-                Value::String(text) => ids.push(LogicalId::new(text)),
+                Value::String(text) => {
+                    if text.contains(char::is_control) || text.trim_matches(' ') != text {
+                        let what =
+                            format!("the logical ID {text:?} has a control character or surrounding spaces");
+                        self.notes.warn(
+                            item.place,
+                            &format!("{path}[{i}]"),
+                            what,
+                            "remove them, unless they belong to the ID",
+                        );
+                    }
+                    ids.push(LogicalId::new(text));
+                }
                 _ => self.mistyped(item, &format!("{path}[{i}]"), "a string"),
             }
         }
@@ -497,11 +514,22 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn whole_number(&mut self, node: &'a Node, path: &str) -> Option<u32> {
+        if matches!(&node.value, Value::String(text) if text.parse::<u32>().is_ok()) {
+            self.notes.wrong(
+                node.place,
+                path,
+                "expected a whole number, found a string",
+                "remove the quotes",
+            );
+            return None;
+        }
         let Value::Number(text) = &node.value else {
             self.mistyped(node, path, "a whole number");
             return None;
         };
-        match text.parse::<u32>() {
+        // Programs that have only floating-point numbers write 3 as `3.0`.
+        let whole = text.split_once('.').filter(|(_, fraction)| fraction.bytes().all(|digit| digit == b'0'));
+        match whole.map_or(text.as_str(), |(whole, _)| whole).parse::<u32>() {
             Ok(number) => Some(number),
             Err(_) => {
                 self.notes.wrong(

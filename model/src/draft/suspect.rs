@@ -24,6 +24,8 @@ pub(super) enum Kind {
     FullWidth,
     /// A tab where YAML needs spaces.
     Tab,
+    /// A `//` or `/*` comment.
+    Comment,
     Fence,
     /// A `{{` that cannot be part of a string.
     Template,
@@ -38,6 +40,7 @@ pub(super) struct Suspect {
     pub(super) range: Range<usize>,
     /// The text that the author probably meant.
     pub(super) replacement: &'static str,
+    pub(super) is_quoted: bool,
     /// Whether it is probably a mistake even in a file that is accepted. A dash in a sentence is not.
     pub(super) is_likely_mistake: bool,
 }
@@ -142,6 +145,12 @@ impl Cursor<'_> {
         self.before.is_some_and(char::is_alphanumeric)
     }
 
+    /// Elsewhere than at the start of a line, a space must follow, because `//host/share` and `/*` are also paths.
+    fn opens_comment(&self, starts_line: bool) -> bool {
+        let text = self.rest.strip_prefix(['/', '*']).filter(|_| self.c == '/');
+        text.is_some_and(|text| starts_line || text.starts_with(' '))
+    }
+
     fn opens_action(&self) -> bool {
         self.c == '{' && self.rest.starts_with('{')
     }
@@ -170,6 +179,8 @@ impl Scanner {
                 self.quoted(cursor);
             } else if c == '#' && cursor.before.is_none_or(|it| it == ' ' || it == '\t') {
                 return;
+            } else if !self.in_word && cursor.opens_comment(at == indent && self.flow_depth == 0) {
+                return self.push(Kind::Comment, cursor, " #", true);
             } else if in_property || !self.in_word && matches!(c, '&' | '!') {
                 // An anchor or a tag comes before the value, which may still be quoted.
                 in_property = c != ' ';
@@ -266,7 +277,9 @@ impl Scanner {
                 starts_value || starts_flag && cursor.before.is_none_or(|it| " \"'-".contains(it))
             }
             Kind::FullWidth => is_unquoted && self.block.is_none() && !is_foreign_text,
-            Kind::Space | Kind::Invisible | Kind::Tab | Kind::Fence | Kind::Template => !is_foreign_text,
+            Kind::Space | Kind::Invisible | Kind::Tab | Kind::Comment | Kind::Fence | Kind::Template => {
+                !is_foreign_text
+            }
         };
         self.push(kind, cursor, replacement, is_likely_mistake);
     }
@@ -280,6 +293,7 @@ impl Scanner {
                 place: cursor.place,
                 range,
                 replacement,
+                is_quoted: self.string.is_some(),
                 is_likely_mistake,
             });
         }

@@ -82,6 +82,7 @@ fn an_unsupported_encoding_is_named() {
 fn another_group_plugin_is_one_error() {
     let text = r#"{"ID": "web", "Plugin": "scaler", "Properties": {"Replicas": 3}}"#;
     assert_cause(text, 1, "Plugin: the group plugin `scaler` is not supported");
+    assert_cause(&JSON.replace("\"ID\": \"web\"", "\"Plugin\": \"group\""), 1, "`ID` is missing");
     // The list form accepts any name.
     assert_eq!(specs(&format!(r#"[{{"Plugin": "group-stateless", "Properties": {JSON}}}]"#)), specs(WEB));
 }
@@ -136,6 +137,26 @@ fn a_look_alike_character_that_breaks_a_file_is_one_error() {
     ] {
         assert_cause(&text, line, expected);
     }
+}
+
+#[test]
+fn a_comment_of_another_language_is_one_error() {
+    for (text, line) in [
+        (format!("// The web tier\n{JSON}"), 1),
+        (format!("/*\n * The web tier\n */\n{JSON}"), 1),
+        (JSON.replace("\"web\",", "\"web\", // its name"), 2),
+        (WEB.replace("  Allocation", "  // Three\n  Allocation"), 5),
+    ] {
+        assert_cause(&text, line, "a comment in `//` or `/* */` style");
+    }
+    assert_eq!(warnings(&WEB.replace("v1", "[/*, //host/share, é]")), "");
+}
+
+#[test]
+fn a_whole_number_may_have_a_decimal_point_but_no_quotes() {
+    assert_eq!(specs(&JSON.replace('3', "3.0")), specs(JSON));
+    assert_cause(&JSON.replace('3', "3.01"), 4, "`3.01` is not a whole number");
+    assert_cause(&JSON.replace('3', "\"3\""), 4, "found a string; remove the quotes");
 }
 
 #[test]
@@ -194,6 +215,11 @@ fn a_look_alike_character_that_becomes_data_is_kept_with_a_warning() {
     );
     for (from, to, expected) in [
         ("Size: 3", "LogicalIDs: [‘a’]", "f:6:18: a curly quote"),
+        (
+            "Size: 3",
+            "LogicalIDs: [\"a\\0\"]",
+            "f:6:18: properties.Allocation.LogicalIDs[0]: the logical ID \"a\\0\" has",
+        ),
         ("image", "“image”", "f:10:7: a curly quote"),
         ("[echo hi]", "|\n        true\n        echo “hi”", "f:16:14: a curly quote"),
         ("echo hi", "echo\u{a0}hi", "f:14:18: a non-breaking space"),
@@ -204,6 +230,7 @@ fn a_look_alike_character_that_becomes_data_is_kept_with_a_warning() {
         let report = warnings(&WEB.replace(from, to));
         assert!(report.starts_with(expected) && report.lines().count() == 1, "{to}: {report}");
     }
+    assert!(warnings(&JSON.replace("echo hi", "echo\u{a0}hi")).starts_with("f:6:66: a non-breaking space"));
     let (_, report) = options_with_warnings("f", "name: “m1”".as_bytes()).expect("valid");
     assert!(report.to_string().starts_with("f:1:7: a curly quote"), "{report}");
     let converted = to_json("f", "{“a”: 1}".as_bytes(), Yaml::Unsaid).expect("valid YAML");
