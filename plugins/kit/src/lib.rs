@@ -6,6 +6,7 @@
 
 pub mod boot;
 pub mod escape;
+pub mod instance_log;
 pub mod logging;
 pub mod operations;
 pub mod process;

@@ -130,13 +130,13 @@ pub use interface::flavor::{Flavors, Index, Source, Verdict};
 pub use interface::group::{Groups, Members};
 pub use interface::handshake::Hello;
 pub use interface::instance::{
-    Attachment, Follower, InstanceSpec, Instances, PartialListing, Placement, description_to_json,
-    descriptions_from_json, instance_spec_from_json, instance_spec_to_json,
+    Attachment, Follower, InstanceSpec, Instances, Location, LogChunk, PartialListing, Placement,
+    description_to_json, descriptions_from_json, instance_spec_from_json, instance_spec_to_json,
 };
 pub use interface::l4::{HealthCheck, LoadBalancer, Route};
 pub use interface::metadata::{Metadata, Values};
 pub use interface::resource::Resources;
-pub use interface::schema::{Described, Schema};
+pub use interface::schema::{Described, OfflineCheck, Schema};
 pub use interface::stack::{Leadership, Stack};
 pub use interface::updatable::{Proposal, Updatable, put};
 pub use journal::{Changes, Journal};

@@ -19,6 +19,9 @@ pub const RESTART: &str = "Restart/0.1.0";
 /// An extension: the plugin can tell what changed since an earlier listing (`Instance.DescribeChanges`).
 pub const CHANGES: &str = "Changes/0.1.0";
 
+/// An extension: the plugin can read the log of an instance (`Instance.Logs`).
+pub const LOGS: &str = "Logs/0.1.0";
+
 /// An extension of flavor plugins: some changes of their properties take effect in instances that run
 /// (`Flavor.CanUpdate` and `Flavor.Update`).
 pub const UPDATE: &str = "Update/0.1.0";
@@ -76,6 +79,7 @@ pub(crate) struct Powers {
     pub(crate) starts: bool,
     pub(crate) restarts: bool,
     pub(crate) tells_changes: bool,
+    pub(crate) has_logs: bool,
     pub(crate) updates: bool,
     pub(crate) maintains: bool,
     pub(crate) tells_sources: bool,
@@ -92,6 +96,7 @@ impl Powers {
             START => self.starts,
             RESTART => self.restarts,
             CHANGES => self.tells_changes,
+            LOGS => self.has_logs,
             UPDATE => self.updates,
             MAINTENANCE => self.maintains,
             SOURCES => self.tells_sources,
@@ -121,6 +126,7 @@ impl Powers {
             (START, instances),
             (RESTART, instances),
             (CHANGES, instances),
+            (LOGS, instances),
             (UPDATE, flavors),
             (MAINTENANCE, flavors),
             (SOURCES, flavors),

@@ -142,15 +142,24 @@ impl Scripts {
 
     /// The template at a URL and all that it reads, in the order in which it does.
     pub async fn sources(&self, url: &str, scope: Scope) -> Result<Vec<Source>, Error> {
+        Ok(self.render_with_sources(url, scope).await?.1)
+    }
+
+    /// The results of [`render`](Self::render) and [`sources`](Self::sources), from one rendering.
+    pub async fn render_with_sources(
+        &self,
+        url: &str,
+        scope: Scope,
+    ) -> Result<(Rendered, Vec<Source>), Error> {
         let url = &located(url);
         let text = self.fetch(url).await?;
         let read: Read = Arc::new(Mutex::new(vec![source(url, &text)]));
-        self.render_noting(url, text, scope, Arc::clone(&read)).await?;
+        let rendered = self.render_noting(url, text, scope, Arc::clone(&read)).await?;
         let read = std::mem::take(&mut *read.lock().expect("nobody panics while holding this"));
         // What is written in the template itself is not from elsewhere.
         let mut seen = BTreeSet::new();
         let is_new = |it: &Source| !it.url.starts_with("str://") && seen.insert(it.url.clone());
-        Ok(read.into_iter().filter(is_new).collect())
+        Ok((rendered, read.into_iter().filter(is_new).collect()))
     }
 
     async fn render_noting(

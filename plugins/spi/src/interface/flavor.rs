@@ -64,6 +64,17 @@ pub struct Source {
     pub sha256: String,
 }
 
+impl Source {
+    /// Tags that record what a new instance's boot script was rendered from. A plan compares them with the current sources. Only
+    /// the first eight sources get a tag, because providers limit the number of tags.
+    pub fn tags(sources: &[Source]) -> impl Iterator<Item = (String, String)> {
+        sources.iter().take(8).map(|it| {
+            let key = format!("infrakit.source.{}", &blake3::hash(it.url.as_bytes()).to_hex()[..8]);
+            (key, it.sha256.chars().take(12).collect())
+        })
+    }
+}
+
 /// The health of an instance as its flavor sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict {

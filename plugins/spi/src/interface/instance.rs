@@ -4,6 +4,8 @@
 mod described;
 mod follow;
 mod listing;
+mod location;
+mod logs;
 mod splitter;
 mod state;
 mod zones;
@@ -19,6 +21,9 @@ use serde_json::value::RawValue;
 
 pub(crate) use described::{Described, Shown};
 pub use follow::Follower;
+pub use location::Location;
+pub use logs::LogChunk;
+use logs::LogsRequest;
 pub use zones::{PartialListing, Placement};
 
 use crate::bounds;
@@ -28,7 +33,7 @@ use crate::error::{Class, Error};
 use crate::journal::Changes;
 use crate::json::{self, Any, any, opaque};
 use crate::object::{Interface, Method, Object};
-use crate::powers::{CHANGES, RESTART, START};
+use crate::powers::{CHANGES, LOGS, RESTART, START};
 use crate::rpc::{self, Request, Typed};
 
 /// Its name and version.
@@ -46,6 +51,7 @@ pub(crate) static INTERFACE: Interface = Interface {
         Method::extension("Restart", RESTART),
         Method::plain("DescribeInstances"),
         Method::extension("DescribeChanges", CHANGES),
+        Method::extension("Logs", LOGS),
     ],
 };
 
@@ -172,6 +178,10 @@ pub trait Instances: Send + Sync + 'static {
     /// An object without such a word is read by its `Restarting`, `Dead`, `Paused` and `Running`, as
     /// `docker inspect` has them.
     ///
+    /// # Addresses and zone
+    ///
+    /// The properties of a description should have the instance's [`Location`].
+    ///
     /// # What the client tolerates
     ///
     /// Each instance is read by itself. One that cannot be read in full is listed with what can be read and the
@@ -179,6 +189,11 @@ pub trait Instances: Send + Sync + 'static {
     /// [`LONGEST_ID`](crate::LONGEST_ID) bytes, is skipped with a warning. Of several with one id, the last
     /// holds. A reply without `Descriptions` is an error; null is an empty list.
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error>;
+
+    /// The log of an instance after `cursor`, or its end for an empty cursor. Only called on plugins that list `Logs/0.1.0`.
+    async fn logs(&self, instance: &InstanceId, _cursor: &str) -> Result<LogChunk, Error> {
+        Err(Error::new(Class::InvalidSpec, format!("this plugin cannot read the log of `{instance}`")))
+    }
 
     /// Like [`describe`](Self::describe), but a zone that cannot be listed is reported instead of failing the whole listing. Only
     /// called on plugins that list `Zones/0.1.0`.
@@ -249,6 +264,10 @@ impl Object for Served {
                 let unreachable =
                     unreachable.into_iter().map(|(zone, why)| (zone.to_string(), why)).collect();
                 rpc::done(&Descriptions { r#type: it.r#type, descriptions, unreachable })
+            }
+            "Logs" => {
+                let it: LogsRequest = request.params()?;
+                rpc::done(&self.0.logs(&it.instance.into(), &it.cursor).await?)
             }
             "DescribeChanges" => {
                 let it: DescribeChanges = request.params()?;
@@ -342,6 +361,19 @@ impl Instances for Remote {
         let params = Start { r#type: self.subtype.clone(), instance: instance.to_string() };
         let reply: Result<Typed, _> = self.client.call("Instance.Restart", &params, &Call::default()).await;
         reply.map(|_| ()).map_err(|fault| fault.into_error(Class::Unsure))
+    }
+
+    async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<LogChunk, Error> {
+        let (r#type, instance) = (self.subtype.clone(), instance.to_string());
+        let params = LogsRequest { r#type, instance, cursor: cursor.to_owned() };
+        let reply: Result<LogChunk, _> = self.client.call("Instance.Logs", &params, &Call::default()).await;
+        let chunk = reply.map_err(|fault| fault.into_error(Class::Internal))?;
+        // Invalid UTF-8 triples in size when it is replaced.
+        if chunk.text.len() > 3 * LogChunk::MAX_BYTES || chunk.cursor.len() > bounds::LONGEST_ID {
+            let limits = format!("{} bytes of text or {} of cursor", LogChunk::MAX_BYTES, bounds::LONGEST_ID);
+            return Err(Error::internal(format!("the reply to Instance.Logs has more than {limits}")));
+        }
+        Ok(chunk)
     }
 
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {

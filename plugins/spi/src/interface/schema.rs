@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
+use model::{Allocation, Opaque, Problem};
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
@@ -32,7 +33,11 @@ const VERSION: &str = "version=";
 pub struct Schema {
     version: &'static str,
     properties: fn() -> Value,
+    check: Option<OfflineCheck>,
 }
+
+/// Checks the properties of a group without contacting a provider. It returns warnings: what is valid but probably a mistake.
+pub type OfflineCheck = fn(&Opaque, &Allocation) -> Result<Vec<Problem>, Error>;
 
 impl Schema {
     /// The schema of the type that reads the properties, by [`properties::read_opaque`](crate::properties::read_opaque): a
@@ -41,7 +46,18 @@ impl Schema {
     /// A spec may require the first number of the version, as in `docker@1`. It grows when properties that were accepted
     /// are refused, or mean something else.
     pub const fn of<T: JsonSchema>(version: &'static str) -> Self {
-        Self { version, properties: properties::<T> }
+        Self { version, properties: properties::<T>, check: None }
+    }
+
+    /// Adds the check that `infrakit validate`, `plan` and `apply` run for a built-in kind.
+    #[must_use]
+    pub const fn with_check(self, check: OfflineCheck) -> Self {
+        Self { check: Some(check), ..self }
+    }
+
+    /// The check that needs no provider, if the kind has one.
+    pub fn check(&self) -> Option<OfflineCheck> {
+        self.check
     }
 
     /// Of a plugin that takes any JSON.

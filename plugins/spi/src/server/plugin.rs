@@ -168,6 +168,13 @@ impl Plugin {
         self
     }
 
+    /// The plugin can read the logs of its instances (`Logs/0.1.0`).
+    #[must_use]
+    pub fn with_logs(mut self) -> Self {
+        self.powers.has_logs = true;
+        self
+    }
+
     /// The plugin takes the secrets in its properties [encoded](crate::secrets), and inserts them itself (`EncodedSecrets/0.1.0`).
     #[must_use]
     pub fn taking_encoded_secrets(mut self) -> Self {

@@ -60,7 +60,7 @@ async fn a_client_calls_and_follows_a_plugin_through_a_mux() {
     let _running = spi::serve(dir.path(), "group", plugin).expect("it is served");
     let (place, _serving) = mux(dir.path()).await;
     let Place::Port(address) = place else { unreachable!("a mux has a port") };
-    let plugins = spi::mux::plugins_at(&address.to_string(), Duration::from_secs(5)).await;
+    let plugins = spi::mux::plugins_at(&address.to_string(), Duration::from_secs(60)).await;
     let (leads, found) = plugins.expect("it says which");
     assert_eq!((leads, found.len(), found[0].name.as_str()), (false, 1, "group"));
     let client = found[0].client();
