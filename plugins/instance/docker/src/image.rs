@@ -36,9 +36,70 @@ impl<'a> Reference<'a> {
     }
 }
 
+/// Why an engine would refuse this image name, if it would.
+pub(crate) fn fault(image: &str) -> Option<&'static str> {
+    let (named, digest) =
+        image.split_once('@').map_or((image, None), |(named, digest)| (named, Some(digest)));
+    let Reference { name, version: tag } = Reference::of(named);
+    let is_word = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let is_registry = |it: &str| it.contains(['.', ':']) || it.contains(|c: char| c.is_ascii_uppercase());
+    let (registry, path) = name.split_once('/').filter(|(first, _)| is_registry(first)).unwrap_or(("", name));
+    let is_component = |it: &str| {
+        let is_end = |c: char| c.is_ascii_alphanumeric();
+        it.starts_with(is_end) && it.ends_with(is_end) && it.chars().all(is_word) && !it.contains("..")
+    };
+    let is_digest = |it: &str| {
+        it.split_once(':')
+            .is_some_and(|(_, hex)| hex.len() >= 32 && hex.bytes().all(|c| c.is_ascii_hexdigit()))
+    };
+    if image.contains("://") {
+        Some("it must not begin with a URL scheme")
+    } else if !registry.chars().all(|c| is_word(c) || ":[]".contains(c)) {
+        Some("the registry must be HOST or HOST:PORT")
+    } else if !path.split('/').all(is_component) {
+        Some(
+            "each part of the name must begin and end with a letter or digit, and may also contain `.`, `_` and `-`",
+        )
+    } else if path.contains(|c: char| c.is_ascii_uppercase()) {
+        Some("the name must be in lower case")
+    } else if !(1..=128).contains(&tag.len()) || !tag.chars().all(is_word) || tag.starts_with(['.', '-']) {
+        Some("the tag must be 1 to 128 letters, digits, `_`, `.` or `-`, and not begin with `.` or `-`")
+    } else if !digest.is_none_or(is_digest) {
+        Some("the digest must be sha256: and 64 hexadecimal digits")
+    } else {
+        None
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn malformed_names_are_found_and_unusual_ones_are_accepted() {
+        let hex = "0123456789abcdef".repeat(4);
+        let (id, pinned) = (format!("sha256:{hex}"), format!("x:v1@sha256:{hex}"));
+        for good in
+            ["x", "a_b/c--d.e:V1_2", "Host/x", "host:5000/x:v1", "[::1]:5000/x", &id, &pinned, &hex[..12]]
+        {
+            assert_eq!(fault(good), None, "{good}");
+        }
+        for bad in [
+            "Nginx",
+            "nginx:",
+            "nginx: 1",
+            "x::1",
+            "x:${TAG}",
+            "https://a.b/x",
+            "a//b",
+            "/x",
+            "x@1",
+            " x",
+            "x:1:2",
+        ] {
+            assert!(fault(bad).is_some(), "{bad}");
+        }
+    }
 
     #[test]
     fn an_image_without_tag_or_digest_is_the_latest() {

@@ -9,6 +9,7 @@
 
 mod archive;
 mod boot;
+mod check;
 mod config;
 mod credentials;
 mod engine;
@@ -18,6 +19,7 @@ mod follow;
 mod image;
 mod labels;
 mod listing;
+mod logs;
 mod make;
 mod making;
 mod network;
@@ -37,8 +39,8 @@ use futures_util::StreamExt;
 use model::tags::{self, Tags};
 use model::{Description, InstanceId, Opaque};
 use spi::{
-    Call, Class, Error, Events, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema, Setup,
-    Turns,
+    Call, Class, Error, Events, InstanceSpec, Instances, Kind, KindOption, LogChunk, NotMade, Plugin, Schema,
+    Setup, Turns,
 };
 
 use boot::Boot;
@@ -46,6 +48,7 @@ pub use config::{Config, configure};
 use engine::Engine;
 use listing::{Found, Listing};
 use make::Maker;
+use properties::PullPolicy;
 use pull::Pulls;
 use state::States;
 use stop::Stops;
@@ -68,7 +71,7 @@ pub const KIND: Kind = Kind {
             variable: Some("INFRAKIT_DOCKER_NAMESPACE_TAGS"),
         },
     ],
-    schema: Schema::of::<properties::Written>("1.0.0"),
+    schema: Schema::of::<properties::Written>("1.0.0").with_check(check::warnings),
     make: |setup| Box::pin(make_plugin(setup)),
 };
 
@@ -89,7 +92,8 @@ pub async fn plugin(config: &Config) -> Result<Plugin, String> {
         .with_events(events)
         .knowing_tokens()
         .starting()
-        .restarting())
+        .restarting()
+        .with_logs())
 }
 
 struct Containers {
@@ -159,8 +163,10 @@ impl Containers {
 #[async_trait]
 impl Instances for Containers {
     async fn validate(&self, properties: &Opaque) -> Result<(), Error> {
-        let properties = properties::read(properties)?;
-        network::check(&properties.networks)?;
+        let properties = check::valid(properties)?;
+        if properties.pull_policy == PullPolicy::Never {
+            return Ok(());
+        }
         // What an engine that is not there would say, nobody knows: Provision asks again.
         let Ok(docker) = self.engine.docker().await else { return Ok(()) };
         self.maker.pulls.check(&docker, properties.config.image.as_deref().unwrap_or_default()).await
@@ -246,6 +252,12 @@ impl Instances for Containers {
         // It may take longer than the call, and must not be broken off between its end and its start.
         let restarting = tokio::spawn(async move { stop::restart(&docker, &found.id).await });
         restarting.await.unwrap_or_else(|error| Err(Error::internal(error.to_string())))
+    }
+
+    async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<LogChunk, Error> {
+        let docker = self.engine.docker().await?;
+        let found = self.known(&docker, instance).await?;
+        logs::next_chunk(&docker, &found.id, cursor).await
     }
 
     async fn describe(&self, wanted: &Tags, _: bool) -> Result<Vec<Description>, Error> {

@@ -7,7 +7,7 @@ use bollard::models::ContainerSummary;
 use bollard::query_parameters::ListContainersOptionsBuilder;
 use model::tags::{self, Tags};
 use model::{Description, InstanceId, InstanceState, Opaque};
-use spi::Error;
+use spi::{Error, Location};
 
 use crate::labels::PREFIX;
 use crate::making::ATTEMPT;
@@ -99,6 +99,21 @@ fn id_of(summary: &ContainerSummary) -> Option<InstanceId> {
     summary.id.as_deref().map(short)
 }
 
+/// The host port of each published container port. The engine lists ports in no fixed order.
+fn published_ports(summary: &ContainerSummary) -> BTreeMap<String, u16> {
+    let mut ports: Vec<_> = summary
+        .ports
+        .iter()
+        .flatten()
+        .filter_map(|it| {
+            let protocol = it.typ.map_or_else(|| "tcp".to_owned(), |it| it.to_string());
+            Some((format!("{}/{protocol}", it.private_port), it.public_port?))
+        })
+        .collect();
+    ports.sort_by(|a, b| b.cmp(a));
+    ports.into_iter().collect()
+}
+
 pub(crate) fn describe(found: Found, state: InstanceState) -> Description {
     let Found { id, summary, mut tags } = found;
     let networks: BTreeMap<String, serde_json::Value> = summary
@@ -114,7 +129,7 @@ pub(crate) fn describe(found: Found, state: InstanceState) -> Description {
             (name.clone(), told)
         })
         .collect();
-    let properties = serde_json::json!({
+    let mut properties = serde_json::json!({
         "Id": summary.id,
         "Names": summary.names,
         "Image": summary.image,
@@ -122,7 +137,9 @@ pub(crate) fn describe(found: Found, state: InstanceState) -> Description {
         "Status": summary.status,
         "Created": summary.created,
         "NetworkSettings": { "Networks": networks },
+        "Ports": published_ports(&summary),
     });
+    Location::found_in(&properties["NetworkSettings"]).add_to(&mut properties);
     // Notes of this plugin to itself.
     tags.remove(ATTEMPT);
     tags.remove(boot::LABEL);

@@ -17,7 +17,7 @@ use crate::labels::PLUGIN;
 use crate::listing::short;
 use crate::making::{ATTEMPT, Attempts};
 use crate::network::{self, Networks};
-use crate::properties::{Network, Properties};
+use crate::properties::{Network, Properties, PullPolicy};
 use crate::pull::Pulls;
 
 /// What the makings of containers share.
@@ -48,18 +48,36 @@ impl Maker {
         if !spec.init.is_empty() {
             tags.insert(boot::LABEL.to_owned(), "1".to_owned());
         }
+        let policy = properties.pull_policy;
         let (body, networks) = body_of(spec, properties, tags)?;
         let address = address_of(spec);
-        self.fetch(docker, body.image.as_deref().unwrap_or_default(), until).await?;
+        self.fetch(docker, body.image.as_deref().unwrap_or_default(), policy, until).await?;
         self.networks.prepare(docker, &networks, address).await?;
         let made = make_in(docker, spec, body, &networks, until).await;
         self.networks.done(docker, &networks, made.is_ok()).await;
         made
     }
 
-    async fn fetch(&self, docker: &Docker, image: &str, until: Instant) -> Result<(), Error> {
+    async fn fetch(
+        &self,
+        docker: &Docker,
+        image: &str,
+        policy: PullPolicy,
+        until: Instant,
+    ) -> Result<(), Error> {
+        if policy == PullPolicy::Always {
+            return self.pulls.ensure(docker, image, until).await;
+        }
         match docker.inspect_image(image).await {
             Ok(_) => Ok(()),
+            Err(error) if engine::status(&error) == Some(404) && policy == PullPolicy::Never => {
+                Err(Error::new(
+                    Class::Exhausted,
+                    format!(
+                        "docker: image `{image}` is not on the host, and PullPolicy is Never; load or build the image"
+                    ),
+                ))
+            }
             Err(error) if engine::status(&error) == Some(404) => {
                 self.pulls.ensure(docker, image, until).await
             }
@@ -91,6 +109,13 @@ fn body_of(
         host.binds.get_or_insert_default().push(mount_of(&attachment.id, &attachment.kind)?);
     }
     as_command_line(&mut host);
+    // The engine silently ignores the binding of a port that is not exposed. `docker run -p` exposes it too.
+    for port in host.port_bindings.iter().flat_map(|it| it.keys()) {
+        let exposed = body.exposed_ports.get_or_insert_default();
+        if !exposed.contains(port) {
+            exposed.push(port.clone());
+        }
+    }
     // A network that it is made in cannot be joined afterwards: the engine would forget the address without a word.
     if let Some(first) = networks.iter().position(|it| host.network_mode.as_ref() == Some(&it.name)) {
         let endpoint = network::endpoint(address_of(spec).filter(|_| first == 0));

@@ -15,6 +15,15 @@ pub(crate) struct Properties {
     pub(crate) config: ContainerCreateBody,
     pub(crate) host_config: HostConfig,
     pub(crate) networks: Vec<Network>,
+    pub(crate) pull_policy: PullPolicy,
+}
+
+#[derive(Deserialize, JsonSchema, Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum PullPolicy {
+    #[default]
+    IfNotPresent,
+    Always,
+    Never,
 }
 
 /// A Docker network to connect the container to. The network is created if it does not exist.
@@ -46,7 +55,7 @@ pub(crate) struct Written {
     #[serde(rename = "Tags", default)]
     tags: Option<BTreeMap<String, String>>,
     /// The container configuration, with the fields of the Docker Engine API's create-container request, such
-    /// as `Image`, `Cmd`, `Env` and `Labels`. `Image` is required, and is pulled if it is not on the host.
+    /// as `Image`, `Cmd`, `Env` and `Labels`. `Image` is required.
     #[serde(rename = "Config")]
     #[schemars(schema_with = "crate::reflect::config")]
     config: ContainerCreateBody,
@@ -59,6 +68,11 @@ pub(crate) struct Written {
     /// address, the container gets that address on the first network in this list.
     #[serde(rename = "NetworkAttachments", default)]
     networks: Option<Vec<Network>>,
+    /// When to pull `Config.Image`. `IfNotPresent` pulls it if the host does not have it. `Always` pulls it before each
+    /// container is created, and fails if the registry is unreachable. `Never` uses only images that are on the host.
+    #[serde(rename = "PullPolicy", default)]
+    #[schemars(extend("default" = "IfNotPresent"))]
+    pull_policy: Option<PullPolicy>,
 }
 
 pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
@@ -85,6 +99,7 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
         config: written.config,
         host_config: written.host_config.unwrap_or_default(),
         networks,
+        pull_policy: written.pull_policy.unwrap_or_default(),
     })
 }
 

@@ -334,3 +334,52 @@ async fn an_image_that_cannot_be_had_is_a_refusal_and_leaves_nothing() {
     let network = bench.docker.inspect_network(&net, None).await;
     assert_eq!(network.map(drop).map_err(|error| engine::status(&error)), Err(Some(404)));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
+async fn a_container_has_an_address_a_published_port_and_a_log_that_can_be_followed() {
+    let bench = containers("logs").await;
+    let script =
+        "echo out; sleep 0.1; echo err >&2; until [ -e /go ]; do sleep 0.1; done; echo later; sleep 999";
+    let ports = r#","HostConfig":{"PortBindings":{"8123/tcp":[{"HostIp":"127.0.0.1"}]}}"#;
+    let id = bench.provision(&running(script, ports)).await.expect("it is created");
+    let listed = bench.all().await.remove(0);
+    assert_eq!(spi::Location::of(&listed).addresses.len(), 1, "{listed:?}");
+    assert!(listed.properties.is_some_and(|it| it.as_json().contains("8123/tcp")), "without ExposedPorts");
+    let (mut cursor, mut log) = (String::new(), String::new());
+    for expected in ["out\nerr\n", "out\nerr\nlater\n"] {
+        let deadline = std::time::Instant::now() + Duration::from_secs(30);
+        while log != expected {
+            assert!(std::time::Instant::now() < deadline, "{log:?}");
+            let chunk = bench.containers.logs(&id, &cursor).await.expect("a log");
+            log += &chunk.text;
+            cursor = chunk.cursor;
+        }
+        bench.output(&id, &["touch", "/go"]).await;
+    }
+    bench.clear().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
+async fn the_pull_policy_decides_whether_a_registry_is_asked() {
+    let bench = containers("policy").await;
+    // No registry listens on this port.
+    let (repo, docker) = ("127.0.0.1:1/policy", bench.containers.engine.docker().await.expect("an engine"));
+    let with = |policy: &str| {
+        spec_of(&format!(
+            r#"{{"Config":{{"Image":"{repo}","StopSignal":"SIGKILL"}},"PullPolicy":"{policy}"}}"#
+        ))
+    };
+    let error = bench.provision(&with("Never")).await.expect_err("the image is missing");
+    assert!(error.message.contains("PullPolicy is Never"), "{error}");
+    let tag = bollard::query_parameters::TagImageOptionsBuilder::default().repo(repo).build();
+    docker.tag_image(IMAGE, Some(tag)).await.expect("it is tagged");
+    let results = [bench.provision(&with("IfNotPresent")).await, bench.provision(&with("Always")).await];
+    bench.clear().await;
+    docker
+        .remove_image(repo, None::<bollard::query_parameters::RemoveImageOptions>, None)
+        .await
+        .expect("it is untagged");
+    assert!(matches!(&results, [Ok(_), Err(error)] if error.message.contains("pull")), "{results:?}");
+}

@@ -2,7 +2,7 @@
 //! on its standard output.
 //!
 //! ```text
-//! PROGRAM interfaces                        says what it is: instance, flavor, start, restart, update,
+//! PROGRAM interfaces                        says what it is: instance, flavor, start, restart, logs, update,
 //!                                           maintenance, tokens, lists-within=3s|never
 //! PROGRAM instance validate                 in: the properties
 //! PROGRAM instance provision TOKEN          in: the spec         out: the id, alone or as {"ID": …}
@@ -11,6 +11,7 @@
 //! PROGRAM instance destroy ID REASON        REASON is terminate or rolling_update
 //! PROGRAM instance start ID
 //! PROGRAM instance restart ID
+//! PROGRAM instance logs ID                  out: the log, or its last part; a program that says `logs`
 //! PROGRAM flavor validate                   in: {"Properties": …, "Size": 3}, or "LogicalIDs": […]
 //! PROGRAM flavor prepare                    in: the same with "Spec" and "Group"   out: the spec; nothing leaves it
 //! PROGRAM flavor healthy ID                 in: {"Properties": …, "Instance": …}
@@ -63,8 +64,8 @@ use kit::operations::{self, Operations};
 use model::tags::Tags;
 use model::{Allocation, Description, Health, InstanceId, Millis, Opaque};
 use spi::{
-    Call, Class, Error, Flavors, Index, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema,
-    Setup, Verdict,
+    Call, Class, Error, Flavors, Index, InstanceSpec, Instances, Kind, KindOption, LogChunk, NotMade, Plugin,
+    Schema, Setup, Verdict,
 };
 
 use program::{Ended, Program};
@@ -137,6 +138,7 @@ async fn plugin(program: Program) -> Result<Plugin, NotMade> {
             "flavor" => plugin.with_flavor("", exec.clone()),
             "start" => plugin.starting(),
             "restart" => plugin.restarting(),
+            "logs" => plugin.with_logs(),
             "update" => plugin.updating(),
             "maintenance" => plugin.maintaining(),
             "tokens" => plugin.knowing_tokens(),
@@ -146,7 +148,7 @@ async fn plugin(program: Program) -> Result<Plugin, NotMade> {
                 let Some(Ok(span)) = span else {
                     return Err(NotMade::Failed(format!(
                         "`{} interfaces` printed the unknown word `{word}`; valid words are instance, \
-                         flavor, start, restart, update, maintenance, tokens, lists-within=DURATION and \
+                         flavor, start, restart, logs, update, maintenance, tokens, lists-within=DURATION and \
                          lists-within=never",
                         exec.program
                     )));
@@ -300,6 +302,12 @@ impl Instances for Exec {
         let words = ["instance", "restart", instance.as_str()];
         let ended = self.call(&words, "", &Call::default()).await?;
         ended.done("`instance restart` failed", Class::Unsure).map(drop)
+    }
+
+    async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<LogChunk, Error> {
+        let ended = self.call(&["instance", "logs", instance.as_str()], "", &Call::default()).await?;
+        let log = ended.done("the program does not support `instance logs`", Class::Internal)?;
+        Ok(kit::instance_log::of_buffer(log.as_bytes(), cursor))
     }
 
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {

@@ -54,7 +54,8 @@ impl Program {
     /// Whether this run may continue after its caller has given up. A repeated call could not use the answers of the excepted
     /// verbs: two must be newer than the call, and `prepare` gets another input with every attempt.
     pub(crate) fn outlives_its_call(&self, words: &[&str]) -> bool {
-        self.deadline > Directory::DEADLINE && !matches!(words, [_, "describe" | "healthy" | "prepare", ..])
+        self.deadline > Directory::DEADLINE
+            && !matches!(words, [_, "describe" | "logs" | "healthy" | "prepare", ..])
     }
 
     /// Runs the program once. It starts only while the caller still waits.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::handshake;
 use hyper::header::{CONTENT_TYPE, ETAG, HOST, IF_MATCH};
+use hyper::http::response::Parts;
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -86,6 +87,15 @@ impl Incus {
         self.call(method, &self.at(path), body, version).await
     }
 
+    /// Gets something that is not JSON, such as a log.
+    pub(crate) async fn get_raw(&self, path: &str) -> Result<Bytes, Error> {
+        let (head, body) = self.send(Method::GET, &self.at(path), None, None).await?;
+        if !head.status.is_success() {
+            decode(&head, &body, false)?;
+        }
+        Ok(body)
+    }
+
     async fn call(
         &self,
         method: Method,
@@ -93,6 +103,18 @@ impl Incus {
         body: Option<&Value>,
         version: Option<&str>,
     ) -> Result<Answer, Error> {
+        let changes = method != Method::GET;
+        let (head, body) = self.send(method, path, body, version).await?;
+        decode(&head, &body, changes)
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+        version: Option<&str>,
+    ) -> Result<(Parts, Bytes), Error> {
         let changes = method != Method::GET;
         let away = |error: &dyn std::fmt::Display| {
             Error::new(Class::Unavailable, format!("incus: {}: {error}", self.socket().display()))
@@ -115,26 +137,7 @@ impl Incus {
         });
         let answered = answered.await.unwrap_or_else(|_| Err("the request timed out".to_owned()));
         connection.abort();
-        // From here on, it may have done what it was asked for.
-        let lost = |why: String| {
-            let class = if changes { Class::Unsure } else { Class::Unavailable };
-            Error::new(class, format!("incus: {why}"))
-        };
-        let (head, body) = answered.map_err(lost)?;
-        let written: Written = serde_json::from_slice(&body).map_err(|error| lost(error.to_string()))?;
-        if written.error_code != 0 || !written.error.is_empty() {
-            let class = match written.error_code {
-                400 => Class::InvalidSpec,
-                404 => Class::NotFound,
-                409 | 412 => Class::Conflict,
-                503 => Class::Unavailable,
-                _ if changes => Class::Unsure,
-                _ => Class::Internal,
-            };
-            return Err(Error::new(class, format!("incus: {}", written.error)));
-        }
-        let etag = head.headers.get(ETAG).and_then(|it| it.to_str().ok()).map(str::to_owned);
-        Ok(Answer { said: written.metadata, operation: written.operation, etag })
+        answered.map_err(|why| lost(changes, why))
     }
 
     /// Whether something is going on with an instance, which may not be there yet.
@@ -177,6 +180,29 @@ fn failure(error: &Error) -> Option<String> {
         .iter()
         .any(|it| why.eq_ignore_ascii_case(it));
     (error.class != Class::Unavailable && !is_about_the_wait).then(|| why.to_owned())
+}
+
+/// The JSON body of a response, or the error that it reports.
+fn decode(head: &Parts, body: &[u8], changes: bool) -> Result<Answer, Error> {
+    let written: Written = serde_json::from_slice(body).map_err(|error| lost(changes, error.to_string()))?;
+    if written.error_code != 0 || !written.error.is_empty() {
+        let class = match written.error_code {
+            400 => Class::InvalidSpec,
+            404 => Class::NotFound,
+            409 | 412 => Class::Conflict,
+            503 => Class::Unavailable,
+            _ if changes => Class::Unsure,
+            _ => Class::Internal,
+        };
+        return Err(Error::new(class, format!("incus: {}", written.error)));
+    }
+    let etag = head.headers.get(ETAG).and_then(|it| it.to_str().ok()).map(str::to_owned);
+    Ok(Answer { said: written.metadata, operation: written.operation, etag })
+}
+
+/// A request was sent, so it may have taken effect if it `changes` something.
+fn lost(changes: bool, why: String) -> Error {
+    Error::new(if changes { Class::Unsure } else { Class::Unavailable }, format!("incus: {why}"))
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ pub const KIND: Kind = Kind {
             variable: Some("INCUS_PROJECT"),
         },
     ],
-    schema: Schema::of::<Written>("1.0.0"),
+    schema: Schema::of::<Written>("1.0.0").with_check(|it, _| properties::read(it).map(|_| Vec::new())),
     make: |setup| Box::pin(async move { Ok::<_, NotMade>(make(&setup)) }),
 };
 
@@ -71,6 +71,7 @@ fn plugin(incus: Arc<Incus>) -> Plugin {
         .knowing_tokens()
         .starting()
         .restarting()
+        .with_logs()
 }
 
 struct Containers {
@@ -103,9 +104,22 @@ struct Listed {
     last_used_at: String,
     #[serde(default)]
     state: Value,
+    /// The cluster member that it runs on; `none` on a single server.
+    #[serde(default)]
+    location: String,
 }
 
 impl Listed {
+    /// Interfaces without a counterpart on the host, such as a Docker bridge in the guest, come last.
+    fn addresses_and_zone(&self) -> spi::Location {
+        let mut interfaces: Vec<&Value> =
+            self.state["network"].as_object().into_iter().flat_map(|it| it.values()).collect();
+        interfaces.sort_by_key(|it| it["host_name"].as_str().is_none_or(str::is_empty));
+        let addresses = interfaces.iter().filter_map(|it| it["addresses"].as_array()).flatten();
+        let zone = if self.location == "none" { "" } else { &self.location };
+        spi::Location::of_interfaces(addresses.filter_map(|it| it["address"].as_str()), zone)
+    }
+
     /// What this plugin keeps with it; none for an instance of somebody else.
     fn kept(&self) -> Option<Result<Kept, String>> {
         let Some(config) = &self.config else {
@@ -349,6 +363,12 @@ impl Instances for Containers {
         self.order(instance, action, Instant::now() + CALL_TIMEOUT).await
     }
 
+    async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<spi::LogChunk, Error> {
+        self.known(instance).await?;
+        let console = self.incus.get_raw(&format!("{}/console", path(instance))).await?;
+        Ok(kit::instance_log::of_buffer(&console, cursor))
+    }
+
     async fn describe(&self, wanted: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
         let depth = if properties { 2 } else { 1 };
         let all = self.incus.get(&format!("instances?recursion={depth}")).await?;
@@ -378,7 +398,9 @@ fn describe(listed: Listed, properties: bool) -> Option<Description> {
         let mut config = listed.config.clone().unwrap_or_default();
         // The boot script has tokens.
         config.retain(|key, _| ![TAGS, USER_DATA].contains(&key.as_str()) && !key.starts_with("volatile."));
-        Opaque::from_json(json!({"config": config, "network": listed.state["network"]}).to_string())
+        let mut shown = json!({"config": config, "network": listed.state["network"]});
+        listed.addresses_and_zone().add_to(&mut shown);
+        Opaque::from_json(shown.to_string())
     });
     let message = why.unwrap_or_default();
     Some(Description {

@@ -52,6 +52,17 @@ async fn an_instance_has_its_address_and_script_and_can_be_stopped_and_started()
     containers.start(&id).await.expect("it starts");
     containers.restart(&id).await.expect("it restarts");
     assert!(containers.known(&id).await.expect("it is there").0.is_running());
+    // The image has no DHCP client and prints nothing, so a command does both.
+    let script = "ip address add 10.77.0.9/24 dev eth0; echo on the console >/dev/console";
+    let exec = json!({"command": ["sh", "-c", script]});
+    let asked =
+        containers.incus.change(Method::POST, &format!("{}/exec", path(&id)), Some(&exec), None).await;
+    containers.incus.done(asked.expect("it runs"), Instant::now() + CALL_TIMEOUT).await;
+    let listed = containers.describe(&spec.tags, true).await.expect("a listing").remove(0);
+    let addresses = spi::Location::of(&Description { logical_id: None, ..listed }).addresses;
+    assert_eq!(addresses.first().map(String::as_str), Some("10.77.0.9"), "{addresses:?}");
+    let log = containers.logs(&id, "").await.expect("a log");
+    assert!(log.text.contains("on the console"), "{log:?}");
     containers.destroy(&id, "terminate", &Call::default()).await.expect("it is destroyed");
     assert!(containers.find(&id).await.expect("an answer").is_none());
 }

@@ -78,7 +78,7 @@ pub(crate) fn written(element: &Element) -> Result<String, Error> {
 }
 
 /// The first element of this name, which is added if there is none.
-fn child<'a>(element: &'a mut Element, name: &str) -> &'a mut Element {
+pub(crate) fn child<'a>(element: &'a mut Element, name: &str) -> &'a mut Element {
     if element.get_child(name).is_none() {
         element.children.push(XMLNode::Element(Element::new(name)));
     }

@@ -3,6 +3,7 @@
 //! A machine is named after its token, and libvirt has no two of one name (class A). It is there and runs at once, or not at all, and is made
 //! permanent then.
 
+mod console;
 mod converted;
 mod domain;
 mod host;
@@ -46,7 +47,7 @@ pub const KIND: Kind = Kind {
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     let uris = setup.options.get("uris").map_or("default=qemu:///session", String::as_str);
-    let mut plugin = Plugin::default().knowing_tokens().starting().restarting();
+    let mut plugin = Plugin::default().knowing_tokens().starting().restarting().with_logs();
     let mut names = BTreeSet::new();
     for entry in uris.split(',').map(str::trim) {
         // What a URI has before its first `=` is no name.
@@ -246,7 +247,7 @@ fn prepare(
     tags: Tags,
     new: &mut Vec<(StoragePool, String)>,
 ) -> Result<String, Error> {
-    let Properties { mut domain, disk, pool: seeds } = properties::read(&spec.properties)?;
+    let Properties { mut domain, disk, pool: seeds, console_log } = properties::read(&spec.properties)?;
     let logical_id = spec.logical_id.as_ref();
     if let Some(odd) = logical_id.filter(|it| it.as_str().contains('/')) {
         return Err(Error::invalid(format!(
@@ -283,6 +284,13 @@ fn prepare(
         write_seed(host, &pool, &seed, &image)?;
         kept.volumes.push((seeds.clone(), seed.clone()));
         drives.push(Drive { pool: &seeds, volume: &seed, path: path_of(&pool, &seed)?, format: None });
+    }
+    if console_log {
+        let (pool, log) = (pool(host, &seeds)?, console::volume_of(id));
+        remove(&pool, &log)?;
+        new.push((pool.clone(), log.clone()));
+        console::attach(domain::child(&mut domain, "devices"), &console::create(&pool, &log)?);
+        kept.volumes.push((seeds.clone(), log));
     }
     domain::complete(&mut domain, id, &kept, logical_id, &drives)?;
     domain::written(&domain)
@@ -325,7 +333,7 @@ fn destroy(host: &Connect, id: &InstanceId) -> Result<(), Error> {
         return Ok(());
     }
     for pool in host.list_all_storage_pools(sys::VIR_CONNECT_LIST_STORAGE_POOLS_ACTIVE).map_err(told)? {
-        for volume in [seed_of(id), disk_of(id, None).0] {
+        for volume in [seed_of(id), disk_of(id, None).0, console::volume_of(id)] {
             remove(&pool, &volume)?;
         }
     }
@@ -387,7 +395,13 @@ fn describe(domain: &Domain, properties: bool) -> Result<Option<Description>, Er
         sys::VIR_DOMAIN_SHUTOFF => RunStatus::Stopped,
         _ => RunStatus::Unknown,
     };
-    let shown = properties.then(|| Opaque::from_json(json!({"interfaces": interfaces(domain)}).to_string()));
+    let shown = properties.then(|| {
+        let mut shown = json!({"interfaces": interfaces(domain)});
+        let interfaces = shown["interfaces"].as_array().into_iter().flatten();
+        let addresses = interfaces.filter_map(|it| it["addresses"].as_array()).flatten();
+        spi::Location::of_interfaces(addresses.filter_map(|it| it.as_str()), "").add_to(&mut shown);
+        Opaque::from_json(shown.to_string())
+    });
     Ok(Some(Description {
         id: InstanceId::new(domain.get_name().map_err(told)?),
         logical_id: kept.logical_id.map(LogicalId::from),
@@ -458,6 +472,20 @@ impl Instances for Machines {
             start(&domain)
         };
         self.host.ask(again).await
+    }
+
+    async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<spi::LogChunk, Error> {
+        let (id, cursor) = (instance.clone(), cursor.to_owned());
+        let read = move |host: &Connect| {
+            let (volumes, log) = (known(host, &id)?.1.volumes, console::volume_of(&id));
+            let (name, _) = volumes.iter().find(|(_, volume)| *volume == log).ok_or_else(|| {
+                Error::invalid(format!(
+                    "libvirt: `{id}` has no console log; set `ConsoleLog: true` in its properties"
+                ))
+            })?;
+            console::next_chunk(host, &pool(host, name)?, &log, &cursor)
+        };
+        self.host.ask(read).await
     }
 
     async fn describe(&self, wanted: &Tags, properties: bool) -> Result<Vec<Description>, Error> {

@@ -28,6 +28,10 @@ pub(crate) struct Written {
     #[serde(rename = "MetadataStoragePool", default)]
     #[schemars(extend("default" = "default"))]
     pool: Option<String>,
+    /// Whether to record the first serial port for `infrakit instance logs`. The log is a volume in `MetadataStoragePool`, which
+    /// must be a directory that virtlogd can write to.
+    #[serde(rename = "ConsoleLog", default)]
+    console_log: bool,
 }
 
 /// A qcow2 disk that is created for each machine. At least one of `Image` and `Size` is required.
@@ -58,6 +62,7 @@ pub(crate) struct Properties {
     pub(crate) disk: Option<Disk>,
     /// The storage pool for boot scripts.
     pub(crate) pool: String,
+    pub(crate) console_log: bool,
 }
 
 pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
@@ -99,5 +104,10 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
         let what = format!("the root element is `{}`, not `domain`", domain.name);
         return Err(refused("XML", what, "begin it with <domain type='kvm'>"));
     }
-    Ok(Properties { domain, disk: written.disk, pool: written.pool.unwrap_or_else(default_pool) })
+    Ok(Properties {
+        domain,
+        disk: written.disk,
+        pool: written.pool.unwrap_or_else(default_pool),
+        console_log: written.console_log,
+    })
 }

@@ -316,3 +316,22 @@ async fn a_call_that_is_repeated_too_early_spoils_nothing() {
     machines.destroy(&id, "terminate", &call).await.expect("it is destroyed");
     assert!(lab.volumes().is_empty());
 }
+
+#[cfg(target_arch = "x86_64")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libvirt and QEMU: ./deploy/test libvirt"]
+async fn the_console_log_can_be_read_and_goes_with_its_machine() {
+    let lab = Lab::start();
+    let machines = machines(&lab.uri());
+    let xml = MACHINE.replace("</type>", "</type><bios useserial='yes'/>");
+    let properties = Opaque::from_json(json!({"XML": xml, "ConsoleLog": true}).to_string());
+    let id =
+        machines.provision(&spec(&properties, "t-1", None), &Call::default()).await.expect("it is created");
+    let began = Instant::now();
+    while !machines.logs(&id, "").await.expect("a log").text.contains("SeaBIOS") {
+        assert!(began.elapsed() < Duration::from_secs(60), "the firmware prints nothing");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    machines.destroy(&id, "terminate", &Call::default()).await.expect("it is destroyed");
+    assert_eq!(lab.volumes(), [""; 0]);
+}

@@ -4,6 +4,7 @@
 //! named after its token (class A).
 
 mod machine;
+mod network;
 mod properties;
 mod qmp;
 
@@ -44,7 +45,11 @@ pub const KIND: Kind = Kind {
             variable: None,
         },
     ],
-    schema: Schema::of::<properties::Written>("1.0.0"),
+    schema: Schema::of::<properties::Written>("1.0.0")
+        // The files that the properties name are on the plugin's host, so only the fields can be checked.
+        .with_check(|it, _| {
+            spi::properties::read_opaque::<properties::Written>("qemu", it).map(|_| Vec::new())
+        }),
     make: |setup| Box::pin(async move { make(&setup) }),
 };
 
@@ -61,7 +66,12 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         accel: options.get("accel").map_or("kvm:tcg", String::as_str).to_owned(),
     };
     let machines = Machines::open(dir.into(), qemu).map_err(|error| NotMade::Failed(error.message))?;
-    Ok(Plugin::default().with_instances("", Arc::new(machines)).knowing_tokens().starting().restarting())
+    Ok(Plugin::default()
+        .with_instances("", Arc::new(machines))
+        .knowing_tokens()
+        .starting()
+        .restarting()
+        .with_logs())
 }
 
 struct Machines {
@@ -204,15 +214,21 @@ impl Instances for Machines {
         machine.start(&self.home, &self.qemu).await.map_err(Error::unsure)
     }
 
+    async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<spi::LogChunk, Error> {
+        kit::instance_log::of_file(&self.known(instance)?.dir.join("console"), cursor)
+    }
+
     async fn describe(&self, wanted: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
         let is = |status, message: String| {
             Some(InstanceState { status, ended: false, exit_code: None, since: None, message })
         };
+        let neighbors = &std::fs::read_to_string(network::ARP_TABLE).unwrap_or_default();
         let describe = |(id, found): Found| async move {
             match found {
                 Ok(it) => {
                     let (status, why) = it.status().await;
-                    let shown = json!({"ports": it.ports, "console": it.dir.join("console"), "qmp": it.dir.join("qmp")});
+                    let mut shown = json!({"ports": it.ports, "console": it.dir.join("console"), "qmp": it.dir.join("qmp")});
+                    spi::Location::new(network::addresses(neighbors, &id), "").add_to(&mut shown);
                     Description {
                         id,
                         logical_id: it.spec.logical_id,

@@ -225,7 +225,7 @@ impl Machine {
             None => format!("user,id=net{}", forwards.collect::<String>()),
         };
         add("-netdev", net);
-        add("-device", format!("virtio-net-{bus},netdev=net,mac=52:54:00:{a:02x}:{b:02x}:{c:02x}"));
+        add("-device", format!("virtio-net-{bus},netdev=net,mac={}", crate::network::mac(&self.id)));
         words
     }
 

@@ -174,9 +174,8 @@ async fn a_kernel_is_booted_directly_on_every_kind_of_machine() {
         let properties = json!({"kernel": kernel, "machine": machine, "memory": 32}).to_string();
         let id =
             machines.provision(&spec(&properties, machine, None), &Call::default()).await.expect(machine);
-        let console = machines.home.join(id.as_str()).join("console");
         let booted = async {
-            while !std::fs::read_to_string(&console).is_ok_and(|it| it.contains("booted")) {
+            while !machines.logs(&id, "").await.is_ok_and(|it| it.text.contains("booted")) {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };

@@ -85,6 +85,7 @@ pub fn plugin(
         .with_events(events.clone())
         .starting()
         .restarting()
+        .with_logs()
         .with_zones()
         .taking_encoded_secrets()
         .promising(behind.clone());

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use model::ids::OF_CHOICE;
 use model::tags::Tags;
 use model::{Description, InstanceId, Opaque, Problem};
-use spi::{Call, Class, Error, InstanceSpec, Instances, PartialListing};
+use spi::{Call, Class, Error, InstanceSpec, Instances, LogChunk, PartialListing};
 use tokio::task::JoinSet;
 
 use crate::choices::{Choices, causes, id_of};
@@ -140,6 +140,11 @@ impl Instances for Selector {
     async fn restart(&self, instance: &InstanceId) -> Result<(), Error> {
         let it = self.located(instance, &Call::default()).await?;
         it.plugin.restart(&it.id).await.map_err(of_choice(it.choice))
+    }
+
+    async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<LogChunk, Error> {
+        let it = self.located(instance, &Call::default()).await?;
+        it.plugin.logs(&it.id, cursor).await.map_err(of_choice(it.choice))
     }
 
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {

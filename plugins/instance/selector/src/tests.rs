@@ -347,7 +347,7 @@ async fn an_instance_is_named_after_its_choice_and_found_without_it() {
     bed.destroy(&"i-2".into()).await.expect("it is gone already");
     assert_eq!(bed.counts(), [1, 1, 1]);
     let error = bed.destroy(&"zone-d/compute::i-1".into()).await.expect_err("it may be there still");
-    assert!(error.message.contains("not one of this selector's plugins"), "{error}");
+    assert!(error.message.contains("no longer configured"), "{error}");
 }
 
 #[tokio::test]

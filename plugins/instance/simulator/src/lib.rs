@@ -17,8 +17,8 @@ use model::tags::{self, Tags};
 use model::{Description, InstanceId, Opaque};
 use schemars::JsonSchema;
 use spi::{
-    Call, Changes, Class, Error, Event, Events, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin,
-    Schema, Setup,
+    Call, Changes, Class, Error, Event, Events, InstanceSpec, Instances, Kind, KindOption, LogChunk, NotMade,
+    Plugin, Schema, Setup,
 };
 
 use balancer::Balancer;
@@ -65,7 +65,7 @@ pub const KIND: Kind = Kind {
             variable: Some("INFRAKIT_SIMULATOR_PROVISION_DELAY"),
         },
     ],
-    schema: Schema::of::<Wishes>("1.0.0"),
+    schema: Schema::of::<Wishes>("1.0.0").with_check(|properties, _| wishes(properties).map(|_| Vec::new())),
     make: |setup| Box::pin(async move { make(&setup) }),
 };
 
@@ -124,6 +124,7 @@ pub fn plugin(config: &Config) -> std::io::Result<Plugin> {
         .knowing_tokens()
         .starting()
         .restarting()
+        .with_logs()
         .telling_changes();
     for kind in &config.types {
         let store = match &config.store {
@@ -249,7 +250,7 @@ impl Simulator {
                     let mut tags = spec.tags.clone();
                     tags.insert("simulator".into(), self.config.name.clone());
                     let spec = InstanceSpec { tags, ..spec.clone() };
-                    store.insert(id.clone(), Kept::new(spec))?;
+                    store.insert(id.clone(), Kept::new(&id, spec))?;
                     (id, true)
                 }
             }
@@ -371,6 +372,13 @@ impl Instances for Simulator {
 
     async fn restart(&self, instance: &InstanceId) -> Result<(), Error> {
         self.run_again("restart", instance).await
+    }
+
+    async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<LogChunk, Error> {
+        self.before(&self.faults.take("logs")).await?;
+        let console = self.store().console(instance);
+        let console = console.ok_or_else(|| Error::not_found(format!("instance `{instance}` not found")))?;
+        Ok(kit::instance_log::of_buffer(console.as_bytes(), cursor))
     }
 
     async fn describe(&self, tags: &Tags, _: bool) -> Result<Vec<Description>, Error> {

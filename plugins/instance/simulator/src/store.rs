@@ -1,6 +1,7 @@
 //! The store of simulated instances.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use model::tags::{self, Tags};
@@ -32,11 +33,21 @@ pub(crate) struct Kept {
 }
 
 impl Kept {
-    pub(crate) fn new(spec: InstanceSpec) -> Self {
-        let shown = Opaque::from_json(spi::instance_spec_to_json(&spec));
+    pub(crate) fn new(id: &InstanceId, spec: InstanceSpec) -> Self {
+        let json = spi::instance_spec_to_json(&spec);
+        let fields = json.strip_suffix('}').expect("a spec is a JSON object");
+        let shown = Opaque::from_json(format!(r#"{fields},"Addresses":["{}"]}}"#, address(id, &spec)));
         let state = states::initial(&spec.properties).unwrap_or_else(|_| states::running());
         Self { spec, shown, state }
     }
+}
+
+/// The logical ID if it is an IP address. Otherwise a loopback address, so that no tool reaches a real machine by it.
+fn address(id: &InstanceId, spec: &InstanceSpec) -> IpAddr {
+    let named = spec.logical_id.as_ref().and_then(|it| it.as_str().parse().ok());
+    let hash = id.as_str().bytes().fold(0u32, |hash, byte| hash.wrapping_mul(16_777_619) ^ u32::from(byte));
+    let [_, a, b, c] = hash.to_be_bytes();
+    named.unwrap_or([127, a.max(1), b, c.clamp(1, 254)].into())
 }
 
 impl Store {
@@ -57,7 +68,7 @@ impl Store {
             let text = std::fs::read_to_string(&path).map_err(|error| error.to_string());
             match text.and_then(|text| spi::instance_spec_from_json(&text).map_err(|error| error.to_string()))
             {
-                Ok(spec) => store.keep(id.into(), Kept::new(spec)),
+                Ok(spec) => store.keep(id.as_str().into(), Kept::new(&id.as_str().into(), spec)),
                 Err(error) => drop(store.unreadable.insert(id.into(), error)),
             }
         }
@@ -94,7 +105,7 @@ impl Store {
         let mut spec = kept.spec.clone();
         spec.tags.extend(labels.clone());
         let state = kept.state.clone();
-        self.insert(id.clone(), Kept { state, ..Kept::new(spec) })
+        self.insert(id.clone(), Kept { state, ..Kept::new(id, spec) })
     }
 
     /// Starts an instance; false if there is none.
@@ -132,6 +143,16 @@ impl Store {
         // They are not known to have any tag.
         let unreadable = self.unreadable.keys().filter(|_| wanted.is_empty());
         kept.chain(unreadable).filter_map(|id| self.describe(id)).collect()
+    }
+
+    /// The simulated console: a trace of the boot script, and the exit code if the instance has one.
+    pub(crate) fn console(&self, id: &InstanceId) -> Option<String> {
+        let kept = self.kept.get(id)?;
+        let mut lines = vec![format!("{id}: booting")];
+        lines.extend(kept.spec.init.lines().map(|line| format!("+ {line}")));
+        let state = self.given.get(id).unwrap_or(&kept.state);
+        lines.extend(state.exit_code.map(|code| format!("{id}: exited with code {code}")));
+        Some(lines.join("\n") + "\n")
     }
 
     pub(crate) fn changes(&self, cursor: &str) -> Changes {

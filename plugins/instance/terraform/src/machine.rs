@@ -172,7 +172,9 @@ impl Machine<'_> {
                 place.remove(last);
             }
         }
-        Value::Object(shown)
+        let mut shown = Value::Object(shown);
+        spi::Location::found_in(&shown).add_to(&mut shown);
+        shown
     }
 
     /// The tags in its arguments that are plain texts.

@@ -111,7 +111,7 @@ async fn make(setup: Setup) -> Result<Plugin, NotMade> {
     if let Some(every) = refresh {
         tokio::spawn(Arc::clone(&machines).watch(every));
     }
-    Ok(Plugin::default().with_instances("", machines).knowing_tokens())
+    Ok(Plugin::default().with_instances("", machines).knowing_tokens().with_logs())
 }
 
 struct Machines {
@@ -342,6 +342,14 @@ impl Instances for Machines {
             return Ok(());
         }
         Err(Error::unsure(format!("vagrant: {instance} is still being destroyed")))
+    }
+
+    /// The output of `vagrant up`, which includes that of the boot script.
+    async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<spi::LogChunk, Error> {
+        let machine = self.find(instance)?;
+        let machine =
+            machine.ok_or_else(|| Error::not_found(format!("vagrant: machine `{instance}` not found")))?;
+        kit::instance_log::of_file(&machine.dir.join("up"), cursor)
     }
 
     async fn describe(&self, wanted: &Tags, _: bool) -> Result<Vec<Description>, Error> {
