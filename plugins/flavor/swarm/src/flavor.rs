@@ -269,7 +269,7 @@ impl Nodes {
         facts: &Facts<'_>,
         joined: Option<&Joined>,
         link: &str,
-    ) -> Result<String, Error> {
+    ) -> Result<(String, Vec<Source>), Error> {
         if let Some(url) = &properties.script {
             return scripts::script(&self.engines.config.scripts, url, facts).await;
         }
@@ -287,7 +287,7 @@ impl Nodes {
                 Entry::Join { cluster: &swarm.id, token: swarm.token(self.role), managers }
             }
         };
-        Ok(script::built_in(&Machine { address, labels: facts.labels, link, entry }))
+        Ok((script::built_in(&Machine { address, labels: facts.labels, link, entry }), Vec::new()))
     }
 }
 
@@ -364,7 +364,8 @@ impl Flavors for Nodes {
                 token: swarm.token(self.role),
             }),
         };
-        let script = self.script(&read, &facts, joined.as_ref(), &link.value).await?;
+        let (script, sources) = self.script(&read, &facts, joined.as_ref(), &link.value).await?;
+        spec.tags.extend(Source::tags(&sources));
         let script = script::followed_by(&script, &spec.init);
         spec.init = script.map_err(|why| Error::invalid(format!("swarm: {why}")))?;
         if let Some(cluster) = cluster {

@@ -79,7 +79,8 @@ pub const KIND: Kind = Kind {
             variable: None,
         },
     ],
-    schema: Schema::of::<properties::Written>("1.0.0"),
+    schema: Schema::of::<properties::Written>("1.0.0")
+        .with_check(|it, _| properties::Properties::read(it).map(|_| Vec::new())),
     make: |setup| Box::pin(async move { configure(&setup.options).map(plugin).map_err(NotMade::Options) }),
 };
 

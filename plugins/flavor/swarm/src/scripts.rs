@@ -83,11 +83,16 @@ pub(crate) async fn sources(scripts: &Scripts, url: &str, facts: &Facts<'_>) -> 
 }
 
 /// The script of a template. Blanks before its `#!` are left out, which would hide it.
-pub(crate) async fn script(scripts: &Scripts, url: &str, facts: &Facts<'_>) -> Result<String, Error> {
+pub(crate) async fn script(
+    scripts: &Scripts,
+    url: &str,
+    facts: &Facts<'_>,
+) -> Result<(String, Vec<Source>), Error> {
     let scope = scope(facts)?;
-    let text = scripts.render(url, scope).await.map_err(|error| refused(&error.message))?.text;
-    match text.trim_start() {
+    let (rendered, sources) =
+        scripts.render_with_sources(url, scope).await.map_err(|error| refused(&error.message))?;
+    match rendered.text.trim_start() {
         "" => Err(refused(&format!("{url} renders to an empty script"))),
-        script => Ok(script.to_owned()),
+        script => Ok((script.to_owned(), sources)),
     }
 }

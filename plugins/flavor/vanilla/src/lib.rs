@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use model::{Allocation, Description, Millis, Opaque};
+use model::{Allocation, Description, Millis, Opaque, Problem};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::{
@@ -36,7 +36,7 @@ pub const KIND: Kind = Kind {
             variable: None,
         },
     ],
-    schema: Schema::of::<Properties>("1.0.0"),
+    schema: Schema::of::<Properties>("1.0.0").with_check(warnings),
     make: |setup| Box::pin(async move { configure(&setup.options).map(plugin).map_err(NotMade::Options) }),
 };
 
@@ -153,6 +153,25 @@ fn read(properties: &Opaque) -> Result<Properties, Error> {
     Ok(read)
 }
 
+/// Checks the properties, apart from what depends on the plugin's options, and warns about unknown placeholders.
+fn warnings(properties: &Opaque, _: &Allocation) -> Result<Vec<Problem>, Error> {
+    let Some(health) = read(properties)?.health else { return Ok(Vec::new()) };
+    Vanilla { config: Config { commands: true, ..Config::default() }, watch: Watch::default() }
+        .probe(&health)?;
+    let words = health.command.iter().flatten().map(|it| ("Command", it));
+    let texts =
+        health.tcp.iter().map(|it| ("TCP", it)).chain(health.http.iter().map(|it| ("HTTP", it))).chain(words);
+    let warnings = texts.flat_map(|(field, text)| {
+        probe::unknown_placeholders(text, field == "Command").map(move |name| Problem {
+            place: None,
+            path: format!("Health.{field}"),
+            what: format!("`{{{name}}}` is not a placeholder and will be used as it is"),
+            remedy: "the placeholders are {IP}, {ID} and {LogicalID}".to_owned(),
+        })
+    });
+    Ok(warnings.collect())
+}
+
 fn span(text: Option<&str>, field: &str) -> Result<Option<Duration>, Error> {
     let Some(text) = text else { return Ok(None) };
     let span =
@@ -183,10 +202,10 @@ impl Vanilla {
     }
 
     /// The script of the group, as its template gives it.
-    async fn script(&self, url: &str) -> Result<String, Error> {
-        let rendered = self.config.scripts.render(url, scope()).await;
+    async fn script(&self, url: &str) -> Result<(String, Vec<Source>), Error> {
+        let rendered = self.config.scripts.render_with_sources(url, scope()).await;
         rendered
-            .map(|it| it.text)
+            .map(|(rendered, sources)| (rendered.text, sources))
             .map_err(|error| Error { message: format!("vanilla: {}", error.message), ..error })
     }
 }
@@ -214,7 +233,11 @@ impl Flavors for Vanilla {
         let read = read(properties)?;
         let script = match (&read.init, &read.script) {
             (Some(lines), _) => lines.join("\n"),
-            (None, Some(url)) => self.script(url).await?,
+            (None, Some(url)) => {
+                let (script, sources) = self.script(url).await?;
+                spec.tags.extend(Source::tags(&sources));
+                script
+            }
             (None, None) => String::new(),
         };
         // A `#!` must stay the first two bytes, so nothing ever comes before it.

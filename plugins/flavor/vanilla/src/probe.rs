@@ -109,7 +109,21 @@ fn fill(text: &str, instance: &Description) -> Result<String, String> {
     Ok(filled)
 }
 
-/// The address of an instance: `IPAddress` anywhere in its properties, else a logical id that is an address.
+/// The words in braces that [`fill`] leaves as they are. Commands use braces for their own purposes, so in a command only a
+/// misspelling of a placeholder counts.
+pub(crate) fn unknown_placeholders(text: &str, is_command: bool) -> impl Iterator<Item = &str> {
+    const KNOWN: [&str; 3] = ["ID", "LogicalID", "IP"];
+    text.match_indices('{').filter_map(move |(at, _)| {
+        let (name, _) = text[at + 1..].split_once('}')?;
+        let is_word = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.".contains(c));
+        let is_misspelled = KNOWN.iter().any(|it| it.eq_ignore_ascii_case(&name.replace(['_', '.'], "")));
+        let is_meant = !is_command || is_misspelled && !text[..at].ends_with('$');
+        (is_word && is_meant && !KNOWN.contains(&name)).then_some(name)
+    })
+}
+
+/// The address of an instance: `IPAddress` anywhere in its properties, else a logical ID that is an address, else the first address
+/// that its plugin reports.
 fn address_of(instance: &Description) -> Option<String> {
     fn find(value: &serde_json::Value) -> Option<String> {
         match value {
@@ -122,10 +136,14 @@ fn address_of(instance: &Description) -> Option<String> {
         }
     }
     let properties = instance.properties.as_ref().and_then(|it| serde_json::from_str(it.as_json()).ok());
-    properties.as_ref().and_then(find).or_else(|| {
-        let id = instance.logical_id.as_ref()?.as_str();
-        id.parse::<std::net::IpAddr>().is_ok().then(|| id.to_owned())
-    })
+    properties
+        .as_ref()
+        .and_then(find)
+        .or_else(|| {
+            let id = instance.logical_id.as_ref()?.as_str();
+            id.parse::<std::net::IpAddr>().is_ok().then(|| id.to_owned())
+        })
+        .or_else(|| spi::Location::of(instance).addresses.into_iter().next())
 }
 
 /// The time of the first probe of each instance, for the grace period.

@@ -223,3 +223,15 @@ async fn how_it_is_probed_is_all_that_changes_while_an_instance_runs() {
         assert_eq!(vanilla.can_update(&old, &json(new)).await, Ok(can), "{new}");
     }
 }
+
+#[test]
+fn unknown_placeholders_are_warnings_unless_a_command_may_mean_them() {
+    for (health, expected) in [
+        (r#"{"HTTP":"http://{ip}:{port}/{ID}"}"#, 2),
+        (r#"{"TCP":"{IP}:80"}"#, 0),
+        (r#"{"Command":["sh","-c","ping {Ip}; awk '{print}' ${id}"]}"#, 1),
+    ] {
+        let properties = Opaque::from_json(format!(r#"{{"Health":{health}}}"#));
+        assert_eq!(warnings(&properties, &Allocation::Size(1)).expect("valid").len(), expected, "{health}");
+    }
+}
