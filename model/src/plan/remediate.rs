@@ -12,10 +12,11 @@ use super::steps::Action;
 use super::waiting::Wait;
 use crate::ids::{InstanceRef, Slot};
 use crate::intent::Reason;
-use crate::limits::{HEALTH_EVERY, REMEDIES_WINDOW};
-use crate::observed::{Backoff, Health};
+use crate::limits::{CRASH_BACKOFF, HEALTH_EVERY, REMEDIES_WINDOW};
+use crate::observed::{Backoff, Health, RunStatus, Seen};
 use crate::remediation::Asked;
 use crate::state::{Lifecycle, Occupied, Verdict};
+use crate::tags;
 use crate::time::Timestamp;
 
 /// What is done to a member.
@@ -110,6 +111,7 @@ impl<'a> Planner<'a> {
         let from = match member.health {
             Verdict::Ready => return None,
             Verdict::Booting if self.is_unlisted(member) => return None,
+            Verdict::Booting if self.has_crashed(member) => return Some(self.retry_after_crash_at(member)),
             Verdict::Booting => {
                 return Some(member.since.max(self.observed.leading_since) + healing.boots_within());
             }
@@ -129,6 +131,32 @@ impl<'a> Planner<'a> {
         let cured =
             mark.updated.filter(|_| outlived).map(|it| it.since + self.group.spec.updating.healthy_within());
         Some((from + healing.patience()).max(cured.unwrap_or_default()))
+    }
+
+    /// Whether a member that this group has just created exited before it was ever ready. Waiting cannot help it, and replacing it
+    /// loses nothing. An adopted member may have served before, and so may one with a wrong health check that is past its
+    /// boot deadline. Neither counts.
+    fn has_crashed(&self, member: &RunningMember<'_>) -> bool {
+        let Some(state) = self.not_running(member) else { return false };
+        let has_exited = state.ended || state.status == RunStatus::Failed && state.exit_code.is_some();
+        // An adoption gives the instance another generation than the one in its tag.
+        let generation = self.group.occupied(member.instance).map(|it| it.generation.to_string());
+        let is_original =
+            |it: &&Seen| it.tag(tags::GENERATION).is_none_or(|tag| Some(tag) == generation.as_deref());
+        let created_by = self.observed.seen(member.instance).filter(is_original).and_then(Seen::intent);
+        member.health == Verdict::Booting
+            && self.observed.bounds.level >= 3
+            && has_exited
+            && self.now < member.since + self.group.spec.healing.boots_within()
+            && !(self.group.spec.healing.start && state.can_be_started())
+            && created_by.is_some_and(|intent| intent.index >= self.group.list_from)
+    }
+
+    fn retry_after_crash_at(&self, member: &RunningMember<'_>) -> Timestamp {
+        let attempts = self.group.care.remedies.get(member.slot).map_or(0, |it| it.count);
+        let delay = crate::Millis(CRASH_BACKOFF.0 * 10u64.pow(attempts.min(4)));
+        let due = member.since + delay.min(self.group.spec.healing.boots_within());
+        if member.incoming { due } else { due.max(self.group.care.remedy_from(member.slot)) }
     }
 
     /// Whether healing is responsible for the member. It is in every phase, except for a new member that a running rollout still
@@ -166,6 +194,9 @@ impl<'a> Planner<'a> {
     /// Whether the fault is likely the member's own: all other members were checked since it began, and few are unhealthy. The slot
     /// must also be below its limit of replacements.
     fn may_treat(&mut self, member: &RunningMember<'a>) -> bool {
+        if self.has_crashed(member) {
+            return true;
+        }
         if member.health == Verdict::Booting && !self.plan.overdue.contains(member.instance) {
             return false;
         }
@@ -280,7 +311,9 @@ impl<'a> Planner<'a> {
             let above = self.surge_in_use() + begun;
             // A rollout can hold the surge for hours. A member that does not serve need not wait for that.
             let is_blocked = above >= may.surge && !serves && !self.group.remedies_now();
-            let stops_first = is_blocked || may_stop_first && self.cannot_surge(member, template);
+            let stops_first = is_blocked
+                || self.has_crashed(member)
+                || may_stop_first && self.cannot_surge(member, template);
             if !stops_first {
                 if above >= may.surge {
                     self.wait_once(Wait::Surge { above });
@@ -308,7 +341,12 @@ impl<'a> Planner<'a> {
         let incoming = self.running.iter().filter(|it| it.incoming && !going.contains(it.slot));
         for new in incoming.cloned().collect::<Vec<_>>() {
             let Some(old) = self.running_in(new.slot).find(|it| !it.incoming).cloned() else { continue };
+            let retry_at = self.has_crashed(&new).then(|| self.retry_after_crash_at(&new));
+            if let Some(at) = retry_at.filter(|at| *at > self.now) {
+                self.wake(at);
+            }
             let is_hopeless = self.plan.overdue.contains(new.instance)
+                || retry_at.is_some_and(|at| at <= self.now)
                 || matches!(new.health, Verdict::Unhealthy { since } if evidence::age(self.observed, since, self.now) >= timeout);
             let is_for_healing = self.group.remedies_now()
                 || self.heals_with(new.template)

@@ -4,6 +4,7 @@ mod adoption;
 mod awake;
 mod backoff;
 mod bounds;
+mod crash;
 mod evidence;
 mod forecast;
 mod health;
@@ -133,9 +134,7 @@ impl Story {
     }
 
     fn commit(&mut self, spec: GroupSpec) {
-        let answer = self.apply(Change::Declare {
-            items: vec![Declaration { spec: spec.into(), if_revision: None, unvalidated: false }],
-        });
+        let answer = self.apply(Change::Declare { items: vec![Declaration::of(spec)] });
         assert!(matches!(answer, Answer::Committed(_)), "{answer:?}");
     }
 

@@ -374,9 +374,9 @@ impl fmt::Display for Wait {
                 let start = if state.can_be_started() { "`Start: true` or " } else { "" };
                 write!(
                     f,
-                    "Instance {instance} in slot {slot} {state}. It will not be replaced automatically. \
-                     Run `infrakit instance replace`, or set {start}`Replace: true` in the group's \
-                     `Healing`."
+                    "Instance {instance} in slot {slot} {state}. Healing will not replace it. If its spec is \
+                     broken, commit a fix or roll back. Otherwise run `infrakit instance replace`, or set \
+                     {start}`Replace: true` in the group's `Healing`."
                 )
             }
             Wait::Start { slot, instance, state, message, .. } => {

@@ -28,9 +28,7 @@ fn operate(story: &mut Story, chance: Chance<'_>) {
         spec.updating.max_unavailable = one_of(&[None, None, Some(1), Some(2)], chance).map(Amount::Members);
         spec.updating.canary =
             (chance(4) == 0).then_some(Canary { count: 1, bake: Millis(1000), manual: false });
-        Change::Declare {
-            items: vec![Declaration { spec: spec.into(), if_revision: None, unvalidated: false }],
-        }
+        Change::Declare { items: vec![Declaration::of(spec)] }
     };
     story.apply(change);
 }
