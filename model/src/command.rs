@@ -133,6 +133,12 @@ pub enum Change {
         name: StateName,
         step: Step,
     },
+    /// Make this the cluster's backup key, unless it has one.
+    UseBackupKey {
+        key: Secret,
+        /// An administrator gets a copy of the cluster's key.
+        export: bool,
+    },
 }
 
 /// Another one after every change of any variable: what is written has a higher index than all before it, and what is removed
@@ -237,8 +243,8 @@ impl Change {
         match self {
             Change::Object { verb, .. } => verb.level(),
             Change::Report(report) => report.level(),
-            Change::Declare { items } => items.iter().map(|item| item.spec.level()).max().unwrap_or(0),
-            Change::Resize { .. } => 3,
+            Change::Declare { items } => items.iter().map(Declaration::level).max().unwrap_or(0),
+            Change::Resize { .. } | Change::UseBackupKey { .. } => 3,
             Change::SetSecret { .. } | Change::RemoveSecret { .. } => 1,
             Change::Strays(_)
             | Change::Member(_)
@@ -368,6 +374,27 @@ pub struct Declaration {
     pub if_revision: Option<Revision>,
     /// Its plugins could not validate it: nothing is provisioned before they have accepted it.
     pub unvalidated: bool,
+    pub origin: Origin,
+}
+
+impl Declaration {
+    /// A declaration without a condition or an origin, of a spec that its plugins have validated.
+    pub fn of(spec: impl Into<Spec>) -> Self {
+        Self { spec: spec.into(), if_revision: None, unvalidated: false, origin: Origin::default() }
+    }
+
+    fn level(&self) -> u32 {
+        if self.origin == Origin::default() { self.spec.level() } else { 3 }
+    }
+}
+
+/// What the user says about a commit, apart from the spec. Since feature level 3.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Origin {
+    /// Why the change was made. It is stored with the new revision.
+    pub note: String,
+    /// The apply set that the group belongs to from now on. If empty, the group stays in its current set.
+    pub apply_set: String,
 }
 
 /// A manager, as it describes itself when it joins.

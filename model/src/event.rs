@@ -202,6 +202,8 @@ kinds! {
     VariableRemoved,
     /// A stored Terraform state was removed.
     TerraformStateRemoved,
+    /// An administrator fetched a copy of the key that encrypts the cluster's backups.
+    BackupKeyExported,
 }
 
 impl Kind {

@@ -202,3 +202,10 @@ pub const MAX_DETOURS: u32 = 3;
 
 /// The maximum number of destroyed groups that the cluster remembers.
 pub const MAX_TOMBSTONES: usize = 1000;
+
+/// How long after its creation a member that crashed at start is first replaced. Each further replacement in the slot waits ten
+/// times as long, up to `BootDeadline`, so that the replacements allowed in one hour are spread over that hour.
+pub const CRASH_BACKOFF: Millis = Millis::seconds(10);
+
+/// The length limit of a change note, in bytes.
+pub const MAX_NOTE: usize = 1000;

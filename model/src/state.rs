@@ -53,7 +53,7 @@ pub use destroyed::Tombstone;
 pub use group::{Accepted, GroupState, Lifecycle, Paused, Recorded, TemplateRecord};
 pub use groups::Groups;
 pub use invariants::Broken;
-pub use records::{FormerSecret, StoredSecret, Variable};
+pub use records::{BackupKey, FormerSecret, StoredSecret, Variable};
 pub use roster::Roster;
 pub use settings::{RESERVED, setting_defaults};
 pub use slot::{Incarnation, Member, Occupied, Verdict};
@@ -87,6 +87,8 @@ pub struct State {
     /// proposed.
     pub level: u32,
     pub answers: Answers,
+    /// Created when it is first needed. Since feature level 3.
+    pub backup_key: Option<BackupKey>,
 }
 
 /// The result of applying one command.
@@ -146,6 +148,7 @@ impl State {
                 self.change_variables(&mut context, changes, *if_version)
             }
             Change::Terraform { name, step } => self.change_terraform(&mut context, name, step),
+            Change::UseBackupKey { key, export } => self.use_backup_key(&mut context, key, *export),
         };
         if !matches!(command.change, Change::Report(_)) {
             self.answers.keep(command.id, answer.clone());

@@ -82,7 +82,7 @@ fn full() -> Machine {
         manager: founder,
         authority: None,
     });
-    let item = Declaration { spec: spec().into(), if_revision: None, unvalidated: false };
+    let item = Declaration::of(spec());
     machine.apply(Change::Declare { items: vec![item] });
     let mut before = None;
     for first in (0..MEMBERS - BATCH).step_by(BATCH as usize) {

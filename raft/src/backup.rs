@@ -45,6 +45,8 @@ pub struct Head {
     pub level: u32,
     pub groups: u64,
     pub managers: Vec<String>,
+    /// The [ID](Key::id) of the key that encrypts the file. Empty before encryption, and in files written before 0.4.0.
+    pub key_id: String,
 }
 
 /// A backup.
@@ -93,6 +95,7 @@ impl Backup {
             level: state.level,
             groups: state.groups.len() as u64,
             managers: state.managers.values().map(|it| format!("{} {}", it.name, it.address)).collect(),
+            key_id: String::new(),
         };
         Self { head, state, events }
     }
@@ -136,7 +139,7 @@ impl Backup {
             Self::read(head, &read.state)?;
         }
         let file = seal(&head, &read.state, key);
-        Ok((head, file))
+        Ok((Head { key_id: key.id(), ..head }, file))
     }
 
     /// Decrypts what [`Backup::seal`] has written; any change is detected.
@@ -159,7 +162,7 @@ impl Head {
 }
 
 fn seal(about: &Head, state: &[u8], key: &Key) -> Vec<u8> {
-    let head = head(about).encode_to_vec();
+    let head = pb::BackupHead { key_id: key.id(), ..head(about) }.encode_to_vec();
     let mut whole = BytesMut::from(MAGIC);
     whole.extend_from_slice(&(head.len() as u32).to_le_bytes());
     whole.extend_from_slice(&head);
@@ -202,6 +205,7 @@ fn head(it: &Head) -> pb::BackupHead {
         level: it.level,
         groups: it.groups,
         managers: it.managers.clone(),
+        key_id: it.key_id.clone(),
     }
 }
 
@@ -219,6 +223,7 @@ fn from_head(it: &pb::BackupHead) -> Result<Head, BadBackup> {
         level: it.level,
         groups: it.groups,
         managers: it.managers.clone(),
+        key_id: it.key_id.clone(),
     })
 }
 
@@ -258,10 +263,11 @@ mod tests {
 
     #[test]
     fn a_backup_is_what_was_taken_or_it_is_refused() {
-        let (whole, key) = (backup(), Key::draw());
+        let (mut whole, key) = (backup(), Key::draw());
         assert_eq!(whole.events.len(), 1);
         assert_eq!(Backup::decode(whole.encode()).as_ref(), Ok(&whole));
         let file = whole.seal(&key);
+        whole.head.key_id = key.id();
         assert_eq!(Backup::open(&file, &key).as_ref(), Ok(&whole));
         assert_eq!(Head::read(&file).as_ref(), Ok(&whole.head), "without a key");
         assert_eq!(Backup::open(&file, &Key::draw()), Err(BadBackup::Sealed));
@@ -278,6 +284,7 @@ mod tests {
     fn a_received_backup_is_stored_whole_even_if_its_level_is_newer() {
         let (mut whole, key) = (backup(), Key::draw());
         let (head, file) = Backup::seal_encoded(whole.encode(), &key).expect("it is valid");
+        whole.head.key_id = key.id();
         assert_eq!((&head, Backup::open(&file, &key).as_ref()), (&whole.head, Ok(&whole)));
 
         let unreadable = |about: &Head| {

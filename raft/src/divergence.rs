@@ -326,8 +326,7 @@ mod tests {
             let mut draft =
                 model::draft::read("f.yaml", format!("---\n{text}").as_bytes(), model::draft::Yaml::Unsaid)
                     .expect("it is valid");
-            let declared =
-                Declaration { spec: draft.specs.remove(0).into(), if_revision: None, unvalidated: false };
+            let declared = Declaration::of(draft.specs.remove(0));
             let (id, change) = (RequestId(index as u128), Change::Declare { items: vec![declared] });
             state
                 .apply(LogId::default(), &Command { id, by: Actor("test".into()), at: Timestamp(1), change });

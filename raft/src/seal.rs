@@ -32,6 +32,11 @@ impl Key {
         &self.0
     }
 
+    /// A public name of the key, which reveals nothing about it.
+    pub fn id(&self) -> String {
+        blake3::keyed_hash(&self.0, b"infrakit key id").to_hex()[..12].to_owned()
+    }
+
     /// Encrypts another key with this one.
     pub fn lock(&self, other: &Key) -> Vec<u8> {
         let nonce: [u8; NONCE] = rand::random();

@@ -355,7 +355,7 @@ impl Story {
     }
 
     pub(crate) async fn declare(&mut self, cluster: &mut Cluster, at: usize) {
-        let item = Declaration { spec: self.spec(at).into(), if_revision: None, unvalidated: false };
+        let item = Declaration::of(self.spec(at));
         self.propose(cluster, Change::Declare { items: vec![item] }).await;
         let applied = (0..cluster.size()).filter_map(|node| Some(cluster.replica(node)?.published().index));
         if let Some(index) = applied.max() {

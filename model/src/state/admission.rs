@@ -193,7 +193,11 @@ impl GroupState {
         if mark.asked.is_some_and(Asked::ends_it) {
             return Ok(false);
         }
-        let is_halted = held.is_ready() || mark.is_left_alone() || self.breaker_now(bounds).is_some();
+        // Before its boot deadline, a leader replaces a new member only if it crashed at start. Such a member has never served.
+        let is_new = !held.health.is_settled() && context.at < held.since + self.spec.healing.boots_within();
+        let has_breaker = bounds.level < 3 || !is_new;
+        let is_halted =
+            held.is_ready() || mark.is_left_alone() || has_breaker && self.breaker_now(bounds).is_some();
         if is_halted || context.at < self.care.remedy_from(slot) {
             return Err(Denial::NoRemedy);
         }

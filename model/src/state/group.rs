@@ -77,6 +77,8 @@ pub struct GroupState {
     /// Empty slots whose next instance takes over a disk or an address, with their last instance. They are filled first, and in
     /// the same zone. Since feature level 3.
     pub vacated: OrdMap<Slot, InstanceId>,
+    /// The apply set that may prune the group; empty for none. Since feature level 3.
+    pub apply_set: String,
 }
 
 /// A spec that was accepted.
@@ -87,6 +89,8 @@ pub struct Accepted {
     pub by: Actor,
     /// Every member was ready at its template once.
     pub rolled_out: bool,
+    /// The user's change note. Since feature level 3.
+    pub note: String,
 }
 
 /// The pause of an object: no action is taken until an operator resumes it.
@@ -226,6 +230,7 @@ impl GroupState {
                 troubled: None,
                 stop_first: false,
                 vacated: OrdMap::new(),
+                apply_set: String::new(),
             },
             Some(before) => GroupState {
                 spec: spec.clone(),
@@ -311,6 +316,7 @@ impl GroupState {
             at: self.committed_at,
             by: self.committed_by.clone(),
             rolled_out: self.rollout.stable == Some(self.revision),
+            note: String::new(),
         }
     }
 

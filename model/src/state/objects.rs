@@ -20,12 +20,30 @@ impl State {
             }
         }
         let declared = items.iter().map(|item| match &item.spec {
-            Spec::Group(spec) => self.declare_group(context, spec, item.unvalidated),
+            Spec::Group(spec) => {
+                let committed = self.declare_group(context, spec, item);
+                self.move_to_apply_set(&spec.id, &item.origin.apply_set);
+                committed
+            }
         });
         Answer::Committed(declared.collect())
     }
 
-    fn declare_group(&mut self, context: &mut Context<'_>, spec: &GroupSpec, unvalidated: bool) -> Committed {
+    /// The set is not part of the spec, so changing it creates no revision.
+    fn move_to_apply_set(&mut self, id: &GroupId, set: &str) {
+        let moves = !set.is_empty() && self.groups.get(id).is_some_and(|it| it.apply_set != set);
+        if moves && let Some(group) = self.groups.get_mut(id) {
+            set.clone_into(&mut Arc::make_mut(group).apply_set);
+        }
+    }
+
+    fn declare_group(
+        &mut self,
+        context: &mut Context<'_>,
+        spec: &GroupSpec,
+        item: &Declaration,
+    ) -> Committed {
+        let (unvalidated, note) = (item.unvalidated, &item.origin.note);
         let (id, key) = (&spec.id, ObjectKey::group(&spec.id));
         let before = self.groups.get(id).cloned();
         let replaced = before.as_ref().map(|group| group.revision);
@@ -41,6 +59,10 @@ impl State {
         if self.level >= 2 {
             group.keep_revision(context);
         }
+        if let Some(accepted) = group.revisions.get_mut(&revision) {
+            accepted.note.clone_from(note);
+        }
+        let note = if note.is_empty() { String::new() } else { format!(" (note: {note})") };
         if group.declared_again.is_some()
             && let Some(tombstone) = self.take_tombstone(id)
         {
@@ -49,7 +71,7 @@ impl State {
         context.emit(
             Some(id),
             Kind::GroupCommitted,
-            format!("revision {revision}: {}", group.describe_spec()),
+            format!("revision {revision}: {}{note}", group.describe_spec()),
         );
         if let Some(before) = &before
             && before.target != group.target

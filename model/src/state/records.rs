@@ -31,3 +31,11 @@ pub struct FormerSecret {
     pub from: Timestamp,
     pub until: Timestamp,
 }
+
+/// The key that encrypts the backups of a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackupKey {
+    pub key: Secret,
+    /// Whether an administrator has fetched a copy. Without one, the backups are lost with the managers.
+    pub exported: bool,
+}

@@ -13,6 +13,16 @@ use crate::state::{FormerSecret, GroupState, Member, StoredSecret};
 use crate::time::Timestamp;
 
 impl State {
+    pub(super) fn use_backup_key(&mut self, context: &mut Context<'_>, key: &Secret, export: bool) -> Answer {
+        let stored =
+            self.backup_key.get_or_insert_with(|| super::BackupKey { key: key.clone(), exported: false });
+        if export {
+            stored.exported = true;
+            context.emit(None, Kind::BackupKeyExported, "the backup key was exported");
+        }
+        Answer::Done
+    }
+
     pub(super) fn set_secret(
         &mut self,
         context: &mut Context<'_>,

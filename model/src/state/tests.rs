@@ -87,7 +87,7 @@ impl Machine {
 }
 
 fn commit(spec: GroupSpec, if_revision: Option<Revision>) -> Change {
-    Change::Declare { items: vec![Declaration { spec: spec.into(), if_revision, unvalidated: false }] }
+    Change::Declare { items: vec![Declaration { if_revision, ..Declaration::of(spec) }] }
 }
 
 fn provision(n: u32) -> Claim {
@@ -249,6 +249,7 @@ fn several_documents_are_committed_all_or_none() {
         spec: spec(id, Allocation::Size(size)).into(),
         if_revision,
         unvalidated: false,
+        origin: Default::default(),
     };
     let answer = machine
         .apply(Change::Declare { items: vec![item("web", 1, None), item("api", 2, Some(Revision(9)))] });
@@ -478,6 +479,7 @@ fn a_cluster_that_begins_anew_keeps_everything_but_whom_it_cannot_know() {
             spec: spec("web", Allocation::Size(2)).into(),
             if_revision: None,
             unvalidated: false,
+            origin: Default::default(),
         }],
     });
     let claims = vec![Claim::provision(Slot::Ordinal(0))];
@@ -537,9 +539,7 @@ fn a_secret_is_there_before_a_spec_refers_to_it_and_stays_as_long_as_one_does() 
     machine.state.level = 1;
     let mut web = spec("web", Allocation::Size(2));
     web.template.flavor.properties = Opaque::from_json(r#"{"Init":["login secret://reg"]}"#);
-    let commit = |spec: &GroupSpec| Change::Declare {
-        items: vec![Declaration { spec: spec.clone().into(), if_revision: None, unvalidated: false }],
-    };
+    let commit = |spec: &GroupSpec| Change::Declare { items: vec![Declaration::of(spec.clone())] };
     let name = crate::secret::SecretName::new("reg");
     let missing = Answer::Refused(Refusal::NoSecret { name: name.clone() });
     assert_eq!(machine.apply(commit(&web)), missing);

@@ -3,8 +3,8 @@
 use model::access::{Secret, TokenId};
 use model::command::Steer;
 use model::command::{
-    Declaration, Machine, Manager, MemberRole, Program, Settle, Stray, StrayFate, Strays, VariableChange,
-    VariablesVersion, Verb,
+    Declaration, Machine, Manager, MemberRole, Origin, Program, Settle, Stray, StrayFate, Strays,
+    VariableChange, VariablesVersion, Verb,
 };
 use model::ids::ObjectKind;
 use model::secret::SecretName;
@@ -77,6 +77,9 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
             size: *size,
             if_revision: if_revision.map(|it| it.0),
         }),
+        Change::UseBackupKey { key, export } => {
+            Written::UseBackupKey(pb::BackupKey { key: key.expose().to_vec().into(), exported: *export })
+        }
         Change::Report(it) if level < 2 => Written::Round(round(it)),
         Change::Report(it) => Written::Report(report(it)),
         Change::Lead { node } => Written::Lead(node.0),
@@ -206,6 +209,9 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
             size: it.size,
             if_revision: it.if_revision.map(Revision),
         },
+        Written::UseBackupKey(it) => {
+            Change::UseBackupKey { key: Secret::new(&it.key[..]), export: it.exported }
+        }
         Written::Report(it) => Change::Report(from_report(it)?),
         Written::Lead(node) => Change::Lead { node: NodeId(node) },
         Written::Duplicate(node) => Change::Duplicate { node: NodeId(node) },
@@ -308,6 +314,8 @@ fn declaration(item: &Declaration) -> pb::CommitItem {
         spec: Some(object(&item.spec)),
         if_revision: item.if_revision.map(|revision| revision.0),
         unvalidated: item.unvalidated,
+        note: item.origin.note.clone(),
+        apply_set: item.origin.apply_set.clone(),
     }
 }
 
@@ -316,6 +324,7 @@ fn from_declaration(item: pb::CommitItem) -> Result<Declaration, Corrupt> {
         spec: from_object(item.spec)?,
         if_revision: item.if_revision.map(Revision),
         unvalidated: item.unvalidated,
+        origin: Origin { note: item.note, apply_set: item.apply_set },
     })
 }
 

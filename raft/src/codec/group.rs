@@ -107,6 +107,7 @@ pub(super) fn write_group(group: &GroupState, level: u32, written: &mut Vec<u8>)
         took_ending: group.took.ending.map(|it| it.0),
         troubled: group.troubled.map(|it| it.0),
         stop_first: group.stop_first,
+        apply_set: group.apply_set.clone(),
         vacated: group
             .vacated
             .iter()
@@ -229,6 +230,7 @@ pub(super) fn from_group(read: pb::Group) -> Result<GroupState, Corrupt> {
         },
         troubled: read.troubled.map(Timestamp),
         stop_first: read.stop_first,
+        apply_set: read.apply_set,
         vacated: read
             .vacated
             .into_iter()
@@ -271,6 +273,7 @@ fn accepted(at: Revision, it: &Accepted) -> pb::AcceptedSpec {
         at: it.at.0,
         by: it.by.0.clone(),
         rolled_out: it.rolled_out,
+        note: it.note.clone(),
     }
 }
 
@@ -278,7 +281,7 @@ fn from_accepted(it: pb::AcceptedSpec) -> Result<(Revision, Accepted), Corrupt> 
     let spec = Arc::new(from_spec(it.spec)?);
     Ok((
         Revision(it.revision),
-        Accepted { spec, at: Timestamp(it.at), by: Actor(it.by), rolled_out: it.rolled_out },
+        Accepted { spec, at: Timestamp(it.at), by: Actor(it.by), rolled_out: it.rolled_out, note: it.note },
     ))
 }
 

@@ -7,7 +7,7 @@ use model::event::{Event, Kind, Subject};
 use model::ids::ObjectKind;
 use model::lineage::{Era, Lineages};
 use model::secret::SecretName;
-use model::state::{Answers, FormerSecret, StoredSecret, Tombstone, Variable};
+use model::state::{Answers, BackupKey, FormerSecret, StoredSecret, Tombstone, Variable};
 use model::{ClusterId, GroupId, InstanceId, LogIndex, NodeId, ObjectKey, Revision, State, Timestamp};
 use prost::Message;
 
@@ -147,6 +147,10 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
         level: state.level,
         terraform: state.terraform.iter().map(terraform::state).collect(),
         tombstones: state.tombstones.iter().map(tombstone).collect(),
+        backup_key: state
+            .backup_key
+            .as_ref()
+            .map(|it| pb::BackupKey { key: it.key.expose().to_vec().into(), exported: it.exported }),
         ..pb::State::default()
     };
     after.encode(written).expect("a Vec has no size limit");
@@ -198,6 +202,8 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
     state.secrets = read.secrets.into_iter().map(from_secret).collect();
     state.terraform = read.terraform.into_iter().map(terraform::from_state).collect();
     state.tombstones = read.tombstones.into_iter().map(from_tombstone).collect();
+    state.backup_key =
+        read.backup_key.map(|it| BackupKey { key: Secret::new(&it.key[..]), exported: it.exported });
     for it in read.variables {
         let variable = Variable { value: Arc::from(it.value), index: LogIndex(it.index) };
         state.variables.insert(it.key, variable);

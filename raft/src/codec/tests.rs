@@ -64,7 +64,7 @@ fn of_compute(id: &str) -> InstanceRef {
 }
 
 fn commit(spec: GroupSpec, if_revision: Option<Revision>) -> Change {
-    Change::Declare { items: vec![Declaration { spec: spec.into(), if_revision, unvalidated: false }] }
+    Change::Declare { items: vec![Declaration { if_revision, ..Declaration::of(spec) }] }
 }
 
 /// One of every change, so that together they fill every field of the state.

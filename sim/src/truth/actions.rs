@@ -69,7 +69,7 @@ impl Scenario {
                 ..Healing::default()
             },
         };
-        let item = Declaration { spec: spec.into(), if_revision: None, unvalidated: false };
+        let item = Declaration::of(spec);
         self.story.propose(&mut self.cluster, Change::Declare { items: vec![item] }).await;
     }
 

@@ -114,6 +114,16 @@ pub(super) fn changes_of_level_3() -> Vec<Change> {
         commit(spec("db", "secret://db", Allocation::Size(1)), None),
         Change::Report(report("db", 1, 1).with_claims([Claim::provision(slot(0))])),
         secret("second"),
+        // Entry 27: a commit with a note and an apply set.
+        Change::Declare {
+            items: vec![Declaration {
+                origin: model::command::Origin { note: "why".into(), apply_set: "ci".into() },
+                ..Declaration::of(spec("noted", "v1", Allocation::Size(0)))
+            }],
+        },
+        // Entries 28 and 29: the first backup key stays.
+        Change::UseBackupKey { key: Secret::new(&[1; 32][..]), export: false },
+        Change::UseBackupKey { key: Secret::new(&[2; 32][..]), export: true },
     ]
 }
 
@@ -122,6 +132,9 @@ pub(super) fn changes_of_level_3() -> Vec<Change> {
 fn the_samples_set_every_state_field_of_level_3() {
     let state = replay(State::default(), &log_of_level_3());
 
+    let noted = state.group(&"noted".into()).expect("the log declares it");
+    assert_eq!((noted.apply_set.as_str(), noted.revisions[&Revision(1)].note.as_str()), ("ci", "why"));
+    assert_eq!(state.backup_key.as_ref().map(|it| (it.key.expose()[0], it.exported)), Some((1, true)));
     let web = state.group(&"web".into()).expect("the log declares it");
     assert!(web.spec.size_limits.keeps_size && web.spec.allocation == Allocation::Size(5), "{web:?}");
     let rollout = &web.rollout;

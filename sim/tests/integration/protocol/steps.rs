@@ -84,7 +84,7 @@ impl World {
         self.left.commits -= 1;
         let mut spec = spec();
         spec.template.instance.properties = Opaque::from_json(format!("{}", self.left.commits));
-        let item = Declaration { spec: spec.into(), if_revision: None, unvalidated: false };
+        let item = Declaration::of(spec);
         self.write(Change::Declare { items: vec![item] });
     }
 

@@ -202,7 +202,7 @@ impl World {
         });
         world.write(Change::Join { manager: manager(2), token: None });
         world.write(Change::Join { manager: manager(3), token: None });
-        let item = Declaration { spec: spec().into(), if_revision: None, unvalidated: false };
+        let item = Declaration::of(spec());
         world.write(Change::Declare { items: vec![item] });
         let host = model::report::Adoption {
             slot: Slot::Ordinal(0),
@@ -237,7 +237,7 @@ impl World {
         world.write(Change::Report(report));
         let mut spec = spec();
         spec.template.instance.properties = Opaque::from_json("2");
-        let item = Declaration { spec: spec.into(), if_revision: None, unvalidated: false };
+        let item = Declaration::of(spec);
         world.write(Change::Declare { items: vec![item] });
         let there = slots.map(|(id, slot)| (id.to_owned(), Instance { token: None, slot }));
         world.cloud = BTreeMap::from(there);
