@@ -29,8 +29,8 @@ use crate::world::{Told, World};
 const MOVING: Duration = Duration::from_millis(900);
 /// The longest time between two listings at rest.
 const RESTING: Duration = Duration::from_secs(10);
-/// Listings take at most a tenth of the time: a slow plugin is not called without a pause, and a large listing
-/// leaves time for the actions that it is needed for.
+/// While no group waits for one, listings take at most a tenth of the time: a slow plugin is not called
+/// without a pause, and a large listing leaves time for the actions that it is needed for.
 const REST_PER_WORK: u32 = 9;
 /// The longest pause because of that while a group waits for a listing: an engine that is busy answers slowly.
 const LONGEST_REST: Duration = Duration::from_secs(3);
@@ -237,7 +237,15 @@ async fn list_again_and_again<W: World>(
         // All of the first listing is new: it does not tell how long the next ones take.
         let rest =
             if is_first && trouble_since.is_none() { GAP } else { GAP.max(began.elapsed() * REST_PER_WORK) };
-        tokio::time::sleep(if moves() { rest.min(LONGEST_REST.max(began.elapsed())) } else { rest }).await;
+        // A long rest is taken in parts, so that it ends when a group needs a listing.
+        // A timeout says nothing about the work.
+        let (part, until) = (LONGEST_REST.max(began.elapsed()), Instant::now() + rest);
+        loop {
+            tokio::time::sleep_until(until.min(Instant::now() + part)).await;
+            if Instant::now() >= until || moves() || trouble_since.is_some() {
+                break;
+            }
+        }
         let moving = moves();
         let in_motion = demand.moved.swap(false, Ordering::Relaxed) || moving;
         let broken = trouble_since.is_some();

@@ -380,13 +380,18 @@ impl World for Tabletop {
         let (fate, takes) = self.record(question(CallKind::List, None));
         // What a listing shows is what was there when it began; whatever happens meanwhile is missing.
         let (items, guarantees) = self.see(|table| (table.listed(plugin), table.script.guarantees));
-        tokio::time::sleep(takes).await;
+        tokio::time::sleep(match fate {
+            Fate::Late(after) => after,
+            Fate::Hangs => ANSWERED_IN,
+            _ => takes,
+        })
+        .await;
         match fate {
-            Fate::Done => {
+            Fate::Done | Fate::Late(_) => {
                 Ok(Listed { items: Description::listed(items), guarantees, unreachable: Default::default() })
             }
             Fate::Panics => panic!("told so: the caller has a defect"),
-            Fate::Refused | Fate::Lost | Fate::HalfMade | Fate::Late(_) | Fate::Hangs => {
+            Fate::Refused | Fate::Lost | Fate::HalfMade | Fate::Hangs => {
                 Err("told so: it cannot be looked at".into())
             }
         }

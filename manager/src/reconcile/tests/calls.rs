@@ -212,3 +212,19 @@ async fn a_defect_in_a_look_is_a_look_that_failed() {
     world.until("the lost one is made anew", |table| table.living().count() == 2).await;
     manager.until_ready("web").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_slow_or_hung_listing_does_not_delay_the_next_change_by_minutes() {
+    for fate in [Fate::Hangs, Fate::Late(Duration::from_secs(15))] {
+        let (world, manager) = at_rest(2).await;
+        let listings = calls(&world, CallKind::List).len();
+        world.next_end(CallKind::List, [fate]);
+        world.until("the slow listing begins", |table| table.calls(CallKind::List).count() > listings).await;
+        pass(16).await;
+        let began = tokio::time::Instant::now();
+        manager.commit(group("web", 3, "v1")).await;
+        manager.until_ready("web").await;
+        assert_eq!(world.see(|table| table.living().count()), 3);
+        assert!(began.elapsed() < Duration::from_secs(30), "{fate:?}: {:?}", began.elapsed());
+    }
+}
