@@ -189,6 +189,8 @@ pub fn group(status: &GroupStatus, template: &Template, slots: &[SlotStatus]) ->
         since_ms: slot.since.map(|at| at.0),
         message: slot.message.clone(),
         incoming: slot.incoming,
+        addresses: Vec::new(),
+        zone: String::new(),
     };
     let next = Next { group: &status.id, plugin: &template.instance.plugin };
     pb::Group {
@@ -214,6 +216,7 @@ pub fn group(status: &GroupStatus, template: &Template, slots: &[SlotStatus]) ->
         summary: status.summary.clone(),
         slots: slots.iter().map(slot).collect(),
         next_page_token: String::new(),
+        apply_set: String::new(),
         waits: status.waits.iter().map(|it| wait(it, next)).collect(),
         more_waits: status.more_waits as u64,
         state: status.state.as_str().to_owned(),

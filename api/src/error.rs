@@ -10,25 +10,25 @@ use crate::proto::{Failure, Objection};
 /// The kind of a failure. Its number is stable, and determines the exit code of the command line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Code {
-    /// The spec or the request is invalid.
+    /// The spec or the request is invalid. Fix what the message names; `infrakit validate` checks a spec without a cluster.
     Invalid,
-    /// A plugin does not answer.
+    /// A plugin is not running or did not respond. Check it with `infrakit plugin ls`.
     PluginUnavailable,
-    /// A plugin rejected the spec.
+    /// A plugin rejected the properties in the spec. `infrakit schema show PLUGIN` lists what it accepts.
     PluginRefused,
-    /// The named object does not exist.
+    /// The group, member or other object does not exist. Check its name.
     NotFound,
-    /// The stored state has changed, or does not allow the change.
+    /// The object's current state does not allow the change, or it changed after a plan was saved. Inspect it and try again.
     Conflict,
-    /// A safety check refused it: it would lose the quorum, or decrease fault tolerance.
+    /// A safety check refused the change, for example because it would lose the quorum or destroy a protected member.
     Guarded,
-    /// The caller is unauthenticated, or its role does not allow the call.
+    /// The caller is not authenticated, or its role does not allow the call. Log in with a token of a sufficient role.
     Forbidden,
-    /// No manager can be reached, or no majority of them.
+    /// No manager is reachable, or there is no leader because a majority is down. Run `infrakit doctor`.
     Unavailable,
-    /// Too many requests are in progress; try again.
+    /// The managers cannot process the request at the moment. Nothing was changed; try again.
     Busy,
-    /// A bug, or a replica that has stopped.
+    /// An unexpected failure: a bug, or a manager whose storage has failed. Check the manager's log.
     Internal,
 }
 

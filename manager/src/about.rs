@@ -7,12 +7,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use api::proto as pb;
 use raft::Replica;
 
+use crate::backup::Schedule;
 use crate::metrics::Metrics;
 
 /// A manager, its disk and its certificate.
 #[derive(Clone)]
 pub(crate) struct About {
     data_dir: Arc<Path>,
+    backups: Option<Schedule>,
     started_ms: u64,
     replica: Replica,
     metrics: Metrics,
@@ -20,10 +22,15 @@ pub(crate) struct About {
 
 impl About {
     /// Of a manager that starts now.
-    pub(crate) fn new(data_dir: PathBuf, replica: Replica, metrics: Metrics) -> Self {
+    pub(crate) fn new(
+        data_dir: PathBuf,
+        backups: Option<Schedule>,
+        replica: Replica,
+        metrics: Metrics,
+    ) -> Self {
         let started_ms =
             SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
-        Self { data_dir: data_dir.into(), started_ms, replica, metrics }
+        Self { data_dir: data_dir.into(), backups, started_ms, replica, metrics }
     }
 
     pub(crate) fn replica(&self) -> &Replica {
@@ -56,6 +63,11 @@ impl About {
             log_last: log.last,
             log_applied: self.replica.published().index.0,
             log_snapshot: log.snapshot,
+            backup_key: self
+                .backups
+                .as_ref()
+                .map_or("", |it| it.key_status(&self.replica.published().state))
+                .to_owned(),
         }
     }
 }

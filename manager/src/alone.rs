@@ -137,7 +137,7 @@ impl Alone {
 
     /// Accepts a spec, whose plugins may have been asked or not.
     pub(crate) async fn declare(&self, spec: GroupSpec, unvalidated: bool) {
-        let items = vec![Declaration { spec: spec.into(), if_revision: None, unvalidated }];
+        let items = vec![Declaration { unvalidated, ..Declaration::of(spec) }];
         let answer = self.propose(Change::Declare { items }).await;
         assert!(matches!(answer, Answer::Committed(_)), "{answer:?}");
     }

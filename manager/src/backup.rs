@@ -5,6 +5,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use model::access::Secret;
+use model::{Actor, Change, Command, RequestId, State, Term};
 use raft::{Backup, Key, Replica, Role};
 
 use crate::clock::Clock;
@@ -12,8 +14,14 @@ use crate::keyfile;
 use crate::metrics::Metrics;
 use crate::private_file::save;
 
-/// The default name of the key file, in the directory of the backups.
+/// The name of a key file next to backups.
 pub const KEY_FILE: &str = "backup.key";
+
+/// The name of the copy of the cluster's key in a data directory.
+pub const KEY_COPY: &str = keyfile::BACKUP_KEY;
+
+/// Marks a directory whose periodic backups use the cluster's key, even if a manual backup puts a [`KEY_FILE`] there later.
+const USES_CLUSTER_KEY: &str = ".uses-cluster-key";
 
 /// The file name suffix of a backup.
 const SUFFIX: &str = ".backup";
@@ -21,12 +29,67 @@ const SUFFIX: &str = ".backup";
 /// The periodic backups of a manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Schedule {
-    /// The directory of the backups and of their encryption key.
+    /// The directory of the backups.
     pub dir: PathBuf,
     /// The interval.
     pub every: Duration,
     /// How many backups are kept.
     pub keep: usize,
+    /// Where the manager stores a copy of the cluster's key. None if its data directory is locked.
+    pub key_copy: Option<PathBuf>,
+}
+
+impl Schedule {
+    /// Whether the backups use a key in their own directory. Before feature level 3 they all do. They go on using that key as long
+    /// as it is there, because it may be the only one of which the operator has a copy.
+    fn has_own_key(&self, state: &State) -> bool {
+        state.level < 3 || self.dir.join(KEY_FILE).exists() && !self.dir.join(USES_CLUSTER_KEY).exists()
+    }
+
+    /// Where the key of these backups is, as `NodeDetails.backup_key` names it.
+    pub(crate) fn key_status(&self, state: &State) -> &'static str {
+        match &state.backup_key {
+            _ if self.has_own_key(state) => "InBackupDirectory",
+            Some(key) if key.exported => "Exported",
+            Some(_) | None => "NotExported",
+        }
+    }
+
+    fn key(&self, state: &State) -> io::Result<Key> {
+        if self.has_own_key(state) {
+            return keyfile::key_in(&self.dir.join(KEY_FILE), true);
+        }
+        let bytes = state.backup_key.as_ref().and_then(|it| it.key.expose().try_into().ok());
+        let key =
+            Key::new(bytes.ok_or_else(|| io::Error::other("the leader has not created the backup key yet"))?);
+        save(&self.dir.join(USES_CLUSTER_KEY), b"")?;
+        if let Some(copy) = &self.key_copy {
+            save_key(copy, &key)?;
+        }
+        Ok(key)
+    }
+}
+
+/// Writes a key file, readable by this user only.
+pub fn save_key(path: &Path, key: &Key) -> io::Result<()> {
+    save(path, format!("{}\n", data_encoding::HEXLOWER.encode(key.expose())).as_bytes())
+}
+
+/// The change that gives the cluster a backup key if it has none.
+pub(crate) fn use_key(export: bool) -> Change {
+    Change::UseBackupKey { key: Secret::new(&Key::draw().expose()[..]), export }
+}
+
+/// As the leader, creates the cluster's backup key once the feature level allows it. Any manager may need the key.
+pub(crate) async fn create_key(replica: &Replica, clock: &Clock, term: Term, by: Actor) {
+    let command = Command { id: RequestId(raft::unique()), by, at: clock.now(), change: use_key(false) };
+    let mut states = replica.watch_declared();
+    while states.wait_for(|it| it.state.level >= command.change.level()).await.is_ok()
+        && replica.published().state.backup_key.is_none()
+        && replica.propose(&command, Some(term)).await.is_err()
+    {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }
 
 /// The key in this file; generated if there is none and `may_draw` is set.
@@ -44,11 +107,20 @@ pub(crate) fn take(replica: &Replica, clock: &Clock) -> Backup {
 pub(crate) async fn keep(schedule: Schedule, replica: Replica, clock: Clock, metrics: Metrics) {
     let mut states = replica.watch_state();
     // Before the bootstrap there is nothing to back up.
-    if states.wait_for(|it| it.state.cluster.is_some()).await.is_err() {
+    if states
+        .wait_for(|it| it.state.cluster.is_some() && (it.state.level < 3 || it.state.backup_key.is_some()))
+        .await
+        .is_err()
+    {
         return;
     }
     // If the next backups fail, the age of the last one keeps growing.
     metrics.backed_up_before(newest(&schedule.dir));
+    if schedule.key_status(&replica.published().state) == "NotExported" {
+        tracing::warn!(
+            "backups cannot be restored without their key; save it with `infrakit backup --export-key FILE`"
+        );
+    }
     let mut kept = None;
     loop {
         let index = replica.published().index;
@@ -82,7 +154,7 @@ fn newest(dir: &Path) -> Duration {
 
 fn write(schedule: &Schedule, backup: &Backup) -> io::Result<PathBuf> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&schedule.dir)?;
-    let key = keyfile::key_in(&schedule.dir.join(KEY_FILE), true)?;
+    let key = schedule.key(&backup.state)?;
     let head = &backup.head;
     let stem = format!("{}-", head.cluster.short());
     let path = schedule.dir.join(format!("{stem}{:010}-{:012}{SUFFIX}", head.lineage, head.last.index));
@@ -112,7 +184,12 @@ mod tests {
     #[test]
     fn the_newest_are_kept_and_those_of_others_are_left_alone() {
         let dir = tempfile::tempdir().expect("a directory");
-        let schedule = Schedule { dir: dir.path().join("backups"), every: Duration::from_secs(1), keep: 2 };
+        let schedule = Schedule {
+            dir: dir.path().join("backups"),
+            every: Duration::from_secs(1),
+            keep: 2,
+            key_copy: None,
+        };
         let backup = |cluster: &str, lineage, index| {
             let identity = Identity { cluster: cluster.into(), lineage, node: NodeId(1) };
             let published = Published { state: Arc::new(State::default()), index };

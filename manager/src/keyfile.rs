@@ -13,6 +13,9 @@ use crate::private_file;
 /// The name of the file. It holds 64 hexadecimal digits, or `locked` and more of them.
 pub(crate) const FILE: &str = "key";
 
+/// The name of the copy of the cluster's backup key in a data directory.
+pub(crate) const BACKUP_KEY: &str = "cluster-backup.key";
+
 /// The prefix of a locked key.
 const LOCKED: &str = "locked ";
 
@@ -58,6 +61,12 @@ pub fn lock(dir: &Path, unlock: Option<&Secret>) -> io::Result<String> {
     let unlocking = Key::draw();
     let locked = data_encoding::HEXLOWER.encode(&unlocking.lock(&key));
     private_file::save(&dir.join(FILE), format!("{LOCKED}{locked}\n").as_bytes())?;
+    // The backup key opens the same state. If it cannot be removed, the unlock key must still be returned.
+    if let Err(error) = std::fs::remove_file(dir.join(BACKUP_KEY))
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::warn!(%error, "cannot remove {BACKUP_KEY} from the data directory");
+    }
     Ok(format!("{UNLOCK}{}", data_encoding::BASE32_NOPAD.encode(unlocking.expose())))
 }
 

@@ -25,6 +25,7 @@ mod metrics;
 mod monitor;
 mod mux;
 mod outage;
+pub mod plugin_list;
 mod plugins;
 pub mod private_file;
 mod reconcile;

@@ -241,8 +241,11 @@ impl Export<'_> {
                 ahead.get_or_create(&vec![("manager", name)]).set(ms as f64 / 1000.0);
             }
         }
-        let help = "Seconds by which a manager's clock is ahead of the leader's (negative if behind)";
-        registry.register("manager_clock_ahead_seconds", help, ahead);
+        registry.register(
+            "manager_clock_ahead_seconds",
+            "Seconds by which a manager's clock is ahead of the leader's (negative if behind)",
+            ahead,
+        );
     }
 
     fn groups(&self, registry: &mut Registry, state: &State) {

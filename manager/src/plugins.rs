@@ -1,6 +1,7 @@
 //! The world of the reconciler, through the plugins in a directory. Every text of a plugin is redacted before it leaves this module.
 
 mod call;
+mod inspect;
 mod joining;
 mod listing;
 mod pace;

@@ -7,14 +7,17 @@ mod commit;
 mod forecast;
 mod forward;
 mod group;
+mod instances;
 mod kept;
 mod legacy;
+mod logs;
 mod member;
 mod mux;
 mod node;
 mod pages;
 mod rollout;
 mod scale;
+mod scripts;
 mod secret;
 mod strays;
 mod terraform;
@@ -135,6 +138,11 @@ impl Service {
     async fn propose(&self, id: RequestId, by: &Actor, change: Change) -> Result<Answer, Error> {
         let level = self.replica.published().state.level;
         if change.level() > level {
+            // A leader that has just started may not have applied the entry that sets the level. The client retries.
+            let state = self.read().await?.state;
+            if state.cluster.is_none() || change.level() <= state.level {
+                return Err(Error::new(Code::Unavailable, "the cluster is still starting"));
+            }
             return Err(Error::new(Code::Conflict, "this operation is not supported by every manager yet")
                 .cause(format!(
                     "the cluster is at feature level {level}, but the operation needs level {}",

@@ -124,6 +124,7 @@ async fn lead(term: Term, parts: Parts, bootstrap: Option<Command>) {
     }
     tokio::join!(
         tell(term, &replica, &clock, &me),
+        backup::create_key(&replica, &clock, term, Actor(format!("manager:{}", me.name))),
         members.keep(term),
         members.retire(term, &assessments),
         tell_duplicates(term, &replica, &clock, &me),

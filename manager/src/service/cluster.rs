@@ -40,6 +40,16 @@ impl Cluster for Service {
         Ok(Response::new(Box::pin(self.told(request.into_inner()))))
     }
 
+    async fn backup_key(&self, request: Request<pb::BackupKeyRequest>) -> Answered<pb::BackupKeyReply> {
+        let export = request.get_ref().exported;
+        if export || self.read().await?.state.backup_key.is_none() {
+            let id = model::RequestId(raft::unique());
+            self.propose(id, &super::principal(&request), crate::backup::use_key(export)).await?;
+        }
+        let key = self.read().await?.state.backup_key.as_ref().map(|it| it.key.expose().to_vec());
+        Ok(Response::new(pb::BackupKeyReply { key: key.unwrap_or_default() }))
+    }
+
     async fn backup(&self, _: Request<pb::BackupRequest>) -> Answered<Self::BackupStream> {
         // It contains everything that was acknowledged before.
         self.read().await?;

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use api::{Code, Error, proto as pb};
 use futures_util::future::join_all;
 use model::answer::Committed;
-use model::command::Declaration;
+use model::command::{Declaration, Origin};
+use model::limits::MAX_NOTE;
 use model::problem::MAX_PROBLEMS;
 use model::{Actor, Answer, Change, GroupSpec, GroupState, PluginName, Problem, RequestId, Revision};
 
@@ -114,7 +115,7 @@ impl Service {
             }
             check_rules(&spec, stored.map(|group| &**group))?;
             let if_revision = item.if_revision.map(Revision);
-            items.push(Declaration { spec: spec.into(), if_revision, unvalidated: false });
+            items.push(Declaration { if_revision, ..Declaration::of(spec) });
         }
         Ok(items)
     }
@@ -124,12 +125,21 @@ impl Service {
         request: pb::CommitRequest,
         by: &Actor,
     ) -> Result<pb::CommitReply, Error> {
+        self.commit_from(request, by, Origin::default()).await
+    }
+
+    pub(super) async fn commit_from(
+        &self,
+        request: pb::CommitRequest,
+        by: &Actor,
+        origin: Origin,
+    ) -> Result<pb::CommitReply, Error> {
         let id = api::request_id(&request.request_id)?;
         if request.items.is_empty() {
             return Err(Error::new(Code::Invalid, "the request has no group to commit"));
         }
         let accepted = self.commits(request.items, request.allow_missing_plugins).await?;
-        self.store(id, by, accepted).await
+        self.store(id, by, accepted, origin).await
     }
 
     /// Declares what plugins have accepted, with why each waits for a missing one.
@@ -138,10 +148,12 @@ impl Service {
         id: RequestId,
         by: &Actor,
         (mut items, waits): (Vec<Declaration>, Vec<Option<String>>),
+        origin: Origin,
     ) -> Result<pb::CommitReply, Error> {
         let began = std::time::SystemTime::now();
         for (item, waits) in items.iter_mut().zip(&waits) {
             item.unvalidated = waits.is_some();
+            item.origin = origin.clone();
         }
         let before = self.replica.published();
         let plans: Vec<String> = items.iter().map(|item| self.summary(&before, item)).collect();
@@ -199,4 +211,17 @@ fn check_rules(spec: &GroupSpec, stored: Option<&GroupState>) -> Result<(), Erro
         .remedy("set Updating.MaxUnavailable to at least 1; nothing was changed"));
     }
     Ok(())
+}
+
+/// Checks the change note and the name of the apply set.
+pub(super) fn checked_origin(note: String, apply_set: String) -> Result<Origin, Error> {
+    if note.len() > MAX_NOTE {
+        let what = format!("the note has {} bytes, and the limit is {MAX_NOTE}", note.len());
+        return Err(Error::new(Code::Invalid, what).remedy("shorten it; nothing was changed"));
+    }
+    if apply_set.len() > 100 || !apply_set.chars().all(|c| c.is_ascii_alphanumeric() || "._-/".contains(c)) {
+        return Err(Error::new(Code::Invalid, "the name of the apply set is not valid")
+            .remedy("use up to 100 letters, digits, `.`, `_`, `-` and `/`; nothing was changed"));
+    }
+    Ok(Origin { note, apply_set })
 }

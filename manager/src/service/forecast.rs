@@ -84,6 +84,7 @@ impl Service {
             promoted_after: 0,
             takes_ms: None,
             not_validated: String::new(),
+            warnings: Vec::new(),
         };
         let copy = match self.committed(published, item) {
             Ok(copy) => copy,

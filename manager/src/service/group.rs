@@ -6,10 +6,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::proto::apply_request::What;
 use api::proto::groups_server::Groups;
 use api::{Code, Error, proto as pb};
 use futures_util::Stream;
-use model::command::{Settle, Verb};
+use model::command::{Origin, Settle, Verb};
 use model::observed::{Item, Items};
 use model::plan::{Unasked, operators_word};
 use model::state::{Member, Occupied};
@@ -21,6 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::answers::{is_done, no_group};
+use super::commit::checked_origin;
 use super::pages::{self, Pages};
 use super::{Answered, Service, principal, role};
 use crate::leadership::leads;
@@ -61,8 +63,12 @@ impl Groups for Service {
         let mut planned = Vec::new();
         for (item, why) in items.iter().zip(not_validated) {
             let observed = self.seen(&published, item).await?;
+            let warnings = match why {
+                None => self.changed_scripts(&published.state, item, &observed).await,
+                Some(_) => Vec::new(),
+            };
             let forecast = self.forecast(&published, item, observed, asks_plugins).await;
-            planned.push(pb::Planned { not_validated: why.unwrap_or_default(), ..forecast });
+            planned.push(pb::Planned { not_validated: why.unwrap_or_default(), warnings, ..forecast });
         }
         let of = self.replica.identity();
         Ok(Response::new(pb::PlanReply { planned, cluster: of.cluster.to_string(), lineage: of.lineage }))
@@ -70,7 +76,18 @@ impl Groups for Service {
 
     async fn commit_plan(&self, request: Request<pb::CommitPlanRequest>) -> Answered<pb::CommitReply> {
         let by = principal(&request);
-        Ok(Response::new(self.commit_plan_now(request.into_inner(), &by).await?))
+        Ok(Response::new(self.commit_plan_now(request.into_inner(), &by, Origin::default()).await?))
+    }
+
+    async fn apply(&self, request: Request<pb::ApplyRequest>) -> Answered<pb::CommitReply> {
+        let by = principal(&request);
+        let pb::ApplyRequest { what, note, apply_set } = request.into_inner();
+        let origin = checked_origin(note, apply_set)?;
+        Ok(Response::new(match what {
+            Some(What::Specs(request)) => self.commit_from(request, &by, origin).await?,
+            Some(What::Plan(request)) => self.commit_plan_now(request, &by, origin).await?,
+            None => return Err(Error::new(Code::Invalid, "the request has neither specs nor a plan").into()),
+        }))
     }
 
     async fn scale(&self, request: Request<pb::ScaleRequest>) -> Answered<pb::CommitReply> {
@@ -267,7 +284,17 @@ impl Service {
             self.assessments.of(id).filter(|_| leads(&self.role) && self.outages.borrow().is_none());
         let seen = assessment.as_ref().map(|assessment| (&assessment.observed, &assessment.plan));
         let (status, page) = (status(id, group, seen, self.clock.now()), slots(group, seen, after, most));
-        (api::group(&status, &group.spec.template, &page.slots), page.more_after)
+        let mut shown = api::group(&status, &group.spec.template, &page.slots);
+        shown.apply_set.clone_from(&group.apply_set);
+        for (slot, status) in shown.slots.iter_mut().zip(&page.slots) {
+            let member = group.roster.get(&status.slot).into_iter().flat_map(Member::instances);
+            let mut listed = member.filter(|it| Some(&it.instance.id) == status.instance.as_ref());
+            if let Some(listed) = listed.find_map(|it| seen?.0.seen(&it.instance)) {
+                let location = self.world.location_of(&listed.description.unpack());
+                (slot.addresses, slot.zone) = (location.addresses, location.zone);
+            }
+        }
+        (shown, page.more_after)
     }
 
     pub(super) fn groups(&self, state: &State) -> Vec<pb::Group> {

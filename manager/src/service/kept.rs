@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::{Code, Error, proto as pb};
-use model::command::Declaration;
+use model::command::{Declaration, Origin};
 use model::{Actor, Revision, Spec};
 use raft::Published;
 
@@ -18,6 +18,7 @@ impl Service {
         &self,
         request: pb::CommitPlanRequest,
         by: &Actor,
+        origin: Origin,
     ) -> Result<pb::CommitReply, Error> {
         let id = api::request_id(&request.request_id)?;
         if request.plans.is_empty() {
@@ -39,7 +40,7 @@ impl Service {
                 self.still_holds(&published, item, expected).await?;
             }
         }
-        self.store(id, by, accepted).await
+        self.store(id, by, accepted, origin).await
     }
 
     /// Whether a group would do the same as was planned.

@@ -8,10 +8,28 @@ use pb::member_request::Order as Asked;
 use tonic::{Request, Response};
 
 use super::answers::is_done;
-use super::{Answered, Service, principal};
+use super::{Answered, Service, principal, role};
 
 #[tonic::async_trait]
 impl Members for Service {
+    async fn list(&self, request: Request<pb::ListInstancesRequest>) -> Answered<pb::InstanceList> {
+        let role = role(&request);
+        Ok(Response::new(self.list_instances(request.into_inner(), role).await?))
+    }
+
+    async fn describe(&self, request: Request<pb::DescribeMemberRequest>) -> Answered<pb::Instance> {
+        let state = self.read().await?.state;
+        let (group, instance) = find(&state, "", &request.get_ref().member)?;
+        Ok(Response::new(self.describe_member(&group, &instance, role(&request)).await?))
+    }
+
+    async fn logs(&self, request: Request<pb::LogsRequest>) -> Answered<pb::LogsReply> {
+        let request = request.into_inner();
+        let state = self.read().await?.state;
+        let (_, instance) = find(&state, "", &request.member)?;
+        Ok(Response::new(self.member_logs(&state, &instance, &request.cursor).await?))
+    }
+
     async fn order(&self, request: Request<pb::MemberRequest>) -> Answered<pb::Member> {
         let by = principal(&request);
         let request = request.into_inner();

@@ -24,21 +24,15 @@ impl Nodes for Service {
     }
 
     async fn inspect(&self, request: Request<pb::InspectNodeRequest>) -> Answered<pb::NodeDetails> {
-        // What this manager knows of its fellows is enough: also without a leader.
-        let node = find(&self.replica.published().state, &request.get_ref().manager)?;
-        if node == self.replica.identity().node {
-            return Ok(Response::new(self.about.describe().await));
-        }
-        if is_forwarded(&request) {
-            return Err(Status::unavailable(format!("manager {node} is no longer at its recorded address")));
-        }
-        let asked = async { Services::over(self.forward.to(node)?).nodes().inspect(marked(request)).await };
-        match tokio::time::timeout(INSPECTED_WITHIN, asked).await {
-            Ok(answer) => answer,
-            Err(_) => {
-                Err(Status::unavailable(format!("manager {node} did not answer within {INSPECTED_WITHIN:?}")))
-            }
-        }
+        let own = async { Ok(self.about.describe().await) };
+        self.at_manager(request, own, |other, request| async move { other.nodes().inspect(request).await })
+            .await
+    }
+
+    async fn plugins(&self, request: Request<pb::InspectNodeRequest>) -> Answered<pb::PluginList> {
+        let own = async { Ok(pb::PluginList { plugins: self.world.directory_listing().await? }) };
+        self.at_manager(request, own, |other, request| async move { other.nodes().plugins(request).await })
+            .await
     }
 
     async fn transfer_leadership(
@@ -50,6 +44,30 @@ impl Nodes for Service {
 }
 
 impl Service {
+    /// Answers a request about one manager: with `own` if it is this manager, and otherwise by forwarding it.
+    async fn at_manager<T, F: Future<Output = Answered<T>>>(
+        &self,
+        request: Request<pb::InspectNodeRequest>,
+        own: impl Future<Output = Result<T, Error>>,
+        forward: impl FnOnce(Services, Request<pb::InspectNodeRequest>) -> F,
+    ) -> Answered<T> {
+        // The local state is enough, so this works without a leader.
+        let node = find(&self.replica.published().state, &request.get_ref().manager)?;
+        if node == self.replica.identity().node {
+            return Ok(Response::new(own.await?));
+        }
+        if is_forwarded(&request) {
+            return Err(Status::unavailable(format!("manager {node} is no longer at its recorded address")));
+        }
+        let asked = async { forward(Services::over(self.forward.to(node)?), marked(request)).await };
+        match tokio::time::timeout(INSPECTED_WITHIN, asked).await {
+            Ok(answer) => answer,
+            Err(_) => {
+                Err(Status::unavailable(format!("manager {node} did not answer within {INSPECTED_WITHIN:?}")))
+            }
+        }
+    }
+
     pub(super) async fn set_member_role_now(
         &self,
         request: pb::SetMemberRoleRequest,

@@ -134,6 +134,7 @@ fn accepted(group: &GroupState, at: Revision, it: &Accepted) -> pb::Accepted {
         config_hash: it.spec.template.fingerprint(),
         stable: group.rollout.stable == Some(at),
         rolled_out: it.rolled_out,
+        note: it.note.clone(),
         spec: None,
     }
 }

@@ -1,0 +1,41 @@
+//! The plugins of a directory, with the result of a handshake with each.
+
+use std::io;
+use std::time::Duration;
+
+use api::proto as pb;
+use futures_util::future::join_all;
+use spi::{Directory, Found, interface};
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Every entry of the directory, including those that do not answer.
+pub async fn of(directory: &Directory) -> io::Result<Vec<pb::Plugin>> {
+    let found = Directory::new(directory.path()).with_deadline(HANDSHAKE_TIMEOUT).list()?;
+    Ok(join_all(found.into_iter().map(greeted)).await)
+}
+
+async fn greeted(found: Found) -> pb::Plugin {
+    let mut plugin =
+        pb::Plugin { name: found.name.clone(), address: found.address.clone(), ..Default::default() };
+    let hello = match found.client().hello().await {
+        Ok(hello) => hello,
+        Err(error) => return pb::Plugin { error: error.message, ..plugin },
+    };
+    plugin.version = hello.version().unwrap_or_default().to_owned();
+    plugin.protocol = hello.generation.as_str().to_owned();
+    // A manager has an object for each group, and `group ls` lists those.
+    let is_manager = hello.interfaces.contains_key(interface::STACK);
+    let groups = hello.interfaces.get(interface::GROUP).filter(|_| is_manager);
+    let is_group = |it: &String| it != "groups" && groups.is_some_and(|all| all.contains(it));
+    for (interface, objects) in hello.interfaces.iter().filter(|(it, _)| *it != interface::SCHEMA) {
+        plugin.objects.extend(objects.iter().filter(|it| !is_group(it)).map(|object| pb::PluginObject {
+            name: match object.as_str() {
+                "." | "" => found.name.clone(),
+                object => format!("{}/{object}", found.name),
+            },
+            interface: interface.clone(),
+        }));
+    }
+    plugin
+}

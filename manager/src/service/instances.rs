@@ -1,0 +1,81 @@
+//! Instances as the leader's plugins report them.
+
+use api::{Code, Error, proto as pb};
+use futures_util::future::join_all;
+use model::tags::{self, Tags};
+use model::{Description, GroupId, InstanceRef, Opaque, PluginName, Role};
+
+use super::Service;
+
+impl Service {
+    pub(super) async fn list_instances(
+        &self,
+        request: pb::ListInstancesRequest,
+        role: Role,
+    ) -> Result<pb::InstanceList, Error> {
+        let state = self.read().await?.state;
+        let mut list = pb::InstanceList::default();
+        let mut names = request.plugins;
+        if names.is_empty() {
+            // A plugin that has stopped leaves no entry, and must not look like one without instances.
+            names.extend(state.groups.values().map(|it| it.spec.template.instance.plugin.to_string()));
+            for plugin in self.world.directory_listing().await? {
+                let objects =
+                    plugin.objects.into_iter().filter(|it| it.interface == spi::interface::INSTANCE);
+                names.extend(objects.map(|it| it.name));
+                list.errors.extend((!plugin.error.is_empty()).then_some((plugin.name, plugin.error)));
+            }
+        }
+        let checked =
+            |name: &String| PluginName::check(name).map_err(|why| Error::new(Code::Invalid, why.to_string()));
+        let plugins = names.iter().map(checked).collect::<Result<std::collections::BTreeSet<_>, _>>()?;
+        // The caller's tags are compared here: a viewer's text never reaches a plugin, and cannot probe a redacted value.
+        let listings =
+            join_all(plugins.iter().map(async |it| self.world.describe(it, &Tags::new()).await)).await;
+        for (plugin, listing) in plugins.iter().zip(listings) {
+            match listing {
+                Ok(all) => {
+                    let is_visible =
+                        |it: &Description| role >= Role::Admin || it.tags.contains_key(tags::GROUP);
+                    let matches = |it: &Description| {
+                        request.tags.iter().all(|(key, value)| it.tags.get(key) == Some(value))
+                    };
+                    let wanted = all.into_iter().filter(|it| is_visible(it) && matches(it));
+                    list.instances.extend(wanted.map(|it| self.shown(plugin, it, role)));
+                }
+                Err(error) => drop(list.errors.insert(plugin.to_string(), error.message)),
+            }
+        }
+        Ok(list)
+    }
+
+    pub(super) async fn describe_member(
+        &self,
+        group: &GroupId,
+        member: &InstanceRef,
+        role: Role,
+    ) -> Result<pb::Instance, Error> {
+        let plugin = &member.plugin;
+        let of_group = Tags::from([(tags::GROUP.to_owned(), group.to_string())]);
+        let listed = self.world.describe(plugin, &of_group).await.map_err(|error| {
+            Error::new(Code::PluginUnavailable, format!("plugin `{plugin}` cannot list its instances"))
+                .cause(error.message)
+        })?;
+        let found = listed.into_iter().find(|it| it.id == member.id).ok_or_else(|| {
+            Error::new(Code::NotFound, format!("plugin `{plugin}` does not list `{}`", member.id))
+                .remedy(format!("run `infrakit why {group}` to see what the managers do about it"))
+        })?;
+        Ok(self.shown(plugin, found, role))
+    }
+
+    /// An instance as a role may see it. Properties can hold what the cluster does not know to be secret.
+    fn shown(&self, plugin: &PluginName, instance: Description, role: Role) -> pb::Instance {
+        let visible = instance.properties.as_ref().filter(|_| role >= Role::Admin);
+        let mut properties =
+            visible.and_then(|it| serde_json::from_str(it.as_json()).ok()).unwrap_or_default();
+        self.world.location_of(&instance).add_to(&mut properties);
+        let instance =
+            Description { properties: Some(Opaque::from_json(properties.to_string())), ..instance };
+        pb::Instance { plugin: plugin.to_string(), description: spi::description_to_json(&instance) }
+    }
+}

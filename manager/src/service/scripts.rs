@@ -1,0 +1,36 @@
+//! Finds boot script files that have changed since members were created from them.
+
+use model::command::Declaration;
+use model::{Observed, Spec, State};
+
+use super::Service;
+
+impl Service {
+    /// A warning for each such file. The spec has only the file's URL, so the change starts no rollout.
+    pub(super) async fn changed_scripts(
+        &self,
+        state: &State,
+        item: &Declaration,
+        observed: &Observed,
+    ) -> Vec<String> {
+        let Spec::Group(spec) = &item.spec;
+        // A new template replaces the members in any case.
+        let Some(group) = state.group(&spec.id).filter(|it| it.spec.template == spec.template) else {
+            return Vec::new();
+        };
+        // The flavor has just validated the spec, which fails for a file that cannot be read.
+        let sources = self.world.source_tags(spec).await.unwrap_or_default();
+        let changed = sources.into_iter().filter_map(|(url, key, hash)| {
+            let members = group.members().filter_map(|it| observed.seen(it));
+            let outdated = members.filter(|it| it.tag(&key).is_some_and(|theirs| theirs != hash)).count();
+            (outdated > 0).then(|| {
+                format!(
+                    "{url} has changed since {outdated} of the members booted from it. New members get the new script, \
+                     but no rollout starts; run `infrakit rollout restart {}` to replace all members",
+                    spec.id
+                )
+            })
+        });
+        changed.collect()
+    }
+}
