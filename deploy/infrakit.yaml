@@ -63,7 +63,7 @@ plugins-dir: /run/infrakit/plugins
 monitor: 127.0.0.1:7711
 
 # Periodic backups, taken if something has changed: directory, interval, and number of backups to keep. They are
-# encrypted with backup.key in the same directory: keep a copy of the key elsewhere.
+# encrypted with the cluster's backup key. Save a copy of it with `infrakit backup --export-key FILE`.
 # backup-dir: /var/backups/infrakit
 # backup-every: 1h
 # backup-keep: 24

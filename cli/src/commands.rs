@@ -7,9 +7,12 @@ pub(crate) mod context;
 pub(crate) mod dev;
 pub(crate) mod doctor;
 pub(crate) mod events;
+pub(crate) mod explain;
 pub(crate) mod flavor;
 pub(crate) mod group;
+pub(crate) mod init;
 pub(crate) mod instance;
+pub(crate) mod inventory;
 pub(crate) mod login;
 pub(crate) mod manager;
 pub(crate) mod node;
@@ -30,6 +33,7 @@ pub(crate) mod tfstate;
 pub(crate) mod token;
 pub(crate) mod up;
 pub(crate) mod util;
+pub(crate) mod validate;
 pub(crate) mod var;
 pub(crate) mod watch;
 pub(crate) mod why;
@@ -53,9 +57,10 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::contexts;
-use crate::global::{Global, LogFormat};
+use crate::global::{Global, LogFormat, PluginsFlag};
 use crate::output;
 use crate::report::{self, Failure};
+use crate::token_login;
 
 /// How much later than others a part of a command may hear Ctrl-C.
 const HEARD_WITHIN: Duration = Duration::from_millis(50);
@@ -124,8 +129,41 @@ pub(crate) fn named_host(global: &Global) -> Option<&str> {
     global.host.as_deref().filter(|host| names_managers(host, is_context))
 }
 
-/// A client of the managers that the user named, with the saved credentials for them.
-pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
+/// A client of the managers that the user named, with the saved credentials for them, or else those of `INFRAKIT_TOKEN`.
+pub(crate) async fn client(global: &Global) -> Result<Client, Failure> {
+    let (addresses, context) = managers(global)?;
+    let credentials = match context {
+        Some(context) => Some(context.credentials()?),
+        None => token_login::from_environment(&addresses).await?,
+    };
+    Ok(Client::new(&addresses, credentials.as_ref())?)
+}
+
+/// Like [`client`], without `INFRAKIT_TOKEN`: where a manager is started, that variable holds its join token.
+pub(crate) fn saved_client(global: &Global) -> Result<Client, Failure> {
+    let (addresses, context) = managers(global)?;
+    Ok(Client::new(&addresses, context.map(|it| it.credentials()).transpose()?.as_ref())?)
+}
+
+/// Whether a command about plugins means those of the managers, and not those in this machine's plugin directory.
+///
+/// `--host` always means the managers. Scripts often export `INFRAKIT_HOST` and still call local plugins directly, so the variable and
+/// the default context mean the managers only if this machine has no plugins.
+pub(crate) fn means_cluster_plugins(global: &Global) -> bool {
+    let is_named = named_host(global).is_some();
+    match global.flag_for_plugins {
+        Some(PluginsFlag::Directory) => false,
+        Some(PluginsFlag::Host) if is_named => true,
+        _ => {
+            let has_plugins = plugins_dir(global)
+                .is_ok_and(|dir| Directory::new(dir).list().is_ok_and(|it| !it.is_empty()));
+            !has_plugins && (is_named || matches!(contexts::load(contexts::DEFAULT), Ok(Some(_))))
+        }
+    }
+}
+
+/// The addresses of the managers that the user named, and the saved context for them.
+fn managers(global: &Global) -> Result<(Addresses, Option<contexts::Context>), Failure> {
     let named = named_host(global);
     let context = match named {
         Some(host) if host.contains([':', ',', '/']) => None,
@@ -143,8 +181,7 @@ pub(crate) fn client(global: &Global) -> Result<Client, Failure> {
         Some(context) => Some(context),
         None => contexts::of(&addresses)?,
     };
-    let credentials = context.map(|context| context.credentials()).transpose()?;
-    Ok(Client::new(&addresses, credentials.as_ref())?)
+    Ok((addresses, context))
 }
 
 /// The host that the user has named, unless that is this machine for certain.
@@ -207,6 +244,10 @@ pub(crate) async fn serve_built_in(
 pub(crate) fn plugin(global: &Global, name: &str) -> Result<(PluginName, spi::Client), Failure> {
     let name = PluginName::check(name).map_err(|why| Failure::usage(why.to_string()))?;
     let directory = Directory::new(plugins_dir(global)?);
+    if matches!(global.flag_for_plugins, Some(PluginsFlag::Host)) && named_host(global).is_some() {
+        static WARNED: std::sync::Once = std::sync::Once::new();
+        WARNED.call_once(|| report::warn("--host is ignored: this command calls a plugin on this machine"));
+    }
     let found = directory.find(&name).map_err(|error| {
         Failure::from(error)
             .cause(format!("no plugin with that name was found in {}", directory.path().display()))
@@ -238,6 +279,7 @@ pub(crate) fn read_file(path: &Path) -> Result<(String, Vec<u8>), Failure> {
 
 /// Stops reading at `limit`, and refuses a larger file. A template that was cut off could still render.
 pub(crate) fn read_file_within(path: &Path, limit: usize) -> Result<(String, Vec<u8>), Failure> {
+    let path = &*crate::file_url::to_path(path)?;
     let (name, bytes) = if path.as_os_str() == "-" {
         let mut bytes = Vec::new();
         let read = std::io::stdin().lock().take(limit as u64 + 1).read_to_end(&mut bytes);
@@ -251,7 +293,7 @@ pub(crate) fn read_file_within(path: &Path, limit: usize) -> Result<(String, Vec
         (name, bytes)
     };
     if bytes.len() > limit {
-        let what = format!("the file is too large; the limit is {limit} bytes");
+        let what = format!("the file is larger than the limit of {limit} bytes");
         let problem = model::Problem {
             place: None,
             path: String::new(),

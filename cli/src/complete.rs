@@ -30,13 +30,14 @@ enum Noun {
 }
 
 /// The arguments that name something, by the command that they are below.
-const NAMED: [(&str, &str, Noun); 24] = [
+const NAMED: [(&str, &str, Noun); 25] = [
     ("group", "name", Noun::Group),
     ("rollout", "name", Noun::Group),
     ("events", "group", Noun::Group),
     ("watch", "name", Noun::Group),
     ("why", "what", Noun::Group),
     ("x", "group", Noun::Group),
+    ("inventory", "groups", Noun::Group),
     ("node", "manager", Noun::Node),
     ("node", "managers", Noun::Node),
     ("operator", "manager", Noun::Node),
@@ -100,29 +101,32 @@ async fn names(noun: Noun) -> Result<Vec<String>, Failure> {
     words.extend(typed.iter().filter(named).cloned());
     let matches = Global::augment_args(Command::new("infrakit")).try_get_matches_from(words);
     let Ok(global) = matches.and_then(|it| Global::from_arg_matches(&it)) else { return Ok(Vec::new()) };
-    let asked = || -> Result<Client, Failure> { Ok(client(&global)?.with_deadline(PATIENCE)) };
+    let asked = async || -> Result<Client, Failure> { Ok(client(&global).await?.with_deadline(PATIENCE)) };
     Ok(match noun {
         Noun::Group => {
-            let list = asked()?.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?;
+            let list =
+                asked().await?.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?;
             list.groups.into_iter().map(|it| it.id).collect()
         }
-        Noun::Node => asked()?.status().await?.nodes.into_iter().map(|it| it.name).collect(),
+        Noun::Node => asked().await?.status().await?.nodes.into_iter().map(|it| it.name).collect(),
         Noun::TerraformState => {
             let request = pb::ListTerraformStatesRequest {};
-            let list = asked()?.call(async |c| c.terraform_states().list(request).await).await?;
+            let list = asked().await?.call(async |c| c.terraform_states().list(request).await).await?;
             list.states.into_iter().map(|it| it.name).collect()
         }
         Noun::Secret => {
-            let list = asked()?.call(async |c| c.secrets().list(pb::ListSecretsRequest {}).await).await?;
+            let list =
+                asked().await?.call(async |c| c.secrets().list(pb::ListSecretsRequest {}).await).await?;
             list.secrets.into_iter().map(|it| it.name).collect()
         }
         Noun::Token => {
             let list =
-                asked()?.call(async |c| c.access().list_tokens(pb::ListTokensRequest {}).await).await?;
+                asked().await?.call(async |c| c.access().list_tokens(pb::ListTokensRequest {}).await).await?;
             list.tokens.into_iter().map(|it| it.id).collect()
         }
         Noun::Variable => {
-            let list = asked()?.call(async |c| c.variables().list(pb::ListVariablesRequest {}).await).await?;
+            let list =
+                asked().await?.call(async |c| c.variables().list(pb::ListVariablesRequest {}).await).await?;
             list.variables.into_iter().filter(|it| !it.default).map(|it| it.key).collect()
         }
         Noun::Plugin => {

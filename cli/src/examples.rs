@@ -4,6 +4,20 @@ use clap::Command;
 
 /// Each command that runs, and how it is called.
 const EXAMPLES: &[&str] = &[
+    "init web.yaml --provider docker",
+    "init workers.yaml --provider qemu --flavor swarm --image /images/debian.qcow2",
+    "validate -R specs/",
+    "explain Updating.MaxSurge",
+    "explain docker.PullPolicy",
+    "plan web.yaml",
+    "plan -R specs/ --applyset prod --prune --detailed-exitcode",
+    "apply web.yaml --wait --note v1.2",
+    "apply -R specs/ --applyset prod --prune --yes",
+    "inventory > inventory.json",
+    "inventory web --format prometheus --port 9100",
+    "instance logs web/0 --follow",
+    "instance describe web/0",
+    "backup --export-key backup.key",
     "dev",
     "dev web.yaml --listen 127.0.0.1:7711",
     "bootstrap cluster.yaml",

@@ -1,5 +1,6 @@
 //! The files that commands read specs from: on disk, on the standard input, or behind a URL.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ impl Variables {
             scope = scope.variable(key, template::Value::from_argument(value));
         }
         let invalid = |why: String| Failure::new(why).exit(report::INVALID_FILE);
-        let text = String::from_utf8(bytes).map_err(|_| invalid(format!("{name} is not UTF-8 text")))?;
+        let text = draft::decode_text(&bytes).map_err(|why| invalid(format!("{name}: {why}")))?.into_owned();
         Scripts::Anywhere.render_text(name, text, scope).await.map_err(|error| invalid(error.message))
     }
 }
@@ -128,28 +129,75 @@ pub(crate) async fn read(path: &Path) -> Result<(String, Vec<u8>), Failure> {
     }
 }
 
-/// The file, or the JSON and YAML files of a directory, by name.
-pub(crate) fn expanded(path: &Path) -> Result<Vec<PathBuf>, Failure> {
+/// The file, or the JSON and YAML files of a directory by name, without JSON Schemas. Subdirectories with such files are included
+/// if `recursive`, and are warned about otherwise. If `prunes`, that is an error: the groups in those files would be destroyed.
+pub(crate) fn expanded(path: &Path, recursive: bool, prunes: bool) -> Result<Vec<PathBuf>, Failure> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
     let cannot = |why: String| {
         Failure::new(format!("cannot read {}", path.display())).cause(why).exit(report::INVALID_FILE)
     };
-    let entries = std::fs::read_dir(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    // Editors leave hidden files beside what they edit.
-    let is_spec = |it: &PathBuf| {
-        let is_kind = it.extension().is_some_and(|kind| kind == "json" || kind == "yaml" || kind == "yml");
-        let is_hidden = it.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-        is_kind && !is_hidden && it.is_file()
-    };
-    let entries = entries.map_err(|error| cannot(error.to_string()))?;
-    let mut found: Vec<PathBuf> = entries.into_iter().map(|entry| entry.path()).filter(is_spec).collect();
-    found.sort();
-    if found.is_empty() {
-        return Err(cannot("the directory contains no .yaml, .yml or .json files".to_owned()));
+    let (mut found, mut visited) = (Vec::new(), BTreeSet::from_iter(path.canonicalize()));
+    let mut skipped = None;
+    for entry in entries(path).map_err(|error| cannot(error.to_string()))? {
+        if !entry.is_dir() {
+            found.extend(is_spec(&entry).then_some(entry));
+        } else if recursive {
+            add_below(entry, &mut visited, &mut found).map_err(cannot)?;
+        } else if skipped.is_none() {
+            let mut below = Vec::new();
+            // A subdirectory that is not read anyway may be unreadable.
+            let _ = add_below(entry, &mut visited, &mut below);
+            skipped = below.into_iter().next();
+        }
     }
+    let skipped =
+        skipped.map(|it| format!("subdirectories are not read without -R, so {} is skipped", it.display()));
+    if let Some(broken) = found.iter().find(|it| !it.exists()).filter(|_| prunes) {
+        return Err(cannot(format!(
+            "{} is a broken link, so --prune would destroy its groups",
+            broken.display()
+        )));
+    }
+    found.retain(|it| it.is_file());
+    if found.is_empty() || prunes && skipped.is_some() {
+        return Err(cannot(
+            skipped.unwrap_or_else(|| "the directory has no .yaml, .yml or .json spec files".to_owned()),
+        ));
+    }
+    skipped.iter().for_each(|it| report::warn(it));
     Ok(found)
+}
+
+/// The entries of a directory by name. Hidden ones belong to editors and version control.
+fn entries(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let all = std::fs::read_dir(dir)?.collect::<Result<Vec<_>, _>>()?;
+    let shown = all.into_iter().filter(|it| !it.file_name().as_encoded_bytes().starts_with(b"."));
+    Ok(shown.map(|it| it.path()).collect::<BTreeSet<_>>().into_iter().collect())
+}
+
+fn is_spec(path: &Path) -> bool {
+    let has_suffix = path.extension().is_some_and(|it| it == "json" || it == "yaml" || it == "yml");
+    has_suffix
+        && !(path.is_file()
+            && spi::read_limited(path, LARGEST_FILE).is_ok_and(|it| draft::is_json_schema(&it)))
+}
+
+/// Adds the spec files at any depth of a directory. `visited` keeps symbolic links from leading in a circle.
+fn add_below(dir: PathBuf, visited: &mut BTreeSet<PathBuf>, found: &mut Vec<PathBuf>) -> Result<(), String> {
+    let failed = |error: std::io::Error| format!("{}: {error}", dir.display());
+    if !visited.insert(dir.canonicalize().map_err(failed)?) {
+        return Ok(());
+    }
+    for entry in entries(&dir).map_err(failed)? {
+        if entry.is_dir() {
+            add_below(entry, visited, found)?;
+        } else if is_spec(&entry) {
+            found.push(entry);
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -28,6 +28,22 @@ pub(crate) struct Global {
     /// Log format for managers and plugins [default: text]
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, hide_default_value = true, value_name = "FORMAT")]
     pub(crate) log_format: LogFormat,
+    #[arg(skip)]
+    pub(crate) flag_for_plugins: Option<PluginsFlag>,
+}
+
+/// Which flag on the command line says where the plugins are. Environment variables do not count.
+#[derive(Clone, Copy)]
+pub(crate) enum PluginsFlag {
+    Directory,
+    Host,
+}
+
+impl PluginsFlag {
+    pub(crate) fn given_in(matches: &clap::ArgMatches) -> Option<Self> {
+        let is_given = |id| matches.value_source(id) == Some(clap::parser::ValueSource::CommandLine);
+        is_given("plugins_dir").then_some(Self::Directory).or(is_given("host").then_some(Self::Host))
+    }
 }
 
 /// A level by itself must be one: as a directive, any word would be the name of a target, and silence all others.

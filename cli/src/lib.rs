@@ -8,19 +8,25 @@ mod compatibility;
 mod complete;
 mod contexts;
 mod examples;
+mod fields;
+mod file_url;
 mod files;
 mod global;
 mod hosts;
 mod legacy;
+mod lint;
 mod manual;
 mod output;
 mod progress;
+#[cfg(all(test, feature = "default"))]
+mod reference;
 mod report;
 #[cfg(feature = "screen")]
 mod screen;
 mod settings;
 mod systemd;
 mod tips;
+mod token_login;
 mod yaml;
 
 use std::path::PathBuf;
@@ -29,11 +35,12 @@ use std::process::ExitCode;
 use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use commands::{
-    backup, bootstrap, ca, context, dev, doctor, events, flavor, group, instance, interruptible, login,
-    manager, node, object, operator, playbook, plugin, recover, restore, rollout, schema, secret, status,
-    template, tfstate, token, up, util, var, version, watch, why, x,
+    backup, bootstrap, ca, context, dev, doctor, events, explain, flavor, group, init, instance,
+    interruptible, inventory, login, manager, node, object, operator, playbook, plugin, recover, restore,
+    rollout, schema, secret, status, template, tfstate, token, up, util, validate, var, version, watch, why,
+    x,
 };
-use global::{Format, Global};
+use global::{Format, Global, PluginsFlag};
 use report::Failure;
 
 /// Runs the command that the process arguments name.
@@ -53,7 +60,11 @@ pub fn main() -> ExitCode {
     };
     let parsed = command.clone().try_get_matches_from(&arguments);
     let parsed = parsed.map_err(|error| tips::without_environment(error, command, &arguments));
-    let parsed = parsed.and_then(|it| Cli::from_arg_matches(&it));
+    let parsed = parsed.and_then(|matches| {
+        let mut cli = Cli::from_arg_matches(&matches)?;
+        cli.global.flag_for_plugins = PluginsFlag::given_in(&matches);
+        Ok(cli)
+    });
     let cli = match parsed {
         Ok(cli) => cli,
         // Help and version are answers; anything else is wrong usage (exit code 64).
@@ -91,7 +102,7 @@ pub fn main() -> ExitCode {
 
 /// The command line, with examples, and with the names of what is there for the completion of a shell.
 pub(crate) fn command() -> Command {
-    examples::add(complete::add(Cli::command()))
+    examples::add(complete::add(file_url::accept(Cli::command())))
 }
 
 /// Declare groups of instances, and let a cluster of managers create, heal and update them
@@ -106,6 +117,23 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
+    /// Write a commented starter spec for a provider and a flavor
+    Init(init::InitArgs),
+    /// Check spec files without a cluster
+    ///
+    /// Checks the syntax, the group's fields, and the properties of built-in plugins. Checks that need the provider, such as
+    /// whether an image exists, are left to `infrakit plan`.
+    Validate(validate::ValidateArgs),
+    /// Print the reference entry of a spec field or a plugin property
+    Explain(explain::ExplainArgs),
+    /// Preview what applying spec files would do (same as `group plan`)
+    Plan(group::PlanArgs),
+    /// Create or update groups from spec files (same as `group commit`)
+    ///
+    /// If any group is invalid, no group is changed.
+    Apply(group::CommitArgs),
+    /// Print the members' addresses for Ansible, Prometheus, SSH or a hosts file
+    Inventory(inventory::InventoryArgs),
     /// Run a temporary single-manager cluster for experiments
     ///
     /// Runs one manager, the `simulator` instance plugin and the `vanilla` flavor plugin in this process. All
@@ -267,6 +295,12 @@ pub(crate) enum Verb {
 async fn run(cli: Cli) -> Result<u8, Failure> {
     let global = cli.global;
     match cli.verb {
+        Verb::Init(args) => init::run(args, &global),
+        Verb::Validate(args) => interruptible(validate::run(args, &global)).await,
+        Verb::Explain(args) => explain::run(&args, &global),
+        Verb::Plan(args) => interruptible(group::run(group::GroupVerb::Plan(args), &global)).await,
+        Verb::Apply(args) => interruptible(group::run(group::GroupVerb::Commit(args), &global)).await,
+        Verb::Inventory(args) => interruptible(inventory::run(args, &global)).await,
         Verb::Dev(args) => dev::run(args, &global).await,
         Verb::Up(args) => up::run(args, &global).await,
         Verb::Template(args) => interruptible(template::run(args, &global)).await,

@@ -18,21 +18,27 @@ pub(crate) struct Failure {
     pub(crate) remedy: String,
 }
 
+/// The command failed for a reason that has no exit code of its own.
 pub(crate) const FAILED: u8 = 1;
-/// A plan has changes, and --detailed-exitcode was given.
+/// The plan or diff has changes, and `--detailed-exitcode` was given.
 pub(crate) const CHANGES: u8 = 2;
-/// `--wait` reached its timeout.
+/// `--wait` reached its timeout. The managers continue the work.
 pub(crate) const DEADLINE: u8 = 3;
+/// The object does not exist, or a plugin is not running.
 pub(crate) const NOT_FOUND: u8 = 4;
+/// The current state does not allow the change, or a saved plan is out of date.
 pub(crate) const CONFLICT: u8 = 5;
-/// Refused by a safety check, or not confirmed.
+/// A safety check refused the change, or it was not confirmed.
 pub(crate) const REFUSED: u8 = 6;
-/// Unauthenticated, or not allowed.
+/// The caller is not authenticated, or its role does not allow the command.
 pub(crate) const FORBIDDEN: u8 = 7;
-/// No manager or no leader can be reached.
+/// No manager is reachable, or there is no leader.
 pub(crate) const UNREACHABLE: u8 = 8;
+/// The command line is invalid.
 pub(crate) const USAGE: u8 = 64;
+/// An input file is invalid or cannot be read.
 pub(crate) const INVALID_FILE: u8 = 65;
+/// The command was interrupted with Ctrl-C.
 pub(crate) const INTERRUPTED: u8 = 130;
 
 impl Failure {

@@ -53,13 +53,15 @@ pub(crate) fn configured(command: Command, arguments: &[OsString]) -> Result<Com
 }
 
 /// The long names of the options that a file may set.
-fn known(command: &Command) -> Vec<String> {
+pub(crate) fn known(command: &Command) -> Vec<String> {
     let start = command
         .find_subcommand("manager")
         .and_then(|manager| manager.find_subcommand("start"))
         .expect("there is such a command");
-    let own =
-        start.get_arguments().filter_map(|arg| arg.get_long()).filter(|it| !["help", "config"].contains(it));
+    let own = start
+        .get_arguments()
+        .filter_map(|arg| arg.get_long())
+        .filter(|it| !["help", "config", "check"].contains(it));
     own.map(str::to_owned).chain(GLOBAL.map(str::to_owned)).collect()
 }
 
@@ -75,7 +77,8 @@ fn read(path: &str, bytes: &[u8], command: &Command) -> Result<Vec<(String, Vec<
     let invalid = |what: String| {
         Failure::new(what).remedy("fix the file; deploy/infrakit.yaml shows every option").exit(INVALID_FILE)
     };
-    let found = draft::options(path, bytes)?;
+    let (found, warnings) = draft::options_with_warnings(path, bytes)?;
+    crate::files::warn(&warnings);
     let known = known(command);
     let line_of = |option: &str| {
         let means = |it: &&Setting| renamed(command, &it.key).unwrap_or(&it.key) == option;
@@ -93,6 +96,12 @@ fn read(path: &str, bytes: &[u8], command: &Command) -> Result<Vec<(String, Vec<
             continue;
         }
         match values {
+            // Earlier releases created a directory named `~`, which must still be found.
+            Some(values)
+                if values.iter().any(|it| it.starts_with("~/")) && !std::path::Path::new("~").exists() =>
+            {
+                problems.push(format!("{at}: `~` is not expanded in `{key}`; write the full path"));
+            }
             Some(values) => settings.push((key.to_owned(), values.clone())),
             None => problems
                 .push(format!("{at}: `{key}` must be a string, a number, a boolean, or a list of these")),
@@ -239,8 +248,11 @@ mod tests {
         let both = reported("name: m1\ndata-dir: /d\njoin: [a:1]\nbootstrap: true\n");
         assert!(both.contains("infrakit.yaml:4: bootstrap and join cannot be used together"), "{both}");
         assert!(reported("name: [").contains("not valid YAML"));
-        assert!(reported("- m1\n").contains(":1:1: expected options, found a list; write OPTION: VALUE"));
-        assert!(reported("bootstrap: yes\n").contains("`yes` is true in YAML 1.1 and the text"));
+        assert!(
+            reported("- m1\n")
+                .contains(":1:1: expected a map of options, found a list; write one `OPTION: VALUE`")
+        );
+        assert!(reported("bootstrap: yes\n").contains("`yes` is true in YAML 1.1 and the string"));
     }
 
     #[test]

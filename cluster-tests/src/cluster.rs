@@ -355,7 +355,16 @@ impl Cluster {
         self.run_in(&[], args, input)
     }
 
-    /// The same, with these variables in the environment.
+    /// Runs a command line that is split at spaces and must exit with `code`. Returns its standard output and standard error.
+    #[track_caller]
+    pub fn expect(&self, code: i32, line: &str) -> (String, String) {
+        let output = self.run(&line.split(' ').collect::<Vec<_>>(), b"");
+        let [out, err] = [output.stdout, output.stderr].map(|it| String::from_utf8_lossy(&it).into_owned());
+        assert_eq!(output.status.code(), Some(code), "{line}\n{out}{err}");
+        (out, err)
+    }
+
+    /// Like [`run`](Self::run), with these variables in the environment.
     pub fn run_in(&self, environment: &[(&str, &str)], args: &[&str], input: &[u8]) -> Output {
         let mut child = Command::new(program())
             .args(args)

@@ -25,6 +25,12 @@ suite_packaging() {
     "$cache/debian-prometheus/usr/bin/promtool" test rules deploy/monitoring/alerts_test.yaml
 }
 
+suite_inventory() {
+    unpack_package prometheus
+    install_packages ansible-core openssh-client
+    PATH=$PATH:$cache/debian-prometheus/usr/bin run_ignored_tests inventory
+}
+
 # OpenTofu with the real AWS provider, against moto on a loopback address.
 suite_terraform_aws() {
     command -v micromamba >/dev/null || skip "needs micromamba, to install OpenTofu and the AWS provider from conda-forge"

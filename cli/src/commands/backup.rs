@@ -1,11 +1,12 @@
 //! `infrakit backup`: the whole state of the cluster in a file.
 
+mod key;
+
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use api::proto as pb;
 use clap::Args;
-use manager::backup::{KEY_FILE, key};
 use manager::private_file::save;
 use raft::{Backup, Head, Key};
 use serde_json::json;
@@ -19,13 +20,18 @@ use crate::report::{Failure, INVALID_FILE, REFUSED};
 #[derive(Args)]
 pub(crate) struct BackupArgs {
     /// Backup file to write, or to verify with --check
-    pub(crate) file: PathBuf,
-    /// File containing the encryption key; created if missing [default: backup.key next to FILE]
+    #[arg(required_unless_present = "export_key")]
+    pub(crate) file: Option<PathBuf>,
+    /// File containing the encryption key; if it is missing, the cluster's backup key is written to it
     ///
-    /// The backup and its key together give full access to the cluster. Store them in different places.
+    /// Without this option, the key is backup.key next to FILE, and a missing one is created at random. A backup and its key
+    /// together give full access to the cluster, so store them in different places.
     #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
-    /// Overwrite the backup file if it exists
+    /// Write the cluster's backup key to this file instead of taking a backup
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "key_file", "check"])]
+    pub(crate) export_key: Option<PathBuf>,
+    /// Overwrite the file if it exists
     #[arg(long)]
     pub(crate) force: bool,
     /// Verify an existing backup and print its summary instead of taking a backup
@@ -35,29 +41,37 @@ pub(crate) struct BackupArgs {
 
 pub(super) const NOTHING: &str = "nothing was changed";
 
-pub(super) fn key_of(file: &Path, named: Option<PathBuf>, may_draw: bool) -> Result<Key, Failure> {
-    let path = named.unwrap_or_else(|| file.with_file_name(KEY_FILE));
-    key(&path, may_draw).map_err(|error| {
-        Failure::new("cannot load the backup key")
-            .cause(error.to_string())
-            .remedy(format!("pass the key file with --key-file; {NOTHING}"))
-    })
-}
-
 pub(crate) async fn run(args: BackupArgs, global: &Global) -> Result<u8, Failure> {
-    let BackupArgs { file, key_file, force, check } = args;
+    let BackupArgs { file, key_file, export_key, force, check } = args;
+    let is_export = export_key.is_some();
+    let file = file.or(export_key).expect("clap requires one of them");
     if check {
-        let backup = read(&file, key_file)?;
-        return show(&backup.head, global);
+        let (head, sealed) = read_sealed(&file)?;
+        let key = match key::find(&head, &file, key_file.as_deref(), None) {
+            Err(failure) if key_file.is_none() => key::of_cluster_for(&head, global).await.ok_or(failure),
+            found => found,
+        };
+        return show(&open(&file, &sealed, &key?)?.head, global);
     }
     if !force && file.symlink_metadata().is_ok() {
         return Err(Failure::new(format!("{} already exists", file.display()))
             .remedy(format!("choose another file name, or pass --force to overwrite the file; {NOTHING}"))
             .exit(REFUSED));
     }
+    if is_export {
+        let id = key::export(&file, global).await?.id();
+        if !output::object(global.output, "BackupKey", json!({ "keyId": id }))? {
+            output::line(&format!(
+                "wrote backup key {id} to {}; store it away from the backups",
+                file.display()
+            ))?;
+        }
+        return Ok(0);
+    }
     // Checked first: a backup that cannot be encrypted is not taken.
-    let key = key_of(&file, key_file, true)?;
-    let mut chunks = client(global)?.call(async |c| c.cluster().backup(pb::BackupRequest {}).await).await?;
+    let key = key::for_new_backup(&file, key_file.as_deref(), global).await?;
+    let mut chunks =
+        client(global).await?.call(async |c| c.cluster().backup(pb::BackupRequest {}).await).await?;
     let mut bytes = Vec::new();
     while let Some(chunk) = chunks.next().await {
         bytes.extend(chunk.map_err(api::Error::from)?.data);
@@ -69,24 +83,35 @@ pub(crate) async fn run(args: BackupArgs, global: &Global) -> Result<u8, Failure
     show(&head, global)
 }
 
-pub(super) fn read(file: &Path, key_file: Option<PathBuf>) -> Result<Backup, Failure> {
+/// Reads and decrypts a backup. Without `key_file`, the key is looked for next to the backup and in `data_dir`.
+pub(super) fn read(file: &Path, key_file: Option<&Path>, data_dir: &Path) -> Result<Backup, Failure> {
+    let (head, sealed) = read_sealed(file)?;
+    open(file, &sealed, &key::find(&head, file, key_file, Some(data_dir))?)
+}
+
+fn open(file: &Path, sealed: &[u8], key: &Key) -> Result<Backup, Failure> {
+    Backup::open(sealed, key).map_err(|why| unusable(file, why.to_string()))
+}
+
+fn unusable(file: &Path, why: String) -> Failure {
     let name = file.display();
-    let unusable = |why: String| {
-        Failure::new(format!("cannot read backup {name}"))
-            .cause(why)
-            .remedy(format!(
-                "use another backup, or use the version of infrakit that created this backup; {NOTHING}"
-            ))
-            .exit(INVALID_FILE)
-    };
+    Failure::new(format!("cannot read backup {name}"))
+        .cause(why)
+        .remedy(format!(
+            "use another backup, or use the version of infrakit that created this backup; {NOTHING}"
+        ))
+        .exit(INVALID_FILE)
+}
+
+fn read_sealed(file: &Path) -> Result<(Head, Vec<u8>), Failure> {
     // The header is checked first, so that a large file of another kind is not read to its end.
     const MAX_HEADER: u64 = 1 << 20;
-    let unreadable = |error: io::Error| unusable(error.to_string());
+    let unreadable = |error: io::Error| unusable(file, error.to_string());
     let (mut opened, mut bytes) = (std::fs::File::open(file).map_err(unreadable)?, Vec::new());
     (&mut opened).take(MAX_HEADER).read_to_end(&mut bytes).map_err(unreadable)?;
-    Head::read(&bytes).map_err(|why| unusable(why.to_string()))?;
+    let head = Head::read(&bytes).map_err(|why| unusable(file, why.to_string()))?;
     opened.read_to_end(&mut bytes).map_err(unreadable)?;
-    Backup::open(&bytes, &key_of(file, key_file, false)?).map_err(|why| unusable(why.to_string()))
+    Ok((head, bytes))
 }
 
 pub(super) fn show(head: &Head, global: &Global) -> Result<u8, Failure> {
@@ -99,10 +124,12 @@ pub(super) fn show(head: &Head, global: &Global) -> Result<u8, Failure> {
         "featureLevel": head.level,
         "groups": head.groups,
         "managers": head.managers,
+        "keyId": Some(&head.key_id).filter(|it| !it.is_empty()),
     });
     if !output::object(global.output, "Backup", value)? {
+        let key = if head.key_id.is_empty() { String::new() } else { format!("; key {}", head.key_id) };
         output::line(&format!(
-            "cluster {}, lineage {}, log entry {}, taken {}: {} groups, {} managers",
+            "cluster {}, lineage {}, entry {}, {}: {} groups, {} managers{key}",
             head.cluster.short(),
             head.lineage,
             head.last.index,

@@ -19,7 +19,7 @@ use pb::member_request::Order;
 use spi::{Call, Instances, interface};
 
 use super::group::Named;
-use super::{client, duration, named_host, plugin_of_kind, request_id};
+use super::{duration, named_host, plugin_of_kind, request_id, saved_client};
 use crate::files::Reading;
 use crate::global::Global;
 use crate::output;
@@ -156,7 +156,7 @@ pub(super) async fn init_of(group: &GroupSpec, sequence: u32, global: &Global) -
 /// The manager of this machine: another cluster may be the default one of this user.
 fn on_this_machine(global: &Global) -> Result<Client, Failure> {
     let host = Some(named_host(global).unwrap_or("127.0.0.1:7701").to_owned());
-    client(&Global { host, plugins_dir: None, log_level: String::new(), ..*global })
+    saved_client(&Global { host, plugins_dir: None, log_level: String::new(), ..*global })
 }
 
 /// Whether this machine is a manager of a cluster that is on its way: a later one, or the first after its state was lost.

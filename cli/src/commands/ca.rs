@@ -22,7 +22,7 @@ pub(crate) enum CaVerb {
 }
 
 pub(crate) async fn run(verb: CaVerb, global: &Global) -> Result<u8, Failure> {
-    let client = client(global)?;
+    let client = client(global).await?;
     if let CaVerb::Rotate = verb {
         let request = pb::RotateAuthorityRequest { request_id: request_id() };
         client.call(async |c| c.access().rotate_authority(request.clone()).await).await?;

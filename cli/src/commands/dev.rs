@@ -1,22 +1,27 @@
 //! `infrakit dev`: a throwaway cluster of one manager in this process, to try things out.
 
-use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use clap::{Args, FromArgMatches, Subcommand};
-use spi::CALLS_END;
+use api::proto as pb;
+use clap::Args;
+use tokio::signal::unix::{SignalKind, signal};
 
-use super::group::{self, GroupVerb};
+use super::group::{Declared, Named, Wait, about, commit_declared, wait_until_destroyed};
 use super::manager::configured;
-use super::{matched, serve_built_in, start_logging, wrong};
+use super::served::{self, Served};
+use super::{client, start_logging, up};
+use crate::files::Reading;
 use crate::global::Global;
 use crate::output;
 use crate::report::{self, Failure};
 
 /// The group of a cluster without a file.
 const EXAMPLE: &str = include_str!("../../../deploy/examples/web.yaml");
-/// The plugins that it starts.
+/// How long the groups may take to be destroyed at the end.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(120);
+/// The plugins that always run.
 const PLUGINS: [&str; 2] = ["simulator", "vanilla"];
 
 #[derive(Args)]
@@ -27,6 +32,11 @@ pub(crate) struct DevArgs {
     /// Address to listen on
     #[arg(long, default_value = "127.0.0.1:7701", value_name = "HOST:PORT")]
     listen: String,
+    /// An option for the plugins that the files name, as KEY=VALUE or NAME.KEY=VALUE (repeatable)
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    options: Vec<String>,
+    #[command(flatten)]
+    reading: Reading,
 }
 
 pub(crate) async fn run(args: DevArgs, global: &Global) -> Result<u8, Failure> {
@@ -36,11 +46,16 @@ pub(crate) async fn run(args: DevArgs, global: &Global) -> Result<u8, Failure> {
         dir.map_err(|error| Failure::new("cannot create a temporary directory").cause(error.to_string()))?;
     let plugins_dir = dir.path().join("plugins");
     // Before there is anything to clean up.
-    let mut stopped = std::pin::pin!(spi::stop_signal());
-    let mut plugins = Vec::new();
-    for name in PLUGINS {
-        plugins.push(serve_built_in(name, &plugins_dir, BTreeMap::new()).await?);
-    }
+    let mut stopped = std::pin::pin!(stop_or_hangup());
+    let files = if args.files.is_empty() { vec![example(dir.path())?] } else { args.files.clone() };
+    let declared = Named::of(files).read(&args.reading).await;
+    let mut kinds = declared.as_ref().map(|it| up::plugins(&it.specs)).unwrap_or_default();
+    let has_real_instances = kinds.iter().any(|it| !PLUGINS.contains(&it.as_str()));
+    kinds.extend(PLUGINS.map(str::to_owned));
+    let kinds = Vec::from_iter(kinds);
+    let plugins = Served::start_shielded(&kinds, &args.options, &plugins_dir).await?;
+    let global =
+        &Global { host: Some(args.listen.clone()), plugins_dir: Some(plugins_dir.clone()), ..global.clone() };
     let data_dir = dir.path().join("manager");
     let mut words =
         ["--bootstrap", "--adopt=none", "--name=dev", "--listen", &args.listen].map(OsStr::new).to_vec();
@@ -52,10 +67,6 @@ pub(crate) async fn run(args: DevArgs, global: &Global) -> Result<u8, Failure> {
     let described = manager.describe();
     let mut finished = std::pin::pin!(manager.finished());
     let serves = async {
-        let files = match &args.files[..] {
-            [] => vec![example(dir.path())?],
-            files => files.to_vec(),
-        };
         output::line(&described)?;
         output::line(&format!(
             "data is stored in {} and is deleted on exit; press Ctrl-C to stop",
@@ -72,7 +83,7 @@ pub(crate) async fn run(args: DevArgs, global: &Global) -> Result<u8, Failure> {
             // Whoever ends the cluster is not told that its managers go on.
             biased;
             () = &mut stopped => return Ok(()),
-            committed = commit(&files, &args.listen, &plugins_dir) => {
+            committed = commit(declared, &kinds, &plugins_dir, global) => {
                 // What is wrong with a file can be mended from the other terminal.
                 if let Err(failure) = committed {
                     report::print(&failure, global.output);
@@ -86,12 +97,31 @@ pub(crate) async fn run(args: DevArgs, global: &Global) -> Result<u8, Failure> {
         result = serves => result,
         ended = &mut finished => ended.map_err(Failure::from).and_then(|()| Err(Failure::new("the manager has stopped"))),
     };
+    if has_real_instances && result.is_ok() {
+        report::note(
+            "destroying the groups, because their state is about to be removed; Ctrl-C leaves their instances behind",
+        );
+        if let Err(failure) = destroy_groups(global).await {
+            report::warn(&format!("instances may be left at the provider: {}", failure.what));
+        }
+    }
     if stop.send(()).is_ok() {
         finished.await?;
     }
-    let patience = || tokio::time::sleep(CALLS_END);
-    futures_util::future::join_all(plugins.into_iter().map(|plugin| plugin.stop(patience()))).await;
+    plugins.stop().await;
     result.map(|()| 0)
+}
+
+/// Closing the terminal ends the cluster as Ctrl-C does.
+fn stop_or_hangup() -> impl Future<Output = ()> {
+    let (stop, hangup) = (spi::stop_signal(), signal(SignalKind::hangup()));
+    async move {
+        let Ok(mut hangup) = hangup else { return stop.await };
+        tokio::select! {
+            () = stop => {}
+            _ = hangup.recv() => {}
+        }
+    }
 }
 
 fn example(dir: &Path) -> Result<PathBuf, Failure> {
@@ -101,12 +131,34 @@ fn example(dir: &Path) -> Result<PathBuf, Failure> {
     Ok(file)
 }
 
-/// `infrakit group commit --wait`, as anybody else would call it.
-async fn commit(files: &[PathBuf], host: &str, plugins_dir: &Path) -> Result<(), Failure> {
-    let mut words = ["--host", host, "--plugins-dir"].map(OsStr::new).to_vec();
-    words.extend([plugins_dir.as_os_str(), OsStr::new("commit"), OsStr::new("--wait"), OsStr::new("--")]);
-    words.extend(files.iter().map(|file| file.as_os_str()));
-    let matches = matched(GroupVerb::augment_subcommands, &words)?;
-    let (verb, global) = (GroupVerb::from_arg_matches(&matches), Global::from_arg_matches(&matches));
-    group::run(verb.map_err(|error| wrong(&error))?, &global.map_err(|error| wrong(&error))?).await.map(drop)
+async fn commit(
+    declared: Result<Declared, Failure>,
+    kinds: &[String],
+    plugins_dir: &Path,
+    global: &Global,
+) -> Result<u8, Failure> {
+    let declared = declared?;
+    let programs: Vec<String> = kinds.iter().filter(|it| served::is_installed(it)).cloned().collect();
+    up::wait_for_plugins(&spi::Directory::new(plugins_dir), &programs).await;
+    commit_declared(&declared, &Wait { wait: true, timeout: "10m".to_owned() }, global).await
+}
+
+async fn destroy_groups(global: &Global) -> Result<(), Failure> {
+    let client = client(global).await?;
+    let groups = client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?.groups;
+    let mut destroying = Vec::new();
+    for group in &groups {
+        let request = about(&group.id);
+        match client.call(async |c| c.groups().destroy(request.clone()).await).await {
+            Ok(_) => destroying.push(&group.id),
+            Err(error) => report::warn(&format!(
+                "the instances of `{}` are left at the provider: {}",
+                group.id, error.what
+            )),
+        }
+    }
+    for name in destroying {
+        wait_until_destroyed(&client, name, CLEANUP_TIMEOUT).await?;
+    }
+    Ok(())
 }

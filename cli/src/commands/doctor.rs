@@ -1,5 +1,8 @@
 //! `infrakit doctor`: diagnoses problems and suggests remedies.
 
+mod each_manager;
+mod finding;
+
 use std::time::Duration;
 
 use api::proto as pb;
@@ -8,59 +11,22 @@ use spi::Directory;
 
 use super::group::strays;
 use super::outage::{NO_LEADER, describe_outage};
-use super::{client, plugins_dir};
+use super::{client, means_cluster_plugins, plugins_dir};
 use crate::global::Global;
 use crate::output;
 use crate::report::{FAILED, Failure};
-
-/// How severe a finding is.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Grade {
-    Good,
-    /// It works, and needs attention.
-    Warning,
-    Bad,
-}
-
-/// The result of one check.
-struct Finding {
-    grade: Grade,
-    what: String,
-    remedy: String,
-}
-
-impl Finding {
-    fn good(what: impl Into<String>) -> Self {
-        Self { grade: Grade::Good, what: what.into(), remedy: String::new() }
-    }
-
-    fn warning(what: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { grade: Grade::Warning, what: what.into(), remedy: remedy.into() }
-    }
-
-    fn bad(what: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { grade: Grade::Bad, what: what.into(), remedy: remedy.into() }
-    }
-}
-
-impl Grade {
-    fn as_str(self) -> &'static str {
-        match self {
-            Grade::Good => "ok",
-            Grade::Warning => "warn",
-            Grade::Bad => "FAIL",
-        }
-    }
-}
+use finding::{Finding, Grade};
 
 pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let mut findings = Vec::new();
+    let is_remote = means_cluster_plugins(global);
     match status(global).await {
-        Ok(status) => {
+        Ok((client, status)) => {
             managers(&status, &mut findings);
             if status.outage.is_none() {
                 groups(&status, &mut findings);
             }
+            each_manager::check(&client, &status, is_remote, &mut findings).await;
         }
         Err(failure) => {
             let remedy = if failure.remedy.is_empty() {
@@ -72,7 +38,9 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
             findings.push(Finding::bad(format!("cannot reach the managers: {}", failure.what), remedy));
         }
     }
-    plugins(global, &mut findings).await;
+    if !is_remote {
+        plugins(global, &mut findings).await;
+    }
     let worst = findings.iter().any(|it| it.grade == Grade::Bad);
     let json = |it: &Finding| json!({"grade": it.grade.as_str(), "what": it.what, "remedy": it.remedy});
     let items: Vec<Value> = findings.iter().map(json).collect();
@@ -87,9 +55,10 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     Ok(if worst { FAILED } else { 0 })
 }
 
-async fn status(global: &Global) -> Result<pb::ClusterStatus, Failure> {
-    let client = client(global)?.with_deadline(Duration::from_secs(10));
-    Ok(client.status().await?)
+async fn status(global: &Global) -> Result<(api::Client, pb::ClusterStatus), Failure> {
+    let client = client(global).await?.with_deadline(Duration::from_secs(10));
+    let status = client.status().await?;
+    Ok((client, status))
 }
 
 fn managers(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {

@@ -4,6 +4,8 @@ mod declare;
 mod diff;
 mod kept;
 mod planned;
+mod progress;
+mod prune;
 mod request;
 mod show;
 pub(super) mod strays;
@@ -13,15 +15,16 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use api::{Client, Code, proto as pb};
-use clap::Subcommand;
-use declare::{Files, commit, plan, print_committed, wait_for};
+use clap::{Args, Subcommand};
+use declare::{Files, commit, plan, print_committed};
 use kept::Out;
+use model::command::Origin;
 use show::{inspect, list};
 
-pub(super) use declare::{Declared, Named, commit_text};
+pub(super) use declare::{Declared, Named, commit_declared, commit_text};
+pub(super) use progress::{wait_for, wait_until_destroyed};
 pub(super) use request::Wait;
 pub(crate) use request::{about, briefly};
-#[cfg(feature = "screen")]
 pub(crate) use show::in_order;
 pub(crate) use show::waits_in_order;
 pub(super) use show::{as_spec, brief_json, describe, follow, header, row, wait_json};
@@ -33,37 +36,49 @@ use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
 
+#[derive(Args)]
+pub(crate) struct PlanArgs {
+    #[command(flatten)]
+    files: Files,
+    /// Exit with code 2 if the plan contains changes
+    #[arg(long)]
+    detailed_exitcode: bool,
+    #[command(flatten)]
+    out: Out,
+}
+
+#[derive(Args)]
+pub(crate) struct CommitArgs {
+    #[command(flatten)]
+    files: Files,
+    /// Commit a plan saved by `group plan --out PLAN`
+    ///
+    /// If the plan is out of date because the groups have changed, nothing is committed and the exit code
+    /// is 5.
+    #[arg(long, value_name = "PLAN", group = "declared", conflicts_with_all = kept::ALREADY_SAID)]
+    plan: Option<PathBuf>,
+    /// Print the plan instead of committing (dry run)
+    #[arg(long)]
+    pretend: bool,
+    /// Why the change is made; shown by `rollout history` and in events
+    #[arg(long, short = 'm', value_name = "TEXT")]
+    note: Option<String>,
+    /// Do not ask for confirmation before pruning
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    wait: Wait,
+}
+
 #[derive(Subcommand)]
 pub(crate) enum GroupVerb {
     /// Preview the actions that a commit would cause, without changing anything
-    Plan {
-        #[command(flatten)]
-        files: Files,
-        /// Exit with code 2 if the plan contains changes
-        #[arg(long)]
-        detailed_exitcode: bool,
-        #[command(flatten)]
-        out: Out,
-    },
+    Plan(PlanArgs),
     /// Create or update groups from spec files
     ///
     /// The commit is atomic: if any group is invalid, no group is changed.
     #[command(visible_alias = "apply")]
-    Commit {
-        #[command(flatten)]
-        files: Files,
-        /// Commit a plan saved by `group plan --out PLAN`
-        ///
-        /// If the plan is out of date because the groups have changed, nothing is committed and the exit code
-        /// is 5.
-        #[arg(long, value_name = "PLAN", group = "declared", conflicts_with_all = kept::ALREADY_SAID)]
-        plan: Option<PathBuf>,
-        /// Print the plan instead of committing (dry run)
-        #[arg(long)]
-        pretend: bool,
-        #[command(flatten)]
-        wait: Wait,
-    },
+    Commit(CommitArgs),
     /// List groups
     #[command(alias = "list")]
     Ls,
@@ -181,15 +196,22 @@ pub(crate) enum GroupVerb {
 
 pub(crate) async fn run(verb: GroupVerb, global: &Global) -> Result<u8, Failure> {
     match verb {
-        GroupVerb::Plan { files, detailed_exitcode, out } => {
+        GroupVerb::Plan(PlanArgs { files, detailed_exitcode, out }) => {
             plan(&files, detailed_exitcode, &out, global).await
         }
-        GroupVerb::Commit { plan: Some(plan), wait, .. } => {
-            let (client, reply) = kept::commit(&plan, global).await?;
-            finish_commit(&client, reply, &wait, global).await
+        GroupVerb::Commit(CommitArgs { files, pretend: true, .. }) => {
+            plan(&files, false, &Out::default(), global).await
         }
-        GroupVerb::Commit { files, pretend: true, .. } => plan(&files, false, &Out::default(), global).await,
-        GroupVerb::Commit { files, wait, .. } => commit(&files, &wait, global).await,
+        GroupVerb::Commit(CommitArgs { files, plan, note, yes, wait, .. }) => {
+            let origin = Origin { note: note.unwrap_or_default(), apply_set: files.set.name() };
+            match plan {
+                Some(plan) => {
+                    let (client, reply) = kept::commit(&plan, &origin, global).await?;
+                    finish_commit(&client, reply, &wait, global).await
+                }
+                None => commit(&files, &origin, yes, &wait, global).await,
+            }
+        }
         GroupVerb::Ls => list(global).await,
         GroupVerb::Describe { name, watch } => describe(&name, watch, global).await,
         GroupVerb::Inspect { name } => inspect(&name, global).await,
@@ -208,7 +230,7 @@ pub(crate) async fn run(verb: GroupVerb, global: &Global) -> Result<u8, Failure>
 }
 
 async fn scale(name: &str, size: u32, wait: &Wait, global: &Global) -> Result<u8, Failure> {
-    let client = client(global)?;
+    let client = client(global).await?;
     let request =
         pb::ScaleRequest { request_id: request_id(), group: name.to_owned(), size, if_revision: None };
     let reply = client.call(async |c| c.groups().scale(request.clone()).await).await?;
@@ -223,7 +245,7 @@ pub(super) async fn finish_commit(
     global: &Global,
 ) -> Result<u8, Failure> {
     let deadline = duration(&wait.timeout)?;
-    print_committed(&reply, global)?;
+    print_committed(&reply, &[], global)?;
     if wait.wait {
         for committed in &reply.committed {
             wait_for(client, &committed.group, committed.revision, deadline).await?;
@@ -238,14 +260,14 @@ async fn resolve(name: &str, slot: String, instance: Option<String>, global: &Gl
         |instance| format!("{name}: slot {slot} is assigned to {instance}"),
     );
     let request = pb::ResolveRequest { request_id: request_id(), group: name.to_owned(), slot, instance };
-    client(global)?.call(async |c| c.groups().resolve(request.clone()).await).await?;
+    client(global).await?.call(async |c| c.groups().resolve(request.clone()).await).await?;
     output::done(global.output, &resolved)?;
     Ok(0)
 }
 
 async fn pause(name: &str, global: &Global) -> Result<u8, Failure> {
     let request = about(name);
-    client(global)?.call(async |c| c.groups().pause(request.clone()).await).await?;
+    client(global).await?.call(async |c| c.groups().pause(request.clone()).await).await?;
     output::done(
         global.output,
         &format!("{name}: paused; all actions are suspended until you run `infrakit group resume {name}`"),
@@ -255,7 +277,7 @@ async fn pause(name: &str, global: &Global) -> Result<u8, Failure> {
 
 async fn resume(name: &str, global: &Global) -> Result<u8, Failure> {
     let request = about(name);
-    client(global)?.call(async |c| c.groups().resume(request.clone()).await).await?;
+    client(global).await?.call(async |c| c.groups().resume(request.clone()).await).await?;
     output::done(global.output, &format!("{name}: resumed"))?;
     Ok(0)
 }
@@ -264,7 +286,7 @@ async fn resume(name: &str, global: &Global) -> Result<u8, Failure> {
 const RELEASED_WITHIN: Duration = Duration::from_secs(90);
 
 async fn free(name: &str, yes: bool, global: &Global) -> Result<u8, Failure> {
-    let client = client(global)?;
+    let client = client(global).await?;
     let group = client.call(async |c| c.groups().describe(briefly(name)).await).await?;
     confirm(
         yes,
@@ -314,7 +336,7 @@ async fn free(name: &str, yes: bool, global: &Global) -> Result<u8, Failure> {
 
 async fn destroy(name: &str, yes: bool, wait: &Wait, global: &Global) -> Result<u8, Failure> {
     let deadline = duration(&wait.timeout)?;
-    let client = client(global)?;
+    let client = client(global).await?;
     let group = client.call(async |c| c.groups().describe(about(name)).await).await?;
     let there = group.slots.iter().filter(|it| !it.instance.is_empty()).count();
     if let Some(strays) = strays::summary(&group) {
@@ -334,27 +356,7 @@ async fn destroy(name: &str, yes: bool, wait: &Wait, global: &Global) -> Result<
     if !matches!(global.output, Format::Json | Format::Yaml) {
         output::line(&begun)?;
     }
-    let until = Instant::now() + deadline;
-    let destroyed = async {
-        loop {
-            match client.call(async |c| c.groups().describe(briefly(name)).await).await {
-                Err(error) if error.code == Code::NotFound => {
-                    output::done(global.output, &format!("{name}: destroyed"))?;
-                    return Ok(0);
-                }
-                Err(error) => return Err(error.into()),
-                Ok(group) if Instant::now() > until => {
-                    return Err(Failure::new(format!(
-                        "timed out: group `{name}` still has {} instances",
-                        group.running
-                    ))
-                    .cause(group.waits.first().map(|first| first.message.clone()).unwrap_or_default())
-                    .remedy("no action needed; the managers continue to destroy them")
-                    .exit(report::DEADLINE));
-                }
-                Ok(_) => tokio::time::sleep(Duration::from_millis(100)).await,
-            }
-        }
-    };
-    watching(name, destroyed).await
+    wait_until_destroyed(&client, name, deadline).await?;
+    output::done(global.output, &format!("{name}: destroyed"))?;
+    Ok(0)
 }

@@ -1,5 +1,8 @@
 //! `infrakit instance`: instances of a plugin, called directly, and members of groups, by the managers.
 
+mod logs;
+mod remote;
+
 use std::path::PathBuf;
 
 use api::proto as pb;
@@ -10,15 +13,18 @@ use pb::member_request::Order;
 use serde_json::{Value, json};
 use spi::{Call, Directory, Instances, interface};
 
-use super::{client, confirm, plugin_of_kind, plugins_dir, request_id};
+use super::{client, confirm, means_cluster_plugins, plugin_of_kind, plugins_dir, request_id};
 use crate::files::Reading;
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
+pub(super) use logs::end_of_log;
 
 #[derive(Subcommand)]
 pub(crate) enum InstanceVerb {
     /// List the instances that instance plugins report
+    ///
+    /// With --host, the leader's plugins are queried. Otherwise the plugins in this machine's plugin directory are.
     #[command(alias = "list")]
     Ls {
         /// Instance plugins to query, as NAME or NAME/TYPE [default: all]
@@ -29,14 +35,22 @@ pub(crate) enum InstanceVerb {
         tags: Vec<String>,
     },
     /// Show an instance and its properties
+    ///
+    /// Name a member as GROUP/SLOT, or any instance by its plugin and ID. Through the managers, only admins see properties.
     #[command(visible_alias = "show")]
     #[command(alias = "get")]
     Describe {
-        /// Instance plugin, as NAME or NAME/TYPE
+        /// A member as GROUP/SLOT or an instance ID; or, followed by ID, an instance plugin as NAME or NAME/TYPE
+        #[arg(value_name = "MEMBER|PLUGIN")]
         plugin: String,
         /// Instance ID
-        id: String,
+        id: Option<String>,
     },
+    /// Print a member's log: the output of a container, or the console of a machine
+    ///
+    /// Works through any manager. Cluster secrets and join tokens are redacted.
+    #[command(alias = "log")]
+    Logs(logs::LogsArgs),
     /// Create a standalone instance by calling a plugin directly
     ///
     /// The instance spec can have the fields Properties, Tags, Init, LogicalID and Attachments. Prints the
@@ -131,8 +145,13 @@ pub(super) const SPEC: [&str; 5] = ["Properties", "Tags", "Init", "LogicalID", "
 pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failure> {
     match verb {
         InstanceVerb::Ls { plugins, tags } => list(plugins, &tags, global).await,
+        InstanceVerb::Logs(args) => logs::run(args, global).await,
         InstanceVerb::Describe { plugin: name, id } => {
-            let found = find(global, &name, &id).await?;
+            let (name, found) = match id {
+                None => remote::member(global, name).await?,
+                Some(id) if means_cluster_plugins(global) => remote::find(global, name, &id).await?,
+                Some(id) => (name.clone(), find(global, &name, &id).await?),
+            };
             if !output::object(global.output, "Instance", as_json(&name, &found))? {
                 output::block(&format!("{:#}", as_json(&name, &found)))?;
             }
@@ -244,7 +263,7 @@ pub(super) async fn provision(plugin: &str, file: &str, json: &str, global: &Glo
 
 /// Tells the managers, one member after the other; what was said of the first ones stays said when one is refused.
 async fn order(members: Members, order: Order, what: &str, global: &Global) -> Result<u8, Failure> {
-    let client = client(global)?;
+    let client = client(global).await?;
     for member in members.members {
         let request =
             pb::MemberRequest { request_id: request_id(), member, order: order.into(), ..Default::default() };
@@ -281,31 +300,19 @@ pub(super) fn tags_of(written: &[String]) -> Result<Tags, Failure> {
 
 async fn list(plugins: Vec<String>, desired: &[String], global: &Global) -> Result<u8, Failure> {
     let tags = tags_of(desired)?;
-    let plugins = if plugins.is_empty() { all_instance_plugins(global).await? } else { plugins };
-    let mut rows = Vec::new();
-    let mut items = Vec::new();
-    let mut failed: Vec<Failure> = Vec::new();
-    for full in plugins {
-        let listed = match instances(global, &full).await {
-            Ok(instances) => instances.describe(&tags, true).await.map_err(Failure::from),
-            Err(failure) => Err(failure),
-        };
-        let listed = match listed {
-            Ok(listed) => listed,
-            Err(failure) => {
-                failed.push(Failure { what: format!("{full}: {}", failure.what), ..failure });
-                continue;
-            }
-        };
-        for found in listed {
-            let tag = |key: &str| found.tags.get(key).cloned().unwrap_or_else(|| "-".to_owned());
-            let logical_id = found.logical_id.as_ref().map_or_else(|| "-".to_owned(), |id| id.to_string());
-            rows.push((
-                vec![found.id.to_string(), full.clone(), logical_id, tag(tags::GROUP), tag(tags::SLOT)],
-                found.state.as_ref().map(state_text),
-            ));
-            items.push(as_json(&full, &found));
-        }
+    let (listed, mut failed) = match means_cluster_plugins(global) {
+        true => remote::list(global, plugins, tags).await?,
+        false => list_here(global, plugins, &tags).await?,
+    };
+    let (mut rows, mut items) = (Vec::new(), Vec::new());
+    for (plugin, found) in listed {
+        let tag = |key: &str| found.tags.get(key).cloned().unwrap_or_else(|| "-".to_owned());
+        let logical_id = found.logical_id.as_ref().map_or_else(|| "-".to_owned(), |id| id.to_string());
+        items.push(as_json(&plugin, &found));
+        rows.push((
+            vec![found.id.to_string(), plugin, logical_id, tag(tags::GROUP), tag(tags::SLOT)],
+            found.state.as_ref().map(state_text),
+        ));
     }
     if !output::object(global.output, "InstanceList", json!({ "items": items }))? {
         print(global.output, rows)?;
@@ -314,6 +321,21 @@ async fn list(plugins: Vec<String>, desired: &[String], global: &Global) -> Resu
     let last = failed.pop();
     failed.iter().for_each(|failure| report::warn(&failure.what));
     last.map_or(Ok(0), Err)
+}
+
+/// The instances of the plugins on this machine, each with its plugin, and the failures of plugins that cannot be listed.
+async fn list_here(global: &Global, plugins: Vec<String>, tags: &Tags) -> Result<remote::Listed, Failure> {
+    let plugins = if plugins.is_empty() { all_instance_plugins(global).await? } else { plugins };
+    let (mut all, mut failed) = (Vec::new(), Vec::new());
+    for plugin in plugins {
+        let listed =
+            async { Ok::<_, Failure>(instances(global, &plugin).await?.describe(tags, true).await?) };
+        match listed.await {
+            Ok(listed) => all.extend(listed.into_iter().map(|it| (plugin.clone(), it))),
+            Err(failure) => failed.push(Failure { what: format!("{plugin}: {}", failure.what), ..failure }),
+        }
+    }
+    Ok((all, failed))
 }
 
 /// The column of states is left out if no plugin reports any.
@@ -370,7 +392,10 @@ async fn all_instance_plugins(global: &Global) -> Result<Vec<String>, Failure> {
 fn as_json(plugin: &str, found: &Description) -> Value {
     let properties =
         found.properties.as_ref().and_then(|it| serde_json::from_str::<Value>(it.as_json()).ok());
+    let location = spi::Location::of(found);
     let mut value = json!({
+        "addresses": location.addresses,
+        "zone": Some(location.zone).filter(|it| !it.is_empty()),
         "id": found.id.as_str(),
         "plugin": plugin,
         "logicalID": found.logical_id.as_ref().map(|id| id.to_string()),

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use api::{CertificateRequest, Client, Code, JoinToken, proto as pb, tls};
+use api::JoinToken;
 use clap::Args;
 
 use super::addresses;
@@ -11,6 +11,7 @@ use crate::contexts::{self, Context};
 use crate::global::Global;
 use crate::output;
 use crate::report::Failure;
+use crate::token_login;
 
 #[derive(Args)]
 pub(crate) struct Login {
@@ -56,29 +57,10 @@ pub(super) async fn log_in(
     name: &str,
     saved_as: &str,
 ) -> Result<(Context, PathBuf), Failure> {
-    let no_key = |error: api::BadCertificate| Failure::new(error.to_string());
-    let request = CertificateRequest::new().map_err(no_key)?;
-    let at = addresses(managers)?;
-    let tls = tls::newcomer(token.authority).map_err(no_key)?;
-    let asked = pb::LoginRequest {
-        secret: token.secret.expose().to_vec(),
-        name: name.to_owned(),
-        csr: request.der().to_vec(),
+    let context = Context {
+        managers: managers.to_owned(),
+        ..token_login::log_in(&addresses(managers)?, token, name).await?
     };
-    let reply = Client::with_tls(&at, Some(tls))?
-        .one_at_a_time()
-        .call(async |c| c.access().login(asked.clone()).await)
-        .await;
-    let reply = reply.map_err(|error| match error.code {
-        // The default remedy, to log in, does not help here.
-        Code::Forbidden => Failure::from(error).remedy("ask a cluster admin for a new token"),
-        Code::Invalid if name.is_empty() => Failure::usage("cannot determine your user name; pass --name"),
-        _ => Failure::from(error),
-    })?;
-    let credentials = request.granted(reply.certificate, reply.trusted).to_pem();
-    // A manager before 0.4.0 returns no name.
-    let user = if reply.name.is_empty() { name.to_owned() } else { reply.name };
-    let context = Context { managers: managers.to_owned(), user, role: reply.role, credentials };
     let file = contexts::save(saved_as, &context)?;
     Ok((context, file))
 }

@@ -58,6 +58,9 @@ pub(crate) struct ManagerStart {
     #[arg(long, value_name = "FILE", env = "INFRAKIT_CONFIG", hide_env_values = true)]
     #[allow(dead_code, reason = "`settings` reads it before the arguments are parsed")]
     pub(crate) config: Option<PathBuf>,
+    /// Validate the options and the configuration file, then exit without starting the manager
+    #[arg(long)]
+    pub(crate) check: bool,
     /// Name of this manager; must be unique in the cluster
     #[arg(long)]
     pub(crate) name: String,
@@ -139,8 +142,8 @@ pub(crate) struct ManagerStart {
     pub(crate) monitor: Option<String>,
     /// Directory for periodic backups
     ///
-    /// A backup is taken only if the state has changed. Backups are encrypted with the file backup.key in the
-    /// same directory. Keep a copy of that key elsewhere.
+    /// A backup is taken only if the state has changed. Backups are encrypted with the cluster's backup key.
+    /// Save a copy of it with `infrakit backup --export-key FILE`.
     #[arg(long, value_name = "DIR")]
     pub(crate) backup_dir: Option<PathBuf>,
     /// Interval between periodic backups
@@ -206,7 +209,13 @@ pub(crate) async fn run(verb: ManagerVerb, global: &Global) -> Result<u8, Failur
     let (plugins, options) = (start.plugin.clone(), start.set.clone());
     served::fit_a_manager(&plugins)?;
     served::choose_pages(&plugins);
+    let only_checks = start.check;
     let config = configure(*start, global)?;
+    if only_checks {
+        served::check(&plugins, &options)?;
+        check_files(&config)?;
+        return output::done(global.output, "the configuration is valid").map(|()| 0);
+    }
     let mut stopped = std::pin::pin!(spi::stop_signal());
     let served = tokio::select! {
         served = Served::start(&plugins, &options, &config.plugins_dir) => served?,
@@ -215,6 +224,32 @@ pub(crate) async fn run(verb: ManagerVerb, global: &Global) -> Result<u8, Failur
     let ended = manage(config, stopped).await;
     served.stop().await;
     ended.map(|()| 0)
+}
+
+/// Checks what the configuration says about files, without changing any. It is safe while the manager runs.
+fn check_files(config: &Config) -> Result<(), Failure> {
+    let backup_dir = config.backups.as_ref().map(|it| ("--backup-dir", &it.dir));
+    for (option, dir) in [("--data-dir", &config.data_dir)].into_iter().chain(backup_dir) {
+        let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.clone());
+        let existing = dir.ancestors().find(|it| it.exists()).unwrap_or(&dir);
+        if !existing.is_dir() || rustix::fs::access(existing, rustix::fs::Access::WRITE_OK).is_err() {
+            return Err(Failure::usage(format!(
+                "{option}: {} is not a directory that this user can write to",
+                existing.display()
+            )));
+        }
+    }
+    // A member ignores its token, whose file may have been removed since it joined.
+    let is_new = std::fs::read_dir(&config.data_dir).map_or(true, |mut it| it.next().is_none());
+    match (&config.start, &config.token) {
+        (Start::Restart, _) if is_new => {
+            Err(Failure::usage("the data directory is empty, so --bootstrap or --join is required"))
+        }
+        (Start::Join(_), Some(token)) if is_new => {
+            token.read().map(drop).map_err(|why| Failure::usage("the join token cannot be used").cause(why))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Runs a manager until it is told to stop. One that joins may wait for a minute: `before` ends that.
@@ -306,25 +341,31 @@ pub(super) fn configured(words: &[&OsStr]) -> Result<Config, Failure> {
     configure(start.map_err(|error| wrong(&error))?, &global.map_err(|error| wrong(&error))?)
 }
 
+fn of_option(name: &str) -> impl Fn(Failure) -> Failure {
+    move |failure| Failure { what: format!("{name}: {}", failure.what), ..failure }
+}
+
 fn configure(mut start: ManagerStart, global: &Global) -> Result<Config, Failure> {
     if start.name.trim().is_empty() {
         return Err(Failure::usage("--name is empty"));
     }
     check_addresses(&mut start)?;
-    let plugin_deadline = duration(&start.plugin_timeout)?;
+    let plugin_deadline = duration(&start.plugin_timeout).map_err(of_option("--plugin-timeout"))?;
     if plugin_deadline > spi::Directory::DEADLINE || plugin_deadline.is_zero() {
         return Err(Failure::usage("--plugin-timeout must be greater than 0 and at most 15s").remedy(
             "choose a value in that range; safe retries of timed-out calls depend on the 15s limit",
         ));
     }
+    let unlock = unlock_key(start.unlock_key_file.as_deref())?;
     let backups = match start.backup_dir {
         None => None,
         Some(dir) => {
-            let every = duration(&start.backup_every)?;
+            let every = duration(&start.backup_every).map_err(of_option("--backup-every"))?;
             if every < Duration::from_secs(1) {
                 return Err(Failure::usage("--backup-every must be at least 1s"));
             }
-            Some(Schedule { dir, every, keep: start.backup_keep as usize })
+            let key_copy = unlock.is_none().then(|| start.data_dir.join(manager::backup::KEY_COPY));
+            Some(Schedule { dir, every, keep: start.backup_keep as usize, key_copy })
         }
     };
     let instance_plugin = start.instance_plugin.as_deref().map(PluginName::check).transpose();
@@ -336,7 +377,7 @@ fn configure(mut start: ManagerStart, global: &Global) -> Result<Config, Failure
     Ok(Config {
         restart_managers: !start.no_restart_managers,
         serves_tools: !start.no_tools_socket,
-        unlock: unlock_key(start.unlock_key_file.as_deref())?,
+        unlock,
         monitor: start.monitor,
         mux: start.mux,
         backups,

@@ -121,7 +121,7 @@ async fn set_member_role(
     global: &Global,
 ) -> Result<u8, Failure> {
     let request = pb::SetMemberRoleRequest { request_id: request_id(), managers, role: role.into(), force };
-    let reply = client(global)?.call(async |c| c.nodes().set_role(request.clone()).await).await?;
+    let reply = client(global).await?.call(async |c| c.nodes().set_role(request.clone()).await).await?;
     let (is, will) = match role {
         pb::MemberRole::Voter => ("is a voter", "will become a voter once it has caught up"),
         pb::MemberRole::Learner => {
@@ -139,7 +139,7 @@ async fn set_member_role(
 
 async fn transfer(to: Option<String>, global: &Global) -> Result<u8, Failure> {
     let request = pb::TransferLeadershipRequest { to: to.unwrap_or_default() };
-    let client = client(global)?.one_at_a_time();
+    let client = client(global).await?.one_at_a_time();
     let reply = client.call(async |c| c.nodes().transfer_leadership(request.clone()).await).await?;
     output::done(global.output, &format!("{} is the leader", reply.leader))?;
     Ok(0)
@@ -155,7 +155,7 @@ async fn inspect(manager: &str, global: &Global) -> Result<u8, Failure> {
             .remedy("run `infrakit node ls` to list the managers"));
     };
     let request = pb::InspectNodeRequest { manager: node.id.to_string() };
-    let details = client(global)?.call(async |c| c.nodes().inspect(request.clone()).await).await;
+    let details = client(global).await?.call(async |c| c.nodes().inspect(request.clone()).await).await;
     let mut value = node_json(node, status.term);
     if let Ok(details) = &details {
         value["details"] = details_json(details);

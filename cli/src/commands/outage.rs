@@ -8,7 +8,7 @@ use crate::global::Global;
 use crate::report::{self, Failure};
 
 pub(super) async fn ask(global: &Global) -> Result<pb::ClusterStatus, Failure> {
-    Ok(client(global)?.status().await?)
+    Ok(client(global).await?.status().await?)
 }
 
 /// Without a leader, nothing is current: says so, and what to do, beside the output. The exit code.

@@ -1,5 +1,6 @@
 //! `infrakit plugin`: runs, lists and tests plugins.
 
+mod list;
 mod single;
 mod stop;
 
@@ -8,13 +9,14 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use model::Opaque;
 use serde_json::json;
-use spi::{Directory, interface, stop_signal};
+use spi::{interface, stop_signal};
 
 use super::served::{self, Served};
 use super::{plugins_dir, start_logging};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
+pub(super) use list::of_each_manager;
 pub(super) use single::MANAGER_AT;
 
 #[derive(Subcommand)]
@@ -41,6 +43,8 @@ pub(crate) enum PluginVerb {
         all: bool,
     },
     /// List the plugins in the plugin directory, including unresponsive ones
+    ///
+    /// With --host, the plugins of every manager are listed.
     #[command(alias = "list")]
     Ls,
     /// Run the conformance tests against a plugin (creates and destroys real instances)
@@ -57,7 +61,7 @@ pub(crate) async fn run(verb: PluginVerb, global: &Global) -> Result<u8, Failure
     match verb {
         PluginVerb::Start { plugins, options } => start(&plugins, &options, global, async { Ok(()) }).await,
         PluginVerb::Stop { plugins, all } => stop::run(if all { &[] } else { &plugins }, global).await,
-        PluginVerb::Ls => list(global).await,
+        PluginVerb::Ls => list::run(global).await,
         PluginVerb::Test { plugin, properties } => test(&plugin, &properties, global).await,
     }
 }
@@ -129,70 +133,6 @@ pub(crate) fn kinds() -> String {
         }
     }
     text
-}
-
-async fn list(global: &Global) -> Result<u8, Failure> {
-    let directory = Directory::new(plugins_dir(global)?).with_deadline(std::time::Duration::from_secs(2));
-    let found = directory.list().map_err(|error| {
-        Failure::new(format!("cannot read {}", directory.path().display())).cause(error.to_string())
-    })?;
-    let mut rows = Vec::new();
-    let mut items = Vec::new();
-    for plugin in found {
-        match plugin.client().hello().await {
-            Ok(hello) => {
-                // A manager has an object for each group: `group ls` lists those.
-                let is_manager = hello.interfaces.contains_key(interface::STACK);
-                let protocol = hello.generation.as_str();
-                let groups = hello.interfaces.get(interface::GROUP).filter(|_| is_manager);
-                let is_group =
-                    |it: &&String| it.as_str() != "groups" && groups.is_some_and(|all| all.contains(it));
-                let version = hello.version();
-                // The version has a column.
-                let interfaces = hello.interfaces.iter().filter(|(it, _)| *it != interface::SCHEMA);
-                for (interface, objects) in interfaces {
-                    for object in objects.iter().filter(|it| !is_group(it)) {
-                        let full = if object == "." || object.is_empty() {
-                            plugin.name.clone()
-                        } else {
-                            format!("{}/{object}", plugin.name)
-                        };
-                        rows.push(vec![
-                            full.clone(),
-                            interface.clone(),
-                            version.unwrap_or("-").to_owned(),
-                            protocol.into(),
-                            "Running".into(),
-                            plugin.address.clone(),
-                        ]);
-                        items.push(json!({"name": full, "interface": interface, "version": version, "protocol": protocol, "status": "Running", "address": plugin.address}));
-                    }
-                }
-            }
-            Err(error) => {
-                let status = format!("Dead ({})", error.message);
-                let unknown = || "-".to_owned();
-                rows.push(vec![
-                    plugin.name.clone(),
-                    unknown(),
-                    unknown(),
-                    unknown(),
-                    status,
-                    plugin.address.clone(),
-                ]);
-                let item = json!({"name": plugin.name, "interface": null, "version": null, "protocol": null, "status": "Dead", "address": plugin.address});
-                items.push(output::with_message(item, &error.message));
-            }
-        }
-    }
-    if !output::object(global.output, "PluginList", json!({ "items": items }))? {
-        output::table(
-            global.output,
-            &["NAME", "INTERFACE", "VERSION", "PROTOCOL", "STATUS", "ADDRESS"],
-            rows,
-        )?;
-    }
-    Ok(0)
 }
 
 async fn test(name: &str, properties: &str, global: &Global) -> Result<u8, Failure> {

@@ -17,7 +17,7 @@ use crate::report::{Failure, REFUSED};
 pub(crate) struct RestoreArgs {
     /// Backup file to restore
     pub(crate) file: PathBuf,
-    /// File containing the backup's encryption key [default: backup.key next to FILE]
+    /// File containing the backup's encryption key [default: backup.key next to FILE, or the copy in --data-dir]
     #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
     /// Data directory to create for the new manager
@@ -41,7 +41,7 @@ pub(crate) struct RestoreArgs {
 }
 
 pub(crate) async fn run(args: RestoreArgs, global: &Global) -> Result<u8, Failure> {
-    let backup = read(&args.file, args.key_file)?;
+    let backup = read(&args.file, args.key_file.as_deref(), &args.data_dir)?;
     let dir = &args.data_dir;
     let cluster = backup.head.cluster.clone();
     let answering = recovery::answering(&backup.state, None).await;

@@ -4,8 +4,8 @@ use api::proto as pb;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::group::{Wait, about, as_spec, finish_commit};
-use super::{client, request_id};
+use super::group::{Wait, about, as_spec, finish_commit, wait_for};
+use super::{client, duration, request_id};
 use crate::global::{Format, Global};
 use crate::output::{self, ago, rfc3339};
 use crate::report::Failure;
@@ -16,6 +16,8 @@ pub(crate) enum RolloutVerb {
     Status {
         /// Group name
         name: String,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Pause a rollout
     ///
@@ -79,35 +81,45 @@ pub(crate) enum RolloutVerb {
 
 pub(crate) async fn run(verb: RolloutVerb, global: &Global) -> Result<u8, Failure> {
     match verb {
-        RolloutVerb::Status { name } => status(&name, global).await,
+        RolloutVerb::Status { name, wait } if wait.wait => {
+            let (deadline, client) = (duration(&wait.timeout)?, client(global).await?);
+            let rollout = client.call(async |c| c.rollouts().status(about(&name)).await).await?;
+            // An automatic rollback is a revision of its own, and means that the rollout before it has failed.
+            let is_back = matches!(rollout.phase.as_str(), "RollingBack" | "RolledBack")
+                && rollout.reason != "ByOperator";
+            let waited = wait_for(&client, &name, rollout.revision - u64::from(is_back), deadline).await;
+            status(&name, global).await?;
+            waited.map(|()| 0)
+        }
+        RolloutVerb::Status { name, .. } => status(&name, global).await,
         RolloutVerb::Pause { name } => {
             let about = about(&name);
-            client(global)?.call(async |c| c.rollouts().pause(about.clone()).await).await?;
+            client(global).await?.call(async |c| c.rollouts().pause(about.clone()).await).await?;
             done(global, &name, "rollout paused; no more members will be updated")
         }
         RolloutVerb::Resume { name } => {
             let about = about(&name);
-            client(global)?.call(async |c| c.rollouts().resume(about.clone()).await).await?;
+            client(global).await?.call(async |c| c.rollouts().resume(about.clone()).await).await?;
             done(global, &name, "rollout resumed")
         }
         RolloutVerb::Promote { name } => {
             let about = about(&name);
-            client(global)?.call(async |c| c.rollouts().promote(about.clone()).await).await?;
+            client(global).await?.call(async |c| c.rollouts().promote(about.clone()).await).await?;
             done(global, &name, "canaries promoted; updating the remaining members")
         }
         RolloutVerb::Abort { name } => {
             let about = about(&name);
-            client(global)?.call(async |c| c.rollouts().abort(about.clone()).await).await?;
+            client(global).await?.call(async |c| c.rollouts().abort(about.clone()).await).await?;
             done(global, &name, "rollout aborted; follow the rollback with `infrakit rollout status`")
         }
         RolloutVerb::Restart { name, wait } => {
-            let (about, client) = (about(&name), client(global)?);
+            let (about, client) = (about(&name), client(global).await?);
             let reply = client.call(async |c| c.rollouts().restart(about.clone()).await).await?;
             finish_commit(&client, reply, &wait, global).await
         }
         RolloutVerb::Undo { name, to_revision, wait } => {
             let request = pb::UndoRequest { request_id: request_id(), group: name, to_revision };
-            let client = client(global)?;
+            let client = client(global).await?;
             let reply = client.call(async |c| c.rollouts().undo(request.clone()).await).await?;
             finish_commit(&client, reply, &wait, global).await
         }
@@ -121,7 +133,7 @@ fn done(global: &Global, name: &str, what: &str) -> Result<u8, Failure> {
 }
 
 async fn status(name: &str, global: &Global) -> Result<u8, Failure> {
-    let it = client(global)?.call(async |c| c.rollouts().status(about(name)).await).await?;
+    let it = client(global).await?.call(async |c| c.rollouts().status(about(name)).await).await?;
     if output::object(global.output, "Rollout", as_json(&it))? {
         return Ok(0);
     }
@@ -197,7 +209,7 @@ fn as_json(it: &pb::Rollout) -> Value {
 
 async fn history(name: String, revision: Option<u64>, global: &Global) -> Result<u8, Failure> {
     let request = pb::HistoryRequest { group: name, revision };
-    let reply = client(global)?.call(async |c| c.rollouts().history(request.clone()).await).await?;
+    let reply = client(global).await?.call(async |c| c.rollouts().history(request.clone()).await).await?;
     if revision.is_some() {
         let spec = reply.revisions.into_iter().next().and_then(|it| it.spec).unwrap_or_default();
         return as_spec(spec, global);
@@ -214,6 +226,7 @@ async fn history(name: String, revision: Option<u64>, global: &Global) -> Result
                 "configHash": it.config_hash,
                 "stable": it.stable,
                 "rolledOut": it.rolled_out,
+                "note": it.note,
             })
         })
         .collect();
@@ -229,7 +242,11 @@ async fn history(name: String, revision: Option<u64>, global: &Global) -> Result
                 it.by.clone(),
                 hash.to_owned(),
                 mark.to_owned(),
-                it.summary.clone(),
+                if it.note.is_empty() {
+                    it.summary.clone()
+                } else {
+                    format!("{} (note: {})", it.summary, it.note)
+                },
             ]
         });
         output::table(global.output, &header, rows)?;

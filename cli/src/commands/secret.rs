@@ -49,12 +49,14 @@ pub(crate) async fn run(verb: SecretVerb, global: &Global) -> Result<u8, Failure
                 "secret `{name}` is set; existing members receive the new value when they are replaced"
             );
             let request = pb::SetSecretRequest { request_id: request_id(), name, value };
-            client(global)?.call(async |c| c.secrets().set(request.clone()).await).await?;
+            client(global).await?.call(async |c| c.secrets().set(request.clone()).await).await?;
             output::done(global.output, &done)?;
         }
         SecretVerb::Ls => {
-            let list =
-                client(global)?.call(async |c| c.secrets().list(pb::ListSecretsRequest {}).await).await?;
+            let list = client(global)
+                .await?
+                .call(async |c| c.secrets().list(pb::ListSecretsRequest {}).await)
+                .await?;
             let json = |it: &pb::Secret| json!({"name": it.name, "set": rfc3339(it.set_ms), "by": it.by});
             let items: Vec<Value> = list.secrets.iter().map(json).collect();
             if !output::object(global.output, "SecretList", json!({ "items": items }))? {
@@ -66,7 +68,7 @@ pub(crate) async fn run(verb: SecretVerb, global: &Global) -> Result<u8, Failure
             confirm(yes, &format!("This removes the secret `{name}` permanently"), &name).await?;
             let done = format!("removed secret `{name}`");
             let request = pb::RemoveSecretRequest { request_id: request_id(), name };
-            client(global)?.call(async |c| c.secrets().remove(request.clone()).await).await?;
+            client(global).await?.call(async |c| c.secrets().remove(request.clone()).await).await?;
             output::done(global.output, &done)?;
         }
     }

@@ -31,18 +31,36 @@ impl Served {
         options: &[String],
         directory: &Path,
     ) -> Result<Self, Failure> {
-        let all = plugin_options(options)?;
-        let (own, unused) = share(&all, desired)?;
-        if let Some(key) = unused.first() {
-            return Err(Failure::usage(format!(
-                "--set {key}: none of the plugins being started has this option"
-            )));
-        }
+        Self::start_with(desired, options, directory, |_| {}).await
+    }
+
+    /// Like [`start`](Self::start), for a caller that still needs the plugins after Ctrl-C. A terminal sends that signal to the whole
+    /// process group.
+    pub(super) async fn start_shielded(
+        desired: &[String],
+        options: &[String],
+        directory: &Path,
+    ) -> Result<Self, Failure> {
+        Self::start_with(desired, options, directory, |command| {
+            command.process_group(0);
+        })
+        .await
+    }
+
+    async fn start_with(
+        desired: &[String],
+        options: &[String],
+        directory: &Path,
+        prepare: fn(&mut Command),
+    ) -> Result<Self, Failure> {
+        let own = check(desired, options)?;
         let mut served = Self::default();
         for (entry, own) in desired.iter().zip(own) {
             let (kind, name) = read(entry)?;
             let Some(kind) = builtin::kind(kind) else {
-                let (command, stop) = (external(kind, name, &own, directory), served.stop_others.subscribe());
+                let (mut command, stop) =
+                    (external(kind, name, &own, directory), served.stop_others.subscribe());
+                prepare(&mut command);
                 served.others.spawn(beside(kind.to_owned(), name.to_owned(), command, stop));
                 continue;
             };
@@ -78,6 +96,18 @@ impl Served {
         futures_util::future::join_all(self.built_in.into_iter().map(|it| it.stop(patience.clone()))).await;
         futures_util::future::select(Box::pin(self.others.join_all()), patience).await;
     }
+}
+
+/// The options of each plugin. Fails for an option that none of them takes.
+pub(super) fn check(desired: &[String], options: &[String]) -> Result<Vec<Options>, Failure> {
+    let all = plugin_options(options)?;
+    let (own, unused) = share(&all, desired)?;
+    if let Some(key) = unused.first() {
+        return Err(Failure::usage(format!(
+            "--set {key}: none of the plugins being started has this option"
+        )));
+    }
+    Ok(own)
 }
 
 /// The kind and the name in `KIND[:NAME]`.
@@ -179,6 +209,14 @@ pub(super) fn options_of(entry: &str, all: &Options) -> Result<Options, Failure>
 fn names() -> String {
     let names: Vec<&str> = builtin::KINDS.iter().map(|kind| kind.name).collect();
     names.join(", ")
+}
+
+/// Whether the program of a kind that is not built in exists.
+pub(super) fn is_installed(kind: &str) -> bool {
+    let program = external(kind, kind, &Options::new(), Path::new("")).get_program().to_owned();
+    // Joining an absolute path gives that path.
+    std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
+        .any(|dir| dir.join(&program).exists())
 }
 
 /// What runs `infrakit-plugin-KIND`, beside this program or on the PATH.

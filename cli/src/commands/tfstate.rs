@@ -47,13 +47,14 @@ pub(crate) async fn run(verb: TfstateVerb, global: &Global) -> Result<u8, Failur
         TfstateVerb::Ls => list(global).await?,
         TfstateVerb::Get { name, index } => {
             let request = pb::GetTerraformStateRequest { name, index };
-            let got = client(global)?.call(async |c| c.terraform_states().get(request.clone()).await).await?;
+            let got =
+                client(global).await?.call(async |c| c.terraform_states().get(request.clone()).await).await?;
             output::raw(&got.content)?;
         }
         TfstateVerb::Unlock { name, id } => {
             let done = format!("released lock {id} on Terraform state `{name}`");
             let request = pb::UnlockTerraformStateRequest { request_id: request_id(), name, id };
-            client(global)?.call(async |c| c.terraform_states().unlock(request.clone()).await).await?;
+            client(global).await?.call(async |c| c.terraform_states().unlock(request.clone()).await).await?;
             output::done(global.output, &done)?;
         }
         TfstateVerb::Rm { name, yes } => {
@@ -64,7 +65,7 @@ pub(crate) async fn run(verb: TfstateVerb, global: &Global) -> Result<u8, Failur
             confirm(yes, &what, &name).await?;
             let done = format!("removed Terraform state `{name}`");
             let request = pb::RemoveTerraformStateRequest { request_id: request_id(), name };
-            client(global)?.call(async |c| c.terraform_states().remove(request.clone()).await).await?;
+            client(global).await?.call(async |c| c.terraform_states().remove(request.clone()).await).await?;
             output::done(global.output, &done)?;
         }
     }
@@ -73,7 +74,7 @@ pub(crate) async fn run(verb: TfstateVerb, global: &Global) -> Result<u8, Failur
 
 async fn list(global: &Global) -> Result<(), Failure> {
     let request = pb::ListTerraformStatesRequest {};
-    let list = client(global)?.call(async |c| c.terraform_states().list(request).await).await?;
+    let list = client(global).await?.call(async |c| c.terraform_states().list(request).await).await?;
     let version = |it: &pb::TerraformStateVersion| json!({"index": it.index, "written": rfc3339(it.written_ms), "bytes": it.size});
     let lock = |it: &pb::TerraformLock| {
         let about: Value = serde_json::from_str(&it.about).unwrap_or_default();

@@ -103,7 +103,7 @@ pub(crate) async fn run(verb: TokenVerb, global: &Global) -> Result<u8, Failure>
         TokenVerb::Revoke { id } => {
             let done = format!("revoked token {id} and all logins that used it");
             let request = pb::RevokeTokenRequest { request_id: request_id(), id };
-            client(global)?.call(async |c| c.access().revoke_token(request.clone()).await).await?;
+            client(global).await?.call(async |c| c.access().revoke_token(request.clone()).await).await?;
             output::done(global.output, &done)?;
             Ok(0)
         }
@@ -132,7 +132,7 @@ pub(super) async fn draw(request: pb::CreateTokenRequest, client: &Client) -> Re
 }
 
 async fn create(request: pb::CreateTokenRequest, global: &Global) -> Result<u8, Failure> {
-    let token = draw(request, &client(global)?).await?;
+    let token = draw(request, &client(global).await?).await?;
     let value = json!({ "id": token.id().short(), "token": token.expose() });
     if !output::object(global.output, "Token", value)? {
         output::line(&token.expose())?;
@@ -156,7 +156,8 @@ fn token_json(token: &pb::Token) -> Value {
 }
 
 async fn list(global: &Global) -> Result<u8, Failure> {
-    let list = client(global)?.call(async |c| c.access().list_tokens(pb::ListTokensRequest {}).await).await?;
+    let list =
+        client(global).await?.call(async |c| c.access().list_tokens(pb::ListTokensRequest {}).await).await?;
     let items: Vec<Value> = list.tokens.iter().map(token_json).collect();
     if output::object(global.output, "TokenList", json!({ "items": items }))? {
         return Ok(0);
@@ -186,7 +187,8 @@ async fn list(global: &Global) -> Result<u8, Failure> {
 }
 
 async fn logins(global: &Global) -> Result<u8, Failure> {
-    let list = client(global)?.call(async |c| c.access().list_tokens(pb::ListTokensRequest {}).await).await?;
+    let list =
+        client(global).await?.call(async |c| c.access().list_tokens(pb::ListTokensRequest {}).await).await?;
     let all = list.tokens.iter().flat_map(|token| token.logins.iter().map(move |login| (token, login)));
     let row = |(token, it): (&pb::Token, &pb::LoginRecord)| {
         [

@@ -46,15 +46,9 @@ pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
         }
     }
     let commit = async {
-        // Programs of others take their time. Of one that takes longer, the commit says that it is missing.
-        let until = Instant::now() + STARTS_WITHIN;
-        for name in &kinds[1..] {
-            while !answers(&directory, name).await && Instant::now() < until {
-                sleep(Duration::from_millis(50)).await;
-            }
-        }
+        wait_for_plugins(&directory, &kinds[1..]).await;
         // The manager of this process, whichever cluster is the default of this user.
-        let client = client(&Global { host: Some(plugin::MANAGER_AT.to_owned()), ..global.clone() })?;
+        let client = client(&Global { host: Some(plugin::MANAGER_AT.to_owned()), ..global.clone() }).await?;
         let reply = declared.commit(&client, None).await?;
         let names: Vec<&str> = reply.committed.iter().map(|it| it.group.as_str()).collect();
         let said = format!(
@@ -67,13 +61,23 @@ pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
     plugin::start(&kinds, &args.options, global, commit).await
 }
 
+/// Waits for plugins that are separate programs to start. If one takes too long, the commit reports it as missing.
+pub(super) async fn wait_for_plugins(directory: &Directory, names: &[String]) {
+    let until = Instant::now() + STARTS_WITHIN;
+    for name in names {
+        while !answers(directory, name).await && Instant::now() < until {
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+}
+
 async fn answers(directory: &Directory, name: &str) -> bool {
     let Ok(found) = directory.find(&name.into()) else { return false };
     found.client().hello().await.is_ok()
 }
 
 /// The plugins that groups name, with the parts of flavors.
-fn plugins(specs: &[GroupSpec]) -> BTreeSet<String> {
+pub(super) fn plugins(specs: &[GroupSpec]) -> BTreeSet<String> {
     let mut names: Vec<PluginName> = Vec::new();
     for template in specs.iter().map(|it| &it.template) {
         names.extend([template.instance.plugin.clone(), template.flavor.plugin.clone()]);

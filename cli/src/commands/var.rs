@@ -66,7 +66,7 @@ pub(crate) struct OnlyIf {
 }
 
 pub(crate) async fn run(verb: VarVerb, global: &Global) -> Result<u8, Failure> {
-    let client = client(global)?;
+    let client = client(global).await?;
     match verb {
         VarVerb::Ls => {
             let list = client.call(async |c| c.variables().list(pb::ListVariablesRequest {}).await).await?;

@@ -35,7 +35,7 @@ pub(crate) async fn watch(args: WatchArgs, global: &Global) -> Result<u8, Failur
     if is_for_programs(global) {
         return describe(name, true, global).await;
     }
-    let client = client(global)?;
+    let client = client(global).await?;
     #[cfg(feature = "screen")]
     if is_screen() {
         let request = pb::GroupRequest { brief: true, ..about(name) };
@@ -51,7 +51,7 @@ pub(crate) async fn watch(args: WatchArgs, global: &Global) -> Result<u8, Failur
 }
 
 pub(crate) async fn top(global: &Global) -> Result<u8, Failure> {
-    let client = client(global)?;
+    let client = client(global).await?;
     let groups = list(&client).await?;
     #[cfg(feature = "screen")]
     if is_screen() && !is_for_programs(global) {

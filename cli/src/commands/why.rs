@@ -26,11 +26,12 @@ pub(crate) struct WhyArgs {
 }
 
 pub(crate) async fn run(args: WhyArgs, global: &Global) -> Result<u8, Failure> {
-    let (client, what) = (client(global)?, args.what);
+    let (client, what) = (client(global).await?, args.what);
     if let Some(group) = described(&client, &what).await? {
         let summary = format!("{}: {}", group.id, group.summary);
         let known = known(&client, group).await?;
-        return print(&what, &summary, &[], &chain(&known, None), global);
+        let log = last_output(&client, &known.group, None).await;
+        return print(&what, &summary, &[], &chain(&known, None), log, global);
     }
     if let Some((group, slot)) = what.split_once('/')
         && let Some(group) = described(&client, group).await?
@@ -62,7 +63,7 @@ pub(crate) async fn run(args: WhyArgs, global: &Global) -> Result<u8, Failure> {
         }
         found => {
             let links: Vec<Link> = found.iter().flat_map(|it| it.links(&what)).collect();
-            print(&what, &find::summary(&what, found), found, &links, global)
+            print(&what, &find::summary(&what, found), found, &links, None, global)
         }
     }
 }
@@ -79,7 +80,19 @@ async fn member(
     let states: Vec<&str> = of_slot.map(|it| &*it.state).collect();
     let summary = format!("{}/{slot}: {}", known.group.id, states.join(", replacement "));
     let found = [Found::Member { group: &known.group, slot }];
-    print(what, &summary, &found, &chain(&known, Some(slot)), global)
+    let log = last_output(client, &known.group, Some(slot)).await;
+    print(what, &summary, &found, &chain(&known, Some(slot)), log, global)
+}
+
+/// The end of the log of the first member that has exited, in this slot or in any. None if it cannot be read soon.
+async fn last_output(client: &Client, group: &pb::Group, slot: Option<&str>) -> Option<pb::LogsReply> {
+    const LINES: usize = 10;
+    let has_exited = |it: &&pb::Slot| matches!(it.state.as_str(), "Failed" | "Stopped");
+    let member = group.slots.iter().filter(|it| slot.is_none_or(|slot| it.slot == slot)).find(has_exited)?;
+    let client = client.clone().with_deadline(std::time::Duration::from_secs(5));
+    let mut log = super::instance::end_of_log(&client, &member.instance, LINES).await.ok()?;
+    log.text += &log.unfinished;
+    Some(log).filter(|it| !it.text.is_empty())
 }
 
 /// A group with its slots; none if there is no group of that name.
@@ -134,11 +147,13 @@ fn print(
     summary: &str,
     found: &[Found<'_>],
     links: &[Link],
+    log: Option<pb::LogsReply>,
     global: &Global,
 ) -> Result<u8, Failure> {
     let value = json!({
         "about": what,
         "summary": summary,
+        "log": log.as_ref().map(|it| json!({"instance": it.instance, "text": it.text})),
         "found": found.iter().map(Found::as_json).collect::<Vec<_>>(),
         "links": links.iter().map(as_json).collect::<Vec<_>>(),
     });
@@ -146,6 +161,12 @@ fn print(
         output::line(summary)?;
         let now = jiff::Timestamp::now().as_millisecond() as u64;
         output::block(&text::lines(links, now, output::width()))?;
+        if let Some(log) = log {
+            output::line(&format!("Last output of {}:", log.instance))?;
+            log.text
+                .lines()
+                .try_for_each(|line| output::line(&format!("  {}", line.replace('\t', "    "))))?;
+        }
     }
     Ok(0)
 }

@@ -46,7 +46,7 @@ pub(crate) async fn run(verb: XVerb, global: &Global) -> Result<u8, Failure> {
             args.age
         )));
     }
-    let client = client(global)?;
+    let client = client(global).await?;
     // Who is there now is asked for without patience, so that a wrong name is noticed.
     let mut group = describe(&client, &args.group).await?;
     let mut leaving = None;

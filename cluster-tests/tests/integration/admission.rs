@@ -132,7 +132,7 @@ async fn what_a_smaller_group_has_no_slot_for_is_planned_to_stay_until_an_operat
     let text = |output: std::process::Output| String::from_utf8(output.stdout).expect("UTF-8");
     let smaller = group("web", 3, "v1");
     let planned = text(cluster.run(&["group", "plan", "-"], smaller.as_bytes()));
-    assert!(planned.contains("strays that stay as they are: "), "{planned}");
+    assert!(planned.contains("stray instances, left unchanged: "), "{planned}");
     cluster.commit(&smaller).await.expect("it is accepted");
     cluster.settles("web", 3).await;
     let strays = until("two are left over", async || {

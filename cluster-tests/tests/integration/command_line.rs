@@ -60,18 +60,18 @@ async fn bad_input_gets_one_clear_error_its_exit_code_and_changes_nothing() {
         (
             web.replace("Init: [echo hi]", "Init: 7").into_bytes(),
             65,
-            "error[E1204]: <stdin>:6:42: properties.Flavor.Properties.Init: plugin `vanilla` rejects it: invalid type",
+            "error[E1204]: <stdin>:6:42: properties.Flavor.Properties.Init: plugin `vanilla` rejected the properties: invalid type",
         ),
         (
             web.replace("Init: [echo hi]", "Tags: {a: b}, Inti: []").into_bytes(),
             65,
-            "<stdin>:6:56: properties.Flavor.Properties.Inti: plugin `vanilla` rejects it: unknown field `Inti`; did you \
+            "<stdin>:6:56: properties.Flavor.Properties.Inti: plugin `vanilla` rejected the properties: unknown field `Inti`; did you \
              mean `Init`?",
         ),
         (
             web.replace("vanilla", "vanilla@7").into_bytes(),
             65,
-            "<stdin>:6:11: properties.Flavor: plugin `vanilla` rejects it: it has version 1.0.0, and the spec requires 7",
+            "<stdin>:6:11: properties.Flavor: plugin `vanilla` rejected the properties: the plugin has version 1.0.0, but the spec requires version 7",
         ),
         (
             [
@@ -84,8 +84,8 @@ async fn bad_input_gets_one_clear_error_its_exit_code_and_changes_nothing() {
             4,
             "2 problems\n<stdin>:12:13: properties.Instance: plugin `other` does not answer",
         ),
-        (large, 65, "at most 4194304 are accepted"),
-        (vec![0xff, 0xfe, 0x00, 0x01], 65, "not valid UTF-8"),
+        (large, 65, "the limit is 4194304 bytes"),
+        (vec![0x80, 0xfe, 0x00, 0x01], 65, "not valid UTF-8"),
         (b"".to_vec(), 65, "the file has no group"),
     ] {
         let output = shell.feed(&["group", "commit", "-"], &input);
@@ -317,7 +317,7 @@ async fn what_was_set_is_removed_and_a_manager_describes_itself() {
     // Whoever is asked, the manager itself answers.
     for name in shell.cluster.names("Voter").await.into_iter().chain(shell.cluster.names("Leader").await) {
         let shown = text(&shell.run(&["node", "inspect", &name]).stdout);
-        for said in ["certificate  valid until ", " are free", "log          entries 0 to "] {
+        for said in ["certificate  valid until ", " free", "log          entries 0 to "] {
             assert!(shown.contains(said), "{name}: {shown}");
         }
         let object = shell.run(&["node", "inspect", &name, "-o", "json"]).stdout;
@@ -356,7 +356,7 @@ async fn a_file_may_be_behind_a_url_and_in_the_yaml_of_before() {
     let told = text(&planned.stderr);
     assert!(told.contains(&format!("{there}:5:")), "{told}");
     for said in
-        ["`yes` is true in YAML 1.1 and the text \"yes\" in YAML 1.2", "`0755` is 493 in YAML 1.1 and 755"]
+        ["`yes` is true in YAML 1.1 and the string \"yes\" in YAML 1.2", "`0755` is 493 in YAML 1.1 and 755"]
     {
         assert!(told.contains(said), "{said}: {told}");
     }
@@ -391,7 +391,7 @@ async fn whoever_stops_waiting_is_told_that_the_work_goes_on() {
     rustix::process::kill_process(pid, rustix::process::Signal::INT).expect("it runs");
     progress.read_to_string(&mut told).expect("it ends");
     assert_eq!(child.wait().expect("it ends").code(), Some(130), "{told}");
-    assert!(told.contains("the managers go on with it") && told.contains("describe web --watch"), "{told}");
+    assert!(told.contains("the operation continues") && told.contains("describe web --watch"), "{told}");
     assert!(shell.groups().contains("\"name\":\"web\""), "{}", shell.groups());
 }
 
@@ -470,8 +470,11 @@ async fn a_throwaway_cluster_converges_and_leaves_nothing() {
         .expect("the program");
     let mut screen = child.stdout.take().expect("a pipe");
     let shown = shown_until(&mut screen, &["infrakit group ls"]);
-    let dir =
-        shown.split("everything is in ").nth(1).and_then(|rest| rest.split(',').next()).expect("a directory");
+    let dir = shown
+        .split("data is stored in ")
+        .nth(1)
+        .and_then(|rest| rest.split(" and is deleted").next())
+        .expect("a directory");
     assert!(std::path::Path::new(dir).is_dir(), "{shown}");
     // The address is told first, and then the example is committed.
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/examples/web.yaml");
@@ -497,7 +500,7 @@ fn an_endless_file_is_refused_and_never_used_in_part() {
             Command::new(cluster_tests::program()).args(words).env("INFRAKIT_HOST", "127.0.0.1:1").output();
         let output = output.expect("it runs");
         assert!(
-            output.status.code() == Some(65) && text(&output.stderr).contains("too many bytes"),
+            output.status.code() == Some(65) && text(&output.stderr).contains("larger than the limit"),
             "{command}"
         );
     }

@@ -93,7 +93,7 @@ async fn a_power_cut_loses_nothing_that_was_answered() {
         let code = until("the manager refuses to start", async || cluster.manager_mut(i).ended()).await;
         let log = cluster.manager(i).log();
         assert_eq!(code, 1, "{log}");
-        assert!(log.contains("was made durable, and the log on the disk ends with"), "{log}");
+        assert!(log.contains("was synced, but the log on disk ends at"), "{log}");
     }
 }
 

@@ -159,7 +159,8 @@ async fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot
     let other = (0..3).find(|i| *i != follower && *i != 0).unwrap_or(0);
     until("it has caught up", async || caught_up(&cluster).await).await;
     let logs: String = (0..3).map(|i| cluster.manager(i).log()).collect();
-    let line = logs.lines().find(|it| it.contains("lacks of a snapshot")).expect("a snapshot was sent");
+    let line =
+        logs.lines().find(|it| it.contains("sending a snapshot to a manager")).expect("a snapshot was sent");
     let number =
         |name| line.split(' ').find_map(|it| it.strip_prefix(name)?.parse::<u64>().ok()).expect(line);
     assert!(number("sent=") + 500_000 < number("bytes="), "what it had was sent again: {line}");

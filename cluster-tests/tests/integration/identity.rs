@@ -66,7 +66,7 @@ async fn a_manager_on_another_machine_joins_with_a_token_and_not_without() {
         (Some(&expired), "the token has expired"),
         (Some(&person), "is for the role admin"),
         (Some(&theirs), "for another cluster"),
-        (Some(&guess), "the token is not known"),
+        (Some(&guess), "the token is unknown"),
     ];
     for (n, (token, why)) in refusals.into_iter().enumerate() {
         let name = format!("x{n}");
@@ -84,7 +84,7 @@ async fn a_manager_on_another_machine_joins_with_a_token_and_not_without() {
     // It served once.
     let mut second = on_another_machine(&cluster, "m3", &free_address(), Some(&good));
     until("it is refused", async || second.ended()).await;
-    assert!(second.log().contains("was used"), "{}", second.log());
+    assert!(second.log().contains("has already been used"), "{}", second.log());
     assert_eq!(count().await, 2);
     // A restart uses the same command, and needs the token no more.
     joined.kill();

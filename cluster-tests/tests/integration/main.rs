@@ -1,6 +1,7 @@
 //! The integration tests of the `infrakit` program, in one binary so that it is linked once.
 
 mod admission;
+mod apply;
 mod bootstrap;
 mod command_line;
 mod compatibility;
@@ -9,6 +10,7 @@ mod failover;
 mod half_made;
 mod hostile;
 mod identity;
+mod inspection;
 mod members;
 mod mux;
 mod networks;

@@ -98,7 +98,10 @@ async fn managers_are_demoted_promoted_and_removed_and_what_is_not_safe_is_refus
     assert_eq!(cluster.names("Learner").await, ["m2"]);
     if cluster.leader().await != 1 {
         let error = transfer(&cluster, "m2").await.expect_err("it has no vote");
-        assert!(error.code == Code::Guarded && error.cause.contains("it is a learner"), "{error:?}");
+        assert!(
+            error.code == Code::Guarded && error.cause.contains("that manager is a learner"),
+            "{error:?}"
+        );
     }
     assert!(cluster.set_member_role(&["m2"], Voter, false).await.expect("it may vote again"));
     vote(&cluster, &["m1", "m2", "m3"]).await;

@@ -35,7 +35,7 @@ async fn a_founder_that_lost_its_disk_does_not_found_a_second_cluster() {
     cluster.start(0);
     let code = until("it does not stay", async || cluster.manager_mut(0).ended()).await;
     let log = cluster.manager(0).log();
-    assert!(code == 1 && log.contains("takes this manager for a member"), "{code}: {log}");
+    assert!(code == 1 && log.contains("has a manager registered at this address"), "{code}: {log}");
     assert!(log.contains(&id) && log.contains("node rm") && log.contains("--join"), "{log}");
     // Nobody leads any more, so nobody calls; but somebody answers where it is told to look.
     cluster.kill(1);
@@ -80,7 +80,7 @@ async fn a_manager_that_is_taken_for_a_member_of_another_cluster_says_so_once() 
     let to_beside = Cluster::client_of(&cluster.address(1));
     until("it says so, or does not found one", async || {
         if beside.ended().is_some() {
-            return beside.log().contains("takes this manager for a member").then_some(());
+            return beside.log().contains("has a manager registered at this address").then_some(());
         }
         // Called by the other several times meanwhile.
         to_beside.status().await.ok()?;
@@ -142,7 +142,10 @@ async fn a_follower_whose_disk_went_back_in_time_is_told_and_takes_no_part() {
     cluster.start(back);
     let code = until("it stops", async || cluster.manager_mut(back).ended()).await;
     let log = cluster.manager(back).log();
-    assert!(code == 1 && log.contains("went back in time") && log.contains("node rm"), "{code}: {log}");
+    assert!(
+        code == 1 && log.contains("has lost acknowledged data") && log.contains("node rm"),
+        "{code}: {log}"
+    );
     // The leader goes on, and everybody is told.
     cluster.set("after", "v").await.expect("two of three agree");
     let doctor = until("doctor says so", async || {
@@ -252,14 +255,14 @@ async fn a_survivor_without_a_quorum_says_what_it_knows_and_what_is_missing() {
     until("its log says so", async || cluster.manager(survivor).log().contains("no leader").then_some(()))
         .await;
     let log = cluster.manager(survivor).log();
-    assert!(log.contains("1 of 3 voters answer, and 2 are needed"), "{log}");
+    assert!(log.contains("1 of 3 voters are reachable, but 2 are needed"), "{log}");
     assert!(log.contains(&format!("{first} ({})", cluster.address(dead[0]))), "{log}");
     assert!(log.contains("infrakit recover"), "{log}");
     for command in [&["status"][..], &["node", "ls"], &["doctor"]] {
         let output = cluster.run(command, b"");
         let told = said(&output);
         assert_eq!(output.status.code(), Some(1), "{command:?}: {told}");
-        assert!(told.contains("1 of 3 voters answer, and 2 are needed"), "{command:?}: {told}");
+        assert!(told.contains("1 of 3 voters are reachable, and a quorum needs 2"), "{command:?}: {told}");
         assert!(told.contains("infrakit recover"), "{command:?}: {told}");
         for missing in [&first, &second] {
             assert!(told.contains(missing.as_str()), "{command:?} names {missing}: {told}");
@@ -281,7 +284,7 @@ async fn a_survivor_without_a_quorum_says_what_it_knows_and_what_is_missing() {
     .await;
     assert!(!healed.contains("no leader"), "{healed}");
     until("its log says so", async || {
-        cluster.manager(survivor).log().contains("there is a leader again").then_some(())
+        cluster.manager(survivor).log().contains("the cluster has a leader again").then_some(())
     })
     .await;
 }
@@ -319,10 +322,7 @@ async fn who_is_not_accepted_is_told_at_once_and_why() {
     let text = std::fs::read_to_string(&saved).expect("it was saved");
     std::fs::write(&saved, text.replace(&cluster.address(0), &other.address(0))).expect("it is ours");
     let (code, told) = ask("ours");
-    assert!(
-        code == Some(7) && told.contains("these credentials do not accept the manager"),
-        "{code:?}: {told}"
-    );
+    assert!(code == Some(7) && told.contains("cannot verify the manager's certificate"), "{code:?}: {told}");
     assert!(told.contains("belongs to another cluster") && told.contains("infrakit login"), "{told}");
     // One that trusts the managers, and is not trusted by them: its certificate is signed by the other's authority.
     let theirs = std::fs::read_to_string(home.join("infrakit/contexts/theirs.json")).expect("it was saved");
@@ -341,7 +341,7 @@ async fn who_is_not_accepted_is_told_at_once_and_why() {
     // That somebody would have given up is another message.
     let (code, told) = ask("ours");
     assert!(
-        code == Some(7) && told.contains("the manager does not accept these credentials"),
+        code == Some(7) && told.contains("the manager rejected the client certificate"),
         "{code:?}: {told}"
     );
     assert!(told.contains("for another cluster") && told.contains("infrakit login"), "{told}");
@@ -386,7 +386,7 @@ async fn clocks_that_differ_are_told_and_a_newcomer_whose_clock_is_far_off_does_
         told.contains(&format!("manager `{name}`: its clock is")).then_some(told)
     })
     .await;
-    assert!(told.contains("ahead of that of the leader") && told.contains("NTP"), "{told}");
+    assert!(told.contains("ahead of the leader's") && told.contains("NTP"), "{told}");
     let inspected = said(&cluster.run(&["node", "inspect", &name], b""));
     assert!(inspected.contains("ClockSkewed: its clock is"), "{inspected}");
     cluster.set_running_clock(other, "+0");
@@ -399,7 +399,8 @@ async fn clocks_that_differ_are_told_and_a_newcomer_whose_clock_is_far_off_does_
     let late = cluster.add();
     until("it is told why", async || {
         let log = cluster.manager(late).log();
-        (log.contains("its clock is") && log.contains("behind") && log.contains("12h")).then_some(())
+        (log.contains("the joining manager's clock is") && log.contains("behind") && log.contains("12h"))
+            .then_some(())
     })
     .await;
     assert_eq!(cluster.status().await.expect("a status").nodes.len(), 3);
@@ -432,19 +433,19 @@ async fn events_are_followed_from_manager_to_manager_and_survive_a_recovery() {
     cluster.commit(&group("web", 2, "v1")).await.expect("it is accepted");
     cluster.settles("web", 2).await;
     cluster.set("infrakit/max-instances", "10").await.expect("they agree");
-    has("variable `infrakit/max-instances` is set to `10`").await;
+    has("variable `infrakit/max-instances` was set to `10`").await;
     cluster.kill(other);
     cluster.set("before", "v").await.expect("two agree");
-    has("variable `before` is set").await;
+    has("variable `before` was set").await;
     // The leader too: who leads is an event.
     cluster.start(other);
     cluster.until_voters(3).await;
     let leader = cluster.leader().await;
     cluster.kill(leader);
     until("they agree", async || cluster.set("after", "v").await.ok()).await;
-    has("variable `after` is set").await;
+    has("variable `after` was set").await;
     let next = cluster.leader().await;
-    has(&format!("manager `m{}` leads in term", next + 1)).await;
+    has(&format!("manager `m{}` became the leader in term", next + 1)).await;
     let followed = printed(&follower.log());
     let all = until("the others tell as much", async || {
         let all = printed(&said(&cluster.run(&["events", "-o", "json"], b"")));
@@ -462,7 +463,10 @@ async fn events_are_followed_from_manager_to_manager_and_survive_a_recovery() {
     until("it leads", async || cluster.status().await).await;
     let since = printed(&said(&cluster.run(&["events", "-o", "json"], b"")));
     assert!(since.starts_with(&all), "what was before is still told:\n{since:#?}");
-    assert!(since.iter().any(|(_, told)| told.contains("begins lineage")), "{since:#?}");
+    assert!(
+        since.iter().any(|(_, told)| told.contains("recovered the cluster as its only manager")),
+        "{since:#?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -253,12 +253,12 @@ async fn the_doctor_names_what_is_wrong_and_what_to_do() {
     let dead = (cluster.leader().await + 1) % 3;
     cluster.kill(dead);
     let said = until("it is missed", async || Some(doctor(&cluster)).filter(|it| it.0 == Some(1))).await.1;
-    assert!(said.contains(&format!("FAIL  manager `m{}`", dead + 1)), "{said}");
-    assert!(said.contains("infrakit node rm") && said.contains("no further voter"), "{said}");
+    assert!(said.contains(&format!("FAIL  the leader cannot reach manager `m{}`", dead + 1)), "{said}");
+    assert!(said.contains("infrakit node rm") && said.contains("if one more voter fails"), "{said}");
     cluster.kill_plugins();
     let said = doctor(&cluster).1;
     assert!(said.contains("FAIL  plugin `simulator` does not answer"), "{said}");
     (0..3).for_each(|i| cluster.kill(i));
     let (code, said) = doctor(&cluster);
-    assert!(code == Some(1) && said.contains("FAIL  the managers do not answer"), "{said}");
+    assert!(code == Some(1) && said.contains("FAIL  cannot reach the managers"), "{said}");
 }

@@ -27,7 +27,7 @@ async fn a_plan_is_committed_as_it_was_shown_or_not_at_all() {
     };
 
     let shown = plan("v2", &[]);
-    assert_eq!(text(&shown.stdout).matches("it has another template").count(), 3, "{shown:?}");
+    assert_eq!(text(&shown.stdout).matches("outdated template").count(), 3, "{shown:?}");
     assert_eq!(plan("v2", &[]).status.code(), Some(6), "the file is there");
 
     // Somebody goes, and another takes the slot: the group would do something else.
@@ -58,7 +58,7 @@ async fn a_plan_is_committed_as_it_was_shown_or_not_at_all() {
     assert!(plan("v3", &["--force"]).status.success());
     let output = other.run(&["group", "commit", "--plan", &kept], b"");
     assert_eq!(output.status.code(), Some(5), "{output:?}");
-    assert!(text(&output.stderr).contains("it was made for cluster"), "{output:?}");
+    assert!(text(&output.stderr).contains("the plan was created for cluster"), "{output:?}");
 
     let differs = cluster.run(&["group", "diff", "web", "--detailed-exitcode"], b"");
     let told = text(&differs.stdout);
@@ -66,5 +66,5 @@ async fn a_plan_is_committed_as_it_was_shown_or_not_at_all() {
     assert_eq!(differs.status.code(), Some(2));
     let unknown = cluster.run(&["group", "diff", "web", "1", "7"], b"");
     assert_eq!(unknown.status.code(), Some(4));
-    assert!(text(&unknown.stderr).contains("the revisions that are kept: 1, 2"), "{unknown:?}");
+    assert!(text(&unknown.stderr).contains("available revisions: 1, 2"), "{unknown:?}");
 }

@@ -27,7 +27,7 @@ async fn plugins_in_the_process_of_a_manager_die_and_come_back_with_it() {
     assert_eq!(members[0], members[1][..2], "the first two have stayed");
     let plugins = cluster.plugins_dir().display().to_string();
     let stopped = cluster.run(&["-H", "local", "plugin", "stop", "vanilla", "--plugins-dir", &plugins], b"");
-    assert!(String::from_utf8_lossy(&stopped.stderr).contains("by the process of a manager"), "{stopped:?}");
+    assert!(String::from_utf8_lossy(&stopped.stderr).contains("inside a manager's process"), "{stopped:?}");
     let data = cluster.path().join("other").display().to_string();
     let refused =
         cluster.run(&["manager", "start", "--name", "m", "--data-dir", &data, "--plugin", "aws"], b"");

@@ -49,9 +49,9 @@ async fn one_survivor_of_three_becomes_three_voters_and_nothing_is_made_twice() 
     cluster.start(0);
     until("it listens", async || tokio::net::TcpStream::connect(cluster.address(0)).await.ok()).await;
     let refused = run(&cluster, 6, &["recover", "--data-dir", &dirs[1], "--yes"]);
-    assert!(refused.contains("still answer") && refused.contains("m1"), "{refused}");
+    assert!(refused.contains("are still reachable") && refused.contains("m1"), "{refused}");
     let refused = run(&cluster, 6, &["recover", "--data-dir", &dirs[0], "--dry-run"]);
-    assert!(refused.contains("a manager uses it"), "it runs: {refused}");
+    assert!(refused.contains("a running manager is using the directory"), "it runs: {refused}");
     cluster.kill(0);
 
     run(&cluster, 0, &["recover", "--data-dir", &dirs[1], "--yes"]);
@@ -75,7 +75,7 @@ async fn one_survivor_of_three_becomes_three_voters_and_nothing_is_made_twice() 
     for i in [0, 2] {
         let code = until("it stops", async || cluster.manager_mut(i).ended()).await;
         let log = cluster.manager(i).log();
-        assert!(code == 1 && log.contains("went on without it"), "{code}: {log}");
+        assert!(code == 1 && log.contains("was recovered without"), "{code}: {log}");
     }
     cluster.commit(&group("web", 13, "v1")).await.expect("it is accepted");
     cluster.settles("web", 13).await;
@@ -99,7 +99,7 @@ fn refuses_what_is_damaged(cluster: &Cluster, file: &str, restore: &[&str]) {
     assert!(broken(&|it| it.truncate(it.len() / 2)).contains("damaged"));
     assert!(broken(&|it| *it.last_mut().expect("it is not empty") ^= 1).contains("damaged"));
     assert!(broken(&|it| it.truncate(20)).contains("truncated"));
-    assert!(broken(&|it| it.insert(0, b'x')).contains("not a backup"));
+    assert!(broken(&|it| it.insert(0, b'x')).contains("not an infrakit backup"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,10 +123,10 @@ async fn a_backup_brings_back_what_was_and_finds_what_was_made_since() {
     let address = cluster.address(0);
     let restore = ["restore", &file, "--data-dir", &dir, "--name", "m1", "--advertise", &address, "--yes"];
     let refused = run(&cluster, 6, &restore);
-    assert!(refused.contains("still answer"), "{refused}");
+    assert!(refused.contains("are still reachable"), "{refused}");
     (0..3).for_each(|i| cluster.kill(i));
     let refused = run(&cluster, 6, &restore);
-    assert!(refused.contains("of the same cluster, up to entry"), "{refused}");
+    assert!(refused.contains("from the same cluster, up to log entry"), "{refused}");
     refuses_what_is_damaged(&cluster, &file, &restore);
     let no_key = [&restore[..], &["--key-file", "/nonexistent"]].concat();
     assert!(run(&cluster, 1, &no_key).contains("--key-file"));
@@ -158,7 +158,7 @@ async fn a_backup_brings_back_what_was_and_finds_what_was_made_since() {
     let third = text(&cluster.data(2));
     let into_third =
         ["restore", &file, "--data-dir", &third, "--name", "m3", "--advertise", &cluster.address(2), "--yes"];
-    assert!(run(&cluster, 6, &into_third).contains("holds a manager's data"));
+    assert!(run(&cluster, 6, &into_third).contains("already contains a manager's data"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -190,14 +190,17 @@ async fn what_was_begun_in_a_data_directory_and_killed_is_finished_by_the_next_r
     until("it asks to join", async || killed.log().contains("not joined yet").then_some(())).await;
     killed.kill();
     let refused = run(&cluster, 1, &start);
-    assert!(refused.contains("began in") && refused.contains("infrakit restore"), "{refused}");
+    assert!(
+        refused.contains("unfinished first start or restore") && refused.contains("infrakit restore"),
+        "{refused}"
+    );
     cluster.kill(0);
     let restore = ["restore", &file, "--data-dir", &half, "--name", "m1", "--advertise", &cluster.address(0)];
     let done = run(&cluster, 0, &[&restore[..], &["--yes"]].concat());
     assert!(done.contains(&format!("cluster {}", &id[..8])) && !done.contains("moved"), "{done}");
     // Now it is a manager's.
     let refused = run(&cluster, 6, &[&restore[..], &["--yes"]].concat());
-    assert!(refused.contains("of the same cluster"), "{refused}");
+    assert!(refused.contains("from the same cluster"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -333,4 +336,53 @@ async fn without_a_quorum_the_machines_of_managers_are_started_again_and_nothing
     cluster.settles("managers", 3).await;
     assert_eq!(cluster.history().made("managers"), made);
     assert_eq!(cluster.history().0.iter().filter(|it| it.call == "destroy").count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_managers_use_one_backup_key_that_is_not_among_the_backups() {
+    let mut cluster = Cluster::of(2).await;
+    let dirs = ["first", "second", "old"].map(|it| cluster.path().join(it));
+    let newest_in = async |dir: &std::path::Path| {
+        let find = || {
+            std::fs::read_dir(dir)
+                .ok()?
+                .flatten()
+                .map(|it| text(&it.path()))
+                .find(|it| it.ends_with(".backup"))
+        };
+        until("a backup is taken", async || find()).await
+    };
+    // A directory of an earlier release, which has a key of its own.
+    std::fs::create_dir(&dirs[2]).expect("a directory");
+    let manual = text(&dirs[2].join("manual"));
+    cluster.expect(0, &format!("backup {manual}"));
+    let mut backups = Vec::new();
+    for (manager, dir) in [(0, &dirs[0]), (1, &dirs[1]), (1, &dirs[2])] {
+        cluster.set_manager_arguments(&["--backup-dir", &text(dir)]);
+        cluster.kill(manager);
+        cluster.start(manager);
+        backups.push(newest_in(dir).await);
+    }
+    cluster.until_voters(2).await;
+    assert_eq!(dirs.each_ref().map(|it| it.join("backup.key").exists()), [false, false, true]);
+    let doctor = || String::from_utf8_lossy(&cluster.run(&["doctor"], b"").stdout).into_owned();
+    until("doctor warns", async || Some(()).filter(|()| doctor().contains("--export-key"))).await;
+
+    // A manual backup brings a key of its own, which periodic backups must not switch to.
+    cluster.expect(0, &format!("backup {}", text(&dirs[0].join("manual"))));
+    assert!(!doctor().contains("`m1` has its backup key in the same directory"));
+
+    let key = text(&cluster.path().join("exported.key"));
+    let exported: serde_json::Value =
+        serde_json::from_str(&cluster.expect(0, &format!("backup --export-key {key} -o json")).0)
+            .expect("JSON");
+    let id = exported["keyId"].as_str().expect("an ID");
+    until("doctor is content", async || Some(()).filter(|()| !doctor().contains("--export-key"))).await;
+    for backup in &backups[..2] {
+        assert!(cluster.expect(0, &format!("backup --check {backup} --key-file {key}")).0.contains(id));
+    }
+    assert!(!cluster.expect(0, &format!("backup --check {}", backups[2])).0.contains(id));
+    let other = text(&dirs[2].join("backup.key"));
+    let (_, error) = cluster.expect(65, &format!("backup --check {} --key-file {other}", backups[0]));
+    assert!(error.contains(&format!("needs the backup key {id}")), "{error}");
 }

@@ -116,11 +116,11 @@ async fn what_makes_no_sense_is_refused_before_anything_is_stored() {
         (
             "{MaxSurge: 0, MaxUnavailable: 0}",
             "Updating.MaxUnavailable",
-            "let MaxSurge or MaxUnavailable be at least 1",
+            "set MaxSurge or MaxUnavailable to at least 1",
         ),
-        ("{MaxSurge: 101%}", "Updating.MaxSurge", "give at most 100%"),
-        ("{Canary: {Count: 4}}", "Updating.Canary.Count", "from 1 to the number of members"),
-        ("{BatchSize: 4}", "Updating.BatchSize", "from 1 to the number of members"),
+        ("{MaxSurge: 101%}", "Updating.MaxSurge", "exceeds the maximum of 100%"),
+        ("{Canary: {Count: 4}}", "Updating.Canary.Count", "from 1 to the group's size"),
+        ("{BatchSize: 4}", "Updating.BatchSize", "from 1 to the group's size"),
         ("{Windows: ['Mon 22:00-25:00']}", "Updating.Windows[0]", "Mon-Fri 22:00-04:00"),
     ] {
         let refused = cluster.run(&["group", "commit", "-"], written(updating).as_bytes());
@@ -138,12 +138,16 @@ async fn what_makes_no_sense_is_refused_before_anything_is_stored() {
     let items = vec![pb::CommitItem { spec: Some(pb::Spec { canary, ..spec }), if_revision: None }];
     let commit = pb::CommitRequest { items, ..Default::default() };
     let error = client.call(async |c| c.groups().commit(commit.clone()).await).await.expect_err("too many");
-    assert!(error.what.contains("a canary of 4 in a group of 3") && !error.remedy.is_empty(), "{error:?}");
+    assert!(
+        error.what.contains("a canary count of 4 is not valid for a group of size 3")
+            && !error.remedy.is_empty(),
+        "{error:?}"
+    );
     for (verb, exit, said) in [
-        (&["promote", "web"][..], 5, "no canaries that wait to be promoted"),
-        (&["abort", "web"], 5, "no rollout that goes on"),
-        (&["undo", "web", "--to-revision", "9"], 4, "revisions 1 to 1 are kept"),
-        (&["history", "web", "--revision", "9"], 4, "revisions 1 to 1 are kept"),
+        (&["promote", "web"][..], 5, "no canaries awaiting promotion"),
+        (&["abort", "web"], 5, "no rollout is in progress"),
+        (&["undo", "web", "--to-revision", "9"], 4, "the history has revisions 1 to 1"),
+        (&["history", "web", "--revision", "9"], 4, "the history has revisions 1 to 1"),
         (&["restart", "nosuch"], 4, "nosuch"),
     ] {
         let refused = cluster.run(&[&["rollout"], verb].concat(), b"");

@@ -155,7 +155,7 @@ async fn one_machine_makes_a_cluster_and_is_replaced_by_it() {
     until("the seed is a member of the group", async || {
         let log = machines.log(&seed);
         assert!(!log.contains("error"), "{log}");
-        log.contains("is a member of `managers`").then_some(())
+        log.contains("as a member of `managers`").then_some(())
     })
     .await;
     until_they_are_it(&machines, &BTreeSet::from([seed])).await;
@@ -217,7 +217,7 @@ async fn a_machine_that_is_no_member_makes_a_cluster_and_leaves_it() {
     .await;
     drop(second);
     let said = ended(infrakit(&bootstrap)).await;
-    assert!(said.contains("the cluster manages itself, without this machine"), "{said}");
+    assert!(said.contains("the cluster is self-managing and no longer needs this machine"), "{said}");
     until_they_are_it(&machines, &BTreeSet::new()).await;
     let there = machines.addresses();
     // This user reaches the cluster from now on, and a second call makes nothing.

@@ -122,7 +122,7 @@ async fn a_group_is_declared_scaled_and_destroyed_by_the_socket_though_the_leade
     for name in ["", "simulator", "group"] {
         let answer = ask(&socket, "Controller.Free", json!({"Name": name, "Metadata": null})).await;
         assert!(
-            matches!(&answer, Some(Err(why)) if why.contains("means all groups")),
+            matches!(&answer, Some(Err(why)) if why.contains("refers to all groups")),
             "`{name}`: {answer:?}"
         );
     }

@@ -16,7 +16,7 @@ use super::follow::{ANSWERS_WITHIN, FIRST_MANAGER, answered, declare, grown};
 use super::plugins::Plugins;
 use super::seat::{self, Seat};
 use crate::commands::group::Declared;
-use crate::commands::{addresses, client, login, manager::configured, request_id, token};
+use crate::commands::{addresses, login, manager::configured, request_id, saved_client, token};
 use crate::contexts::{self, Context};
 use crate::global::Global;
 use crate::output;
@@ -193,8 +193,12 @@ async fn made(
     let manager = manager::start(config, async { drop(is_stopped.await) }).await.map_err(Failure::from)?;
     let mut finished = std::pin::pin!(manager.finished());
     let host = listen.replace("0.0.0.0:", "127.0.0.1:");
-    let here =
-        client(&Global { host: Some(host.clone()), plugins_dir: None, log_level: String::new(), ..*global })?;
+    let here = saved_client(&Global {
+        host: Some(host.clone()),
+        plugins_dir: None,
+        log_level: String::new(),
+        ..*global
+    })?;
     let is_leaving = std::cell::Cell::new(false);
     let gives_way = async {
         let no_manager =

@@ -2,31 +2,43 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use api::{Client, Code, PlanFile, proto as pb};
+use api::proto::apply_request::What;
+use api::{Client, PlanFile, proto as pb};
 use clap::Args;
+use model::command::Origin;
 use model::draft::{self, Draft, Spot};
 use model::{GroupSpec, Revision};
 use serde_json::{Value, json};
-use tokio_stream::StreamExt;
 
 use super::kept::Out;
 use super::planned;
-use super::request::{Wait, about};
+use super::progress::wait_for;
+use super::prune::{self, ApplySet};
+use super::request::{Wait, apply};
 use super::validation::validated;
 use crate::commands::request_id;
-use crate::commands::{client, duration, watching};
+use crate::commands::{client, duration};
 use crate::files::{self, Reading};
 use crate::global::Global;
+use crate::lint::{self, Findings};
 use crate::output;
-use crate::progress::Progress;
 use crate::report::{self, Failure};
 
-/// What is declared: files, or, where a command takes one, a plan.
+/// Spec files and directories.
+#[derive(Args)]
+pub(in crate::commands) struct Named {
+    #[command(flatten)]
+    paths: Paths,
+    /// Also read the subdirectories of a directory
+    #[arg(short = 'R', long)]
+    recursive: bool,
+}
+
+/// At least one of these is required, or a saved plan where a command takes one.
 #[derive(Args)]
 #[group(id = "declared", required = true, multiple = true)]
-pub(in crate::commands) struct Named {
+struct Paths {
     /// Spec files in JSON or YAML, directories of spec files, URLs, or `-` for standard input
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
@@ -48,7 +60,15 @@ pub(crate) struct Files {
     #[arg(long, value_name = "N")]
     pub(crate) if_revision: Option<u64>,
     #[command(flatten)]
+    pub(super) set: ApplySet,
+    #[command(flatten)]
     reading: Reading,
+}
+
+impl Files {
+    async fn read(&self) -> Result<Declared, Failure> {
+        Declared::in_texts(&self.named.texts_for(&self.reading, self.set.prune).await?, &self.reading)
+    }
 }
 
 /// The groups of files.
@@ -61,15 +81,19 @@ pub(in crate::commands) struct Declared {
 type Parts = Vec<(String, [Spot; 2])>;
 
 impl Named {
-    fn all(&self) -> impl Iterator<Item = &PathBuf> {
-        self.files.iter().chain(&self.file)
+    pub(in crate::commands) fn of(files: Vec<PathBuf>) -> Self {
+        Self { paths: Paths { files, file: Vec::new() }, recursive: false }
     }
 
     /// The name and the text of every file, templates rendered.
     pub(in crate::commands) async fn texts(&self, reading: &Reading) -> Result<Vec<Text>, Failure> {
+        self.texts_for(reading, false).await
+    }
+
+    async fn texts_for(&self, reading: &Reading, prunes: bool) -> Result<Vec<Text>, Failure> {
         let mut texts = Vec::new();
-        for path in self.all() {
-            for path in files::expanded(path)? {
+        for path in self.paths.files.iter().chain(&self.paths.file) {
+            for path in files::expanded(path, self.recursive, prunes)? {
                 texts.push(reading.read(&path).await?);
             }
         }
@@ -117,6 +141,16 @@ impl Declared {
         problems.map_or(Ok(declared), Err)
     }
 
+    /// What the checks that need no cluster find in each group.
+    pub(in crate::commands) fn findings(&self) -> impl Iterator<Item = Findings> {
+        self.specs.iter().zip(&self.parts).map(|(spec, (file, spots))| lint::group(spec, file, spots))
+    }
+
+    /// The file that declares each group.
+    pub(in crate::commands) fn files(&self) -> impl Iterator<Item = &str> {
+        self.parts.iter().map(|(file, _)| file.as_str())
+    }
+
     fn request(&self, allow_missing_plugins: bool, if_revision: Option<u64>) -> pb::CommitRequest {
         let item = |spec| pb::CommitItem { spec: Some(api::spec(spec, Revision(0))), if_revision };
         let items = self.specs.iter().map(item).collect();
@@ -143,11 +177,6 @@ impl Declared {
     }
 }
 
-async fn read(files: &Files) -> Result<(pb::CommitRequest, Parts), Failure> {
-    let declared = files.named.read(&files.reading).await?;
-    Ok((declared.request(files.allow_missing_plugins, files.if_revision), declared.parts))
-}
-
 /// The objections of plugins, each with its place in the files, as problems of a file are reported.
 fn placed(error: api::Error, parts: &Parts) -> Failure {
     let line = |it: &pb::Objection| {
@@ -172,25 +201,60 @@ fn placed(error: api::Error, parts: &Parts) -> Failure {
 }
 
 pub(super) async fn plan(files: &Files, detailed: bool, out: &Out, global: &Global) -> Result<u8, Failure> {
-    out.check()?;
-    let (request, parts) = read(files).await?;
-    let client = client(global)?;
+    out.check(&files.set)?;
+    let declared = files.read().await?;
+    let request = declared.request(files.allow_missing_plugins, files.if_revision);
+    let client = client(global).await?;
     let reply = validated(async || client.call(async |c| c.groups().plan(request.clone()).await).await).await;
-    let reply = reply.map_err(|error| placed(error, &parts))?;
-    if !out.is_all() || reply.planned.iter().any(|planned| planned.refused) {
-        planned::print(&reply.planned, global)?;
+    let mut reply = reply.map_err(|error| placed(error, &declared.parts))?;
+    for (planned, findings) in reply.planned.iter_mut().zip(declared.findings()) {
+        planned.warnings = planned.warnings.iter().map(|it| format!("{}: {it}", planned.group)).collect();
+        planned.warnings.extend(findings.warnings);
+        if !planned.not_validated.is_empty() {
+            planned.warnings.extend(findings.errors);
+        }
+        planned.warnings.iter().for_each(|it| report::warn(it));
     }
-    if reply.planned.iter().any(|planned| planned.refused) {
+    let pruned = files.set.groups_to_prune(&client, &declared.specs).await?;
+    let is_refused = reply.planned.iter().any(|planned| planned.refused);
+    if !out.is_all() || is_refused {
+        planned::print(&reply.planned, &pruned, global)?;
+    }
+    if is_refused {
         return Ok(report::CONFLICT);
     }
-    let changes = reply.planned.iter().any(planned::has_changes);
+    let changes = reply.planned.iter().any(planned::has_changes) || !pruned.is_empty();
     out.write(request, reply, global)?;
     Ok(if detailed && changes { report::CHANGES } else { 0 })
 }
 
-pub(super) async fn commit(files: &Files, wait: &Wait, global: &Global) -> Result<u8, Failure> {
-    let (request, parts) = read(files).await?;
-    send(request, &parts, wait, global).await
+pub(super) async fn commit(
+    files: &Files,
+    origin: &Origin,
+    yes: bool,
+    wait: &Wait,
+    global: &Global,
+) -> Result<u8, Failure> {
+    let deadline = duration(&wait.timeout)?;
+    let declared = files.read().await?;
+    let client = client(global).await?;
+    let pruned = files.set.groups_to_prune(&client, &declared.specs).await?;
+    prune::confirm(&pruned, origin, yes).await?;
+    let request = declared.request(files.allow_missing_plugins, files.if_revision);
+    let reply = send(&client, &declared, request, origin).await?;
+    // The commit is printed even if pruning fails.
+    let destroyed = prune::destroy(&client, &pruned).await;
+    print_committed(&reply, if destroyed.is_ok() { &pruned } else { &[] }, global)?;
+    destroyed?;
+    if wait.wait {
+        for committed in &reply.committed {
+            wait_for(&client, &committed.group, committed.revision, deadline).await?;
+        }
+        for group in &pruned {
+            super::progress::wait_until_destroyed(&client, &group.id, deadline).await?;
+        }
+    }
+    Ok(0)
 }
 
 /// Commits the groups of one text.
@@ -199,31 +263,42 @@ pub(in crate::commands) async fn commit_text(
     wait: &Wait,
     global: &Global,
 ) -> Result<u8, Failure> {
-    let declared = Declared::in_texts(&[text], &Reading::default())?;
-    send(declared.request(false, None), &declared.parts, wait, global).await
+    commit_declared(&Declared::in_texts(&[text], &Reading::default())?, wait, global).await
 }
 
-async fn send(
-    request: pb::CommitRequest,
-    parts: &Parts,
+pub(in crate::commands) async fn commit_declared(
+    declared: &Declared,
     wait: &Wait,
     global: &Global,
 ) -> Result<u8, Failure> {
     let deadline = duration(&wait.timeout)?;
-    let client = client(global)?;
-    let reply =
-        validated(async || client.call(async |c| c.groups().commit(request.clone()).await).await).await;
-    let reply = reply.map_err(|error| placed(error, parts))?;
-    print_committed(&reply, global)?;
-    if wait.wait {
-        for committed in &reply.committed {
-            wait_for(&client, &committed.group, committed.revision, deadline).await?;
-        }
+    let client = client(global).await?;
+    let reply = send(&client, declared, declared.request(false, None), &Origin::default()).await?;
+    print_committed(&reply, &[], global)?;
+    for committed in reply.committed.iter().filter(|_| wait.wait) {
+        wait_for(&client, &committed.group, committed.revision, deadline).await?;
     }
     Ok(0)
 }
 
-pub(super) fn print_committed(reply: &pb::CommitReply, global: &Global) -> Result<(), Failure> {
+async fn send(
+    client: &Client,
+    declared: &Declared,
+    request: pb::CommitRequest,
+    origin: &Origin,
+) -> Result<pb::CommitReply, Failure> {
+    let reply =
+        apply(client, What::Specs(request), origin).await.map_err(|error| placed(error, &declared.parts))?;
+    declared.findings().flat_map(|it| it.warnings).for_each(|it| report::warn(&it));
+    Ok(reply)
+}
+
+pub(super) fn print_committed(
+    reply: &pb::CommitReply,
+    pruned: &[pb::Group],
+    global: &Global,
+) -> Result<(), Failure> {
+    let pruned: Vec<&str> = pruned.iter().map(|it| it.id.as_str()).collect();
     let items: Vec<Value> = reply
         .committed
         .iter()
@@ -238,7 +313,7 @@ pub(super) fn print_committed(reply: &pb::CommitReply, global: &Global) -> Resul
             })
         })
         .collect();
-    if output::object(global.output, "Committed", json!({ "items": items }))? {
+    if output::object(global.output, "Committed", json!({ "items": items, "pruned": pruned }))? {
         return Ok(());
     }
     for it in &reply.committed {
@@ -253,93 +328,7 @@ pub(super) fn print_committed(reply: &pb::CommitReply, global: &Global) -> Resul
             report::warn(&format!("{}: committed, but not started yet: {}", it.group, it.waits));
         }
     }
-    Ok(())
-}
-
-/// Why waiting for this revision is without success: its rollout has stopped, or was taken back.
-fn ended(name: &str, group: &pb::Group, revision: u64) -> Option<Failure> {
-    let what = match group.phase.as_str() {
-        _ if group.revision < revision => return None,
-        "Paused" => "is paused",
-        "Failed" => "has failed",
-        "RollingBack" | "RolledBack" if group.revision > revision => "was rolled back",
-        _ => return None,
-    };
-    let cause = group.waits.first().map_or_else(|| group.summary.clone(), |first| first.message.clone());
-    Some(
-        Failure::new(format!("the rollout of `{name}` to revision {revision} {what}"))
-            .cause(cause)
-            .remedy(format!("run `infrakit rollout status {name}` for details"))
-            .exit(report::FAILED),
-    )
-}
-
-/// Follows a group until it has converged at this revision or a later one.
-pub(super) async fn wait_for(
-    client: &Client,
-    name: &str,
-    revision: u64,
-    deadline: Duration,
-) -> Result<(), Failure> {
-    let mut progress = Progress::new(name);
-    let mut last = None;
-    let follow = async {
-        loop {
-            let brief = || pb::GroupRequest { brief: true, ..about(name) };
-            let mut stream = client.call(async |c| c.groups().watch(brief()).await).await?;
-            while let Some(next) = stream.next().await {
-                match next {
-                    Ok(group) => {
-                        progress.show(&group);
-                        if group.state == "Paused" {
-                            return Err(Failure::new(format!(
-                                "group `{name}` is paused, so it cannot converge"
-                            ))
-                            .cause(group.summary)
-                            .remedy(format!(
-                                "the change is stored; run `infrakit group resume {name}` to apply it"
-                            )));
-                        }
-                        if let Some(ended) = ended(name, &group, revision) {
-                            return Err(ended);
-                        }
-                        let there = group.converged && group.revision >= revision;
-                        last = Some(group);
-                        if there {
-                            return Ok(());
-                        }
-                    }
-                    // Retrying finds a new leader.
-                    Err(status) => match api::Error::from(status) {
-                        error if error.code == Code::Unavailable => break,
-                        error => return Err(Failure::from(error)),
-                    },
-                }
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    let waited = watching(name, async { Ok(tokio::time::timeout(deadline, follow).await) }).await;
-    let waited = waited.map_err(|failure| match last.as_ref().and_then(|group| group.waits.first()) {
-        Some(wait) => Failure { cause: format!("{}; pending: {}", failure.cause, wait.message), ..failure },
-        None => failure,
-    })?;
-    match waited {
-        Ok(result) => {
-            result?;
-            progress.done(&last.map(|group| group.summary).unwrap_or_default());
-            Ok(())
-        }
-        Err(_) => {
-            let (summary, waits) = last.map(|group| (group.summary, group.waits)).unwrap_or_default();
-            progress.done("has not converged");
-            Err(Failure::new(format!("group `{name}` has not converged within {deadline:?}: {summary}"))
-                .cause(waits.first().map(|first| first.message.clone()).unwrap_or_default())
-                .remedy(format!(
-                    "the managers keep working on the group; follow it with `infrakit group describe \
-                     {name} --watch`"
-                ))
-                .exit(report::DEADLINE))
-        }
-    }
+    pruned
+        .iter()
+        .try_for_each(|name| output::line(&format!("{name}: pruned; its instances are being destroyed")))
 }

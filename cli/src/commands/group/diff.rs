@@ -49,7 +49,7 @@ struct Pair {
 }
 
 pub(crate) async fn run(args: DiffArgs, global: &Global) -> Result<u8, Failure> {
-    let client = client(global)?;
+    let client = client(global).await?;
     let pairs = match (&args.file, &args.name) {
         (Some(file), _) => with_file(&client, file, &args).await?,
         (None, name) => {
@@ -103,7 +103,7 @@ fn unknown(name: &str, kept: &[u64], what: String) -> Failure {
 /// What is stored of each group of a file, and the file.
 async fn with_file(client: &Client, path: &Path, args: &DiffArgs) -> Result<Vec<Pair>, Failure> {
     let mut pairs = Vec::new();
-    for path in files::expanded(path)? {
+    for path in files::expanded(path, false, false)? {
         let (file, bytes) = args.reading.read(&path).await?;
         let draft = draft::read(&file, &bytes, args.reading.version())?;
         files::warn(&draft.warnings);

@@ -5,16 +5,18 @@ use std::path::{Path, PathBuf};
 use api::{Client, PlanFile, proto as pb};
 use clap::Args;
 use manager::private_file::save;
+use model::command::Origin;
 
-use super::validation::validated;
+use super::prune::ApplySet;
+use super::request::apply;
 use crate::commands::{client, read_file_within, request_id};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{Failure, REFUSED};
 
 /// What a plan has said already.
-pub(super) const ALREADY_SAID: [&str; 6] =
-    ["files", "file", "allow_missing_plugins", "if_revision", "yaml", "pretend"];
+pub(super) const ALREADY_SAID: [&str; 8] =
+    ["files", "file", "allow_missing_plugins", "if_revision", "yaml", "pretend", "prune", "recursive"];
 
 #[derive(Args, Default)]
 pub(crate) struct Out {
@@ -33,7 +35,11 @@ impl Out {
     }
 
     /// Whether the file may be written, before anything is asked.
-    pub(super) fn check(&self) -> Result<(), Failure> {
+    pub(super) fn check(&self, set: &ApplySet) -> Result<(), Failure> {
+        if set.prune && self.out.is_some() {
+            return Err(Failure::usage("a saved plan cannot prune groups")
+                .remedy("leave out --out, and run `infrakit apply --prune` on the same files"));
+        }
         let Some(out) =
             self.out.as_ref().filter(|out| !self.is_all() && !self.force && out.symlink_metadata().is_ok())
         else {
@@ -70,14 +76,16 @@ impl Out {
 const MAX_PLAN_FILE: usize = 64 << 20;
 
 /// Commits it; the managers that were asked, and what they have stored.
-pub(super) async fn commit(plan: &Path, global: &Global) -> Result<(Client, pb::CommitReply), Failure> {
+pub(super) async fn commit(
+    plan: &Path,
+    origin: &Origin,
+    global: &Global,
+) -> Result<(Client, pb::CommitReply), Failure> {
     let (name, bytes) = read_file_within(plan, MAX_PLAN_FILE)?;
     let PlanFile { cluster, lineage, allow_missing_plugins, plans, .. } = PlanFile::read(&name, &bytes)?;
     let request_id = request_id();
     let request = pb::CommitPlanRequest { request_id, cluster, lineage, plans, allow_missing_plugins };
-    let client = client(global)?;
-    let reply =
-        validated(async || client.call(async |c| c.groups().commit_plan(request.clone()).await).await)
-            .await?;
+    let client = client(global).await?;
+    let reply = apply(&client, pb::apply_request::What::Plan(request), origin).await?;
     Ok((client, reply))
 }

@@ -19,13 +19,21 @@ pub(super) fn has_changes(planned: &pb::Planned) -> bool {
     planned.summary != "Noop" || !planned.actions.is_empty()
 }
 
-pub(super) fn print(all: &[pb::Planned], global: &Global) -> Result<(), Failure> {
+pub(super) fn print(all: &[pb::Planned], pruned: &[pb::Group], global: &Global) -> Result<(), Failure> {
     let items: Vec<Value> = all.iter().map(as_json).collect();
-    if output::object(global.output, "Plan", json!({ "items": items }))? {
+    let prune: Vec<Value> =
+        pruned.iter().map(|it| json!({"group": it.id, "instances": it.running})).collect();
+    if output::object(global.output, "Plan", json!({ "items": items, "prune": prune }))? {
         return Ok(());
     }
     for planned in all {
         output::block(&text(planned, global.output))?;
+    }
+    for it in pruned {
+        output::line(&format!(
+            "{} (at revision {}): Prune: destroy the group and its {} instances",
+            it.id, it.revision, it.running
+        ))?;
     }
     Ok(())
 }
@@ -196,6 +204,7 @@ fn as_json(planned: &pb::Planned) -> Value {
     };
     json!({
         "group": planned.group,
+        "warnings": planned.warnings,
         "storedRevision": planned.stored_revision,
         "summary": planned.summary,
         "actions": planned.actions.iter().map(action).collect::<Vec<_>>(),

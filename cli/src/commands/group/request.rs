@@ -1,8 +1,11 @@
 //! What requests about groups have in common.
 
-use api::proto as pb;
+use api::proto::apply_request::What;
+use api::{Client, proto as pb};
 use clap::Args;
+use model::command::Origin;
 
+use super::validation::validated;
 use crate::commands::request_id;
 
 #[derive(Args)]
@@ -22,4 +25,21 @@ pub(crate) fn about(name: &str) -> pb::GroupRequest {
 /// Asks for a group without its slots, which may be a hundred thousand.
 pub(crate) fn briefly(name: &str) -> pb::GroupRequest {
     pb::GroupRequest { brief: true, ..about(name) }
+}
+
+/// Commits specs or a saved plan. Without an origin it uses the calls that managers before 0.4.0 know too.
+pub(super) async fn apply(
+    client: &Client,
+    what: What,
+    origin: &Origin,
+) -> Result<pb::CommitReply, api::Error> {
+    let call = async |c: api::Services| match what.clone() {
+        what if *origin != Origin::default() => {
+            let Origin { note, apply_set } = origin.clone();
+            c.groups().apply(pb::ApplyRequest { what: Some(what), note, apply_set }).await
+        }
+        What::Specs(request) => c.groups().commit(request).await,
+        What::Plan(request) => c.groups().commit_plan(request).await,
+    };
+    validated(async || client.call(&call).await).await
 }

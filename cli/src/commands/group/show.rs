@@ -20,6 +20,7 @@ fn group_json(group: &pb::Group, slots: bool) -> Value {
         "committedAt": rfc3339(group.committed_at_ms),
         "committedBy": group.committed_by,
         "lifecycle": group.lifecycle,
+        "applySet": Some(&group.apply_set).filter(|it| !it.is_empty()),
         "rollout": {"phase": group.phase, "targetRevision": group.target_revision, "configHash": group.config_hash},
         "plugins": {"instance": group.instance_plugin, "flavor": group.flavor_plugin},
         "desired": group.desired,
@@ -55,6 +56,8 @@ fn group_json(group: &pb::Group, slots: bool) -> Value {
                     "templateRevision": slot.template_revision,
                     "since": slot.since_ms.map(rfc3339),
                     "incoming": slot.incoming,
+                    "addresses": slot.addresses,
+                    "zone": Some(&slot.zone).filter(|it| !it.is_empty()),
                 });
                 output::with_message(value, &slot.message)
             })
@@ -151,7 +154,7 @@ const PAGE: u32 = 500;
 
 /// A table is printed while its pages arrive; for programs, all are one object.
 pub(super) async fn list(global: &Global) -> Result<u8, Failure> {
-    let (client, format) = (client(global)?, global.output);
+    let (client, format) = (client(global).await?, global.output);
     let mut request = pb::ListRequest { page_size: PAGE, page_token: String::new() };
     let (mut table, mut items) = (output::Growing::new(format, header(format)), Vec::new());
     let mut last = String::new();
@@ -178,7 +181,7 @@ pub(super) async fn list(global: &Global) -> Result<u8, Failure> {
 }
 
 pub(crate) async fn describe(name: &str, watch: bool, global: &Global) -> Result<u8, Failure> {
-    let client = client(global)?;
+    let client = client(global).await?;
     if !watch {
         let group = client.call(async |c| c.groups().describe(about(name)).await).await?;
         print(&group, global)?;
@@ -272,29 +275,40 @@ fn text(group: &pb::Group, format: Format) -> String {
             strays.join(", ")
         ));
     }
+    // A column without any value is left out.
+    let has_addresses = slots.iter().any(|it| !it.addresses.is_empty());
+    let has_zones = slots.iter().any(|it| !it.zone.is_empty());
+    let or_dash = |text: String| if text.is_empty() { "-".to_owned() } else { text };
+    let shown_addresses = if format == Format::Wide { usize::MAX } else { 1 };
     let rows = slots.iter().map(|slot| {
-        vec![
+        let mut row = vec![
             slot.slot.clone(),
             if slot.instance.is_empty() { "-".to_owned() } else { slot.instance.clone() },
             if slot.incoming { format!("{} (incoming)", slot.state) } else { slot.state.clone() },
             slot.template_revision.to_string(),
             slot.generation.to_string(),
             slot.since_ms.map(ago).unwrap_or_default(),
-            slot.message.clone(),
-        ]
+        ];
+        let addresses: Vec<&str> = slot.addresses.iter().take(shown_addresses).map(String::as_str).collect();
+        row.extend(has_addresses.then(|| or_dash(addresses.join(","))));
+        row.extend(has_zones.then(|| or_dash(slot.zone.clone())));
+        row.push(slot.message.clone());
+        row
     });
     let lines: Vec<String> = lines.iter().map(|line| escape::line(line)).collect();
-    let table = output::rows_of(
-        format,
-        &["SLOT", "INSTANCE", "STATE", "TEMPLATE", "GENERATION", "SINCE", "MESSAGE"],
-        rows,
+    let mut header = vec!["SLOT", "INSTANCE", "STATE", "TEMPLATE", "GENERATION", "SINCE"];
+    header.extend(
+        [has_addresses.then_some("ADDRESS"), has_zones.then_some("ZONE"), Some("MESSAGE")]
+            .into_iter()
+            .flatten(),
     );
+    let table = output::rows_of(format, &header, rows);
     format!("{}\n{table}", lines.join("\n"))
 }
 
 /// The stored spec in the form that `commit` reads, and what its scripts are made from.
 pub(super) async fn inspect(name: &str, global: &Global) -> Result<u8, Failure> {
-    let client = client(global)?;
+    let client = client(global).await?;
     let spec = client.call(async |c| c.groups().inspect(about(name)).await).await?;
     as_spec(spec, global)?;
     if global.output != Format::Json {

@@ -65,7 +65,7 @@ pub(in crate::commands) fn remedy(group: &pb::Group) -> String {
 
 /// The strays that this cluster made, as far as they are known.
 async fn own_strays(name: &str, global: &Global) -> Result<Vec<String>, Failure> {
-    let group = client(global)?.call(async |c| c.groups().describe(briefly(name)).await).await?;
+    let group = client(global).await?.call(async |c| c.groups().describe(briefly(name)).await).await?;
     if group.own_strays.is_empty() && (group.lifecycle != "Managed" || group.observed_at_ms.is_none()) {
         return Err(Failure::new(format!("the strays of group `{name}` are not known yet"))
             .cause(group.summary)
@@ -96,5 +96,5 @@ async fn settle(
 ) -> Result<pb::StraysReply, Failure> {
     let (request_id, group) = (request_id(), name.to_owned());
     let request = pb::StraysRequest { request_id, group, fate: fate.into(), instances };
-    Ok(client(global)?.call(async |c| c.groups().settle_strays(request.clone()).await).await?)
+    Ok(client(global).await?.call(async |c| c.groups().settle_strays(request.clone()).await).await?)
 }

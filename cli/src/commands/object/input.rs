@@ -90,7 +90,9 @@ fn declared(file: &str, bytes: &[u8]) -> Result<Vec<Declared>, Failure> {
     };
     let whole = draft::to_json(file, bytes, Yaml::V1_1).ok();
     let whole: Option<Value> = whole.and_then(|it| serde_json::from_str(&it.json).ok());
-    if let Some(other) = whole.filter(|it| it["kind"].as_str().is_some_and(|kind| kind != "group")) {
+    if let Some(other) =
+        whole.filter(|it| it["kind"].as_str().is_some_and(|kind| !kind.eq_ignore_ascii_case("group")))
+    {
         return Ok(vec![named(other)]);
     }
     let draft = draft::read(file, bytes, Yaml::V1_1)?;

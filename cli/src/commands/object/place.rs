@@ -118,6 +118,6 @@ mod tests {
         assert!(found("prdo").expect_err("a slip").contains("`prdo` is neither in"));
         assert!(found("far").expect_err("a tunnel").contains("SSH: bastion"));
         std::fs::write(&file, "- prod\n").expect("a file");
-        assert!(found("prod").expect_err("a list").contains("has no hosts"));
+        assert!(found("prod").expect_err("a list").contains("is not a valid hosts file"));
     }
 }

@@ -23,7 +23,11 @@ fn compare(path: &str, old: &Value, new: &Value, found: &mut Vec<String>) {
         return;
     }
     let (Value::Object(before), Value::Object(after)) = (old, new) else {
-        found.push(format!("{path}: {} -> {}", short(old), short(new)));
+        let [old, new] = [old, new].map(|it| if it.is_null() { "none".to_owned() } else { it.to_string() });
+        // Long values are shown from shortly before their first difference.
+        let common = old.chars().zip(new.chars()).take_while(|(a, b)| a == b).count();
+        let from = if common + 4 < LONGEST { 0 } else { common - LONGEST / 3 };
+        found.push(format!("{path}: {} -> {}", excerpt(&old, from), excerpt(&new, from)));
         return;
     };
     let added = after.keys().filter(|name| !before.contains_key(*name));
@@ -33,15 +37,10 @@ fn compare(path: &str, old: &Value, new: &Value, found: &mut Vec<String>) {
     }
 }
 
-fn short(value: &Value) -> String {
-    let text = match value {
-        Value::Null => "none".to_owned(),
-        value => value.to_string(),
-    };
-    match text.char_indices().nth(LONGEST) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text,
-    }
+fn excerpt(text: &str, from: usize) -> String {
+    let mark = |is_cut| if is_cut { "…" } else { "" };
+    let shown: String = text.chars().skip(from).take(LONGEST).collect();
+    format!("{}{shown}{}", mark(from > 0), mark(text.chars().count() > from + LONGEST))
 }
 
 #[cfg(test)]
@@ -49,6 +48,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_difference_late_in_a_long_value_is_shown() {
+        let spec = |word: &str| json!({"properties": {"Cmd": format!("{} {word}", "x".repeat(40))}});
+        assert_eq!(changes(&spec("old"), &spec("new")), [r#"Cmd: …xxxxxxx old" -> …xxxxxxx new""#]);
+    }
 
     #[test]
     fn each_value_that_differs_is_named_by_its_place() {

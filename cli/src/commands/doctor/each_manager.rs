@@ -1,0 +1,80 @@
+//! The checks that ask every manager about its own machine.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::{Client, proto as pb};
+use futures_util::future::join_all;
+
+use super::finding::Finding;
+use crate::commands::plugin::of_each_manager;
+
+pub(super) async fn check(
+    client: &Client,
+    status: &pb::ClusterStatus,
+    with_plugins: bool,
+    findings: &mut Vec<Finding>,
+) {
+    let reachable: Vec<pb::Node> =
+        status.nodes.iter().filter(|it| it.status == "Reachable").cloned().collect();
+    backup_keys(client, &reachable, findings).await;
+    if !with_plugins {
+        return;
+    }
+    let used = status.groups.iter().flat_map(|it| [&it.instance_plugin, &it.flavor_plugin]);
+    let used: BTreeSet<&str> = used.filter_map(|it| it.split('/').next()).collect();
+    for (manager, listed) in of_each_manager(client, &reachable).await {
+        match listed {
+            Ok(listed) => findings.extend(plugins(&manager, &listed, &used)),
+            Err(error) => findings.push(Finding::warning(
+                format!("cannot list the plugins of manager `{manager}`: {}", error.what),
+                "run `infrakit doctor` on that manager's machine",
+            )),
+        }
+    }
+}
+
+/// Any manager can become the leader, so each needs every plugin that a group uses.
+fn plugins(manager: &str, listed: &[pb::Plugin], used: &BTreeSet<&str>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let (running, dead): (Vec<_>, Vec<_>) = listed.iter().partition(|it| it.error.is_empty());
+    findings.extend(dead.iter().map(|it| {
+        let what = format!("plugin `{}` of manager `{manager}` does not respond: {}", it.name, it.error);
+        Finding::bad(what, "restart the plugin, or remove its entry from that manager's plugin directory")
+    }));
+    for missing in used.iter().filter(|name| listed.iter().all(|it| it.name != **name)) {
+        findings.push(Finding::bad(
+            format!(
+                "manager `{manager}` has no plugin `{missing}`, so it cannot manage the groups that use it"
+            ),
+            "start the plugin on that manager's machine, in the manager's plugin directory",
+        ));
+    }
+    if !running.is_empty() {
+        let names: Vec<&str> = running.iter().map(|it| it.name.as_str()).collect();
+        findings.push(Finding::good(format!("plugins running on manager `{manager}`: {}", names.join(", "))));
+    }
+    findings
+}
+
+async fn backup_keys(client: &Client, nodes: &[pb::Node], findings: &mut Vec<Finding>) {
+    let client = &client.clone().with_deadline(Duration::from_secs(3));
+    let inspect = async |node: &pb::Node| {
+        let request = pb::InspectNodeRequest { manager: node.id.to_string() };
+        let details = client.call(async |c| c.nodes().inspect(request.clone()).await).await;
+        details.map(|it| it.backup_key).unwrap_or_default()
+    };
+    let keys = join_all(nodes.iter().map(inspect)).await;
+    if keys.iter().any(|it| it == "NotExported") {
+        findings.push(Finding::warning(
+            "the backup key exists only on the managers, so the backups cannot be restored if all managers are lost",
+            "run `infrakit backup --export-key FILE`, and store the file away from the backups",
+        ));
+    }
+    for (node, _) in nodes.iter().zip(&keys).filter(|(_, key)| *key == "InBackupDirectory") {
+        findings.push(Finding::warning(
+            format!("manager `{}` has its backup key in the same directory as its backups", node.name),
+            "move backup.key to a safe place, since existing backups need it; new backups then use the cluster's key",
+        ));
+    }
+}

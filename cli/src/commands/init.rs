@@ -1,0 +1,167 @@
+//! `infrakit init`: writes a commented starter spec.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueEnum};
+use model::GroupId;
+
+use crate::global::Global;
+use crate::output;
+use crate::report::{self, Failure};
+
+#[derive(Args)]
+pub(crate) struct InitArgs {
+    /// The file to write, or `-` for standard output [default: NAME.yaml]
+    file: Option<PathBuf>,
+    /// The instance plugin that creates the members
+    #[arg(long, value_enum, default_value_t = Provider::Docker)]
+    provider: Provider,
+    /// The flavor plugin that configures the members and checks their health
+    #[arg(long, value_enum, default_value_t = Flavor::Vanilla)]
+    flavor: Flavor,
+    /// The name of the group [default: the name of FILE without its suffix, or web]
+    #[arg(long)]
+    name: Option<String>,
+    /// The image that the members boot from [default: an example for the provider]
+    #[arg(long)]
+    image: Option<String>,
+    /// Overwrite the file if it exists
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Provider {
+    Docker,
+    Simulator,
+    Qemu,
+    Libvirt,
+    Incus,
+    Vagrant,
+    Terraform,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Flavor {
+    /// A boot script and a health check
+    Vanilla,
+    /// Workers that join an existing Docker Swarm
+    Swarm,
+    /// A ZooKeeper ensemble
+    Zookeeper,
+}
+
+impl Provider {
+    /// Its `Instance` section, an example of an image, and the arguments with which its plugin starts.
+    fn parts(self) -> (&'static str, &'static str, &'static str) {
+        const DISK: &str = "/var/lib/images/debian-12-generic-amd64.qcow2";
+        match self {
+            Self::Docker => (include_str!("init/docker.yaml"), "nginx:1.27", "docker"),
+            Self::Simulator => (include_str!("init/simulator.yaml"), "v1", "simulator"),
+            Self::Qemu => (include_str!("init/qemu.yaml"), DISK, "qemu --set dir=./machines"),
+            Self::Libvirt => (include_str!("init/libvirt.yaml"), DISK, "libvirt --set uris=qemu:///system"),
+            Self::Incus => (include_str!("init/incus.yaml"), "debian-12-cloud", "incus"),
+            Self::Vagrant => {
+                (include_str!("init/vagrant.yaml"), "debian/bookworm64", "vagrant --set dir=./machines")
+            }
+            Self::Terraform => (include_str!("init/terraform.yaml"), "v1", "terraform --set dir=./terraform"),
+        }
+    }
+}
+
+pub(crate) fn run(args: InitArgs, global: &Global) -> Result<u8, Failure> {
+    let stem =
+        args.file.as_ref().and_then(|it| it.file_stem()?.to_str()).filter(|it| GroupId::check(it).is_ok());
+    let name = args.name.as_deref().or(stem).unwrap_or("web");
+    GroupId::check(name).map_err(|why| Failure::usage(format!("--name: {why}")))?;
+    let file = args.file.clone().unwrap_or_else(|| format!("{name}.yaml").into());
+    if file.extension().is_some_and(|it| it == "json") {
+        return Err(
+            Failure::usage("the starter spec has comments, so it is YAML").remedy("name a .yaml file")
+        );
+    }
+    let text = starter(name, args.provider, args.flavor, args.image.as_deref());
+    if file == Path::new("-") {
+        return output::raw(text.as_bytes()).map(|()| 0);
+    }
+    if !args.force && file.symlink_metadata().is_ok() {
+        return Err(Failure::new(format!("{} already exists", file.display()))
+            .remedy("choose another file, or pass --force to overwrite it")
+            .exit(report::REFUSED));
+    }
+    std::fs::write(&file, text)
+        .map_err(|error| Failure::new(format!("cannot write {}", file.display())).cause(error.to_string()))?;
+    output::done(global.output, &format!("wrote {}; its first lines show how to run it", file.display()))
+        .map(|()| 0)
+}
+
+fn starter(name: &str, provider: Provider, flavor: Flavor, image: Option<&str>) -> String {
+    let (instance, example, plugin) = provider.parts();
+    let is_docker = provider == Provider::Docker;
+    let (flavor_section, flavor_plugin) = match flavor {
+        Flavor::Vanilla if is_docker && image.is_none() => {
+            (include_str!("init/vanilla-http.yaml"), "vanilla")
+        }
+        Flavor::Vanilla => (include_str!("init/vanilla.yaml"), "vanilla"),
+        Flavor::Swarm => (include_str!("init/swarm.yaml"), "swarm"),
+        Flavor::Zookeeper => (include_str!("init/zookeeper.yaml"), "zookeeper"),
+    };
+    let (instance, example) = match flavor {
+        Flavor::Swarm if is_docker => (include_str!("init/docker-machine.yaml"), "docker:dind"),
+        Flavor::Zookeeper if is_docker => (include_str!("init/docker-zookeeper.yaml"), "debian:12"),
+        _ => (instance, example),
+    };
+    let (allocation, updating) = match flavor {
+        Flavor::Zookeeper => (
+            "    # One member for each address. The addresses must be free in the members' network.\n    \
+             LogicalIDs: [172.29.0.11, 172.29.0.12, 172.29.0.13]\n",
+            "    MaxUnavailable: 1 # replace one member at a time\n",
+        ),
+        Flavor::Vanilla | Flavor::Swarm => (
+            "    Size: 3\n",
+            "    MaxSurge: 1 # create a new member before an old one is destroyed\n    MaxUnavailable: 0\n",
+        ),
+    };
+    let options = plugin.split_once(' ').map(|(_, options)| format!(" {options}")).unwrap_or_default();
+    let kind = plugin.split(' ').next().unwrap_or_default();
+    let instance = instance.replace("IMAGE", &serde_json::Value::from(image.unwrap_or(example)).to_string());
+    format!(
+        "# Try it on a throwaway cluster:  infrakit dev FILE{options}
+# Or, on your cluster, start the plugins on each manager's machine and apply it:
+#   infrakit plugin start {kind} {flavor_plugin}{options}
+#   infrakit apply --wait FILE
+# `infrakit explain Updating.MaxSurge` describes a field, and `infrakit validate FILE` checks this file.
+kind: group
+metadata:
+  name: \"{name}\"
+properties:
+  Allocation:
+{allocation}{instance}{flavor_section}  # How members are replaced when Instance or Flavor changes.
+  Updating:
+{updating}    OnFailure: Pause # or Rollback
+  # How members that stay unhealthy are repaired.
+  Healing:
+    UnhealthyFor: 5m
+"
+    )
+}
+
+#[cfg(all(test, feature = "default"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_starter_is_valid_and_has_no_warning() {
+        for (provider, flavor) in Provider::value_variants()
+            .iter()
+            .flat_map(|p| Flavor::value_variants().iter().map(move |f| (p, f)))
+        {
+            let text = starter("007", *provider, *flavor, None);
+            let draft = model::draft::read("x.yaml", text.as_bytes(), model::draft::Yaml::Unsaid);
+            let draft = draft.unwrap_or_else(|problems| panic!("{problems}\n{text}"));
+            let found = crate::lint::group(&draft.specs[0], "x.yaml", &draft.parts[0]);
+            assert!(draft.warnings.list.is_empty(), "{}\n{text}", draft.warnings);
+            assert_eq!([found.errors, found.warnings].concat(), [""; 0], "{text}");
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! `infrakit instance logs`: a member's log, through the managers.
+
+use std::time::Duration;
+
+use api::{Client, Code, proto as pb};
+use clap::Args;
+use serde_json::json;
+
+use crate::commands::client;
+use crate::global::Global;
+use crate::output;
+use crate::report::{self, Failure};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause before the rest of a log is requested, in which an unfinished line can be completed.
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Args)]
+pub(crate) struct LogsArgs {
+    /// The member, as GROUP/SLOT or an instance ID
+    member: String,
+    /// Keep printing new lines; for GROUP/SLOT, continue with the slot's next instance
+    #[arg(short, long)]
+    follow: bool,
+    /// Begin with the last N lines [default: up to 256 KiB]
+    #[arg(short = 'n', long, value_name = "N")]
+    tail: Option<usize>,
+}
+
+pub(super) async fn run(args: LogsArgs, global: &Global) -> Result<u8, Failure> {
+    let client = client(global).await?;
+    let mut last = end_of_log(&client, &args.member, args.tail.unwrap_or(usize::MAX)).await?;
+    if !args.follow {
+        last.text += &last.unfinished;
+    }
+    print(&last, global)?;
+    let mut trouble = String::new();
+    while args.follow {
+        tokio::time::sleep(if last.more { CATCH_UP_INTERVAL } else { POLL_INTERVAL }).await;
+        match next(&client, &args.member, &last).await {
+            Ok(reply) => {
+                if reply.instance != last.instance {
+                    report::note(&format!("{} is now instance {}", args.member, reply.instance));
+                }
+                print(&reply, global)?;
+                (last, trouble) = (reply, String::new());
+            }
+            Err(error) if error.code == Code::NotFound && args.member == last.instance => {
+                report::note(&format!("instance {} is gone", last.instance));
+                break;
+            }
+            // The slot may be between two instances, or the cluster between two leaders.
+            Err(error)
+                if matches!(error.code, Code::NotFound | Code::Unavailable | Code::PluginUnavailable) =>
+            {
+                if trouble != error.what {
+                    report::warn(&format!("{}; retrying", error.what));
+                }
+                (last.more, trouble) = (false, error.what);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(0)
+}
+
+/// The last lines of a member's log.
+pub(in crate::commands) async fn end_of_log(
+    client: &Client,
+    member: &str,
+    lines: usize,
+) -> Result<pb::LogsReply, api::Error> {
+    let mut log = next(client, member, &pb::LogsReply::default()).await?;
+    if log.more {
+        tokio::time::sleep(CATCH_UP_INTERVAL).await;
+        let rest = next(client, member, &log).await?;
+        let before = if rest.instance == log.instance { log.text } else { String::new() };
+        log = pb::LogsReply { text: before + &rest.text, ..rest };
+    }
+    let skipped = log.text.lines().count().saturating_sub(lines);
+    log.text = log.text.split_inclusive('\n').skip(skipped).collect();
+    Ok(log)
+}
+
+async fn next(client: &Client, member: &str, last: &pb::LogsReply) -> Result<pb::LogsReply, api::Error> {
+    let request = pb::LogsRequest { member: member.to_owned(), cursor: last.cursor.clone() };
+    client.call(async |c| c.members().logs(request.clone()).await).await
+}
+
+fn print(log: &pb::LogsReply, global: &Global) -> Result<(), Failure> {
+    if log.text.is_empty()
+        || output::object(global.output, "Log", json!({"instance": log.instance, "text": log.text}))?
+    {
+        return Ok(());
+    }
+    output::raw(log.text.lines().map(|line| escaped(line) + "\n").collect::<String>().as_bytes())
+}
+
+/// A guest must not control the terminal. Tabs are harmless, and stack traces are full of them.
+fn escaped(line: &str) -> String {
+    line.split('\t').map(kit::escape::line).collect::<Vec<_>>().join("\t")
+}

@@ -1,0 +1,85 @@
+//! `infrakit plugin ls`: the plugins of this machine, or of every manager.
+
+use std::time::Duration;
+
+use api::{Client, proto as pb};
+use futures_util::future::join_all;
+use serde_json::json;
+use spi::Directory;
+
+use crate::commands::{client, means_cluster_plugins, plugins_dir};
+use crate::global::{Format, Global};
+use crate::output;
+use crate::report::{self, Failure};
+
+/// The plugins of each manager, by the manager's name.
+pub(in crate::commands) async fn of_each_manager(
+    client: &Client,
+    nodes: &[pb::Node],
+) -> Vec<(String, Result<Vec<pb::Plugin>, api::Error>)> {
+    let client = &client.clone().with_deadline(Duration::from_secs(6));
+    let ask = async |node: &pb::Node| {
+        let request = pb::InspectNodeRequest { manager: node.id.to_string() };
+        let reply = client.call(async |c| c.nodes().plugins(request.clone()).await).await;
+        (node.name.clone(), reply.map(|it| it.plugins))
+    };
+    join_all(nodes.iter().map(ask)).await
+}
+
+pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
+    if !means_cluster_plugins(global) {
+        let directory = Directory::new(plugins_dir(global)?);
+        let plugins = manager::plugin_list::of(&directory).await.map_err(|error| {
+            Failure::new(format!("cannot read {}", directory.path().display())).cause(error.to_string())
+        })?;
+        return print(plugins.iter().map(|it| (None, it)).collect(), global).map(|()| 0);
+    }
+    let client = client(global).await?;
+    let all = of_each_manager(&client, &client.status().await?.nodes).await;
+    let plugins =
+        all.iter().flat_map(|(name, it)| it.iter().flatten().map(move |it| (Some(name.as_str()), it)));
+    print(plugins.collect(), global)?;
+    let mut code = 0;
+    for (name, error) in all.iter().filter_map(|(name, it)| Some((name, it.as_ref().err()?))) {
+        report::warn(&format!(
+            "cannot list the plugins of manager `{name}`: {}; {}",
+            error.what, error.cause
+        ));
+        code = report::FAILED;
+    }
+    Ok(code)
+}
+
+/// One row for each interface of each object, with the manager if it is one's.
+fn print(plugins: Vec<(Option<&str>, &pb::Plugin)>, global: &Global) -> Result<(), Failure> {
+    let mut header = vec!["NAME", "INTERFACE", "VERSION", "PROTOCOL", "STATUS", "ADDRESS"];
+    header.extend(plugins.iter().any(|(manager, _)| manager.is_some()).then_some("MANAGER"));
+    let (mut rows, mut items) = (Vec::new(), Vec::new());
+    for (manager, plugin) in plugins {
+        let is_dead = !plugin.error.is_empty();
+        let dead = is_dead.then(|| pb::PluginObject { name: plugin.name.clone(), interface: String::new() });
+        for object in plugin.objects.iter().chain(&dead) {
+            let known = [&object.interface, &plugin.version, &plugin.protocol]
+                .map(|it| Some(it).filter(|it| !it.is_empty()));
+            let [interface, version, protocol] = known;
+            let item = json!({
+                "name": object.name, "interface": interface, "version": version, "protocol": protocol,
+                "status": if is_dead { "Dead" } else { "Running" }, "address": plugin.address, "manager": manager,
+            });
+            items.push(if is_dead { output::with_message(item, &plugin.error) } else { item });
+            let mut row = vec![object.name.clone()];
+            row.extend(known.map(|it| it.map_or_else(|| "-".to_owned(), String::clone)));
+            row.push(if is_dead { format!("Dead ({})", plugin.error) } else { "Running".to_owned() });
+            row.push(plugin.address.clone());
+            row.extend(manager.map(str::to_owned));
+            rows.push(row);
+        }
+    }
+    if global.output == Format::Name && header.contains(&"MANAGER") {
+        rows.sort();
+    }
+    if !output::object(global.output, "PluginList", json!({ "items": items }))? {
+        output::table(global.output, &header, rows)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,131 @@
+//! The pages on the names that scripts rely on: error codes, wait reasons, events and metrics.
+
+use std::collections::BTreeMap;
+
+use api::Code;
+
+use super::source::{Items, read, table};
+use crate::report::Failure;
+
+pub(super) fn errors() -> String {
+    use Code::*;
+    let all = [
+        Invalid,
+        PluginUnavailable,
+        PluginRefused,
+        NotFound,
+        Conflict,
+        Guarded,
+        Forbidden,
+        Unavailable,
+        Busy,
+        Internal,
+    ];
+    let row = |(name, doc): (String, String)| {
+        let code =
+            all.into_iter().find(|it| format!("{it:?}") == name).expect("the list above has every code");
+        let exit = Failure::from(api::Error::new(code, "")).exit;
+        [format!("`E{}`", code.number()), name, exit.to_string(), doc]
+    };
+    let number = |it: &syn::Lit| if let syn::Lit::Int(it) = it { Some(it.to_string()) } else { None };
+    let exits = Items::of("cli/src/report.rs").constants(number).into_iter().map(|(code, doc)| [code, doc]);
+    format!(
+        "# Error codes and exit codes
+
+## Error codes
+
+An error is printed as `error[E1301]: ...`, followed by its cause and what to do. With `-o json` it is a JSON object on standard
+error. Errors of the command line itself, such as wrong usage, have no code. Codes never change between releases; messages may.
+
+{}
+## Exit codes
+
+{}",
+        table(["code", "name", "exit code", "meaning"], Items::of("api/src/error.rs").variants("Code").into_iter().map(row)),
+        table(["exit code", "meaning"], [["0", "Success."].map(str::to_owned)].into_iter().chain(exits))
+    )
+}
+
+pub(super) fn waits() -> String {
+    let (waiting, status) = (Items::of("model/src/plan/waiting.rs"), Items::of("model/src/status.rs"));
+    let mut reasons = waiting.coded("Wait");
+    reasons.extend(Items::of("model/src/remediation.rs").coded("Breaker"));
+    reasons.extend(Items::of("model/src/rollout.rs").coded("Cause"));
+    reasons.sort();
+    format!(
+        "# Wait reasons, states and conditions
+
+`infrakit why GROUP` and `infrakit group describe GROUP -o json` show these names. They never change between releases.
+
+## Wait reasons
+
+A wait says why a group is not making progress at the moment.
+
+{}
+## Group states
+
+{}
+## Conditions
+
+{}
+A condition's reason is a wait reason or one of these:
+
+{}",
+        table(["reason", "meaning"], reasons),
+        table(["state", "meaning"], status.coded("GroupProgress")),
+        table(["condition", "meaning"], status.coded("ConditionType")),
+        table(["reason", "meaning"], [status.coded("Reason"), waiting.coded("Anomaly")].concat())
+    )
+}
+
+pub(super) fn events() -> String {
+    let kinds = read("model/src/event.rs").replace("\nkinds! {", "\nenum Kind {");
+    let mut docs: BTreeMap<String, String> = Items::parse(&kinds)
+        .variants("Kind")
+        .into_iter()
+        .map(|(name, doc)| (format!("`{name}`"), doc))
+        .collect();
+    docs.extend(Items::of("model/src/command.rs").coded("Verb").into_iter().map(|[name, doc]| (name, doc)));
+    let mut rows: Vec<_> = model::event::Kind::all()
+        .map(|it| format!("`{}`", it.as_str()))
+        .map(|name| [name.clone(), docs[&name].clone()])
+        .collect();
+    rows.sort();
+    format!(
+        "# Events
+
+`infrakit events [GROUP]` lists what happened and who caused it, and `--follow` keeps printing new events. A client that follows
+too slowly gets `EventsLost` in place of the events that it missed. Event names never change between releases; messages may.
+
+{}",
+        table(["event", "meaning"], rows)
+    )
+}
+
+/// Types and labels come from the golden file, which another test compares with a running manager.
+pub(super) fn metrics() -> String {
+    let (golden, code) = (read("cluster-tests/golden/metrics.txt"), read("manager/src/metrics.rs"));
+    let lines: Vec<&str> = golden.lines().filter_map(|it| Some(it.split_once(' ')?.1)).collect();
+    let row = |(family, kind): (&str, &str)| {
+        let name = if kind == "counter" { format!("{family}_total") } else { family.to_owned() };
+        let series = if kind == "histogram" { format!("{name}_count{{") } else { format!("{name}{{") };
+        let labels =
+            lines.iter().filter_map(|it| Some(format!("`{}`", it.strip_prefix(&series)?.strip_suffix('}')?)));
+        // The help text is the string that follows the name.
+        let (_, after) =
+            code.split_once(&format!("\"{}\",", &family["infrakit_".len()..])).expect("it is registered");
+        let help = after.split('"').nth(1).expect("it has a help text");
+        [format!("`{name}`"), kind.to_owned(), labels.collect::<Vec<_>>().join(", "), help.to_owned()]
+    };
+    let mut rows: Vec<_> = lines.iter().filter_map(|it| it.split_once(' ')).map(row).collect();
+    rows.sort();
+    format!(
+        "# Metrics
+
+A manager that was started with `--monitor HOST:PORT` serves these at `/metrics`. Only the leader exports the metrics about groups,
+plugin listings and other managers. Names and labels never change between releases.
+
+{}",
+        table(["metric", "type", "labels", "meaning"], rows)
+    )
+}
