@@ -49,9 +49,9 @@ pub(crate) struct Reading {
     variables: Variables,
     /// YAML version to parse the files with
     ///
-    /// The versions read values such as `yes` and `010` differently; Docker's InfraKit used 1.1. Without this
-    /// flag, such a value is read as YAML 1.1 with a warning inside plugin properties, and is rejected in any
-    /// other field.
+    /// YAML 1.1, which Docker's InfraKit used, and YAML 1.2 read values such as `yes` and `010` differently.
+    /// Without this flag, such an ambiguous value is an error, except in plugin properties. There it is read
+    /// as YAML 1.1, with a warning.
     #[arg(long, value_name = "VERSION", value_parser = ["1.1", "1.2"])]
     yaml: Option<String>,
 }

@@ -117,14 +117,14 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Write a commented starter spec for a provider and a flavor
+    /// Write an example spec file, with comments, as a starting point for a new group
     Init(init::InitArgs),
     /// Check spec files without a cluster
     ///
     /// Checks the syntax, the group's fields, and the properties of built-in plugins. Checks that need the provider, such as
     /// whether an image exists, are left to `infrakit plan`.
     Validate(validate::ValidateArgs),
-    /// Print the reference entry of a spec field or a plugin property
+    /// Print the documentation of a spec field or a plugin property
     Explain(explain::ExplainArgs),
     /// Preview what applying spec files would do (same as `group plan`)
     Plan(group::PlanArgs),
@@ -132,7 +132,7 @@ pub(crate) enum Verb {
     ///
     /// If any group is invalid, no group is changed.
     Apply(group::CommitArgs),
-    /// Print the members' addresses for Ansible, Prometheus, SSH or a hosts file
+    /// Print the addresses of group members for Ansible, Prometheus, SSH or a hosts file
     Inventory(inventory::InventoryArgs),
     /// Run a temporary single-manager cluster for experiments
     ///
@@ -141,16 +141,20 @@ pub(crate) enum Verb {
     Dev(dev::DevArgs),
     /// Start a self-managing cluster with this machine as its first manager
     ///
-    /// Runs the boot script of the manager group on this machine, adopts the machine into that group, commits
-    /// all groups, and waits until every member is ready. The command is safe to repeat: it skips completed
-    /// steps.
+    /// In a self-managing cluster, the managers run on the members of one of the cluster's own groups, called
+    /// the manager group. The spec files must declare that group.
+    ///
+    /// The command runs the manager group's boot script on this machine, which starts the first manager. It
+    /// then adds this machine to the manager group, applies all groups in the files, and waits until every
+    /// member is ready. You can safely run the command again: it skips completed steps.
     Bootstrap(Box<bootstrap::BootstrapArgs>),
-    /// Run a single manager with the plugins that the given groups need, and commit the groups
+    /// Run a single manager and the plugins that the spec files need, then apply the files
     ///
     /// Everything runs in this process, in the foreground. The manager stores its state in
-    /// $INFRAKIT_HOME/manager and reuses it at the next start, like `infrakit plugin start manager`. Only the
-    /// plugins that the given files name are started, so groups from earlier runs may have to wait for their
-    /// plugins.
+    /// $INFRAKIT_HOME/manager and reuses it at the next start, like `infrakit plugin start manager`.
+    ///
+    /// Only the plugins named in the given files are started. If a group from an earlier run needs another
+    /// plugin, that group waits until you start the plugin.
     Up(up::UpArgs),
     /// Run a manager, or lock and unlock its data directory
     #[command(subcommand)]
@@ -166,26 +170,34 @@ pub(crate) enum Verb {
     Group(group::GroupVerb),
     /// Manage individual group members
     ///
-    /// `ls`, `describe`, `provision` and `validate` call an instance plugin directly, and so does `destroy`
-    /// without --keep-size or --shrink. The other subcommands go through the managers.
+    /// A member is an instance that belongs to a group. Most subcommands ask the managers to act on a member,
+    /// which you name as GROUP/SLOT (such as web/3) or by its instance ID.
+    ///
+    /// `ls`, `describe`, `provision` and `validate` call an instance plugin instead, so they also work for
+    /// instances outside any group. So does `destroy`, unless you pass --keep-size or --shrink.
     #[command(subcommand)]
     Instance(instance::InstanceVerb),
     /// Call a flavor plugin directly, without the managers
+    ///
+    /// A flavor plugin, such as `vanilla` or `swarm`, supplies the boot script and the health check for a
+    /// group's members. Use these commands to test a flavor's properties.
     #[command(subcommand)]
     Flavor(flavor::FlavorVerb),
     /// Call a plugin with the command syntax of Docker's InfraKit
     ///
-    /// Each plugin serves one or more objects, such as `simulator/compute`. The commands available for an
-    /// object depend on the interfaces that it implements. Run `infrakit local` to list the objects, and
-    /// `infrakit local OBJECT --help` to list an object's commands. These commands never ask for
-    /// confirmation.
+    /// Use this command for scripts that were written for Docker's InfraKit, the predecessor of this program.
+    /// OBJECT is a plugin, or a named part of a plugin such as `simulator/compute`. VERB is the operation to
+    /// call, such as `describe`.
+    ///
+    /// Run `infrakit local` to list the objects, and `infrakit local OBJECT --help` to list an object's
+    /// verbs. No verb asks for confirmation.
     Local(object::LocalArgs),
     /// List, promote, demote and remove the cluster's managers
     #[command(subcommand)]
     Node(node::NodeVerb),
     /// Show the cluster's leader, managers and groups
     Status,
-    /// Manage Raft peers with the command names of Consul and Nomad
+    /// Manage the cluster's managers with the `operator raft` commands known from Consul and Nomad
     #[command(subcommand)]
     Operator(operator::OperatorVerb),
     /// Show the cluster's event log
@@ -216,9 +228,12 @@ pub(crate) enum Verb {
     Token(token::TokenVerb),
     /// Log in to a remote cluster with a token
     ///
-    /// Exchanges the token for a client certificate, and saves the certificate and the managers' addresses as
-    /// a context. Select a context with --host. The certificate is valid for 90 days, or for the token's
-    /// --login-expires period, unless the token is revoked earlier.
+    /// Exchanges a token, which you get from a cluster admin, for a client certificate. The certificate and
+    /// the managers' addresses are saved on this machine as a named context. Later commands use the context
+    /// named `default`, unless you select another context with --host.
+    ///
+    /// The login is valid for 90 days, unless the admin chose a shorter time when creating the token.
+    /// Revoking the token also ends the login.
     Login(login::Login),
     /// Manage saved cluster logins (contexts)
     #[command(subcommand, alias = "remote")]
@@ -235,29 +250,41 @@ pub(crate) enum Verb {
     #[command(subcommand)]
     Tfstate(tfstate::TfstateVerb),
     /// Back up the cluster state to an encrypted file
+    ///
+    /// The backup contains the cluster's whole state, including group specs and secrets. It does not contain
+    /// data stored on the instances. Taking a backup requires the admin role.
+    ///
+    /// To restore the backup you also need its encryption key. A backup and its key together give full access
+    /// to the cluster, so store them in different places.
     Backup(backup::BackupArgs),
     /// Restore a cluster from a backup after losing all managers
     ///
-    /// Creates a data directory for a single manager. Start that manager, then join new managers to it. A
-    /// restore starts a new lineage (a numbered generation of the cluster's history), and managers from
-    /// earlier lineages are rejected.
+    /// Writes the backup's contents to a new data directory for one manager. Changes made after the backup
+    /// was taken are lost.
+    ///
+    /// Afterwards, start that manager with `infrakit manager start`, and add more managers with --join. Each
+    /// added manager needs an empty data directory, because the restored cluster rejects managers that still
+    /// have data from before the restore.
     Restore(restore::RestoreArgs),
     /// Recover a cluster from a surviving manager's data after permanently losing quorum
     ///
-    /// Stop all surviving managers first, and recover from the one with the newest data. Pass every surviving
-    /// data directory on this machine to have the newest selected, or compare the directories with --dry-run.
+    /// Use this command when a majority of the managers is lost for good. Stop all surviving managers first,
+    /// then recover from the data directory with the newest data. If you pass --data-dir several times, the
+    /// command picks the newest directory. To compare directories on different machines, run the command with
+    /// --dry-run on each machine.
     ///
-    /// The recovered manager becomes the cluster's only manager. Start it with its usual command, then join
-    /// new managers to it. A recovery starts a new lineage (a numbered generation of the cluster's history),
-    /// and managers from earlier lineages are rejected.
+    /// The recovered manager becomes the cluster's only manager. Start that manager with its usual command,
+    /// and add more managers with --join. Each added manager needs an empty data directory, because the
+    /// recovered cluster rejects managers that still have data from before the recovery.
     Recover(recover::RecoverArgs),
     /// Monitor, control and roll back rolling updates
     #[command(subcommand)]
     Rollout(rollout::RolloutVerb),
-    /// Render a template
+    /// Render a text template, such as a spec file with variables
     ///
-    /// Templates use the syntax of Go's text/template and the functions of Docker's InfraKit. An undefined
-    /// variable is left in the output, so that a later pass can fill it in.
+    /// Templates use the syntax of Go's text/template and the functions of Docker's InfraKit. By default, a
+    /// reference to an unset variable is left unchanged in the output, so that you can render the output
+    /// again later with that variable set.
     Template(template::TemplateArgs),
     /// Manage and run playbooks: collections of scripts that prompt for missing options
     #[command(subcommand, visible_alias = "playbooks")]

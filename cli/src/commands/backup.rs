@@ -19,19 +19,26 @@ use crate::report::{Failure, INVALID_FILE, REFUSED};
 
 #[derive(Args)]
 pub(crate) struct BackupArgs {
-    /// Backup file to write, or to verify with --check
-    #[arg(required_unless_present = "export_key")]
+    /// Backup file to write; with --check, the existing backup to verify
+    #[arg(required_unless_present = "export_key", value_name = "BACKUP_FILE")]
     pub(crate) file: Option<PathBuf>,
-    /// File containing the encryption key; if it is missing, the cluster's backup key is written to it
+    /// File that holds the key with which the backup is encrypted
     ///
-    /// Without this option, the key is backup.key next to FILE, and a missing one is created at random. A backup and its key
-    /// together give full access to the cluster, so store them in different places.
-    #[arg(long, value_name = "FILE")]
+    /// If KEY_FILE does not exist, the command creates it and saves the cluster's backup key in it (see
+    /// --export-key).
+    ///
+    /// Without --key-file, the command uses the file backup.key in the same directory as BACKUP_FILE. If
+    /// backup.key does not exist, the command creates it with a new random key.
+    ///
+    /// With --check, the key file is only read.
+    #[arg(long, value_name = "KEY_FILE")]
     pub(crate) key_file: Option<PathBuf>,
-    /// Write the cluster's backup key to this file instead of taking a backup
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "key_file", "check"])]
+    /// Save the cluster's backup key to KEY_FILE, and take no backup
+    ///
+    /// The managers store this key and encrypt their periodic backups with it.
+    #[arg(long, value_name = "KEY_FILE", conflicts_with_all = ["file", "key_file", "check"])]
     pub(crate) export_key: Option<PathBuf>,
-    /// Overwrite the file if it exists
+    /// Overwrite an existing backup file, or with --export-key an existing key file
     #[arg(long)]
     pub(crate) force: bool,
     /// Verify an existing backup and print its summary instead of taking a backup

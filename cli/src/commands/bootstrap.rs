@@ -36,13 +36,14 @@ pub(crate) struct BootstrapArgs {
     named: Named,
     #[command(flatten)]
     reading: Reading,
-    /// Logical ID of this machine in the manager group [default: the ID that is one of its IP addresses]
+    /// Which entry of the manager group's LogicalIDs this machine is [default: the entry that matches an IP
+    /// address of this machine]
     #[arg(long, value_name = "ID")]
     logical_id: Option<String>,
     /// Addresses to check for an existing cluster (comma-separated)
     ///
-    /// If a cluster responds at one of them, no new cluster is created. Defaults to port 7701 on each of the
-    /// manager group's logical IDs that is an IP address.
+    /// If a cluster responds at one of these addresses, no new cluster is created. By default, the command
+    /// checks port 7701 on every IP address in the manager group's LogicalIDs.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     peers: Vec<String>,
     /// Replace this machine with a newly provisioned one once all members are ready
@@ -50,19 +51,19 @@ pub(crate) struct BootstrapArgs {
     disposable_seed: bool,
     /// Bootstrap from a machine that will not be part of the cluster
     ///
-    /// A temporary manager runs on this machine until the group's managers have joined. It then transfers
-    /// leadership and leaves the cluster.
+    /// A temporary manager runs on this machine until the group's managers have joined. The temporary manager
+    /// then transfers leadership and leaves the cluster.
     #[arg(long, conflicts_with_all = ["logical_id", "disposable_seed"])]
     outside: bool,
     /// With --outside: address that the new managers use to reach this machine
     ///
-    /// Defaults to port 7701 on the local address that routes to them.
+    /// Defaults to port 7701 on the local IP address that has a route to the new managers.
     #[arg(long, value_name = "HOST:PORT", requires = "outside")]
     advertise: Option<String>,
     /// Directory for the bootstrap progress and the boot script's log
     #[arg(long, value_name = "DIR", default_value = "/var/lib/infrakit-bootstrap")]
     state_dir: PathBuf,
-    /// Set an option for every built-in plugin that this command starts and that supports it
+    /// Set a plugin option; applies to every built-in plugin that this command starts and that has the option
     #[arg(long = "set", value_name = "KEY=VALUE")]
     options: Vec<String>,
     /// How long to wait before exiting with code 3, such as 30s or 10m

@@ -16,8 +16,8 @@ pub(crate) enum CaVerb {
     /// Replace the cluster's certificate authority (CA)
     ///
     /// The managers first trust the new CA, then sign certificates with it, and finally stop trusting the old
-    /// CA. They renew their certificates automatically, without downtime. Existing tokens and logins stop
-    /// working when the old CA is no longer trusted.
+    /// CA. The managers renew their own certificates automatically, without downtime. Existing tokens and
+    /// logins stop working when the old CA is no longer trusted.
     Rotate,
 }
 

@@ -15,16 +15,20 @@ pub(crate) enum ContextVerb {
     /// List the saved contexts
     #[command(alias = "list")]
     Ls,
-    /// Remove a saved context and its certificate
+    /// Remove a saved context (a cluster login) and its certificate from this machine
     #[command(aliases = ["delete", "remove"])]
     Rm {
         /// Context name
         name: String,
     },
-    /// Save a name for a remote plugin proxy (mux), for `infrakit local` and the tools of Docker's InfraKit
+    /// Save the address of a remote plugin proxy under a name, for `infrakit local` and the tools of Docker's
+    /// InfraKit
     ///
-    /// The entry is written to the hosts file of Docker's InfraKit. To use any other command with a remote
-    /// cluster, run `infrakit login` instead.
+    /// A plugin proxy gives HTTP access to the plugins on another machine; `manager start --mux` and `util
+    /// mux` serve one. The name and the address are saved in the file where Docker's InfraKit lists its
+    /// remote hosts.
+    ///
+    /// To use any other command with a remote cluster, run `infrakit login` instead.
     Set {
         /// Name to pass to --host
         name: String,

@@ -32,7 +32,8 @@ pub(crate) struct DevArgs {
     /// Address to listen on
     #[arg(long, default_value = "127.0.0.1:7701", value_name = "HOST:PORT")]
     listen: String,
-    /// An option for the plugins that the files name, as KEY=VALUE or NAME.KEY=VALUE (repeatable)
+    /// Set an option of the plugins that the spec files use: KEY=VALUE, or NAME.KEY=VALUE for the plugin NAME
+    /// only (repeatable)
     #[arg(long = "set", value_name = "KEY=VALUE")]
     options: Vec<String>,
     #[command(flatten)]

@@ -24,7 +24,8 @@ pub(crate) struct FlavorArgs {
     /// Group size to pass to the plugin
     #[arg(long, default_value_t = 1, conflicts_with = "logical_ids")]
     pub(crate) size: u32,
-    /// Logical IDs to pass to the plugin instead of a size (comma-separated)
+    /// Logical IDs (fixed member names, such as db-1) to pass to the plugin instead of a size
+    /// (comma-separated)
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     pub(crate) logical_ids: Vec<String>,
     #[command(flatten)]
@@ -33,9 +34,12 @@ pub(crate) struct FlavorArgs {
 
 #[derive(Subcommand)]
 pub(crate) enum FlavorVerb {
-    /// Validate flavor properties with a plugin
+    /// Ask a flavor plugin whether it accepts the given properties
+    ///
+    /// A flavor plugin supplies the boot script and the health check for a group's members.
     Validate(FlavorArgs),
-    /// Print the instance spec that a flavor plugin would prepare for a new member
+    /// Print the instance spec, including the boot script, that a flavor plugin would generate for a new
+    /// member
     Prepare {
         #[command(flatten)]
         flavor: FlavorArgs,

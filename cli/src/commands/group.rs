@@ -60,7 +60,7 @@ pub(crate) struct CommitArgs {
     /// Print the plan instead of committing (dry run)
     #[arg(long)]
     pretend: bool,
-    /// Why the change is made; shown by `rollout history` and in events
+    /// Reason for the change; shown by `rollout history` and in events
     #[arg(long, short = 'm', value_name = "TEXT")]
     note: Option<String>,
     /// Do not ask for confirmation before pruning
@@ -72,7 +72,7 @@ pub(crate) struct CommitArgs {
 
 #[derive(Subcommand)]
 pub(crate) enum GroupVerb {
-    /// Preview the actions that a commit would cause, without changing anything
+    /// Preview what `group commit` would do with the spec files, without changing anything
     Plan(PlanArgs),
     /// Create or update groups from spec files
     ///
@@ -82,7 +82,7 @@ pub(crate) enum GroupVerb {
     /// List groups
     #[command(alias = "list")]
     Ls,
-    /// Show a group's members and conditions, and what the group is waiting for
+    /// Show a group's members and status, and what the group is waiting for
     #[command(visible_alias = "show")]
     #[command(alias = "get")]
     Describe {
@@ -97,13 +97,15 @@ pub(crate) enum GroupVerb {
         /// Group name
         name: String,
     },
-    /// Compare two revisions of a group, or its stored spec with a file
+    /// Compare two revisions of a group's spec, or compare the stored spec with a file
     Diff(diff::DiffArgs),
     /// Change the number of members in a group
     ///
-    /// The size must be between Allocation.Min and Allocation.Max. Scaling does not create a revision.
-    /// Committing a spec that has Allocation.Size resets the group to that size; a spec with only Min and Max
-    /// keeps the current size.
+    /// SIZE must be between Allocation.Min and Allocation.Max in the group's spec. Scaling does not create a
+    /// new revision of the spec.
+    ///
+    /// If you later apply a spec that sets Allocation.Size, the group returns to that size. Applying a spec
+    /// that sets only Min and Max keeps the size that you chose here.
     #[command(visible_alias = "resize")]
     Scale {
         /// Group name
@@ -113,15 +115,19 @@ pub(crate) enum GroupVerb {
         #[command(flatten)]
         wait: Wait,
     },
-    /// Record whether a provision call with an unknown outcome created an instance
+    /// Tell the managers whether an unanswered create request produced an instance
     ///
-    /// Use this when `group describe` shows a slot as Unknown and waiting for an operator. Check with the
-    /// infrastructure provider first, because the managers trust your answer.
+    /// If a request to create an instance gets no reply, and a retry could create a duplicate, the managers
+    /// wait for you to decide. `group describe` then shows the slot (the member's position in the group) as
+    /// Unknown.
+    ///
+    /// Check at the infrastructure provider whether the instance exists, then pass --instance or --absent.
+    /// The managers trust your answer.
     #[command(alias = "settle")]
     Resolve {
         /// Group name
         name: String,
-        /// Slot number or logical ID
+        /// The Unknown slot, as `group describe` shows it: a number such as 3, or a logical ID such as db-1
         slot: String,
         /// No instance was created; provision a new one for the slot
         #[arg(long, required_unless_present = "instance", conflicts_with = "instance")]
@@ -133,11 +139,12 @@ pub(crate) enum GroupVerb {
     /// Adopt stray instances as members of a group
     ///
     /// A stray is an instance that has the group's tag but is not a member. `group describe` lists strays.
-    /// The group needs a free slot for each one: pause the group, scale it up, adopt the strays, then resume
-    /// it.
+    /// The group must have room for each stray. To make room, pause the group and scale it up. Then adopt the
+    /// strays and resume the group.
     ///
-    /// An adopted instance that was created from a different template is replaced afterwards. To adopt
-    /// instances from another cluster, first run `group free` in that cluster.
+    /// If an adopted instance was not created from the group's current template (the Instance and Flavor
+    /// sections of its spec), the managers replace the instance afterwards. To adopt instances from another
+    /// cluster, first run `group free` in that cluster.
     Adopt {
         /// Group name
         name: String,
@@ -148,7 +155,8 @@ pub(crate) enum GroupVerb {
     /// Drain and destroy a group's stray instances
     ///
     /// A stray is an instance that has the group's tag but is not a member. `group describe` lists strays.
-    /// They are never destroyed automatically. This command only destroys strays that this cluster created.
+    /// The managers never destroy strays automatically. This command destroys only strays that this cluster
+    /// created. Each stray is drained first, which moves its workloads away.
     DestroyStrays {
         /// Group name
         name: String,
@@ -159,11 +167,11 @@ pub(crate) enum GroupVerb {
         #[arg(short, long)]
         yes: bool,
     },
-    /// Pause all actions on a group, including healing
+    /// Pause all actions on a group, including the replacement of failed members
     ///
     /// No instance is created, destroyed, adopted or labelled until the group is resumed, even if the leader
-    /// changes. Plugin calls that are already in progress finish. Commits are stored and take effect after
-    /// `group resume`.
+    /// changes. Plugin calls that are already in progress finish. Spec changes that you apply during the
+    /// pause are stored, and take effect after `group resume`.
     Pause {
         /// Group name
         name: String,
@@ -174,6 +182,9 @@ pub(crate) enum GroupVerb {
         name: String,
     },
     /// Stop managing a group and leave its instances running
+    ///
+    /// The group is deleted from the cluster. Its instances are no longer health-checked, replaced or
+    /// updated.
     #[command(visible_alias = "release")]
     Free {
         /// Group name
@@ -306,7 +317,7 @@ async fn free(name: &str, yes: bool, global: &Global) -> Result<u8, Failure> {
                 Err(error) => return Err(error.into()),
                 Ok(group) if group.lifecycle != "Releasing" => {
                     return Err(Failure::new(format!(
-                        "group `{name}` was committed again while it was being freed"
+                        "group `{name}` is still managed: its spec was committed again before `group free` finished"
                     ))
                     .exit(report::FAILED));
                 }

@@ -76,9 +76,10 @@ pub(crate) fn run(args: InitArgs, global: &Global) -> Result<u8, Failure> {
     GroupId::check(name).map_err(|why| Failure::usage(format!("--name: {why}")))?;
     let file = args.file.clone().unwrap_or_else(|| format!("{name}.yaml").into());
     if file.extension().is_some_and(|it| it == "json") {
-        return Err(
-            Failure::usage("the starter spec has comments, so it is YAML").remedy("name a .yaml file")
-        );
+        return Err(Failure::usage(
+            "cannot write the example spec as JSON, because the spec contains comments",
+        )
+        .remedy("use a file name that ends in .yaml"));
     }
     let text = starter(name, args.provider, args.flavor, args.image.as_deref());
     if file == Path::new("-") {

@@ -24,7 +24,8 @@ pub(super) use logs::end_of_log;
 pub(crate) enum InstanceVerb {
     /// List the instances that instance plugins report
     ///
-    /// With --host, the leader's plugins are queried. Otherwise the plugins in this machine's plugin directory are.
+    /// By default, the command queries the plugins on this machine. With --host, it queries the plugins of
+    /// that cluster's leader.
     #[command(alias = "list")]
     Ls {
         /// Instance plugins to query, as NAME or NAME/TYPE [default: all]
@@ -36,11 +37,15 @@ pub(crate) enum InstanceVerb {
     },
     /// Show an instance and its properties
     ///
-    /// Name a member as GROUP/SLOT, or any instance by its plugin and ID. Through the managers, only admins see properties.
+    /// For a group member, pass one argument, such as web/0. For any other instance, pass two arguments: the
+    /// instance plugin and the instance ID.
+    ///
+    /// When the request goes through the managers, the properties are shown only to users with the admin
+    /// role.
     #[command(visible_alias = "show")]
     #[command(alias = "get")]
     Describe {
-        /// A member as GROUP/SLOT or an instance ID; or, followed by ID, an instance plugin as NAME or NAME/TYPE
+        /// A member (GROUP/SLOT or instance ID). If you also pass ID, an instance plugin (NAME or NAME/TYPE)
         #[arg(value_name = "MEMBER|PLUGIN")]
         plugin: String,
         /// Instance ID
@@ -48,13 +53,14 @@ pub(crate) enum InstanceVerb {
     },
     /// Print a member's log: the output of a container, or the console of a machine
     ///
-    /// Works through any manager. Cluster secrets and join tokens are redacted.
+    /// You can send this command to any manager. Cluster secrets and join tokens are redacted.
     #[command(alias = "log")]
     Logs(logs::LogsArgs),
     /// Create a standalone instance by calling a plugin directly
     ///
-    /// The instance spec can have the fields Properties, Tags, Init, LogicalID and Attachments. Prints the
-    /// new instance's ID.
+    /// Creates an instance outside any group, and prints its ID. FILE describes the instance with the fields
+    /// Properties (plugin-specific settings), Tags, Init (the boot script), LogicalID (a fixed name or
+    /// address) and Attachments (resources to attach, such as volumes).
     Provision {
         /// Instance plugin, as NAME or NAME/TYPE
         plugin: String,
@@ -63,7 +69,7 @@ pub(crate) enum InstanceVerb {
         #[command(flatten)]
         reading: Reading,
     },
-    /// Validate instance properties with a plugin
+    /// Ask an instance plugin whether it accepts the given properties, without creating an instance
     Validate {
         /// Instance plugin, as NAME or NAME/TYPE
         plugin: String,
@@ -74,42 +80,50 @@ pub(crate) enum InstanceVerb {
     },
     /// Replace a member with a new instance
     ///
-    /// The replacement respects the group's MaxSurge and MaxUnavailable limits.
+    /// The replacement stays within the limits in the group's spec: Updating.MaxSurge (how many extra
+    /// instances may exist) and Updating.MaxUnavailable (how many members may be unavailable).
     Replace(Members),
     /// Restart a member, if its instance plugin supports restarts
     ///
-    /// The restart waits while too many other members are unavailable (see MaxUnavailable).
+    /// The restart waits while too many other members are unavailable. Updating.MaxUnavailable in the group's
+    /// spec sets that limit.
     Restart(Members),
     /// Protect a member from rollouts, scale-in and healing
+    ///
+    /// The managers do not replace or destroy a protected member during a rolling update, when the group
+    /// shrinks, or when the member is unhealthy. `infrakit instance unprotect` removes the protection.
     Protect(Members),
-    /// Remove a member's protection
+    /// Undo `instance protect`, so that rollouts, scale-in and healing apply to the member again
     Unprotect(Members),
     /// Ignore a member's health, so that it is not restarted or replaced when unhealthy
     Ignore(Members),
-    /// Stop ignoring a member's health
+    /// Undo `instance ignore`, so that the member is restarted or replaced again when unhealthy
     #[command(name = "unignore", visible_alias = "heed")]
     Heed(Members),
     /// Remove a member from its group but keep the instance for inspection
     ///
-    /// A new instance fills the slot. When you are done, destroy the preserved instance with `infrakit
-    /// instance destroy ID --keep-size`.
+    /// The group creates a new instance in its place. When you are done, destroy the preserved instance with
+    /// `infrakit instance destroy ID --keep-size`.
     Preserve(Members),
     /// Move workloads off a member for maintenance
     ///
-    /// The member keeps its slot, is not healed, and does not count as ready until you run `infrakit instance
-    /// activate`. The request is rejected while too many other members are unavailable. The flavor plugin
-    /// must implement `Maintenance/0.1.0`, as `swarm` does.
+    /// The member stays in its group. Until you run `infrakit instance activate`, the member does not count
+    /// as ready, and is not restarted or replaced when unhealthy.
+    ///
+    /// The request is rejected while too many other members are unavailable. The group's flavor plugin must
+    /// support maintenance (the interface `Maintenance/0.1.0`), as the `swarm` plugin does.
     Drain(Members),
-    /// Return a drained member to service
+    /// Return a member to service after `instance drain`
     Activate(Members),
     /// Destroy group members, or destroy instances directly through a plugin
     ///
-    /// With --keep-size or --shrink, the arguments are group members, and the managers drain and destroy
-    /// them. --keep-size waits until enough other members are available.
+    /// To destroy group members, name the members and pass --keep-size or --shrink. The managers drain each
+    /// member (move its workloads away) and then destroy it. With --keep-size, they first wait until enough
+    /// other members are available.
     ///
-    /// Without either flag, the arguments are a plugin followed by instance IDs. The plugin destroys the
-    /// instances immediately, without draining, even if they belong to a group. That group then provisions
-    /// replacements.
+    /// To bypass the managers, pass neither flag, and name an instance plugin followed by instance IDs. The
+    /// plugin destroys the instances immediately, without draining. If an instance belonged to a group, the
+    /// group creates a replacement.
     #[command(aliases = ["rm", "delete"])]
     Destroy {
         /// Instance plugin (NAME or NAME/TYPE); with --keep-size or --shrink, a member (GROUP/SLOT or
@@ -134,7 +148,7 @@ pub(crate) enum InstanceVerb {
 /// Members of groups.
 #[derive(Args)]
 pub(crate) struct Members {
-    /// Members to act on, each as GROUP/SLOT or an instance ID
+    /// Members to act on, each as GROUP/SLOT (such as web/3) or an instance ID
     #[arg(required = true, value_name = "MEMBER")]
     members: Vec<String>,
 }

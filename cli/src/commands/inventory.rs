@@ -32,7 +32,7 @@ pub(crate) struct InventoryArgs {
     /// Include only members that are ready
     #[arg(long)]
     ready: bool,
-    /// Print the format that Ansible expects from an inventory script, which it calls with this flag
+    /// Print the output of an Ansible inventory script; Ansible passes this flag when it runs such a script
     #[arg(long, conflicts_with = "format")]
     list: bool,
 }
@@ -111,9 +111,9 @@ async fn observed(client: &api::Client, name: &str) -> Result<pb::Group, Failure
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     }
     Err(Failure::new(format!(
-        "the addresses of group `{name}` are not known, because its plugin has not listed the instances"
+        "the addresses of group `{name}` are not known, because the leader has not yet received an instance list from the group's instance plugin"
     ))
-    .remedy(format!("run `infrakit why {name}`, or name only the other groups")))
+    .remedy(format!("run `infrakit why {name}` to see the cause, or pass only the names of the other groups")))
 }
 
 fn hosts<'a>(groups: &'a [pb::Group], args: &InventoryArgs) -> Vec<Host<'a>> {
@@ -145,7 +145,7 @@ fn hosts<'a>(groups: &'a [pb::Group], args: &InventoryArgs) -> Vec<Host<'a>> {
         if let Some(first) = without_address.first() {
             let count = without_address.len();
             report::warn(&format!(
-                "{}: members without such an address are left out: {count}, such as slot {first}",
+                "{}: members are left out because they have no address that matches --address: {count} in total, such as slot {first}",
                 group.id
             ));
         }

@@ -19,10 +19,11 @@ pub(crate) struct Login {
     pub(crate) managers: String,
     #[command(flatten)]
     pub(crate) token: TokenArg,
-    /// User name to record in events; ignored if the token has a name [default: $USER]
+    /// Your user name in the cluster's event log; ignored if the token was created for a specific user name
+    /// [default: $USER]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Name to save the context under
+    /// Name of the context in which to save this login
     #[arg(long = "as", value_name = "CONTEXT", default_value = "default")]
     pub(crate) context: String,
 }

@@ -24,30 +24,34 @@ use crate::systemd;
 pub(crate) enum ManagerVerb {
     /// Start a manager in the foreground
     ///
-    /// Restart a manager with the same command: --bootstrap and --join are ignored once the data directory
-    /// belongs to a cluster.
+    /// For the first start, pass --bootstrap to create a cluster or --join to join one. You can restart the
+    /// manager with the same command: once the data directory belongs to a cluster, the manager resumes its
+    /// place in that cluster.
     Start(Box<ManagerStart>),
     /// Protect a data directory's encryption key with an unlock key
     ///
-    /// The manager needs the unlock key at every later start; a running manager is not affected. The unlock
-    /// key is printed once and is not stored. If you lose it, the data cannot be recovered. Locking again
-    /// generates a new unlock key.
+    /// A manager encrypts its data with a key that is stored in its data directory. This command encrypts
+    /// that key with a new unlock key, which the manager then needs at every start. A running manager is not
+    /// affected.
+    ///
+    /// The unlock key is printed once and is not stored. If you lose the unlock key, the data cannot be
+    /// recovered. Running the command again generates a new unlock key.
     Lock {
         /// The manager's data directory
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
         /// File containing the current unlock key, if already locked; `-` for standard input [or:
         /// $INFRAKIT_UNLOCK_KEY]
-        #[arg(long, value_name = "FILE")]
+        #[arg(long, value_name = "KEY_FILE")]
         unlock_key_file: Option<PathBuf>,
     },
-    /// Remove a data directory's lock, so that the manager starts without an unlock key
+    /// Undo `manager lock`, so that the manager starts without an unlock key
     Unlock {
         /// The manager's data directory
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
         /// File containing the unlock key; `-` for standard input [or: $INFRAKIT_UNLOCK_KEY]
-        #[arg(long, value_name = "FILE")]
+        #[arg(long, value_name = "KEY_FILE")]
         unlock_key_file: Option<PathBuf>,
     },
 }
@@ -78,8 +82,8 @@ pub(crate) struct ManagerStart {
     /// The instance is never destroyed while this manager belongs to the cluster.
     #[arg(long, value_name = "ID", env = "INFRAKIT_INSTANCE", hide_env_values = true)]
     pub(crate) instance: Option<String>,
-    /// Instance plugin that owns --instance, as NAME or NAME/TYPE; needed if IDs are not unique across
-    /// plugins
+    /// Instance plugin that manages the instance in --instance, as NAME or NAME/TYPE; needed if several
+    /// plugins could use the same instance ID
     #[arg(
         long,
         value_name = "PLUGIN",
@@ -93,18 +97,23 @@ pub(crate) struct ManagerStart {
     pub(crate) bootstrap: bool,
     /// With --bootstrap: adopt or ignore existing instances that belong to another cluster
     ///
-    /// If that cluster has permanently lost all its managers, pass its ID (or a prefix of the ID) to recreate
-    /// it. Its instances are then adopted when you commit their groups. Pass `none` to ignore the instances.
+    /// --bootstrap fails if the plugins report instances that another cluster created. To leave those
+    /// instances alone, pass `none`. To take them over because the other cluster has permanently lost all its
+    /// managers, pass that cluster's ID (or a prefix of the ID). Each group then adopts its instances when
+    /// you apply its spec.
     #[arg(long, value_name = "ID|none", requires = "bootstrap")]
     pub(crate) adopt: Option<String>,
     /// Join an existing cluster through these managers (comma-separated)
+    ///
+    /// Joining requires a token (--token or --token-file), unless both managers run on the same machine as
+    /// the same user.
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT")]
     pub(crate) join: Vec<String>,
     /// Addresses of other managers, used for discovery (comma-separated)
     ///
-    /// With --bootstrap, these addresses are checked first, and no new cluster is created if one already
-    /// exists there. A running manager also tries these addresses, and those in --join, to find managers
-    /// whose address has changed.
+    /// With --bootstrap, these addresses are checked first, and no new cluster is created if a cluster
+    /// responds at any of them. A running manager also tries these addresses, and those in --join, to find
+    /// managers whose address has changed.
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT")]
     pub(crate) peers: Vec<String>,
     #[command(flatten)]
@@ -114,7 +123,7 @@ pub(crate) struct ManagerStart {
     pub(crate) profile: Profile,
     /// File containing the unlock key of a locked data directory; `-` for standard input [or:
     /// $INFRAKIT_UNLOCK_KEY]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "KEY_FILE")]
     pub(crate) unlock_key_file: Option<PathBuf>,
     /// Do not restart other managers' machines when the cluster has no leader
     ///
@@ -126,15 +135,15 @@ pub(crate) struct ManagerStart {
     /// Do not create the `group` socket in the plugin directory
     ///
     /// The tools of Docker's InfraKit use this socket to reach the manager. Any process that can open the
-    /// socket has full access to the cluster. Set this flag if less trusted processes share the user and the
-    /// directory, for example plugins in their own containers.
+    /// socket has full access to the cluster. Set this flag if less trusted processes, such as plugins in
+    /// their own containers, run as the same user and can access the plugin directory.
     #[arg(long)]
     pub(crate) no_tools_socket: bool,
     /// Address of an HTTP proxy to all plugins, for the tools of Docker's InfraKit (such as 127.0.0.1:24864)
     ///
-    /// On every manager, the proxy forwards to the plugins on the leader's machine. On a loopback address it
-    /// has no authentication, so every local user has full access. On any other address it requires TLS and
-    /// an admin certificate issued by the cluster.
+    /// On every manager, the proxy forwards to the plugins on the leader's machine. On a loopback address the
+    /// proxy has no authentication, so every local user has full access. On any other address the proxy
+    /// requires TLS and an admin certificate issued by the cluster.
     #[arg(long, value_name = "HOST:PORT", env = "INFRAKIT_MUX_LISTEN", hide_env_values = true)]
     pub(crate) mux: Option<String>,
     /// Address to serve /metrics, /healthz and /readyz on, over plain HTTP
@@ -143,7 +152,7 @@ pub(crate) struct ManagerStart {
     /// Directory for periodic backups
     ///
     /// A backup is taken only if the state has changed. Backups are encrypted with the cluster's backup key.
-    /// Save a copy of it with `infrakit backup --export-key FILE`.
+    /// Save a copy of that key with `infrakit backup --export-key KEY_FILE`.
     #[arg(long, value_name = "DIR")]
     pub(crate) backup_dir: Option<PathBuf>,
     /// Interval between periodic backups
@@ -159,7 +168,8 @@ pub(crate) struct ManagerStart {
     /// and their options.
     #[arg(long, value_name = "KIND[:NAME]", value_delimiter = ',')]
     pub(crate) plugin: Vec<String>,
-    /// Set an option for every --plugin that supports it (KEY=VALUE) or for one plugin (NAME.KEY=VALUE)
+    /// Set an option of the plugins in --plugin: KEY=VALUE for every plugin that has the option, or
+    /// NAME.KEY=VALUE for the plugin NAME only
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
     /// Timeout for each plugin call; at most 15s

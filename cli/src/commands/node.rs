@@ -22,7 +22,7 @@ pub(crate) enum NodeVerb {
         /// Manager name or ID
         manager: String,
     },
-    /// Promote learners to voters once they have caught up with the leader
+    /// Promote learners (non-voting managers) to voters once they have caught up with the leader
     Promote {
         /// Manager names or IDs
         #[arg(required = true, value_name = "MANAGER")]
@@ -33,21 +33,21 @@ pub(crate) enum NodeVerb {
         /// Manager names or IDs
         #[arg(required = true, value_name = "MANAGER")]
         managers: Vec<String>,
-        /// Proceed even if fault tolerance decreases
+        /// Proceed even if the cluster would then tolerate fewer manager failures
         #[arg(long)]
         force: bool,
     },
     /// Remove managers from the cluster permanently
     ///
-    /// A removed manager cannot rejoin with its old data directory. Pass all failed managers in one command,
-    /// so that their removal is checked and applied as a single change. If you remove the leader, it
-    /// transfers leadership first.
+    /// A removed manager cannot rejoin with its old data directory. If several managers have failed, pass
+    /// them all in one command, so that their removal is checked and applied as a single change. If you
+    /// remove the leader, the leader transfers leadership first.
     #[command(aliases = ["delete", "remove"])]
     Rm {
         /// Manager names or IDs
         #[arg(required = true, value_name = "MANAGER")]
         managers: Vec<String>,
-        /// Proceed even if fault tolerance decreases
+        /// Proceed even if the cluster would then tolerate fewer manager failures
         #[arg(long)]
         force: bool,
         /// Do not ask for confirmation

@@ -32,6 +32,9 @@ pub(crate) enum RaftVerb {
         manager: Option<String>,
     },
     /// Back up the cluster state to an encrypted file (same as `backup`)
+    ///
+    /// To restore the backup you also need its encryption key. A backup and its key together give full access
+    /// to the cluster, so store them in different places.
     Snapshot(BackupArgs),
 }
 

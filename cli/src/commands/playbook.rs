@@ -26,8 +26,11 @@ use crate::report::{self, Failure};
 pub(crate) enum PlaybookVerb {
     /// Add a playbook: a script, an index of scripts, or a folder with an `index.yml`
     ///
-    /// A playbook at a URL is downloaded, and the local copy is used until `infrakit playbook update`. Scripts can read files
-    /// only below the playbook's own folder or URL, unless --allow adds more. A broken script causes only a warning.
+    /// A playbook is a collection of scripts that you run with `infrakit playbook run`. If SOURCE is a URL,
+    /// the playbook is downloaded once; `infrakit playbook update` downloads it again.
+    ///
+    /// The scripts can read only files inside the playbook's own folder or below its URL, unless you allow
+    /// more with --allow. If a script is invalid, the command prints a warning and still adds the playbook.
     Add {
         /// A local name for the playbook
         name: String,

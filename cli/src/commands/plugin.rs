@@ -27,7 +27,8 @@ pub(crate) enum PluginVerb {
         /// Plugin kinds to start, each optionally followed by the name to serve it under
         #[arg(required = true, value_name = "KIND[:NAME]")]
         plugins: Vec<String>,
-        /// Set an option for all plugins that support it (KEY=VALUE) or for one plugin (NAME.KEY=VALUE)
+        /// Set a plugin option: KEY=VALUE for every plugin that has the option, or NAME.KEY=VALUE for the
+        /// plugin NAME only
         #[arg(long = "set", value_name = "KEY=VALUE")]
         options: Vec<String>,
     },
@@ -38,16 +39,18 @@ pub(crate) enum PluginVerb {
         /// Names of the plugins to stop
         #[arg(required_unless_present = "all", value_name = "NAME")]
         plugins: Vec<String>,
-        /// Stop every plugin in the plugin directory, including the manager that serves the `group` socket
+        /// Stop every plugin in the plugin directory, and also the manager, which appears there as the plugin
+        /// `group`
         #[arg(long, conflicts_with = "plugins")]
         all: bool,
     },
     /// List the plugins in the plugin directory, including unresponsive ones
     ///
-    /// With --host, the plugins of every manager are listed.
+    /// The plugin directory (--plugins-dir) holds a socket for each plugin on this machine. With --host, the
+    /// command lists the plugins of every manager in that cluster instead.
     #[command(alias = "list")]
     Ls,
-    /// Run the conformance tests against a plugin (creates and destroys real instances)
+    /// Test whether a plugin follows the plugin protocol (creates and destroys real instances)
     Test {
         /// Plugin to test, as NAME or NAME/TYPE
         plugin: String,
@@ -120,10 +123,11 @@ pub(super) async fn start(
 /// The built-in kinds and their options, for the help.
 pub(crate) fn kinds() -> String {
     let mut text = "Start plugins in this process, in the foreground\n\n\
-                    KIND is one of the built-in kinds below, and NAME defaults to KIND. For any other KIND, \
-                    the external program infrakit-plugin-KIND is run; it receives the --set options that \
-                    none of the started built-in plugins accepts. Each kind is listed with its options for \
-                    --set.\n\n\
+                    KIND selects the plugin to run. NAME is the name by which specs refer to the plugin, and \
+                    defaults to KIND. If KIND is not built in, the command runs the external program \
+                    infrakit-plugin-KIND, and passes it the --set options that no started built-in plugin \
+                    accepts.\n\n\
+                    The built-in kinds follow, each with the options that you can pass with --set.\n\n\
                     manager: a single-manager cluster that stores its state in $INFRAKIT_HOME/manager\n"
         .to_owned();
     for kind in builtin::KINDS {

@@ -21,7 +21,7 @@ pub(crate) struct RecoverArgs {
     pub(crate) data_dirs: Vec<PathBuf>,
     /// File containing the unlock key of locked data directories; `-` for standard input [or:
     /// $INFRAKIT_UNLOCK_KEY]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "KEY_FILE")]
     pub(crate) unlock_key_file: Option<PathBuf>,
     /// Show what each data directory contains, without changing anything
     #[arg(long)]

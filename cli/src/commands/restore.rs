@@ -16,9 +16,13 @@ use crate::report::{Failure, REFUSED};
 #[derive(Args)]
 pub(crate) struct RestoreArgs {
     /// Backup file to restore
+    #[arg(value_name = "BACKUP_FILE")]
     pub(crate) file: PathBuf,
-    /// File containing the backup's encryption key [default: backup.key next to FILE, or the copy in --data-dir]
-    #[arg(long, value_name = "FILE")]
+    /// File that holds the key with which the backup was encrypted
+    ///
+    /// By default, the command looks for backup.key in the same directory as BACKUP_FILE, and then for
+    /// cluster-backup.key in --data-dir.
+    #[arg(long, value_name = "KEY_FILE")]
     pub(crate) key_file: Option<PathBuf>,
     /// Data directory to create for the new manager
     #[arg(long, value_name = "DIR")]
@@ -29,7 +33,7 @@ pub(crate) struct RestoreArgs {
     /// Address that other managers and clients use to reach the new manager
     #[arg(long, default_value = "127.0.0.1:7701", value_name = "HOST:PORT")]
     pub(crate) advertise: String,
-    /// Move existing manager data in --data-dir aside instead of failing
+    /// If --data-dir already contains a manager's data, move that data aside instead of failing
     #[arg(long)]
     pub(crate) replace: bool,
     /// Restore even if managers of the backed-up cluster are still reachable

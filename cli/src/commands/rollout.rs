@@ -29,47 +29,55 @@ pub(crate) enum RolloutVerb {
     },
     /// Resume a paused or failed rollout
     ///
-    /// Resets the failure count. If a new member is still unhealthy and the old member in its slot still
-    /// exists, the new member is destroyed and the slot is retried.
+    /// The rollout continues, and its count of failed members starts again from zero. If a new member is
+    /// still unhealthy and the old member that it was to replace still exists, the managers destroy the new
+    /// member and try the replacement again.
     Resume {
         /// Group name
         name: String,
     },
     /// Approve the canaries and update the remaining members
+    ///
+    /// Canaries are the first members that a rollout updates (Updating.Canary in the group's spec). With
+    /// `Promote: Manual`, the rollout waits after the canaries until you run this command.
     Promote {
         /// Group name
         name: String,
     },
-    /// Abort a rollout and roll back to the last successfully rolled out template
+    /// Abort a rollout and roll back to the last template that rolled out successfully
     ///
-    /// The rollback creates a new revision. The group's size and update policy do not change.
+    /// The template is the Instance and Flavor sections of the group's spec. The rollback is stored as a new
+    /// revision of the spec. The group's size and update policy do not change.
     Abort {
         /// Group name
         name: String,
     },
-    /// Replace every member without changing the template
+    /// Replace every member of a group with a new instance of the same configuration
     ///
-    /// Creates a new revision and runs a normal rollout, with the group's concurrency limits, canaries and
-    /// deadlines. `rollout abort` stops the restart and keeps the members that exist at that point.
+    /// The restart is stored as a new revision and runs as a normal rolling update, with the group's
+    /// concurrency limits, canaries and deadlines. If you stop the restart with `rollout abort`, the group
+    /// keeps the members that it has at that point.
     Restart {
         /// Group name
         name: String,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Roll back to the template of an earlier revision
+    /// Roll a group back to the template of an earlier revision
     ///
-    /// The rollback creates a new revision. The group's size and update policy do not change.
+    /// The template is the Instance and Flavor sections of the group's spec. The rollback is stored as a new
+    /// revision of the spec. The group's size and update policy do not change.
     Undo {
         /// Group name
         name: String,
-        /// Revision to roll back to [default: the latest fully rolled out revision with a different template]
+        /// Revision to roll back to [default: the latest revision that rolled out completely and whose
+        /// template differs from the current template]
         #[arg(long, value_name = "REVISION")]
         to_revision: Option<u64>,
         #[command(flatten)]
         wait: Wait,
     },
-    /// List a group's retained revisions, or print the spec of one revision
+    /// List the stored revisions of a group's spec, or print one revision
     History {
         /// Group name
         name: String,

@@ -26,8 +26,8 @@ pub(crate) enum SchemaVerb {
     Show {
         /// A running plugin, a built-in plugin kind, or a spec file
         ///
-        /// A spec file is a .yaml, .yml or .json file, a URL, or `-` for standard input. Its schema includes
-        /// the properties of every plugin that the file names.
+        /// A spec file is a .yaml, .yml or .json file, a URL, or `-` for standard input. The schema printed
+        /// for a spec file includes the properties of every plugin that the file uses.
         #[arg(value_name = "PLUGIN|FILE")]
         of: String,
         #[command(flatten)]

@@ -17,7 +17,8 @@ use crate::report::{self, Failure};
 pub(crate) enum SecretVerb {
     /// Create or update a secret
     ///
-    /// Existing members keep the old value until they are replaced.
+    /// A spec refers to the secret as `secret://NAME`. After an update, existing group members keep the old
+    /// value until they are replaced.
     Set {
         /// Secret name: letters, digits, `-`, `_` and `.`
         name: String,

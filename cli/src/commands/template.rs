@@ -28,9 +28,11 @@ pub(crate) struct TemplateArgs {
     /// Convert a JSON or YAML file to this format instead of rendering it
     #[arg(long, value_name = "FORMAT", value_parser = ["json", "yaml"], conflicts_with_all = ["is_final", "strict"])]
     convert: Option<String>,
-    /// Write the result to this file instead of standard output. `-o FILE` does the same, unless FILE is the name of an
-    /// output format
-    #[arg(long, value_name = "FILE")]
+    /// Write the result to this file instead of standard output
+    ///
+    /// `-o OUTPUT_FILE` does the same, unless the file name is also the name of an output format, such as
+    /// `json`.
+    #[arg(long, value_name = "OUTPUT_FILE")]
     output_file: Option<PathBuf>,
 }
 

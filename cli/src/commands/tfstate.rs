@@ -22,7 +22,7 @@ pub(crate) enum TfstateVerb {
         #[arg(long, default_value_t = 0, hide_default_value = true)]
         index: u64,
     },
-    /// Force-release a state lock, for example after Terraform was killed
+    /// Force-release the lock on a Terraform state, for example after Terraform was killed
     ///
     /// If the Terraform process that holds the lock is still running, it can no longer write the state.
     Unlock {
@@ -31,7 +31,7 @@ pub(crate) enum TfstateVerb {
         /// Lock ID, as shown by `tfstate ls`
         id: String,
     },
-    /// Remove a state and all its versions, without destroying the resources that it tracks
+    /// Remove a Terraform state and all its versions, without destroying the resources that the state tracks
     #[command(aliases = ["delete", "remove"])]
     Rm {
         /// State name

@@ -21,29 +21,31 @@ pub(crate) enum TokenVerb {
         /// as a manager)
         #[arg(long)]
         role: model::Role,
-        /// How long the token is valid, such as 24h, or `never` for no expiry
+        /// How long the token can be used to log in or join, such as 24h, or `never` for no expiry
         #[arg(long, default_value = "24h", value_name = "TIME|never")]
         expires: String,
         /// Allow the token to be used only once
         #[arg(long)]
         once: bool,
-        /// Restrict the token to the manager that is started with this --instance ID
+        /// Let only the manager on this instance use the token; the ID must match that manager's `manager
+        /// start --instance`
         #[arg(long, value_name = "ID")]
         instance: Option<String>,
         /// User name to record in events for every login with this token [default: chosen by the user at
         /// login]
         #[arg(long)]
         name: Option<String>,
-        /// How long each login with this token is valid; at most 2160h (90 days) [default: 2160h]
+        /// How long a user stays logged in after logging in with this token; at most 2160h (90 days)
+        /// [default: 2160h]
         #[arg(long, value_name = "TIME")]
         login_expires: Option<String>,
     },
-    /// List unexpired logins and the tokens that they used
+    /// List the logins that have not expired, and the token that each user logged in with
     Logins,
     /// List tokens
     #[command(alias = "list")]
     Ls,
-    /// Revoke a token and its logins, and print a replacement token
+    /// Revoke a token and all logins that used it, and print a replacement token
     Rotate {
         /// Token ID, or a prefix of it
         id: String,
@@ -57,14 +59,11 @@ pub(crate) enum TokenVerb {
 
 #[derive(Args)]
 pub(crate) struct TokenArg {
-    /// Token to authenticate with
-    ///
-    /// A joining manager needs no token if it runs on the same machine, and as the same user, as the manager
-    /// that it joins.
+    /// Token to authenticate with, as printed by `infrakit token create`
     #[arg(long, env = "INFRAKIT_TOKEN", hide_env_values = true, conflicts_with = "token_file")]
     token: Option<String>,
     /// Read the token from a file, which keeps it out of process listings; `-` for standard input
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "TOKEN_FILE")]
     token_file: Option<PathBuf>,
 }
 

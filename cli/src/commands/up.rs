@@ -24,7 +24,8 @@ pub(crate) struct UpArgs {
     named: Named,
     #[command(flatten)]
     reading: Reading,
-    /// Set an option for all plugins that support it (KEY=VALUE) or for one plugin (NAME.KEY=VALUE)
+    /// Set a plugin option: KEY=VALUE for every plugin that has the option, or NAME.KEY=VALUE for the plugin
+    /// NAME only
     #[arg(long = "set", value_name = "KEY=VALUE")]
     options: Vec<String>,
 }

@@ -26,8 +26,9 @@ pub(crate) enum UtilVerb {
     Init(InitArgs),
     /// Poll instance plugins and publish an event when an instance appears or disappears
     ///
-    /// Runs as an event plugin, for instance plugins that publish no events themselves. The topics are
-    /// `PLUGIN/found`, `PLUGIN/lost` and `PLUGIN/error`. Print the events with `infrakit local track tail`.
+    /// Use this command if an instance plugin publishes no events of its own. The command keeps running as an
+    /// event plugin, named `track` by default. Its event topics are `PLUGIN/found`, `PLUGIN/lost` and
+    /// `PLUGIN/error`. Print the events with `infrakit local track tail`.
     Track(track::TrackArgs),
     /// Serve a directory over HTTP, for example to provide boot scripts and images
     ///
@@ -56,7 +57,8 @@ pub(crate) struct InitArgs {
     /// Replace the first machine with a newly provisioned one once all members are ready
     #[arg(long)]
     disposable_seed: bool,
-    /// Print only the boot script that this group's flavor generates for a member, as Docker's InfraKit did
+    /// Instead of the bootstrap script, print the boot script of one member of this group, as Docker's
+    /// InfraKit did
     #[arg(long, value_name = "GROUP", conflicts_with = "disposable_seed")]
     group_id: Option<String>,
     /// With --group-id: index of the member, starting at 0

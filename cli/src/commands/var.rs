@@ -34,8 +34,8 @@ pub(crate) enum VarVerb {
     ///
     /// infrakit/max-instances (a number or `none`): maximum number of instances across all groups.
     ///
-    /// infrakit/dead-manager-after (default 300s, or `never`): how long a voter can be unreachable before it
-    /// is removed automatically.
+    /// infrakit/dead-manager-after (default 300s, or `never`): how long a voting manager can be unreachable
+    /// before it is removed from the cluster automatically.
     ///
     /// infrakit/start-managers-after (default 30s, or `never`): how long the cluster can be without a leader
     /// before stopped manager machines are restarted.
@@ -43,8 +43,9 @@ pub(crate) enum VarVerb {
     /// infrakit/certificate-life (default 2592000s, or 30 days): how long the managers' certificates are
     /// valid.
     ///
-    /// infrakit/plugin/NAME/class (C, D or `none`): the class to assume for a plugin that does not report
-    /// one. The class determines whether a provision call with an unknown outcome can be retried.
+    /// infrakit/plugin/NAME/class (C, D or `none`): what the managers do when a request to the plugin NAME to
+    /// create an instance gets no reply. With C, they retry if the instance has not appeared after 30 s. With
+    /// D, they never retry. With `none`, the class that the plugin reports decides.
     Set {
         /// Variable name
         key: String,
@@ -58,9 +59,10 @@ pub(crate) enum VarVerb {
 /// For whoever changes what others change, too.
 #[derive(clap::Args)]
 pub(crate) struct OnlyIf {
-    /// Fail with exit code 5 unless the variable's index is INDEX (compare-and-swap)
+    /// Fail with exit code 5 if the variable has changed since it had this index (compare-and-swap)
     ///
-    /// `var get -o json` shows the current index. Use 0 to require that the variable is not set.
+    /// The index is the variable's version number, which `var get -o json` shows. Use 0 to require that the
+    /// variable is not set.
     #[arg(long, value_name = "INDEX")]
     if_index: Option<u64>,
 }

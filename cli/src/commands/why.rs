@@ -20,7 +20,8 @@ use find::{Found, find};
 
 #[derive(Args)]
 pub(crate) struct WhyArgs {
-    /// Group name, slot (as GROUP/SLOT) or instance ID to explain
+    /// What to explain: a group (web), a slot, which is one member's position in a group (web/3), or an
+    /// instance ID
     #[arg(value_name = "GROUP|GROUP/SLOT|INSTANCE")]
     what: String,
 }

@@ -15,11 +15,11 @@ use crate::report::{self, Failure};
 
 #[derive(Subcommand)]
 pub(crate) enum XVerb {
-    /// Keep replacing the members of a group that exceed a maximum age
+    /// Continuously replace group members that are older than a maximum age
     ///
     /// Runs until interrupted. Members are replaced one at a time, oldest first, as with `infrakit instance
-    /// replace`. The group must converge before the next replacement, so its disruption limits are respected.
-    /// Protected members are skipped.
+    /// replace`. Before each replacement, the command waits until all members are ready and up to date, so
+    /// that the group's availability limits are respected. Protected members are skipped.
     #[command(visible_alias = "max-age")]
     Maxlife(MaxlifeArgs),
 }

@@ -35,11 +35,11 @@ pub(super) fn find(
     let copy = data_dir.filter(|_| named.is_none()).and_then(|dir| load(&dir.join(KEY_COPY), false).ok());
     copy.filter(|it| it.id() == *needed).ok_or_else(|| {
         let failure = Failure::new(format!("{} needs the backup key {needed}", backup.display())).remedy(
-            "pass that key with --key-file: `infrakit backup --export-key` writes the cluster's key, and a manager that takes \
-             backups has it as cluster-backup.key in its data directory; nothing was changed",
+            "pass the file with that key to --key-file. To get the cluster's backup key, run `infrakit backup --export-key \
+             KEY_FILE`, or copy cluster-backup.key from the data directory of a manager that takes backups; nothing was changed",
         );
         match loaded {
-            Ok(other) => failure.cause(format!("{} is another key, {}", first.display(), other.id())).exit(INVALID_FILE),
+            Ok(other) => failure.cause(format!("{} contains a different key, {}", first.display(), other.id())).exit(INVALID_FILE),
             Err(error) => failure.cause(error.cause),
         }
     })

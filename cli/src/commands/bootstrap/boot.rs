@@ -143,7 +143,7 @@ fn interpreter(script: &str) -> Result<(&str, Option<&str>), Failure> {
         });
     }
     if first.starts_with("#cloud-config") || first.starts_with("Content-Type:") {
-        return Err(Failure::new(format!("the boot script begins with `{first}`"))
+        return Err(Failure::new(format!("cannot run the boot script, which begins with `{first}`"))
             .cause("this format needs cloud-init, and `infrakit bootstrap` can only run scripts")
             .remedy("write Init as a shell script; nothing was changed")
             .exit(report::INVALID_FILE));

@@ -74,7 +74,7 @@ impl<'a> Seat<'a> {
                      --logical-id, or pass --outside if this machine is not a member; nothing was changed",
             )),
             (Some(_), Some(_), _) => Err(Failure::usage(format!(
-                "this machine has the addresses of several members of `{}`",
+                "cannot tell which member this machine is: its IP addresses match several members of group `{}`",
                 group.id
             ))
             .remedy("select the member with --logical-id; nothing was changed")),

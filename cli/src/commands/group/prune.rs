@@ -12,10 +12,11 @@ use crate::report::Failure;
 
 #[derive(Args)]
 pub(super) struct ApplySet {
-    /// Record that the groups belong to this apply set, so that a later --prune can find them
+    /// Label the groups as belonging to the apply set NAME: a set of groups that you apply together, and that
+    /// --prune cleans up
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     applyset: Option<String>,
-    /// Destroy the groups of the apply set that the files no longer declare
+    /// Destroy every group that belongs to the --applyset but is no longer declared in the files
     #[arg(long, requires = "applyset")]
     pub(super) prune: bool,
 }

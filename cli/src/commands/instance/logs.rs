@@ -17,9 +17,10 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Args)]
 pub(crate) struct LogsArgs {
-    /// The member, as GROUP/SLOT or an instance ID
+    /// The member, as GROUP/SLOT (such as web/0) or an instance ID
     member: String,
-    /// Keep printing new lines; for GROUP/SLOT, continue with the slot's next instance
+    /// Keep printing new lines; if a member given as GROUP/SLOT is replaced, continue with the log of its
+    /// replacement
     #[arg(short, long)]
     follow: bool,
     /// Begin with the last N lines [default: up to 256 KiB]

@@ -131,8 +131,10 @@ impl Act for Free {
     async fn run(self, target: &Target) -> Result<u8, Failure> {
         // Without a name a controller frees all that it has.
         let own = Some(target.name.subtype()).filter(|it| !it.is_empty()).map(str::to_owned);
-        let name =
-            self.name.or(own).ok_or_else(|| Failure::usage("the name of the object to free is missing"))?;
+        let name = self
+            .name
+            .or(own)
+            .ok_or_else(|| Failure::usage("the verb `free` needs the name of the object to stop managing"))?;
         let freed = target.client.controller(target.name.subtype()).free(Some(&name)).await?;
         if freed.is_empty() {
             return Err(absent(target, &name));

@@ -31,7 +31,7 @@ pub(super) async fn plugins(global: &Global, within: Duration) -> Result<Vec<Fou
 pub(super) fn refuse_managers(global: &Global) -> Result<(), Failure> {
     match other_host(global) {
         Some(host) if !hosts::all()?.contains_key(host) => Err(Failure::usage(format!(
-            "this command calls plugins directly, but the host `{host}` is not a mux listed in the hosts file"
+            "this command calls plugins directly, but the host `{host}` is not a plugin proxy saved with `infrakit context set`"
         ))
         .remedy(
             "use `infrakit group` or `infrakit var` for that cluster, or pass `-H local` to call the plugins on this machine",
@@ -50,7 +50,7 @@ fn endpoints(host: &str, file: PathBuf) -> Result<Option<Vec<String>>, Failure> 
             return Ok(None);
         }
         return Err(Failure::usage(format!("host `{host}` is neither in {name} nor a saved context"))
-            .remedy("add it with `infrakit remote set`, or unset INFRAKIT_HOST to call the plugins on this machine"));
+            .remedy("add the host with `infrakit context set`, or unset INFRAKIT_HOST to call the plugins on this machine"));
     };
     if !found.ssh.is_empty() {
         let (ssh, first) = (&found.ssh, found.endpoints.split(',').next().unwrap_or_default().trim());

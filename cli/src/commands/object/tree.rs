@@ -51,7 +51,7 @@ impl Listing {
         let mut found = Vec::new();
         while let Some(name) = open.pop() {
             if found.len() + open.len() > MOST {
-                return Err(Failure::new(format!("the listing has more than {MOST} entries"))
+                return Err(Failure::new(format!("cannot list this path: it has more than {MOST} entries"))
                     .remedy("list a more specific path"));
             }
             let inner = match self.all {

@@ -216,7 +216,7 @@ pub(super) fn copy(name: &str, whole: &Whole) -> Result<Vec<String>, Failure> {
         };
         if !Path::new(path).components().all(|part| matches!(part, Component::Normal(_))) {
             return Err(Failure::new(format!(
-                "cannot download {url}: its path leaves the playbook's folder"
+                "cannot download {url}: its path points outside the playbook's folder"
             ))
             .exit(report::INVALID_FILE));
         }

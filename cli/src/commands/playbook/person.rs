@@ -106,7 +106,7 @@ impl Caller for Person {
         match &self.remote_cluster {
             // The local plugins may belong to another cluster than the one that the user means.
             Some(host) => Err(format!(
-                "the write would go to the plugins on this machine, but --host names `{host}`; pass `-H local` to write \
+                "the script can write metadata only to the plugins on this machine, but --host names `{host}`; pass `-H local` to write \
                  locally, or use `infrakit var set` for that cluster"
             )),
             None => Ok(()),
