@@ -191,7 +191,10 @@ async fn origin(config: &Config, adopt: Option<&Adopt>) -> Result<(ClusterId, u3
         if adopt.is_some() {
             // An instance that it does not list may be of a later lineage than all others.
             return Err(Error::new(
-                format!("plugin `{plugin}` cannot list its instances, which may belong to the cluster"),
+                format!(
+                    "plugin `{plugin}` cannot list its instances, which may belong to the cluster that \
+                     --adopt selects"
+                ),
                 error,
                 "repair or stop the plugin; nothing was changed",
             ));
@@ -226,10 +229,12 @@ async fn origin(config: &Config, adopt: Option<&Adopt>) -> Result<(ClusterId, u3
         }
         _ if left.is_empty() => Ok(fresh),
         _ => Err(Error::new(
-            "the plugins list instances of another cluster",
+            "cannot bootstrap a new cluster: the plugins report existing instances that belong to another \
+             cluster",
             describe(&left),
-            "to join that cluster, use --join; to leave its instances alone, use --adopt none; if all its \
-             managers are permanently lost, bootstrap it again with --adopt ID; nothing was changed",
+            "to join that cluster, use --join; to start a separate cluster and leave those instances \
+             alone, use --adopt none; if all managers of that cluster are permanently lost, take over its \
+             instances with --adopt ID; nothing was changed",
         )),
     }
 }

@@ -49,7 +49,9 @@ pub(crate) fn key(dir: &Path, new: bool, unlock: Option<&Secret>) -> io::Result<
             let given = unlock.ok_or_else(|| what("the key is locked, and no unlock key was given"))?;
             let unlocking = parse(given)
                 .ok_or_else(|| what("the key is locked, and the given text is not an unlock key"))?;
-            unlocking.unlock(&locked).ok_or_else(|| what("the key is locked with another unlock key"))
+            unlocking.unlock(&locked).ok_or_else(|| {
+                what("the key is locked with another unlock key, not with the one that was given")
+            })
         }
     }
 }

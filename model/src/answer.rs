@@ -184,11 +184,9 @@ impl fmt::Display for Refusal {
                 write!(f, "group `{group}` is at revision {stored}, but revision {expected} was expected")
             }
             Refusal::BeingDestroyed { group } => write!(f, "group `{group}` is being destroyed"),
-            Refusal::OtherAllocation { group } => write!(
-                f,
-                "group `{group}` cannot change between Size and LogicalIDs: its existing members would \
-                 not fit the new slots"
-            ),
+            Refusal::OtherAllocation { group } => {
+                write!(f, "group `{group}` cannot change between Size and LogicalIDs while it has members")
+            }
             Refusal::SizeOutOfRange { group, size, limits } => {
                 write!(f, "group `{group}`: {}", limits.violation(*size))
             }
@@ -241,12 +239,17 @@ impl fmt::Display for Refusal {
                 write!(f, "plugin call {intent} of group `{group}` is already resolved or is being retried")
             }
             Refusal::NotActedOn { group } => {
-                write!(f, "group `{group}` is paused, or is being validated, released or destroyed")
+                write!(
+                    f,
+                    "group `{group}` is paused, or is being validated, released or destroyed, so its \
+                     instances cannot be changed now"
+                )
             }
             Refusal::NotAStray { group, instance } => write!(
                 f,
-                "`{instance}` is not an available stray of group `{group}`: it is a member, is being \
-                 destroyed or runs a manager, or its slot is taken"
+                "`{instance}` is not an available stray of group `{group}`: the instance is already a \
+                 member, is being destroyed or runs a manager, or another member has taken the slot it \
+                 would fill"
             ),
             Refusal::NotAMember { group, instance } => {
                 write!(f, "`{instance}` is not a member of group `{group}`, or is already being removed")

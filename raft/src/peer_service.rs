@@ -152,7 +152,8 @@ struct Speaker {
 
 /// Checks sender and recipient: a request from another cluster or for another manager is rejected.
 fn check(identity: &Identity, header: Option<pb::Header>) -> Result<(), Status> {
-    let header = header.ok_or_else(|| Status::invalid_argument("the header is missing"))?;
+    let header =
+        header.ok_or_else(|| Status::invalid_argument("the header is missing from the peer's request"))?;
     let why = if header.version != VERSION {
         format!("the peer uses protocol version {}, but this manager uses {VERSION}", header.version)
     } else if header.cluster != identity.cluster.as_str() {
@@ -165,9 +166,13 @@ fn check(identity: &Identity, header: Option<pb::Header>) -> Result<(), Status> 
             header.from, header.lineage, identity.lineage
         )));
     } else if header.lineage != identity.lineage {
-        format!("this manager belongs to lineage {}, not {}", identity.lineage, header.lineage)
+        format!(
+            "this manager belongs to lineage {}, not {} (the lineage increases with each cluster \
+             recovery)",
+            identity.lineage, header.lineage
+        )
     } else if header.to != identity.node.0 {
-        format!("this is manager {}, not {}", identity.node, header.to)
+        format!("the request reached the wrong manager: this is manager {}, not {}", identity.node, header.to)
     } else {
         return Ok(());
     };

@@ -63,7 +63,9 @@ pub(crate) fn check(head: &pb::SnapshotHead, data: &Bytes) -> Result<(), Corrupt
         return Err(Corrupt(format!("the snapshot has {} bytes instead of {}", data.len(), head.bytes)));
     }
     if blake3::hash(data).as_bytes()[..] != head.digest[..] {
-        return Err(Corrupt("the snapshot is damaged: its digest differs".into()));
+        return Err(Corrupt(
+            "the snapshot is damaged: its digest differs from the digest in its header".into(),
+        ));
     }
     Ok(())
 }

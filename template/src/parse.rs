@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
                         "end" | "else" => {
                             return Err(Fault::new(
                                 at,
-                                format!("`{keyword}` has no matching block"),
+                                format!("`{keyword}` has no matching block, such as `if`, `range` or `with`"),
                                 "remove it",
                             ));
                         }

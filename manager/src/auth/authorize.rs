@@ -126,7 +126,9 @@ pub(super) fn admit(
     if principal.role < needed {
         return Err(forbidden(format!("requires the role {needed}"))
             .cause(format!("{} has the role {}", principal.name, principal.role))
-            .remedy("log in with a token of that role; nothing was changed"));
+            .remedy(
+                "log in with a token that has the required role (`infrakit login`); nothing was changed",
+            ));
     }
     Ok(Admitted::Principal(principal))
 }
@@ -140,8 +142,11 @@ pub(super) fn can_judge(state: &State, applied: LogIndex, caller: &Caller) -> Re
             && (state.lineages.now, applied) < *since
             && !state.tokens.contains_key(token) =>
         {
-            Err(Error::new(Code::Unavailable, "this manager has not replicated the login yet")
-                .remedy("try again, or use another manager; nothing was changed"))
+            Err(Error::new(
+                Code::Unavailable,
+                "this manager has not replicated the login yet, so it cannot verify your credentials",
+            )
+            .remedy("try again, or use another manager; nothing was changed"))
         }
         _ => Ok(()),
     }
@@ -165,7 +170,12 @@ pub(super) fn is_known(state: &State, trusted: &[Vec<u8>], shown: &PeerCertifica
     }
     let present = state.lineages.now;
     if let Subject::Manager { lineage, node, .. } = subject {
-        let what = || format!("manager {node} has lineage {lineage}, but this manager has lineage {present}");
+        let what = || {
+            format!(
+                "manager {node} has lineage {lineage}, but this manager has lineage {present} (the lineage \
+                 increases with each cluster recovery)"
+            )
+        };
         if *lineage < present {
             return Err(forbidden(what()).cause("the cluster was recovered without the calling manager"));
         }
@@ -183,10 +193,10 @@ pub(super) fn is_known(state: &State, trusted: &[Vec<u8>], shown: &PeerCertifica
         Subject::Manager { .. } => Ok(()),
         Subject::Person { .. } if !trusted.iter().any(|name| *name == *shown.issuer) => {
             let what = "the issuing CA is no longer trusted";
-            Err(forbidden(what).remedy("log in again"))
+            Err(forbidden(what).remedy("log in again with `infrakit login`"))
         }
         Subject::Person { .. } if now > shown.until => {
-            Err(forbidden("the certificate has expired").remedy("log in again"))
+            Err(forbidden("the certificate has expired").remedy("log in again with `infrakit login`"))
         }
         Subject::Person { name, role, token, .. } => match state.tokens.get(token) {
             Some(known) if known.role == *role => Ok(()),

@@ -139,7 +139,8 @@ async fn runs_nowhere_else(disk: &Disk, address: &str) -> Result<(), Error> {
     match there {
         Ok(Ok(there)) if itself(&there) => Err(Error::new(
             format!("manager {} is already running at {before}", own.node),
-            "this process uses a copy of its data directory",
+            "this process uses a copy of its data directory, and two processes must not run as the same \
+             manager",
             "to move the manager, stop it there first; to run another manager here, join with an empty \
              --data-dir; nothing was changed",
         )),

@@ -124,7 +124,7 @@ impl Service {
         self.propose(id, &by, Change::Login { token: token.clone(), name: name.clone(), key }).await?;
         let raft::Published { state, index } = self.read().await?;
         let known = state.authorities.as_ref().ok_or_else(not_bootstrapped)?;
-        let gone = || Error::new(Code::Forbidden, "the token was just revoked");
+        let gone = || Error::new(Code::Forbidden, "the token was just revoked; log in with another token");
         let used = state.tokens.get(&token).ok_or_else(gone)?;
         let elapsed = used.single_login().map_or(0, |it| state.time.since(it.at).0);
         let (role, lasts) =

@@ -205,8 +205,8 @@ fn check_rules(spec: &GroupSpec, stored: Option<&GroupState>) -> Result<(), Erro
             format!("group `{}`: its members cannot be replaced", spec.id),
         )
         .cause(
-            "they have exclusive attachments, such as @dedicated disks, so MaxSurge cannot be used, and \
-                 MaxUnavailable is 0",
+            "they have exclusive attachments, such as @dedicated disks, so each member must be destroyed \
+             before its replacement is created, but MaxUnavailable is 0",
         )
         .remedy("set Updating.MaxUnavailable to at least 1; nothing was changed"));
     }

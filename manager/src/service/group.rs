@@ -249,7 +249,8 @@ impl Service {
         word.map_err(|why| match why {
             Unasked::Slot => conflict(format!("slot {slot} of group `{id}` has nothing to resolve"))
                 .cause(
-                    "the slot has no plugin call with an unknown outcome, or the call may still take effect",
+                    "the slot has no plugin call with an unknown outcome, or it is too early to resolve \
+                     the call because it may still take effect",
                 )
                 .remedy("`infrakit group describe` shows what the group is waiting for; nothing was changed"),
             Unasked::BelongsElsewhere => conflict(format!("`{made}` was not created for this slot"))

@@ -62,10 +62,13 @@ impl Members for Service {
                 Code::Conflict,
                 format!("`{}` cannot be preserved, because it has a logical ID", instance.id),
             )
-            .cause("its replacement would use the same logical ID while it still exists")
+            .cause(
+                "its replacement would need the same logical ID, and two instances cannot share a logical \
+                 ID",
+            )
             .remedy(
-                "use `infrakit instance ignore` to keep the member in its slot without healing; \
-                     nothing was changed",
+                "use `infrakit instance ignore` to keep the member in the group without healing; nothing \
+                 was changed",
             )
             .into());
         }

@@ -81,18 +81,28 @@ fn contradiction(group: &GroupId, why: &NoStray) -> Error {
         NoStray::HostsManager(id) => Error::new(Code::Guarded, format!("a manager runs on `{id}`"))
             .remedy("remove the manager first: `infrakit node rm`; nothing was changed"),
         NoStray::Unknown(id) => Error::new(Code::NotFound, format!("group `{group}` has no stray `{id}`"))
-            .remedy("`infrakit group describe` lists its strays; nothing was changed"),
+            .remedy(
+                "`infrakit group describe` lists the strays (instances that have the group's tag but are \
+                 not members); nothing was changed",
+            ),
         NoStray::Ambiguous(id) => conflict(format!("two plugins list a stray `{id}` of group `{group}`"))
-            .remedy("`infrakit instance destroy PLUGIN ID` destroys one of them; nothing was changed"),
+            .remedy(
+                "to destroy one of the two instances, run `infrakit instance destroy PLUGIN ID`; nothing \
+                 was changed",
+            ),
         NoStray::OtherPlugin(it) => {
             conflict(format!("`{it}` belongs to plugin `{}`, which group `{group}` does not use", it.plugin))
                 .remedy(format!(
-                    "`infrakit instance destroy {} {it}` destroys it; nothing was changed",
+                    "to destroy the instance, run `infrakit instance destroy {} {it}`; nothing was \
+                     changed",
                     it.plugin
                 ))
         }
         NoStray::NoSlot(id) => conflict(format!("group `{group}` has no free slot for `{id}`"))
-            .cause("the group is at its desired size, or has no free slot for that logical ID")
+            .cause(
+                "the group is at its desired size, or the instance does not have an unused logical ID \
+                 from LogicalIDs",
+            )
             .remedy(format!(
                 "run `infrakit group pause {group}`, scale the group up, adopt the instance and resume \
                  the group; or destroy the stray; nothing was changed"

@@ -119,8 +119,11 @@ fn fits(key: &str, value: &str) -> Result<(), Error> {
 /// Cluster settings are changed by admins.
 fn may_change(key: &str, role: model::Role) -> Result<(), Error> {
     if key.starts_with(model::state::RESERVED) && role < model::Role::Admin {
-        return Err(Error::new(Code::Forbidden, format!("`{key}` requires the role admin"))
-            .remedy("log in with a token of that role; nothing was changed"));
+        return Err(Error::new(
+            Code::Forbidden,
+            format!("changing the cluster setting `{key}` requires the role admin"),
+        )
+        .remedy("log in with an admin token (`infrakit login`); nothing was changed"));
     }
     Ok(())
 }

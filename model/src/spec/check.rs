@@ -114,9 +114,13 @@ impl SpecError {
             SpecError::TooManyMembers { .. } | SpecError::LimitTooLarge { .. } => {
                 "split the members into several groups"
             }
-            SpecError::LimitsWithLogicalIds => "remove Min and Max: the list sets the number of members",
+            SpecError::LimitsWithLogicalIds => {
+                "remove Min and Max: the length of LogicalIDs sets the number of members"
+            }
             SpecError::MinAboveMax { .. } => "lower Min, or raise Max",
-            SpecError::SizeOutOfRange { .. } => "change the limit, or remove Size to keep the current size",
+            SpecError::SizeOutOfRange { .. } => {
+                "change Allocation.Min or Allocation.Max, or remove Size to keep the current size"
+            }
             SpecError::EmptyName { .. } => "fill in the ID, or remove the entry",
             SpecError::LongName { .. } => "use a shorter ID",
             SpecError::RepeatedName { .. } => "remove the duplicate",
@@ -165,7 +169,10 @@ impl fmt::Display for SpecError {
             SpecError::NothingMayChange { named: false } => {
                 f.write_str("MaxSurge and MaxUnavailable are both 0: no member could be replaced")
             }
-            SpecError::SurgeOfNames => f.write_str("a group with LogicalIDs cannot surge, because two instances never share a logical ID"),
+            SpecError::SurgeOfNames => f.write_str(
+                "a group with LogicalIDs cannot surge (create a replacement before destroying the old \
+                 member), because two instances never share a logical ID",
+            ),
             SpecError::Deadlines { healthy, progress } => {
                 write!(f, "{healthy} is longer than the ProgressDeadline of {progress}")
             }

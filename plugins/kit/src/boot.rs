@@ -127,7 +127,7 @@ pub fn meta_data(instance: &str, hostname: &str) -> String {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the boot data of {0} and {1} cannot be combined, because JSON documents and Windows scripts must \
-     stand alone; keep one of them"
+     stand alone; remove the boot data from one of the two"
 )]
 pub struct JoinError(String, String);
 

@@ -39,7 +39,10 @@ pub(crate) fn bind(directory: &Path, name: &str) -> io::Result<(UnixListener, Na
         Ok(_) | Err(_) => return Err(taken()),
     }
     if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
-        let ending = format!("a previous plugin named `{name}` is still finishing its calls");
+        let ending = format!(
+            "a previous plugin named `{name}` is still finishing its calls; try again after that process \
+             has exited"
+        );
         return Err(io::Error::new(io::ErrorKind::WouldBlock, ending));
     }
     match std::fs::remove_file(&socket) {

@@ -298,7 +298,10 @@ impl<W: World> Reconciler<W> {
         let instance = InstanceRef::new(group.plugin_of(task.template()), instance);
         match task {
             Task::Provision { slot, template, .. } if group.roster.slot_of(&instance).is_some() => {
-                let message = format!("the plugin returned {instance}, which already holds a slot");
+                let message = format!(
+                    "the plugin returned {instance} as a new instance, but that instance is already a \
+                     member of the group"
+                );
                 self.slot_failed(slot, template, now, message);
             }
             Task::Provision { slot, .. } | Task::Destroy { slot: Some(slot), .. } => {
@@ -306,9 +309,13 @@ impl<W: World> Reconciler<W> {
                 self.refused.remove(&instance);
             }
             // Some plugins say so and do nothing.
-            Task::Label { .. } => {
-                self.hold_off(instance, group.target, now, "the plugin does not list the new label yet")
-            }
+            Task::Label { .. } => self.hold_off(
+                instance,
+                group.target,
+                now,
+                "the plugin does not list the new label yet, although it reported that it labelled \
+                 the instance",
+            ),
             Task::Destroy { slot: None, .. } => drop(self.refused.remove(&instance)),
         }
     }

@@ -119,9 +119,10 @@ impl<'a> Drain<'a> {
                 return Err(Error::new(
                     Class::Conflict,
                     format!(
-                        "swarm: the nodes {} all have this instance's link label; if the machine \
-                         rejoined, its old node will be reported down within a minute; otherwise remove \
-                         the instance's node manually; nothing was changed",
+                        "swarm: the nodes {} all have this instance's link label, so the node to drain \
+                         cannot be identified; if the machine rejoined, its old node will be reported \
+                         down within a minute; otherwise remove the instance's node manually; nothing was \
+                         changed",
                         ids.join(", ")
                     ),
                 ));

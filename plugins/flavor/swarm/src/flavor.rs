@@ -218,8 +218,8 @@ impl Nodes {
                     if engine.is_manager(other).await {
                         return Err(not_yet(format!(
                             "the configured Docker Engine is not in a Swarm, but a Swarm manager is \
-                             listening at {other}; set Docker.Host to that manager, or destroy it to \
-                             start a new Swarm"
+                             listening at {other}; set Docker.Host to that manager, or destroy that \
+                             manager to start a new Swarm"
                         )));
                     }
                 }

@@ -70,8 +70,8 @@ pub(crate) fn judge(role: Role, who: &Who, nodes: &[Node], past: Past) -> Verdic
     if let [one, other, ..] = ready[..] {
         // The old node of a machine that has joined again is down within half a minute.
         let message = format!(
-            "the nodes {one} and {other} both have this instance's link label; if this persists, one \
-                 machine is a clone of the other"
+            "the nodes {one} and {other} both have this instance's link label, which should identify a \
+             single Swarm node; if this persists, one machine is a clone of the other"
         );
         return verdict(Health::Unknown, message);
     }
@@ -83,8 +83,8 @@ pub(crate) fn judge(role: Role, who: &Who, nodes: &[Node], past: Past) -> Verdic
     match best {
         Some(best) => best,
         None if *who == Who::Nobody => {
-            let message = "cannot identify the instance's Swarm node: the instance has no link tag, and no IP \
-                 address as its logical ID";
+            let message = "cannot identify the instance's Swarm node: the instance has no link tag (the tag that \
+                 matches it to a node), and its logical ID is missing or is not an IP address";
             verdict(Health::Unknown, message.to_owned())
         }
         None if past.has_joined => {

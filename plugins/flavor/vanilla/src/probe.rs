@@ -103,7 +103,10 @@ fn fill(text: &str, instance: &Description) -> Result<String, String> {
                 continue;
             }
         };
-        filled.push_str(&value.ok_or_else(|| format!("the instance has no {name}"))?);
+        filled.push_str(
+            &value
+                .ok_or_else(|| format!("the instance has no {name} to substitute into the health check"))?,
+        );
         filled.push_str(rest);
     }
     Ok(filled)

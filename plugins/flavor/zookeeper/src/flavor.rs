@@ -101,8 +101,8 @@ impl Members {
             let since = *waiting.entry(address).or_insert_with(Instant::now);
             if since.elapsed() < WAITS {
                 return Err(not_yet(format!(
-                    "the other members have no quorum or are not responding; this machine may replace a \
-                     previous member, so provisioning waits {WAITS:?} for them to return with their data"
+                    "the other members have no quorum or are not responding; they may still hold the \
+                     ensemble's data, so provisioning waits {WAITS:?} for them to return"
                 )));
             }
         }
@@ -167,7 +167,9 @@ impl Members {
             return Verdict::healthy();
         }
         let Some(id) = instance.tags.get(ID).and_then(|id| id.parse().ok()) else {
-            return ill("the server follows an ensemble that it is not a member of".to_owned());
+            return ill(
+                "the server follows an ensemble's leader, but is not a member of that ensemble".to_owned()
+            );
         };
         if let Some(other) = ensemble.servers.iter().find(|it| it.id == id && it.address != address) {
             return ill(format!(

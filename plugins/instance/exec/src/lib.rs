@@ -314,7 +314,8 @@ impl Instances for Exec {
         // Without tokens, the managers take a listing after a call's deadline as proof that the call created nothing.
         if !self.knows_tokens && self.provisions.has_unattended() {
             let why = "cannot list instances: a provision is still running after its call timed out, so the \
-                 list could be incomplete; programs that declare `tokens` do not have this restriction";
+                 list could be incomplete; to avoid this, make the program support idempotency tokens and \
+                 print `tokens` from `interfaces`";
             return Err(Error::new(Class::Unavailable, why));
         }
         let asked = serde_json::to_string(tags).map_err(Error::internal)?;

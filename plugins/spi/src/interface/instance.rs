@@ -370,7 +370,8 @@ impl Instances for Remote {
         let chunk = reply.map_err(|fault| fault.into_error(Class::Internal))?;
         // Invalid UTF-8 triples in size when it is replaced.
         if chunk.text.len() > 3 * LogChunk::MAX_BYTES || chunk.cursor.len() > bounds::LONGEST_ID {
-            let limits = format!("{} bytes of text or {} of cursor", LogChunk::MAX_BYTES, bounds::LONGEST_ID);
+            let limits =
+                format!("{} bytes of text or {} bytes of cursor", LogChunk::MAX_BYTES, bounds::LONGEST_ID);
             return Err(Error::internal(format!("the reply to Instance.Logs has more than {limits}")));
         }
         Ok(chunk)
