@@ -111,7 +111,7 @@ impl Metrics {
         Some(self.times.certificate_ends.load(Ordering::Relaxed)).filter(|ends| *ends > 0)
     }
 
-    /// Seconds since the last backup of this manager.
+    /// Seconds since this manager last wrote a backup or found its newest backup up to date.
     pub(crate) fn backup_age(&self) -> Option<u64> {
         let at = self.times.backed_up.load(Ordering::Relaxed);
         (at > 0).then(|| seconds().saturating_sub(at))
@@ -185,7 +185,12 @@ impl Export<'_> {
             );
         }
         if let Some(age) = self.metrics.backup_age() {
-            set(registry, "backup_age_seconds", "Seconds since the last backup of this manager", age as f64);
+            set(
+                registry,
+                "backup_age_seconds",
+                "Seconds since this manager last wrote a backup or found its newest backup up to date",
+                age as f64,
+            );
         }
     }
 

@@ -25,7 +25,7 @@ pub(crate) struct BackupArgs {
     /// File that holds the key with which the backup is encrypted
     ///
     /// If KEY_FILE does not exist, the command creates it and saves the cluster's backup key in it (see
-    /// --export-key).
+    /// --export-key). A cluster below feature level 3 has no such key, so a new random key is saved.
     ///
     /// Without --key-file, the command uses the file backup.key in the same directory as BACKUP_FILE. If
     /// backup.key does not exist, the command creates it with a new random key.

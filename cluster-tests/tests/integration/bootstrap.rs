@@ -66,7 +66,7 @@ async fn a_cluster_is_not_founded_over_the_instances_of_another_unless_it_is_sai
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
     let said = refused(&[]).await;
-    assert!(said.contains("error: the plugins list instances of another cluster"), "{said}");
+    assert!(said.contains("error: cannot bootstrap a new cluster: the plugins report existing instances that belong to another cluster"), "{said}");
     assert!(said.contains(&format!("cluster {id} has 3 in `simulator/compute`")), "{said}");
     assert!(said.contains("--adopt none"), "{said}");
     let dir = cluster.path().join("refused");
