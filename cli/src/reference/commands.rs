@@ -87,7 +87,10 @@ fn meaning(arg: &Arg) -> String {
         let values: Vec<String> =
             arg.get_possible_values().iter().filter(|it| !it.is_hide_set()).map(value).collect();
         sentences.extend((!values.is_empty()).then(|| format!("Values: {}", values.join(", "))));
-        sentences.extend(arg.get_default_values().iter().map(|it| format!("Default: `{}`", it.display())));
+        if !arg.is_hide_default_value_set() {
+            sentences
+                .extend(arg.get_default_values().iter().map(|it| format!("Default: `{}`", it.display())));
+        }
     }
     sentences.extend(arg.get_env().map(|it| format!("Environment variable: `{}`", it.display())));
     sentences.join(". ") + "."

@@ -57,8 +57,10 @@ pub(super) fn plugins() -> String {
                 + "\n");
         }
         // The hundreds of fields that mirror the Docker Engine API have no description here.
-        let described =
-            fields::of_plugin(&kind.schema.properties()).into_iter().filter(|it| !it.description.is_empty());
+        // The combo flavor also accepts its list without the key `Flavors`; the entries are the same.
+        let described = fields::of_plugin(&kind.schema.properties())
+            .into_iter()
+            .filter(|it| !it.description.is_empty() && !it.path.starts_with("[]"));
         page.extend(described.map(|it| entry(&it)));
     }
     page
