@@ -78,16 +78,24 @@ fn requires(pool: &DescriptorPool) -> Result<String, Failed> {
             let path = format!("/{}/{}", service.full_name(), method.name());
             let options = method.options();
             if !options.has_extension(&option) {
-                return Err(
-                    format!("{path} does not say whom it requires: add `option (requires) = ...`").into()
-                );
+                return Err(format!(
+                    "gRPC method {path} does not declare the role that callers need: add `option \
+                     (requires) = ...`"
+                )
+                .into());
             }
             let required = match options.get_extension(&option).as_ref() {
                 Value::EnumNumber(0) => "None",
                 Value::EnumNumber(1) => "Some(Role::Viewer)",
                 Value::EnumNumber(2) => "Some(Role::Operator)",
                 Value::EnumNumber(3) => "Some(Role::Admin)",
-                other => return Err(format!("{path} requires {other:?}, which is no role").into()),
+                other => {
+                    return Err(format!(
+                        "gRPC method {path}: `option (requires)` must be PUBLIC, VIEWER, OPERATOR or \
+                         ADMIN, but is {other:?}"
+                    )
+                    .into());
+                }
             };
             writeln!(arms, "    {path:?} => {required},")?;
         }

@@ -205,7 +205,8 @@ impl ServerCertVerifier for Verifier {
         };
         let meant = chain.iter().find(|it| Fingerprint::of(it) == *authority).ok_or_else(|| {
             rustls::Error::General(
-                "the token is for another cluster, or the cluster's certificate authority has been rotated"
+                "the token is for another cluster, or the cluster's certificate authority has been rotated \
+                 since the token was created"
                     .into(),
             )
         })?;

@@ -49,9 +49,9 @@ pub(crate) struct Reading {
     variables: Variables,
     /// YAML version to parse the files with
     ///
-    /// YAML 1.1, which Docker's InfraKit used, and YAML 1.2 read values such as `yes` and `010` differently.
-    /// Without this flag, such an ambiguous value is an error, except in plugin properties. There it is read
-    /// as YAML 1.1, with a warning.
+    /// Values such as `yes` and `010` mean different things in YAML 1.1 (used by Docker's InfraKit) and YAML
+    /// 1.2. Without this flag, such a value causes an error. Inside plugin properties it causes only a
+    /// warning, and is read as YAML 1.1.
     #[arg(long, value_name = "VERSION", value_parser = ["1.1", "1.2"])]
     yaml: Option<String>,
 }
@@ -156,7 +156,7 @@ pub(crate) fn expanded(path: &Path, recursive: bool, prunes: bool) -> Result<Vec
         skipped.map(|it| format!("subdirectories are not read without -R, so {} is skipped", it.display()));
     if let Some(broken) = found.iter().find(|it| !it.exists()).filter(|_| prunes) {
         return Err(cannot(format!(
-            "{} is a broken link, so --prune would destroy its groups",
+            "{} is a broken link, so --prune would destroy the groups that the missing file declared",
             broken.display()
         )));
     }

@@ -174,7 +174,8 @@ pub(crate) enum Verb {
     /// which you name as GROUP/SLOT (such as web/3) or by its instance ID.
     ///
     /// `ls`, `describe`, `provision` and `validate` call an instance plugin instead, so they also work for
-    /// instances outside any group. So does `destroy`, unless you pass --keep-size or --shrink.
+    /// instances outside any group. `destroy` also calls the plugin directly, unless you pass --keep-size or
+    /// --shrink.
     #[command(subcommand)]
     Instance(instance::InstanceVerb),
     /// Call a flavor plugin directly, without the managers
@@ -211,8 +212,9 @@ pub(crate) enum Verb {
     Watch(watch::WatchArgs),
     /// Show a live dashboard for all groups, with problems first
     ///
-    /// In a terminal, press Enter to open the selected group. When the output is not a terminal, prints one
-    /// line whenever a group changes, or one object containing all groups with `-o json`.
+    /// In a terminal, press Enter to open the selected group. When the output is not a terminal, the command
+    /// prints one line whenever a group changes. With `-o json`, it prints an object that contains all groups
+    /// instead.
     Top,
     /// Explain the current state of a group, slot or instance
     ///

@@ -19,7 +19,9 @@ pub(crate) async fn report(probe: Arc<OnceLock<Probe>>) {
     let interval = sd_notify::watchdog_enabled().map_or(NOTIFY_INTERVAL, |it| (it / 2).min(NOTIFY_INTERVAL));
     let (began, mut has_started, mut reported) = (Instant::now(), false, String::new());
     loop {
-        let ready = probe.get().map_or_else(|| Err("not a member of a cluster yet".to_owned()), Probe::ready);
+        let ready = probe
+            .get()
+            .map_or_else(|| Err("this manager is not a member of a cluster yet".to_owned()), Probe::ready);
         let mut states = vec![NotifyState::Watchdog];
         if !has_started && (ready.is_ok() || began.elapsed() >= QUORUM_TIMEOUT) {
             has_started = true;

@@ -121,7 +121,8 @@ async fn is_no_member(config: &Config, listener: Option<&TcpListener>) -> Result
     }
     if let Some((from, cluster, node)) = caller {
         return Err(Error::new(
-            "an existing cluster has a manager registered at this address",
+            "cannot bootstrap a new cluster: an existing cluster has a manager registered at this address \
+             (--advertise)",
             format!("manager {node} of cluster {cluster} connected from {from}"),
             remedy,
         ));
@@ -192,8 +193,8 @@ async fn origin(config: &Config, adopt: Option<&Adopt>) -> Result<(ClusterId, u3
             // An instance that it does not list may be of a later lineage than all others.
             return Err(Error::new(
                 format!(
-                    "plugin `{plugin}` cannot list its instances, which may belong to the cluster that \
-                     --adopt selects"
+                    "--adopt needs to see all existing instances, but plugin `{plugin}` cannot list its \
+                     instances"
                 ),
                 error,
                 "repair or stop the plugin; nothing was changed",

@@ -74,7 +74,9 @@ pub(crate) fn sign(
     lasts: Duration,
 ) -> Result<Vec<u8>, BadCertificate> {
     if let Subject::Person { role: Role::Manager, .. } = subject {
-        return Err(BadCertificate("a user cannot have the role manager".into()));
+        return Err(BadCertificate(
+            "a user cannot have the role `manager`; expected `viewer`, `operator` or `admin`".into(),
+        ));
     }
     let mut request = api::read_request(request)?;
     let mut params = CertificateParams::default();
@@ -152,7 +154,7 @@ mod tests {
         let request = api::CertificateRequest::new().expect("a key");
         assert!(
             sign(&authority, request.der(), &impostor, lasts).is_err(),
-            "a user cannot have the role manager"
+            "a user cannot have the role `manager`; expected `viewer`, `operator` or `admin`"
         );
         for rubbish in [&b""[..], b"rubbish", &[0x30; 400]] {
             assert!(sign(&authority, rubbish, &person, lasts).is_err());

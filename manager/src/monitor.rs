@@ -45,7 +45,9 @@ impl Probe {
                 metrics.voters,
                 state.groups.len()
             )),
-            Role::Leader { .. } => Err("leader, but not in contact with a majority".into()),
+            Role::Leader { .. } => {
+                Err("this manager is the leader, but is not in contact with a majority of the voters".into())
+            }
             Role::Other { leader: None, .. } => Err("no leader".into()),
             Role::Other { term, leader: Some(leader) } => {
                 if self.replica.heard_leader().is_none_or(|age| age > HEARD_WITHIN) {

@@ -97,7 +97,7 @@ impl Survivor {
         let Some(me) = self.manager().cloned() else {
             let remedy = "recover from another surviving manager; nothing was changed";
             return Err(Error::new(
-                format!("{dir} does not belong to a current manager"),
+                format!("data directory {dir} does not belong to a current manager of the cluster"),
                 "its manager was removed from the cluster",
                 remedy,
             ));

@@ -161,8 +161,8 @@ fn check(identity: &Identity, header: Option<pb::Header>) -> Result<(), Status> 
     } else if header.lineage < identity.lineage {
         // It must stop with this reason: it is no longer part of this cluster.
         return Err(Status::permission_denied(format!(
-            "the cluster was recovered without manager {}: it has lineage {}, but the cluster now has \
-             lineage {}",
+            "the cluster was recovered without manager {}: that manager's data has lineage {}, but the \
+             cluster has lineage {} (the lineage increases with each recovery)",
             header.from, header.lineage, identity.lineage
         )));
     } else if header.lineage != identity.lineage {
@@ -199,7 +199,14 @@ fn fits(request: &pb::JoinRequest) -> Result<(), Status> {
     let long = fields.into_iter().any(|field| field.len() > LONGEST)
         || request.token.as_ref().is_some_and(|secret| secret.len() > LONGEST)
         || request.csr.len() > LONGEST_CSR;
-    if long { Err(Status::invalid_argument("a name, an address or a token is too long")) } else { Ok(()) }
+    if long {
+        Err(Status::invalid_argument(
+            "a field of the join request is too long: the manager's name, address, IDs, instance plugin \
+             and token may each have 256 bytes, and its certificate request 8 KiB",
+        ))
+    } else {
+        Ok(())
+    }
 }
 
 fn stopped(error: impl std::fmt::Display) -> Status {

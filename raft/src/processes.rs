@@ -76,8 +76,8 @@ impl Processes {
         if process.number == pair.youngest {
             return match pair.are_two(now) {
                 true => Err(format!(
-                    "an older process is already running as manager {node}; one of the two uses a copy of \
-                     the other's data directory"
+                    "an older process is already running as manager {node}; one of the two processes uses \
+                     a copy of the other's data directory"
                 )),
                 false => Ok(()),
             };

@@ -178,9 +178,9 @@ impl Replica {
         }
         write.await.map_err(fatal)?;
         match answer.await {
-            Ok(Ok(response)) => {
-                response.data.ok_or_else(|| Error::Fatal("unexpected response to a command (a bug)".into()))
-            }
+            Ok(Ok(response)) => response.data.ok_or_else(|| {
+                Error::Fatal("Raft applied a command but returned no result for it; this is a bug".into())
+            }),
             Ok(Err(ClientWriteError::ForwardToLeader(forward))) => Err(Error::NotLeader {
                 leader: forward
                     .leader_id
@@ -214,9 +214,9 @@ impl Replica {
                 };
                 match tokio::time::timeout(CONFIRMED_IN, confirmed).await {
                     Ok(()) => Ok(self.published()),
-                    Err(_) => {
-                        Err(Error::Unavailable("this manager's leadership could not be confirmed".into()))
-                    }
+                    Err(_) => Err(Error::Unavailable(
+                        "this manager could not confirm in time that it is still the leader".into(),
+                    )),
                 }
             }
             Err(RaftError::APIError(openraft::errors::LinearizableReadError::ForwardToLeader(forward))) => {

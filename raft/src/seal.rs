@@ -111,7 +111,7 @@ fn damaged(column: &str) -> io::Error {
 }
 
 fn too_long() -> io::Error {
-    io::Error::other("a value is too long to be encrypted")
+    io::Error::other("cannot store a value in the data directory: the value is too long to be encrypted")
 }
 
 impl Store for Sealed {

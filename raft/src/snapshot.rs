@@ -60,7 +60,11 @@ pub(crate) fn meta(head: pb::SnapshotHead) -> Result<SnapshotMeta, Corrupt> {
 /// Whether the data is what its head says.
 pub(crate) fn check(head: &pb::SnapshotHead, data: &Bytes) -> Result<(), Corrupt> {
     if data.len() as u64 != head.bytes {
-        return Err(Corrupt(format!("the snapshot has {} bytes instead of {}", data.len(), head.bytes)));
+        return Err(Corrupt(format!(
+            "the snapshot is damaged: it has {} bytes, but its header specifies {}",
+            data.len(),
+            head.bytes
+        )));
     }
     if blake3::hash(data).as_bytes()[..] != head.digest[..] {
         return Err(Corrupt(

@@ -25,7 +25,8 @@ pub(crate) struct BackupArgs {
     /// File that holds the key with which the backup is encrypted
     ///
     /// If KEY_FILE does not exist, the command creates it and saves the cluster's backup key in it (see
-    /// --export-key). A cluster below feature level 3 has no such key, so a new random key is saved.
+    /// --export-key). A cluster has a backup key only after all its managers run 0.4.0 or later (feature
+    /// level 3); until then, the command saves a new random key.
     ///
     /// Without --key-file, the command uses the file backup.key in the same directory as BACKUP_FILE. If
     /// backup.key does not exist, the command creates it with a new random key.

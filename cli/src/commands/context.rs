@@ -21,12 +21,11 @@ pub(crate) enum ContextVerb {
         /// Context name
         name: String,
     },
-    /// Save the address of a remote plugin proxy under a name, for `infrakit local` and the tools of Docker's
-    /// InfraKit
+    /// Name a remote plugin proxy, so that `infrakit local` can call the plugins on another machine
     ///
-    /// A plugin proxy gives HTTP access to the plugins on another machine; `manager start --mux` and `util
-    /// mux` serve one. The name and the address are saved in the file where Docker's InfraKit lists its
-    /// remote hosts.
+    /// A plugin proxy gives HTTP access to the plugins on another machine; start a proxy with `manager start
+    /// --mux` or `util mux`. The name and the address are saved in the hosts file of Docker's InfraKit (the
+    /// predecessor of this program), so its tools can use the name too.
     ///
     /// To use any other command with a remote cluster, run `infrakit login` instead.
     Set {

@@ -17,7 +17,7 @@ use crate::report::Failure;
 
 #[derive(Args)]
 pub(crate) struct FlavorArgs {
-    /// Flavor plugin, as NAME or NAME/TYPE
+    /// Flavor plugin, as NAME, or as NAME/TYPE if a plugin offers several types
     pub(crate) plugin: String,
     /// Flavor properties in JSON or YAML: a file, a URL, or `-` for standard input
     pub(crate) file: PathBuf,
@@ -52,7 +52,7 @@ pub(crate) enum FlavorVerb {
     Healthy {
         #[command(flatten)]
         flavor: FlavorArgs,
-        /// Instance plugin that owns the instance, as NAME or NAME/TYPE
+        /// Instance plugin that owns the instance, as NAME, or as NAME/TYPE if a plugin offers several types
         instance_plugin: String,
         /// Instance ID
         id: String,

@@ -136,11 +136,10 @@ pub(crate) enum GroupVerb {
         #[arg(long, value_name = "ID")]
         instance: Option<String>,
     },
-    /// Adopt stray instances as members of a group
+    /// Turn strays (instances that have a group's tag but are not members) into members
     ///
-    /// A stray is an instance that has the group's tag but is not a member. `group describe` lists strays.
-    /// The group must have room for each stray. To make room, pause the group and scale it up. Then adopt the
-    /// strays and resume the group.
+    /// `group describe` lists strays. The group's size must leave room for each stray as an additional
+    /// member. To make room, pause the group and scale it up. Then adopt the strays and resume the group.
     ///
     /// If an adopted instance was not created from the group's current template (the Instance and Flavor
     /// sections of its spec), the managers replace the instance afterwards. To adopt instances from another
@@ -152,11 +151,10 @@ pub(crate) enum GroupVerb {
         #[arg(required = true, value_name = "ID")]
         ids: Vec<String>,
     },
-    /// Drain and destroy a group's stray instances
+    /// Drain and destroy strays (instances that have a group's tag but are not members)
     ///
-    /// A stray is an instance that has the group's tag but is not a member. `group describe` lists strays.
-    /// The managers never destroy strays automatically. This command destroys only strays that this cluster
-    /// created. Each stray is drained first, which moves its workloads away.
+    /// `group describe` lists strays. The managers never destroy strays automatically. This command destroys
+    /// only strays that this cluster created. Each stray is drained first, which moves its workloads away.
     DestroyStrays {
         /// Group name
         name: String,

@@ -28,7 +28,8 @@ pub(crate) enum InstanceVerb {
     /// that cluster's leader.
     #[command(alias = "list")]
     Ls {
-        /// Instance plugins to query, as NAME or NAME/TYPE [default: all]
+        /// Instance plugins to query, as NAME, or as NAME/TYPE if a plugin offers several types [default:
+        /// all]
         #[arg(value_name = "PLUGIN")]
         plugins: Vec<String>,
         /// List only instances that have this tag (repeatable)
@@ -45,7 +46,8 @@ pub(crate) enum InstanceVerb {
     #[command(visible_alias = "show")]
     #[command(alias = "get")]
     Describe {
-        /// A member (GROUP/SLOT or instance ID). If you also pass ID, an instance plugin (NAME or NAME/TYPE)
+        /// Without ID: a member, as GROUP/SLOT (such as web/0) or an instance ID. With ID: an instance
+        /// plugin, such as docker or simulator/compute
         #[arg(value_name = "MEMBER|PLUGIN")]
         plugin: String,
         /// Instance ID
@@ -62,7 +64,7 @@ pub(crate) enum InstanceVerb {
     /// Properties (plugin-specific settings), Tags, Init (the boot script), LogicalID (a fixed name or
     /// address) and Attachments (resources to attach, such as volumes).
     Provision {
-        /// Instance plugin, as NAME or NAME/TYPE
+        /// Instance plugin, as NAME, or as NAME/TYPE if a plugin offers several types
         plugin: String,
         /// Instance spec in JSON or YAML: a file, a URL, or `-` for standard input
         file: PathBuf,
@@ -71,7 +73,7 @@ pub(crate) enum InstanceVerb {
     },
     /// Ask an instance plugin whether it accepts the given properties, without creating an instance
     Validate {
-        /// Instance plugin, as NAME or NAME/TYPE
+        /// Instance plugin, as NAME, or as NAME/TYPE if a plugin offers several types
         plugin: String,
         /// Properties in JSON or YAML: a file, a URL, or `-` for standard input
         file: PathBuf,
@@ -126,8 +128,8 @@ pub(crate) enum InstanceVerb {
     /// group creates a replacement.
     #[command(aliases = ["rm", "delete"])]
     Destroy {
-        /// Instance plugin (NAME or NAME/TYPE); with --keep-size or --shrink, a member (GROUP/SLOT or
-        /// instance ID)
+        /// With --keep-size or --shrink: a member, as GROUP/SLOT (such as web/3) or an instance ID.
+        /// Otherwise: an instance plugin, such as docker or simulator/compute
         #[arg(value_name = "PLUGIN|MEMBER")]
         plugin: String,
         /// Instance IDs; with --keep-size or --shrink, additional members

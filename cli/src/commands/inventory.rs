@@ -32,7 +32,7 @@ pub(crate) struct InventoryArgs {
     /// Include only members that are ready
     #[arg(long)]
     ready: bool,
-    /// Print the output of an Ansible inventory script; Ansible passes this flag when it runs such a script
+    /// Act as an Ansible dynamic inventory script, which Ansible calls with --list
     #[arg(long, conflicts_with = "format")]
     list: bool,
 }

@@ -57,7 +57,7 @@ static INTERFACES: [(&str, &[Verb]); 10] = [
 
 #[derive(Args, Default)]
 pub(crate) struct LocalArgs {
-    /// PLUGIN or PLUGIN/OBJECT, followed by one of its verbs and the verb's arguments
+    /// The object, the verb and the verb's arguments, such as `simulator/compute describe`
     #[arg(trailing_var_arg = true, value_name = "OBJECT VERB")]
     words: Vec<String>,
     /// The verb comes first, and its paths begin with the object, as in `infrakit metadata cat`
@@ -206,9 +206,12 @@ async fn find(name: &str, global: &Global) -> Result<(PluginName, spi::Client, V
     if others.is_empty() {
         return Err(unknown(&name, global).await);
     }
-    Err(Failure::new(format!("`infrakit local` has no verbs for the interfaces of `{name}`"))
-        .cause(format!("it implements {}", others.join(", ")))
-        .exit(report::NOT_FOUND))
+    Err(Failure::new(format!(
+        "`infrakit local` has no subcommands for plugin `{name}`, because it supports none of the plugin's \
+         interfaces"
+    ))
+    .cause(format!("the plugin implements {}", others.join(", ")))
+    .exit(report::NOT_FOUND))
 }
 
 async fn unknown(name: &PluginName, global: &Global) -> Failure {

@@ -24,7 +24,7 @@ use crate::report::{self, Failure};
 
 #[derive(Subcommand)]
 pub(crate) enum PlaybookVerb {
-    /// Add a playbook: a script, an index of scripts, or a folder with an `index.yml`
+    /// Add a playbook from a script, a YAML file that lists scripts, or a folder with such an `index.yml`
     ///
     /// A playbook is a collection of scripts that you run with `infrakit playbook run`. If SOURCE is a URL,
     /// the playbook is downloaded once; `infrakit playbook update` downloads it again.
@@ -56,7 +56,9 @@ pub(crate) enum PlaybookVerb {
     },
     /// Run a script of a playbook
     ///
-    /// Without SCRIPT, lists the scripts. `infrakit playbook run NAME SCRIPT --help` shows the options of a script.
+    /// NAME is a playbook (a collection of scripts) that you added with `infrakit playbook add`. Without
+    /// SCRIPT, the command lists the playbook's scripts. `infrakit playbook run NAME SCRIPT --help` shows the
+    /// options of a script.
     Run(RunArgs),
 }
 

@@ -52,7 +52,7 @@ pub(crate) enum PluginVerb {
     Ls,
     /// Test whether a plugin follows the plugin protocol (creates and destroys real instances)
     Test {
-        /// Plugin to test, as NAME or NAME/TYPE
+        /// Plugin to test, as NAME, or as NAME/TYPE if a plugin offers several types
         plugin: String,
         /// Properties for the test instances, as JSON
         #[arg(long, value_name = "JSON", default_value = "{}")]
@@ -125,8 +125,8 @@ pub(crate) fn kinds() -> String {
     let mut text = "Start plugins in this process, in the foreground\n\n\
                     KIND selects the plugin to run. NAME is the name by which specs refer to the plugin, and \
                     defaults to KIND. If KIND is not built in, the command runs the external program \
-                    infrakit-plugin-KIND, and passes it the --set options that no started built-in plugin \
-                    accepts.\n\n\
+                    infrakit-plugin-KIND. That program receives each --set option that is not \
+                    accepted by a built-in plugin in the same command.\n\n\
                     The built-in kinds follow, each with the options that you can pass with --set.\n\n\
                     manager: a single-manager cluster that stores its state in $INFRAKIT_HOME/manager\n"
         .to_owned();

@@ -80,7 +80,7 @@ pub(crate) async fn run(args: RecoverArgs, global: &Global) -> Result<u8, Failur
     let survivor = newest(survivors);
     let Some(me) = survivor.manager() else {
         return Err(Failure::new(format!(
-            "{} does not belong to a current manager of the cluster",
+            "data directory {} does not belong to a current manager of the cluster",
             survivor.dir.display()
         ))
         .cause("its manager was removed from the cluster")
@@ -166,14 +166,17 @@ async fn check_nobody_answers(survivor: &Survivor) -> Result<(), Failure> {
         return Ok(());
     }
     let majority = held.voters.len() / 2 + 1;
-    Err(Failure::new(format!("managers of cluster {} are still reachable", held.identity.cluster.short()))
-        .cause(format!("{}; a quorum needs {majority} of {} voters", answering.join(", "), held.voters.len()))
-        .remedy(format!(
-            "if {majority} managers can run, no recovery is needed: restart this manager with its usual \
-             command. Otherwise, stop the other managers first, because one of them may have newer data, \
-             or pass --force to make them shut down when they detect the recovery; {NOTHING}"
-        ))
-        .exit(REFUSED))
+    Err(Failure::new(format!(
+        "refusing to recover: other managers of cluster {} are still reachable",
+        held.identity.cluster.short()
+    ))
+    .cause(format!("{}; a quorum needs {majority} of {} voters", answering.join(", "), held.voters.len()))
+    .remedy(format!(
+        "if {majority} managers can run, no recovery is needed: restart this manager with its usual \
+         command. Otherwise, stop the other managers first, because one of them may have newer data, \
+         or pass --force to make them shut down when they detect the recovery; {NOTHING}"
+    ))
+    .exit(REFUSED))
 }
 
 /// What a recovery changes, for the user to confirm.

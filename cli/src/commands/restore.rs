@@ -50,14 +50,17 @@ pub(crate) async fn run(args: RestoreArgs, global: &Global) -> Result<u8, Failur
     let cluster = backup.head.cluster.clone();
     let answering = recovery::answering(&backup.state, None).await;
     if !answering.is_empty() && !args.force {
-        return Err(Failure::new(format!("managers of cluster {} are still reachable", cluster.short()))
-            .cause(answering.join(", "))
-            .remedy(format!(
-                "stop those managers, or run `infrakit recover` on one of their data directories, which \
-                 may be newer than the backup; pass --force if the addresses have been reassigned to other \
-                 managers; {NOTHING}"
-            ))
-            .exit(REFUSED));
+        return Err(Failure::new(format!(
+            "refusing to restore: managers of cluster {} are still reachable",
+            cluster.short()
+        ))
+        .cause(answering.join(", "))
+        .remedy(format!(
+            "stop those managers, or run `infrakit recover` on one of their data directories, which \
+             may be newer than the backup; pass --force if the addresses have been reassigned to other \
+             managers; {NOTHING}"
+        ))
+        .exit(REFUSED));
     }
     check_unused(dir)?;
     let held = match DataDir::read(dir, super::unlock_key(None)?.as_ref()).await {

@@ -36,18 +36,18 @@ pub(crate) enum RolloutVerb {
         /// Group name
         name: String,
     },
-    /// Approve the canaries and update the remaining members
+    /// Approve the canaries (the first updated members) and update the remaining members
     ///
-    /// Canaries are the first members that a rollout updates (Updating.Canary in the group's spec). With
-    /// `Promote: Manual`, the rollout waits after the canaries until you run this command.
+    /// Updating.Canary in the group's spec configures the canaries. With `Promote: Manual`, the rollout waits
+    /// after the canaries until you run this command.
     Promote {
         /// Group name
         name: String,
     },
-    /// Abort a rollout and roll back to the last template that rolled out successfully
+    /// Abort a rollout and return to the last member configuration that rolled out successfully
     ///
-    /// The template is the Instance and Flavor sections of the group's spec. The rollback is stored as a new
-    /// revision of the spec. The group's size and update policy do not change.
+    /// The member configuration, or template, is the Instance and Flavor sections of the group's spec. The
+    /// rollback is stored as a new revision of the spec. The group's size and update policy do not change.
     Abort {
         /// Group name
         name: String,
@@ -63,10 +63,10 @@ pub(crate) enum RolloutVerb {
         #[command(flatten)]
         wait: Wait,
     },
-    /// Roll a group back to the template of an earlier revision
+    /// Roll a group back to the member configuration of an earlier revision
     ///
-    /// The template is the Instance and Flavor sections of the group's spec. The rollback is stored as a new
-    /// revision of the spec. The group's size and update policy do not change.
+    /// The member configuration, or template, is the Instance and Flavor sections of the group's spec. The
+    /// rollback is stored as a new revision of the spec. The group's size and update policy do not change.
     Undo {
         /// Group name
         name: String,

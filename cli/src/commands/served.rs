@@ -114,7 +114,10 @@ pub(super) fn check(desired: &[String], options: &[String]) -> Result<Vec<Option
 fn read(entry: &str) -> Result<(&str, &str), Failure> {
     let (kind, name) = entry.split_once(':').unwrap_or((entry, entry));
     if name.is_empty() || name.contains('/') {
-        return Err(Failure::usage(format!("`{entry}`: NAME must be a file name without `/`")));
+        return Err(Failure::usage(format!(
+            "invalid plugin `{entry}`: expected KIND or KIND:NAME, where NAME is not empty and contains no \
+             `/`"
+        )));
     }
     Ok((kind, name))
 }

@@ -30,8 +30,8 @@ pub(crate) struct TemplateArgs {
     convert: Option<String>,
     /// Write the result to this file instead of standard output
     ///
-    /// `-o OUTPUT_FILE` does the same, unless the file name is also the name of an output format, such as
-    /// `json`.
+    /// You can also write `-o OUTPUT_FILE`, except for a file named like an output format: `-o json` selects
+    /// the format, not a file.
     #[arg(long, value_name = "OUTPUT_FILE")]
     output_file: Option<PathBuf>,
 }

@@ -44,8 +44,9 @@ pub(crate) enum VarVerb {
     /// valid.
     ///
     /// infrakit/plugin/NAME/class (C, D or `none`): what the managers do when a request to the plugin NAME to
-    /// create an instance gets no reply. With C, they retry if the instance has not appeared after 30 s. With
-    /// D, they never retry. With `none`, the class that the plugin reports decides.
+    /// create an instance gets no reply. With class C, the managers retry if the instance has not appeared
+    /// after 30 s. With class D, they never retry. With `none`, they use the retry class that the plugin
+    /// reports for itself.
     Set {
         /// Variable name
         key: String,

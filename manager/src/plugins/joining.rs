@@ -38,7 +38,10 @@ impl Plugins {
             return Err(Error::new(Class::Exhausted, "the cluster has no certificate authority yet"));
         };
         let Task::Provision { slot, generation, .. } = &work.intent.task else {
-            return Err(Error::internal("a join token was requested outside a provision call (a bug)"));
+            return Err(Error::internal(
+                "a join token was requested for a plugin call that does not create an instance; this is a \
+                 bug",
+            ));
         };
         let authority = Fingerprint::of(&CertificateDer::from(authorities.signing.certificate.to_vec()));
         // Another attempt may come when the token of the one before has expired.

@@ -231,10 +231,12 @@ fn new_token(state: &State, request: pb::CreateTokenRequest) -> Result<NewToken,
     }
     let role: Role = request.role.parse().map_err(invalid)?;
     if request.lasts_ms == Some(0) {
-        return Err(invalid("the validity of a token must be positive".into()));
+        return Err(invalid("a token's lifetime (--expires) must be greater than zero".into()));
     }
     if request.instance.is_some() && role != Role::Manager {
-        return Err(invalid("only a token for managers can be restricted to an instance".into()));
+        return Err(invalid(
+            "only a token with the role `manager` can be restricted to an instance (--instance)".into(),
+        ));
     }
     let login_rules = LoginRules {
         name: Some(request.name).filter(|it| !it.is_empty()).map(checked_name).transpose()?,

@@ -320,7 +320,8 @@ impl Service {
                     group.ok_or_else(|| Status::from(no_group(id.as_str())))
                 } else {
                     Err(Status::unavailable(
-                        "this manager is not the leader; watch again to reach the leader",
+                        "the watch ended because this manager is not the leader; start a new watch to \
+                         reach the leader",
                     ))
                 };
                 let ends = message.is_err();

@@ -242,7 +242,11 @@ pub(super) fn from_group(read: pb::Group) -> Result<GroupState, Corrupt> {
         group.templates.insert(Revision(it.revision), Arc::new(known));
     }
     if !group.templates.contains_key(&group.target) {
-        return Err(Corrupt(format!("group `{}` has no template for its target revision", group.spec.id)));
+        return Err(Corrupt(format!(
+            "the stored state of group `{}` lacks the instance template of the revision that its members \
+             should run",
+            group.spec.id
+        )));
     }
     let members = read.roster.into_iter().map(|it| from_member(it, &group));
     group.roster = members.collect::<Result<_, Corrupt>>()?;

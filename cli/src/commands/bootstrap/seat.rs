@@ -118,14 +118,20 @@ fn the_managers(specs: &[GroupSpec]) -> Result<&GroupSpec, Failure> {
             .remedy("see docs/swarm.md for an example; nothing was changed")
     })?;
     if let Some(other) = groups.next() {
-        return Err(invalid(format!("`{}` and `{}` are both manager groups", group.id, other.id))
-            .remedy("put all managers in one group; nothing was changed"));
+        return Err(invalid(format!(
+            "`{}` and `{}` are both manager groups, but only one group may run managers",
+            group.id, other.id
+        ))
+        .remedy("put all managers in one group; nothing was changed"));
     }
     let count = group.allocation.count();
     if count % 2 == 0 {
-        return Err(invalid(format!("manager group `{}` has an even number of members ({count})", group.id))
-            .cause("an even number of managers tolerates no more failures than the odd number below it")
-            .remedy("use 3 or 5 managers; nothing was changed"));
+        return Err(invalid(format!(
+            "manager group `{}` has an even number of members ({count}), but needs an odd number",
+            group.id
+        ))
+        .cause("an even number of managers tolerates no more failures than the odd number below it")
+        .remedy("use 3 or 5 managers; nothing was changed"));
     }
     Ok(group)
 }

@@ -67,10 +67,13 @@ pub(in crate::commands) fn remedy(group: &pb::Group) -> String {
 async fn own_strays(name: &str, global: &Global) -> Result<Vec<String>, Failure> {
     let group = client(global).await?.call(async |c| c.groups().describe(briefly(name)).await).await?;
     if group.own_strays.is_empty() && (group.lifecycle != "Managed" || group.observed_at_ms.is_none()) {
-        return Err(Failure::new(format!("the strays of group `{name}` are not known yet: the leader has no current list of the group's instances"))
-            .cause(group.summary)
-            .remedy("try again in a moment; nothing was changed")
-            .exit(report::CONFLICT));
+        return Err(Failure::new(format!(
+            "the strays of group `{name}` (instances that have its tag but are not members) are not known \
+             yet: the leader has no current list of the group's instances"
+        ))
+        .cause(group.summary)
+        .remedy("try again in a moment; nothing was changed")
+        .exit(report::CONFLICT));
     }
     if group.more_strays > 0 && !group.own_strays.is_empty() {
         report::warn(

@@ -131,10 +131,12 @@ impl Act for Free {
     async fn run(self, target: &Target) -> Result<u8, Failure> {
         // Without a name a controller frees all that it has.
         let own = Some(target.name.subtype()).filter(|it| !it.is_empty()).map(str::to_owned);
-        let name = self
-            .name
-            .or(own)
-            .ok_or_else(|| Failure::usage("the verb `free` needs the name of the object to stop managing"))?;
+        let name = self.name.or(own).ok_or_else(|| {
+            Failure::usage(
+                "missing argument: `free` needs the name of the object that the controller plugin should \
+                 stop managing",
+            )
+        })?;
         let freed = target.client.controller(target.name.subtype()).free(Some(&name)).await?;
         if freed.is_empty() {
             return Err(absent(target, &name));

@@ -82,10 +82,11 @@ impl Act for Scale {
         let (id, rest) = meant(target.name.subtype(), &self.words)?;
         let wanted = match rest {
             [] => None,
-            [size] => Some(
-                size.parse::<u32>()
-                    .map_err(|_| Failure::usage(format!("`{size}` is not a valid group size")))?,
-            ),
+            [size] => Some(size.parse::<u32>().map_err(|_| {
+                Failure::usage(format!(
+                    "`{size}` is not a valid group size; expected a whole number, 0 or greater"
+                ))
+            })?),
             [_, word, ..] => return Err(Failure::usage(format!("unexpected argument `{word}`"))),
         };
         let groups = target.client.groups(target.name.subtype());

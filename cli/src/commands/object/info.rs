@@ -22,8 +22,11 @@ impl Act for Info {
         let what = if self.what == "api" { "api" } else { "functions" };
         let text = target.client.info(what).await?;
         let value: Value = serde_json::from_str(&text).map_err(|error| {
-            Failure::new(format!("`{}` returned a description that is not valid JSON", target.name))
-                .cause(error.to_string())
+            Failure::new(format!(
+                "plugin `{}` returned a description of its API that is not valid JSON",
+                target.name
+            ))
+            .cause(error.to_string())
         })?;
         target.value("PluginInfo", &value)
     }

@@ -17,13 +17,16 @@ pub(super) fn object_first(words: &[String], objects: &[String]) -> Result<Optio
             |object: &str| word.strip_prefix(object).filter(|it| it.is_empty() || it.starts_with('/'));
         let fitting = objects.iter().filter_map(|object| Some((object, below(object)?)));
         let (object, path) = fitting.max_by_key(|(object, _)| object.len()).ok_or_else(|| {
-            Failure::new(format!("path `{word}` does not start with the name of a plugin object"))
-                .remedy("`infrakit local` lists the objects with their verbs")
-                .exit(report::NOT_FOUND)
+            Failure::new(format!(
+                "path `{word}` does not start with the name of a plugin object (PLUGIN or PLUGIN/TYPE)"
+            ))
+            .remedy("`infrakit local` lists the objects with their verbs")
+            .exit(report::NOT_FOUND)
         })?;
         if let Some(other) = named.replace(object).filter(|other| *other != object) {
             return Err(Failure::usage(format!(
-                "the paths belong to different objects, `{other}` and `{object}`"
+                "all paths must start with the same plugin object (PLUGIN or PLUGIN/TYPE), but they name \
+                 both `{other}` and `{object}`"
             ))
             .remedy("run a separate command for each object"));
         }

@@ -31,7 +31,8 @@ pub(super) async fn plugins(global: &Global, within: Duration) -> Result<Vec<Fou
 pub(super) fn refuse_managers(global: &Global) -> Result<(), Failure> {
     match other_host(global) {
         Some(host) if !hosts::all()?.contains_key(host) => Err(Failure::usage(format!(
-            "this command calls plugins directly, but the host `{host}` is not a plugin proxy saved with `infrakit context set`"
+            "cannot use host `{host}`: this command calls plugins directly, so a remote host must be a \
+             plugin proxy saved with `infrakit context set`"
         ))
         .remedy(
             "use `infrakit group` or `infrakit var` for that cluster, or pass `-H local` to call the plugins on this machine",
@@ -49,8 +50,13 @@ fn endpoints(host: &str, file: PathBuf) -> Result<Option<Vec<String>>, Failure> 
         if host == LOCAL || host.contains([':', ',', '/']) || contexts::load(host)?.is_some() {
             return Ok(None);
         }
-        return Err(Failure::usage(format!("host `{host}` is neither in {name} nor a saved context"))
-            .remedy("add the host with `infrakit context set`, or unset INFRAKIT_HOST to call the plugins on this machine"));
+        return Err(Failure::usage(format!(
+            "unknown host `{host}`: it is not listed in the file {name}, and is not a saved context"
+        ))
+        .remedy(
+            "add the host with `infrakit context set`, or unset INFRAKIT_HOST to call the plugins on this \
+             machine",
+        ));
     };
     if !found.ssh.is_empty() {
         let (ssh, first) = (&found.ssh, found.endpoints.split(',').next().unwrap_or_default().trim());
@@ -115,7 +121,7 @@ mod tests {
         for managers in ["local", "m1:7701", "/run/manager.sock"] {
             assert_eq!(found(managers), Ok(None), "{managers}");
         }
-        assert!(found("prdo").expect_err("a slip").contains("`prdo` is neither in"));
+        assert!(found("prdo").expect_err("a slip").contains("unknown host `prdo`: it is not listed in"));
         assert!(found("far").expect_err("a tunnel").contains("SSH: bastion"));
         std::fs::write(&file, "- prod\n").expect("a file");
         assert!(found("prod").expect_err("a list").contains("is not a valid hosts file"));

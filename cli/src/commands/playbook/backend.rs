@@ -73,7 +73,8 @@ async fn act(
 ) -> Result<u8, Failure> {
     if let Some(argument) = arguments.first().filter(|_| filled.backend != Backend::Shell) {
         return Err(Failure::usage(format!(
-            "unexpected argument `{argument}`: only scripts with the `sh` directive take arguments"
+            "unexpected argument `{argument}`: only shell scripts (those with the directive `=% sh %=`) \
+             take arguments"
         )));
     }
     filled.files.iter().try_for_each(write)?;

@@ -160,7 +160,7 @@ pub(super) fn load() -> Result<BTreeMap<String, Book>, Failure> {
     let name = file.display().to_string();
     let read = draft::to_json(&name, &bytes, Yaml::V1_2)?;
     serde_json::from_str(&read.json).map_err(|error| {
-        Failure::new(format!("{name} is not a valid playbook list"))
+        Failure::new(format!("cannot parse {name}, the file that lists your playbooks"))
             .cause(error.to_string())
             .remedy("fix or delete the file")
             .exit(report::INVALID_FILE)

@@ -43,8 +43,8 @@ pub(super) fn config(plugins: &Path) -> Result<Config, Failure> {
     );
     if let Some(why) = others(var("INFRAKIT_MANAGER_BACKEND").as_deref(), leader.ok().as_deref(), &name) {
         return Err(Failure::usage(
-            "the environment is set up for several managers, but this command can only start a \
-             single-manager cluster, so the managers would not form one cluster",
+            "this command can only start a single-manager cluster, but the environment is set up for \
+             several managers; each manager would form a separate cluster",
         )
         .cause(why)
         .remedy(

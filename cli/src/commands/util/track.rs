@@ -18,7 +18,7 @@ use crate::report::Failure;
 
 #[derive(Args)]
 pub(crate) struct TrackArgs {
-    /// Instance plugins to poll, as NAME or NAME/TYPE (comma-separated)
+    /// Instance plugins to poll, as NAME, or as NAME/TYPE if a plugin offers several types (comma-separated)
     #[arg(short = 'n', long = "instance", required = true, value_name = "PLUGIN", value_delimiter = ',')]
     plugins: Vec<String>,
     /// Name to serve the event plugin under
