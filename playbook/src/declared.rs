@@ -88,7 +88,11 @@ fn kind(call: &Call) -> Result<Kind, String> {
     match call.arguments.get(1) {
         Some(Some(Value::String(name))) => Kind::named(name),
         Some(_) => Err("the type must be a string literal, such as \"string\"".to_owned()),
-        None => Err("takes a name or a question, followed by a type such as \"string\"".to_owned()),
+        None => {
+            Err("the second argument is missing; after the option name or the question, add a type such as \
+             \"string\""
+                .to_owned())
+        }
     }
 }
 
@@ -100,7 +104,10 @@ fn flag(call: &Call, is_piped: bool, prompt: Option<&Call>) -> Result<Flag, Stri
     };
     let fits = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
     if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(fits) || name == "help" {
-        return Err(format!("`{name}` is not a valid option name"));
+        return Err(format!(
+            "`{name}` is not a valid option name: use letters, digits and any of - _ . /, starting with a \
+             letter or digit; `help` is reserved"
+        ));
     }
     let kind = kind(call)?;
     let has_default = is_piped || !matches!(call.arguments.get(3), None | Some(Some(Value::Nil)));

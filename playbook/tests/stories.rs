@@ -181,7 +181,10 @@ fn what_is_wrong_with_a_script_is_told_with_its_place() {
             "=% sh %={{ flag (env `HOME`) `string` `A` }}",
             "start.ikt:1:12: flag: the option name must be a string literal",
         ),
-        ("=% sh %={{ flag `-a` `string` `A` }}", "start.ikt:1:12: flag: `-a` is not a valid option name"),
+        (
+            "=% sh %={{ flag `-a` `string` `A` }}",
+            "start.ikt:1:12: flag: `-a` is not a valid option name: use letters, digits and any of - _ . /, starting with a letter or digit; `help` is reserved",
+        ),
         (
             "=% sh %={{ flag `a` `int` `A` `x` }}",
             "start.ikt:1:12: flag: invalid default: `x` is not a whole number",

@@ -51,7 +51,7 @@ pub struct Nowhere;
 
 impl Host for Nowhere {
     fn fetch(&self, _: &str, _: &[(String, String)]) -> Result<String, String> {
-        Err("files and URLs cannot be read here".to_owned())
+        Err("this template is rendered without access to files and URLs".to_owned())
     }
 
     fn now(&self) -> Duration {

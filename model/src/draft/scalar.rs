@@ -64,7 +64,7 @@ pub(super) fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Readi
             let decoded = data_encoding::BASE64.decode(without_line_ends(text).as_bytes());
             match decoded.ok().and_then(|bytes| String::from_utf8(bytes).ok()) {
                 Some(decoded) => Readings {
-                    newer: Err("the tag `!!binary` exists only in YAML 1.1".to_owned()),
+                    newer: Err("the tag `!!binary` exists only in YAML 1.1, not in YAML 1.2".to_owned()),
                     older: Some(Value::String(decoded)),
                     is_told: true,
                 },
@@ -108,7 +108,11 @@ pub(super) fn key(
         // InfraKit's reader wrote such a key with the digits of a float of 32 bits, large ones with an exponent.
         Some(Value::Number(number)) => match number.parse::<f32>() {
             Ok(float) if float == 0.0 || (1e-4..1e6).contains(&float.abs()) => float.to_string(),
-            _ => return Err("a key is a floating-point number that is very large or very small".to_owned()),
+            _ => return Err(
+                "this key is read as a floating-point number, and is too large or too small to convert to \
+                 a string"
+                    .to_owned(),
+            ),
         },
         Some(Value::String(text)) => text,
     };

@@ -34,13 +34,20 @@ impl State {
             group.check(id).map_err(|why| Broken(format!("group `{id}`: {why}")))?;
         }
         if self.groups.sums() != self.groups.counted() {
-            return Err(Broken("the cached totals do not match the groups".to_owned()));
+            return Err(Broken(
+                "the cached totals for all groups differ from the sums over the individual groups".to_owned(),
+            ));
         }
         if !self.answers.is_consistent() {
-            return Err(Broken("the stored responses do not match their index".to_owned()));
+            return Err(Broken(
+                "the responses stored for answering retried requests do not match their lookup index"
+                    .to_owned(),
+            ));
         }
         if let Some(id) = self.managers.keys().find(|id| self.removed.contains_key(*id)) {
-            return Err(Broken(format!("manager {id} is recorded as both a member and removed")));
+            return Err(Broken(format!(
+                "manager {id} is in both the list of current managers and the list of removed managers"
+            )));
         }
         match self.learners.iter().find(|id| !self.managers.contains_key(*id)) {
             Some(id) => Err(Broken(format!("learner {id} is not a manager"))),
@@ -79,10 +86,14 @@ impl GroupState {
         for (slot, member) in self.roster.iter() {
             let both = member.current.is_some() && member.incoming.is_some();
             if member.incoming.is_some() && member.occupied().is_none() {
-                return Err(format!("slot {slot} has a replacement but no current instance"));
+                return Err(format!(
+                    "member {slot} has a replacement instance, but no current instance to replace"
+                ));
             }
             if both && pets {
-                return Err(format!("slot {slot} has a logical ID and two instances"));
+                return Err(format!(
+                    "member {slot} has two instances, but a member with a logical ID may have only one"
+                ));
             }
             for it in member.instances() {
                 if !held.insert(&it.instance) {
@@ -90,7 +101,8 @@ impl GroupState {
                 }
                 if it.generation > member.generation {
                     return Err(format!(
-                        "slot {slot} has an instance newer than its generation {}",
+                        "member {slot} is at generation {} (a counter of its instances), but has an \
+                         instance of a later generation",
                         member.generation
                     ));
                 }
@@ -98,14 +110,20 @@ impl GroupState {
                     return Err(format!("{} has no template", it.instance));
                 }
                 if it.terminating.is_some_and(|intent| !self.destroys(intent, &it.instance)) {
-                    return Err(format!("{} is terminating without a destroy intent", it.instance));
+                    return Err(format!(
+                        "instance {} is marked as terminating, but no destroy operation is recorded for it",
+                        it.instance
+                    ));
                 }
             }
             for it in member.incarnations() {
                 if let Incarnation::Pending(intent) = it
                     && !self.provisions(*intent, slot)
                 {
-                    return Err(format!("slot {slot} is pending without a provision intent"));
+                    return Err(format!(
+                        "member {slot} is waiting for an instance, but no create operation is recorded for \
+                         it"
+                    ));
                 }
             }
         }
@@ -132,7 +150,8 @@ impl GroupState {
                     let member = self.roster.get(slot);
                     if !member.is_some_and(|it| it.incarnations().any(|it| *it == pending)) {
                         return Err(format!(
-                            "intent {} provisions slot {slot}, but the slot is not pending on it",
+                            "operation {} creates an instance for member {slot}, but the member is not \
+                             waiting for that operation",
                             open.id
                         ));
                     }
@@ -145,7 +164,8 @@ impl GroupState {
                     };
                     if !member.is_some_and(|it| it.instances().any(known)) {
                         return Err(format!(
-                            "intent {} destroys {instance}, which is not in its slot",
+                            "operation {} destroys instance {instance} of member {slot}, but the member \
+                             has no such instance marked as terminating by that operation",
                             open.id
                         ));
                     }
@@ -153,7 +173,8 @@ impl GroupState {
                 Task::Destroy { instance, slot: None, .. } => {
                     if !self.terminating_strays.contains(instance) {
                         return Err(format!(
-                            "intent {} destroys {instance}, which is not marked as terminating",
+                            "operation {} destroys instance {instance}, but the instance is not marked as \
+                             terminating",
                             open.id
                         ));
                     }
@@ -167,7 +188,9 @@ impl GroupState {
             }
         }
         match slots.into_iter().find(|(_, intents)| *intents > 1) {
-            Some((slot, intents)) => Err(format!("slot {slot} is filled by {intents} intents")),
+            Some((slot, intents)) => Err(format!(
+                "member {slot} has {intents} create operations in progress; at most one is allowed"
+            )),
             None => Ok(()),
         }
     }

@@ -126,8 +126,8 @@ pub fn meta_data(instance: &str, hostname: &str) -> String {
 /// Two parts that no format can hold together, by the names of their sources.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the boot data of {0} and {1} cannot be combined, because JSON documents and Windows scripts must \
-     stand alone; remove the boot data from one of the two"
+    "the boot data of {0} and {1} cannot be combined, because a JSON document or a Windows script cannot \
+     be merged with other boot data; remove the boot data from one of the two"
 )]
 pub struct JoinError(String, String);
 

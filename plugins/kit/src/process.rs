@@ -112,7 +112,10 @@ impl<'a> Runner<'a> {
         let Ok(status) = exited else { return Err(RunError::TimedOut { after: self.timeout, stderr }) };
         let stdout = timeout(OUTPUT_TIMEOUT, &mut stdout.0).await;
         let stdout = stdout.map_err(|_| {
-            io::Error::other("a background process that it started is keeping its standard output open")
+            io::Error::other(
+                "the program exited, but left a background process that is keeping its standard output \
+                 open",
+            )
         })?;
         Ok(Output { status: status?, stdout: stdout.map_err(io::Error::other)??, stderr })
     }

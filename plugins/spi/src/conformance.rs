@@ -195,7 +195,10 @@ impl<P: Instances> Bench<P> {
         if told == listed {
             Ok(())
         } else {
-            Err(format!("applying DescribeChanges gives {told:?}, but DescribeInstances lists {listed:?}"))
+            Err(format!(
+                "the changes from DescribeChanges result in the instances {told:?}, but DescribeInstances \
+                 lists {listed:?}; the two must match"
+            ))
         }
     }
 
@@ -380,7 +383,9 @@ impl<P: Instances> Bench<P> {
         let found = self.list(&[("keep", "me"), ("change", "new"), ("added", "x")]).await?;
         if !found.iter().any(|found| found.id == id) {
             return Err(
-                "the instance is not listed when filtering by its existing and new tags together".into()
+                "after Label added tags, the instance is not listed when filtering by its existing and new \
+                 tags together"
+                    .into(),
             );
         }
         if self.list(&[("change", "old")]).await?.iter().any(|found| found.id == id) {
@@ -417,8 +422,8 @@ impl<P: Instances> Bench<P> {
             let found = self.list(&[("who", name)]).await?;
             if found.len() != 1 || found[0].id != id {
                 return Err(format!(
-                    "{id} was created with the tag who={name}, but the {} instances listed with that tag \
-                     are not exactly that instance",
+                    "filtering by the tag who={name} must list the instance {id} and no other, but \
+                     returned a different list of {} instances",
                     found.len()
                 ));
             }
@@ -457,10 +462,14 @@ impl<P: Instances> Bench<P> {
             self.destroy(&found.id).await?;
         }
         match made {
-            Ok(id) => Err(format!("the plugin accepted the call and created {id}")),
-            Err(error) if !error.class.is_refusal() => {
-                Err(format!("the error does not guarantee that nothing was created: {error}"))
-            }
+            Ok(id) => Err(format!(
+                "the plugin accepted the call and created {id}, but it must reject a Provision call that \
+                 is late or comes from a former leader"
+            )),
+            Err(error) if !error.class.is_refusal() => Err(format!(
+                "the plugin must reject this Provision call, but its error means that an instance may \
+                     have been created: {error}"
+            )),
             Err(_) if !there.is_empty() => {
                 Err("the plugin rejected the call but created an instance anyway".into())
             }
@@ -501,7 +510,8 @@ impl<P: Instances> Bench<P> {
         }
         if first != again || listed != 1 {
             return Err(format!(
-                "two calls with the same token returned {first} and {again}; {listed} instances are listed"
+                "two Provision calls with the same idempotency token must create one instance, but they \
+                 returned {first} and {again}; {listed} instances are listed"
             ));
         }
         Ok(())

@@ -65,7 +65,7 @@ fn by(run: &mut Run<'_>, layout: &str, date: &Value, zone: &str) -> Answer {
 /// Charges for formatting a time with this layout.
 pub(super) fn charge_layout(run: &mut Run<'_>, layout: &str) -> Result<(), Failure> {
     if layout.len() > MAX_LAYOUT {
-        return Err(format!("the layout is longer than {MAX_LAYOUT} bytes").into());
+        return Err(format!("the date format (layout) is longer than {MAX_LAYOUT} bytes").into());
     }
     // Every character is compared with every part of a layout.
     run.handle(layout.len() * LAYOUT_COST)

@@ -102,7 +102,9 @@ impl<'a> Drain<'a> {
             Ok(ended) => ended,
             Err(_) => {
                 let waits_for = self.waits_for.lock().expect("nobody panics while holding this").clone();
-                Err(Error::unsure(format!("swarm: {waits_for}; draining continues with the next call")))
+                Err(Error::unsure(format!(
+                    "swarm: {waits_for}; draining continues when the Drain call is retried"
+                )))
             }
         }
     }

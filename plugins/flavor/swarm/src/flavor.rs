@@ -282,7 +282,10 @@ impl Nodes {
             Some((swarm, nodes)) => {
                 let managers = script::managers_to_join(properties.join, address, nodes);
                 if managers.is_empty() {
-                    return Err(not_yet("no other manager is reachable for this machine to join"));
+                    return Err(not_yet(
+                        "the new machine cannot join the Swarm, because no other Swarm manager is \
+                         reachable",
+                    ));
                 }
                 Entry::Join { cluster: &swarm.id, token: swarm.token(self.role), managers }
             }

@@ -130,13 +130,18 @@ impl Members {
         {
             let missing = if ensemble.is_fixed { "reconfigEnabled" } else { "Password" };
             return Err(not_yet(format!(
-                "the ensemble consists of {}, and members cannot be added without {missing}",
+                "the ensemble consists of {}, and members cannot be added without {missing} being set",
                 listed(ensemble.voters())
             )));
         }
         let of = |address, votes| {
             let id = ensemble.id_of(address, members);
-            let id = id.ok_or_else(|| Error::invalid("zookeeper: all server IDs are in use"))?;
+            let id = id.ok_or_else(|| {
+                Error::invalid(
+                    "zookeeper: cannot assign a server ID (myid) to a new member: the ensemble already uses \
+                 every ID that is available for its position in LogicalIDs",
+                )
+            })?;
             Ok::<_, Error>(Server { id, address, votes })
         };
         // One without data decides nothing, unless all are new, or nobody would tell it that it has a vote.

@@ -161,15 +161,16 @@ async fn plugin(program: Program) -> Result<Plugin, NotMade> {
     }
     if late && !exec.knows_tokens {
         return Err(NotMade::Failed(format!(
-            "`{} interfaces` printed lists-within without tokens, so an instance that is not listed yet \
-             could be created twice; print lists-within=never, or support idempotency tokens and print \
-             `tokens`",
+            "`{} interfaces` printed `lists-within` (new instances are listed after a delay) but not \
+             `tokens` (repeated calls are detected), so a retry could create an instance twice; print \
+             lists-within=never, or support idempotency tokens and print `tokens`",
             exec.program
         )));
     }
     if !serves {
         return Err(NotMade::Failed(format!(
-            "`{} interfaces` printed neither instance nor flavor",
+            "`{} interfaces` printed neither instance nor flavor; the program must print at least one of \
+             these two words to declare its plugin type",
             exec.program
         )));
     }

@@ -245,7 +245,7 @@ async fn what_a_program_is_it_says_itself() {
         ("echo instance", None),
         ("echo flavor instance start tokens lists-within=3s", None),
         ("echo instance lists-within=never", None),
-        ("echo instance lists-within=3s", Some("without tokens")),
+        ("echo instance lists-within=3s", Some("but not `tokens`")),
         ("echo tokens", Some("neither instance nor flavor")),
         ("echo instance teleport", Some("`teleport`")),
         ("echo 'no licence' >&2; exit 1", Some("no licence")),

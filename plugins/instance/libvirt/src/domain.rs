@@ -72,7 +72,10 @@ pub(crate) fn written(element: &Element) -> Result<String, Error> {
     let xml = String::from_utf8(xml).map_err(Error::internal)?;
     let odd = |it: &char| it.is_control() && !['\n', '\t'].contains(it);
     match xml.chars().find(odd) {
-        Some(odd) => Err(Error::invalid(format!("libvirt: the character {odd:?} is not allowed in XML"))),
+        Some(odd) => Err(Error::invalid(format!(
+            "libvirt: the properties or tags contain the control character {odd:?}, which is not allowed \
+             in XML"
+        ))),
         None => Ok(xml),
     }
 }

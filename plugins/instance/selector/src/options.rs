@@ -204,7 +204,11 @@ fn short(rule: Rule, part: &str) -> Result<Written, String> {
             };
             affinity.labels = Some(labels.split(',').map(label).collect::<Result<_, _>>()?);
         }
-        (Rule::Tiered, Some(_)) => return Err(format!("`{part}`: a tier must be a plugin name without `=`")),
+        (Rule::Tiered, Some(_)) => {
+            return Err(format!(
+                "`{part}`: the tiered selector takes only plugin names; remove `=` and the text after it"
+            ));
+        }
     }
     Ok(Written { name: name.trim().to_owned(), instances: None, affinity: Some(affinity) })
 }
@@ -270,7 +274,7 @@ mod tests {
             "weighted: `d` is repeated",
             "weighted: `e::f` must not contain `::`",
             "weighted: `` is not a plugin name",
-            "tiered: `a=5`: a tier must be a plugin name",
+            "tiered: `a=5`: the tiered selector takes only plugin names",
             "closed: `z` is not listed in",
         ] {
             assert!(all.contains(part), "{part}\n{all}");

@@ -141,7 +141,8 @@ impl Applier {
             }
             if let Some(part) = import.whole.iter().find(|it| imported.contains(*it)) {
                 return Err(Error::invalid(format!(
-                    "terraform: {part} was already imported with another machine"
+                    "terraform: the resource {part} was already imported with another machine; list each \
+                     resource under only one machine in the import file"
                 )));
             }
             let (id, whole_now) = (import.id.clone(), import.whole.clone());

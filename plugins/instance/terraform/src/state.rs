@@ -60,7 +60,7 @@ impl State {
             serde_json::from_str(text).map_err(|error| format!("the state is not valid JSON: {error}"))?;
         if file.version != FORMAT {
             return Err(format!(
-                "the state has format version {}, but only version {FORMAT} is supported",
+                "the Terraform state has format version {}, but only version {FORMAT} is supported",
                 file.version
             ));
         }

@@ -301,7 +301,8 @@ impl Instances for Machines {
                 Progress::Done => {
                     machine.destroy(&self.program, until).await.map_err(Error::unsure)?;
                     return Err(Error::unsure(format!(
-                        "vagrant: a previous machine named {id} must be destroyed first"
+                        "vagrant: cannot create {id} yet: a previous machine with that name had to be \
+                         destroyed first; retry the call"
                     )));
                 }
                 Progress::NotBegun if Instant::now() < until => {

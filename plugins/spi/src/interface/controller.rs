@@ -142,8 +142,8 @@ impl Object for Served {
                 let names_one = it.metadata.as_ref().is_some_and(|it| !it.name.is_empty());
                 if !names_one && super::metadata::meant(&names(&*self.0), &it.name).is_err() {
                     return Err(Fault::new(format!(
-                        "`{}` refers to all groups; name one group to free, or use group/{ALL} to free \
-                         them all",
+                        "`{}` refers to all groups; name one group to free (stop managing), or use \
+                         group/{ALL} to free them all",
                         it.name
                     )));
                 }

@@ -104,8 +104,8 @@ fn fits(proposed: &Value) -> Result<(), Fault> {
     }
     let (whole, most) = (size.div_ceil(1 << 20), arrival::LARGEST >> 20);
     Err(Fault::new(format!(
-        "the metadata tree would be {whole} MiB, but this API sends the whole tree for every change and \
-         allows at most {most} MiB; nothing was changed, so set this value another way"
+        "the plugin's metadata would total {whole} MiB, but the Updatable interface sends all of it with \
+         every change and allows at most {most} MiB; nothing was changed"
     )))
 }
 
@@ -130,7 +130,7 @@ pub fn put(tree: &mut Value, path: &str, value: Value) -> Result<(), Error> {
     }
     if is_root && !value.is_object() {
         return Err(Error::invalid(
-            "the value at the path `.` must be an object: it is merged into the whole tree",
+            "the value at the path `.` must be an object, because `.` is the root of the metadata",
         ));
     }
     merge(here, value);

@@ -360,7 +360,7 @@ async fn changes_that_do_not_add_up_are_no_listing_and_it_begins_again() {
         (r#"{"Reset":true,"Descriptions":[{"ID":"d"}],"Cursor":"3","Total":1}"#, "d"),
         (
             r#"{"Cursor":"4","Total":2}"#,
-            "the plugin's changes add up to 1 instances, but it reports a total of 2",
+            "the plugin's DescribeChanges replies add up to 1 instances, but the plugin reports a total of 2",
         ),
         (r#"{"Descriptions":[{"ID":"e"}],"Cursor":"5","Total":1}"#, "e"),
         ("{}", "invalid DescribeChanges reply: the Total field is missing"),

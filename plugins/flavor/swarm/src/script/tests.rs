@@ -134,7 +134,11 @@ fn a_script_of_the_author_runs_afterwards_with_its_own_interpreter() {
     for own in ["#cloud-config\na: 1", "Content-Type: multipart/mixed", "#include x"] {
         assert_eq!(boot::format(&followed_by(ours, own).expect(own)), boot::Format::Archive, "{own}");
     }
-    assert!(followed_by(ours, "{\"ignition\":{}}").expect_err("JSON").contains("must stand alone"));
+    assert!(
+        followed_by(ours, "{\"ignition\":{}}")
+            .expect_err("JSON")
+            .contains("cannot be merged with other boot data")
+    );
     assert!(followed_by("#!/usr/bin/python3\n", "#!/bin/sh\necho").is_err());
 }
 

@@ -147,7 +147,8 @@ impl Follower {
                 Err(too_many())
             }
             known if known != total && !reply.more => Err(format!(
-                "the plugin's changes add up to {known} instances, but it reports a total of {total}"
+                "the plugin's DescribeChanges replies add up to {known} instances, but the plugin reports \
+                 a total of {total}"
             )),
             _ => Ok(()),
         }
