@@ -99,9 +99,9 @@ fn slice(_: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
         };
         *bound = usize::try_from(*at).ok().filter(|at| *at <= length).ok_or_else(|| beyond(*at, length))?;
     }
-    let [from, to, most] = bounds;
-    if from > to || to > most {
-        return Err(format!("invalid indexes {from} and {to}: indexes must not decrease").into());
+    let [from, to, _] = bounds;
+    if let Some([first, second]) = bounds.windows(2).find(|pair| pair[0] > pair[1]) {
+        return Err(format!("invalid indexes {first} and {second}: indexes must not decrease").into());
     }
     match a.value(0) {
         Value::String(text) => match text.get(from..to) {

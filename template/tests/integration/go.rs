@@ -88,3 +88,10 @@ fn every_template_renders_as_in_go() {
         assert!(met.contains(listed), "{listed:?} is as in Go, but listed as different");
     }
 }
+
+#[test]
+fn slice_names_the_indexes_that_decrease() {
+    let line = serde_json::json!({"template": "{{slice . 0 3 1}}", "data": [1, 2, 3]});
+    let error = rendered(&line).unwrap_err();
+    assert!(error.contains("invalid indexes 3 and 1"), "{error}");
+}
