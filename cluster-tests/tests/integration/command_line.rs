@@ -84,7 +84,7 @@ async fn bad_input_gets_one_clear_error_its_exit_code_and_changes_nothing() {
             4,
             "2 problems\n<stdin>:12:13: properties.Instance: plugin `other` does not answer",
         ),
-        (large, 65, "the limit is 4194304 bytes"),
+        (large, 65, "the limit of 4194304 bytes"),
         (vec![0x80, 0xfe, 0x00, 0x01], 65, "not valid UTF-8"),
         (b"".to_vec(), 65, "the file has no group"),
     ] {

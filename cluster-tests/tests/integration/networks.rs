@@ -387,8 +387,13 @@ async fn clocks_that_differ_are_told_and_a_newcomer_whose_clock_is_far_off_does_
     })
     .await;
     assert!(told.contains("ahead of the leader's") && told.contains("NTP"), "{told}");
-    let inspected = said(&cluster.run(&["node", "inspect", &name], b""));
-    assert!(inspected.contains("ClockSkewed: its clock is"), "{inspected}");
+    // The condition is absent while the leader has no recent reply from the manager.
+    until("node inspect shows the condition", async || {
+        said(&cluster.run(&["node", "inspect", &name], b""))
+            .contains("ClockSkewed: its clock is")
+            .then_some(())
+    })
+    .await;
     cluster.set_running_clock(other, "+0");
     until("it is right again", async || {
         (!said(&cluster.run(&["doctor"], b"")).contains("its clock is")).then_some(())

@@ -33,25 +33,26 @@ async fn until_they_are_it(machines: &Machines, without: &BTreeSet<InstanceId>) 
 }
 
 async fn until_so_many_are_it(many: u64, machines: &Machines, without: &BTreeSet<InstanceId>) -> Client {
-    let mut seen = String::new();
-    let deadline = Instant::now() + Duration::from_secs(60);
+    // On a busy machine a manager can miss a heartbeat, after which a rollout of the managers deliberately rests.
+    let deadline = Instant::now() + Duration::from_millis(model::limits::MANAGERS_REST.0 + 60_000);
     loop {
         let there = machines.addresses();
         let client = Cluster::client_of(&there.values().cloned().collect::<Vec<_>>().join(","));
         let is_new = there.len() as u64 == many && there.keys().all(|id| !without.contains(id));
-        if is_new {
+        let describe = async || {
             let request = pb::GroupRequest { group: "managers".into(), ..Default::default() };
-            let group = client.call(async |c| c.groups().describe(request.clone()).await).await.ok();
-            let voters = voters(&client).await;
-            seen = format!("{voters:?}\n{group:?}");
-            let is_settled = group.is_some_and(|it| [it.ready, it.updated, it.running] == [many; 3]);
-            if is_settled && voters == Some(there.values().cloned().collect()) {
-                return client;
-            }
+            client.call(async |c| c.groups().describe(request.clone()).await).await.ok()
+        };
+        if is_new
+            && describe().await.is_some_and(|it| [it.ready, it.updated, it.running] == [many; 3])
+            && voters(&client).await == Some(there.values().cloned().collect())
+        {
+            return client;
         }
         if Instant::now() > deadline {
-            let logs: Vec<String> = there.keys().map(|id| machines.log(id)).collect();
-            panic!("waited in vain for {many} new managers; {there:?}\n{seen}\n{}", logs.join("\n---\n"));
+            let (voters, group) = (voters(&client).await, describe().await);
+            let logs = there.keys().map(|id| machines.log(id)).collect::<Vec<_>>().join("\n---\n");
+            panic!("timed out waiting for {many} new managers; {there:?}\n{voters:?}\n{group:?}\n{logs}");
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
