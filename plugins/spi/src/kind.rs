@@ -211,7 +211,9 @@ fn parse(kind: &Kind, arguments: &[String]) -> Result<(String, BTreeMap<String, 
     }
     let name = name.unwrap_or_else(|| kind.name.to_owned());
     if name.is_empty() || name.contains('/') {
-        return Err(format!("`{name}`: NAME must be a file name without `/`"));
+        return Err(format!(
+            "`{name}` cannot name a plugin: the name is also that of its socket file, so it must be a file name without `/`"
+        ));
     }
     Ok((name, given))
 }
