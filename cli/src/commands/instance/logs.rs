@@ -33,10 +33,12 @@ pub(super) async fn run(args: LogsArgs, global: &Global) -> Result<u8, Failure> 
     let mut last = end_of_log(&client, &args.member, args.tail.unwrap_or(usize::MAX)).await?;
     if !args.follow {
         last.text += &last.unfinished;
+        print(&last, global)?;
+        return Ok(0);
     }
     print(&last, global)?;
     let mut trouble = String::new();
-    while args.follow {
+    loop {
         tokio::time::sleep(if last.more { CATCH_UP_INTERVAL } else { POLL_INTERVAL }).await;
         match next(&client, &args.member, &last).await {
             Ok(reply) => {
