@@ -87,7 +87,7 @@ fn is_prompt(call: &Call) -> bool {
 fn kind(call: &Call) -> Result<Kind, String> {
     match call.arguments.get(1) {
         Some(Some(Value::String(name))) => Kind::named(name),
-        Some(_) => Err("the type must be a string literal, such as \"string\"".to_owned()),
+        Some(_) => Err("write the option's type name in quotes, such as \"int\" or \"bool\"".to_owned()),
         None => {
             Err("the second argument is missing; after the option name or the question, add a type such as \
              \"string\""

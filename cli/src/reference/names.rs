@@ -122,8 +122,8 @@ pub(super) fn metrics() -> String {
     format!(
         "# Metrics
 
-A manager that was started with `--monitor HOST:PORT` serves these at `/metrics`. Only the leader exports the metrics about groups,
-plugin listings and other managers. Names and labels never change between releases.
+A manager that was started with `--monitor HOST:PORT` serves these metrics at `/metrics`. Only the leader exports those that
+describe groups, the state of plugins, and other managers. Names and labels never change between releases.
 
 {}",
         table(["metric", "type", "labels", "meaning"], rows)

@@ -108,8 +108,8 @@ pub(crate) fn followed_by(script: &str, own: &str) -> Result<String, String> {
     }
     if !is_shell(before) {
         return Err(format!(
-            "Init uses the interpreter `{first}`, but the template uses `{before}`; use the same \
-             interpreter for both"
+            "the `Init` property begins with `{first}`, but the script in `InitScriptTemplateURL` begins with \
+             `{before}`; use the same interpreter for both"
         ));
     }
     let (interpreter, argument) = match first[2..].trim().split_once(char::is_whitespace) {
