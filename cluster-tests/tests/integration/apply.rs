@@ -133,3 +133,18 @@ async fn a_configuration_is_checked_without_touching_the_data_directory() {
     check(65, "bootstrap: true\nbackup-dir: ~/backups");
     assert!(!data.exists());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renamed_group_is_not_pruned_until_its_successor_is_ready() {
+    let cluster = Cluster::of(1).await;
+    let file = write(&cluster, "web.yaml", group("old", 1, "v1"));
+    let apply = format!("apply {file} --applyset ci --prune --yes --wait");
+    cluster.expect(0, &apply);
+    write(&cluster, "web.yaml", group("new", 1, "v2, simulator_state: starting"));
+    let (_, err) = cluster.expect(3, &format!("{apply} --timeout 2s"));
+    assert!(err.contains("nothing was pruned"), "{err}");
+    cluster.settles("old", 1).await;
+    write(&cluster, "web.yaml", group("newer", 1, "v3"));
+    cluster.expect(0, &apply);
+    assert_eq!(cluster.expect(0, "group ls -o name").0, "newer\n");
+}

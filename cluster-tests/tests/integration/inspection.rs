@@ -82,7 +82,7 @@ async fn why_shows_the_output_of_a_member_that_crashed_and_when_it_is_retried() 
         why.contains(&format!("Last output of {second}:")) && why.contains("exited with code 3"),
         "{why}"
     );
-    let text = until("the log goes on", async || {
+    let text = until("the log has new lines", async || {
         std::fs::read_to_string(&log).ok().filter(|it| it.contains(&second))
     })
     .await;

@@ -243,17 +243,26 @@ pub(super) async fn commit(
     prune::confirm(&pruned, origin, yes).await?;
     let request = declared.request(files.allow_missing_plugins, files.if_revision);
     let reply = send(&client, &declared, request, origin).await?;
-    // The commit is printed even if pruning fails.
-    let destroyed = prune::destroy(&client, &pruned).await;
-    print_committed(&reply, if destroyed.is_ok() { &pruned } else { &[] }, global)?;
-    destroyed?;
-    if wait.wait {
-        for committed in &reply.committed {
+    let wait_until_ready = async || {
+        for committed in reply.committed.iter().filter(|_| wait.wait) {
             wait_for(&client, &committed.group, committed.revision, deadline).await?;
         }
-        for group in &pruned {
-            super::progress::wait_until_destroyed(&client, &group.id, deadline).await?;
-        }
+        Ok::<_, Failure>(())
+    };
+    if pruned.is_empty() {
+        print_committed(&reply, &[], global)?;
+        return wait_until_ready().await.map(|()| 0);
+    }
+    // An applied group may replace a pruned one, as after a rename, so it must be ready first.
+    let destroyed = match wait_until_ready().await {
+        Ok(()) => prune::destroy(&client, &pruned).await,
+        Err(failure) => Err(Failure { what: format!("{}; nothing was pruned", failure.what), ..failure }),
+    };
+    // The commit is printed even if waiting or pruning fails.
+    print_committed(&reply, if destroyed.is_ok() { &pruned } else { &[] }, global)?;
+    destroyed?;
+    for group in pruned.iter().filter(|_| wait.wait) {
+        super::progress::wait_until_destroyed(&client, &group.id, deadline).await?;
     }
     Ok(0)
 }
