@@ -156,7 +156,7 @@ impl Daemon {
         self.replica.shutdown().await;
         drop(self.local);
         match failed {
-            Some((why, remedy)) => Err(Error::new("the replica has stopped", why, remedy)),
+            Some((why, remedy)) => Err(Error::new("this manager's Raft replica has stopped", why, remedy)),
             None => served,
         }
     }

@@ -32,11 +32,14 @@ impl Probe {
         let published = self.replica.published();
         let state = &published.state;
         if state.cluster.is_none() {
-            return Err("no state yet".into());
+            return Err("this manager has not received the cluster state yet".into());
         }
         let metrics = self.replica.metrics();
         if metrics.last.saturating_sub(published.index.0) > BEHIND {
-            return Err(format!("{} of {} entries applied", published.index, metrics.last));
+            return Err(format!(
+                "catching up: {} of {} Raft log entries applied",
+                published.index, metrics.last
+            ));
         }
         match metrics.role {
             Role::Leader { term } if self.replica.holds_lease(term) => Ok(format!(

@@ -201,8 +201,9 @@ async fn adopt(me: &pb::Node, seat: &Seat<'_>, tags: &Tags, global: &Global) -> 
     }
     instances.label(&id, tags, &Call::default()).await.map_err(|error| {
         let wanted: Vec<String> = tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
-        Failure::from(error).cause(format!("cannot set the member tags of `{group}`")).remedy(format!(
-            "add these tags to the instance with the provider's own tools, then run this command again: {}",
+        Failure::from(error).cause(format!("cannot tag the instance for `{group}`")).remedy(format!(
+            "add these tags to the instance in your infrastructure provider's console or CLI, then run this \
+             command again: {}",
             wanted.join(", ")
         ))
     })

@@ -220,7 +220,7 @@ async fn unknown(name: &PluginName, global: &Global) -> Failure {
     let meant = nearest(name.as_str(), &known).map(|near| format!("; did you mean `{near}`?"));
     let tip = tips::for_plugin_name(name.as_str());
     Failure::new(format!("object `{name}` not found{}", meant.unwrap_or_default()))
-        .remedy(tip.as_deref().unwrap_or("`infrakit local` lists the objects with their verbs"))
+        .remedy(tip.as_deref().unwrap_or("run `infrakit local` to list plugin objects and their commands"))
         .exit(report::NOT_FOUND)
 }
 

@@ -111,7 +111,7 @@ async fn a_manager_whose_disk_fails_stops_and_says_so_and_the_others_go_on() {
         let code = until("the manager stops", async || cluster.manager_mut(leader).ended()).await;
         let log = cluster.manager(leader).log();
         assert_eq!(code, 1, "{log}");
-        assert!(log.contains("the replica has stopped") && log.contains(word), "{log}");
+        assert!(log.contains("replica has stopped") && log.contains(word), "{log}");
         cluster.disk(leader).be(Mood::Well);
         cluster.start(leader);
         cluster.until_voters(3).await;

@@ -221,7 +221,7 @@ async fn a_manager_whose_files_are_deleted_under_it_stops() {
     let code = until("it stops", async || cluster.manager_mut(other).ended()).await;
     let log = cluster.manager(other).log();
     // Unless it needs a file first.
-    let told = log.contains("while the manager was running") || log.contains("the replica has stopped");
+    let told = log.contains("while the manager was running") || log.contains("replica has stopped");
     assert!(code == 1 && told, "{code}: {log}");
     cluster.set("k", "v").await.expect("two of three agree");
 }

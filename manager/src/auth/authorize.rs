@@ -124,7 +124,7 @@ pub(super) fn admit(
         return Err(forbidden("unauthenticated: no client certificate was presented").remedy(api::LOG_IN));
     }
     if principal.role < needed {
-        return Err(forbidden(format!("requires the role {needed}"))
+        return Err(forbidden(format!("this operation requires the role {needed}"))
             .cause(format!("{} has the role {}", principal.name, principal.role))
             .remedy(
                 "log in with a token that has the required role (`infrakit login`); nothing was changed",

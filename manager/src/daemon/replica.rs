@@ -62,7 +62,7 @@ pub(super) async fn start(
             async move { Replica::start(disk, identity, profile, raft::Sync::Grouped, dial).await };
         thread.run(starting).await.map_err(|error| {
             Error::new(
-                "the replica cannot start",
+                "this manager's Raft replica cannot start",
                 error,
                 "fix the cause and start the manager again; nothing was changed",
             )

@@ -74,7 +74,7 @@ impl Servers {
     pub(super) async fn close(self) -> Result<(), Error> {
         drop(self.closing);
         match tokio::time::timeout(CALLS_END, self.serving).await {
-            Ok(Ok(Err(error))) => Err(Error::new("the server failed", error, "")),
+            Ok(Ok(Err(error))) => Err(Error::new("a server of this manager failed", error, "")),
             Ok(Ok(Ok(())) | Err(_)) | Err(_) => Ok(()),
         }
     }

@@ -26,7 +26,7 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
             error(Code::Conflict, "check the group again with `infrakit group describe`; nothing was changed")
         }
         Refusal::NotActedOn { .. } => {
-            error(Code::Conflict, "`infrakit group describe` shows its state; nothing was changed")
+            error(Code::Conflict, "`infrakit group describe` shows the group's state; nothing was changed")
         }
         Refusal::NotAStray { .. } => {
             error(Code::Conflict, "`infrakit group describe` lists the strays; nothing was changed")
@@ -50,11 +50,12 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
         Refusal::NoToken { .. } => error(Code::NotFound, "`infrakit token ls` lists the tokens"),
         Refusal::TooManyTokens { .. } => error(Code::Conflict, "revoke some tokens; nothing was changed"),
         Refusal::TooOld { .. } => {
-            error(Code::Conflict, "use the version of the other managers; nothing was changed")
+            error(Code::Conflict, "run the same infrakit version as the other managers; nothing was changed")
         }
-        Refusal::NoSecret { .. } => {
-            error(Code::NotFound, "set it first: `infrakit secret set NAME --file FILE`; nothing was changed")
-        }
+        Refusal::NoSecret { .. } => error(
+            Code::NotFound,
+            "set the secret first: `infrakit secret set NAME --file FILE`; nothing was changed",
+        ),
         Refusal::Rollout { .. } => error(
             Code::Conflict,
             "`infrakit rollout status` shows the rollout's phase, and `infrakit rollout history` lists \
@@ -82,7 +83,7 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
         Refusal::TooManyTerraformStates { .. } => {
             error(Code::Conflict, "remove unused states with `infrakit tfstate rm`; nothing was changed")
         }
-        Refusal::IsRotating => error(Code::Conflict, "`infrakit ca show` shows its progress"),
+        Refusal::IsRotating => error(Code::Conflict, "`infrakit ca show` shows the rotation's progress"),
         Refusal::NoManager { .. } => error(Code::NotFound, "`infrakit node ls` lists the managers"),
         Refusal::LastVoter => error(Code::Guarded, "join another manager first; nothing was changed"),
         Refusal::BadSetting { .. } => error(Code::Invalid, "nothing was changed"),

@@ -87,7 +87,7 @@ impl Forward {
         }
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| {
-                Status::unavailable(format!("the address `{address}` of manager {node}: {error}"))
+                Status::unavailable(format!("the address `{address}` of manager {node} is invalid: {error}"))
             })?
             .connect_timeout(Duration::from_secs(1))
             .http2_keep_alive_interval(Duration::from_secs(1))

@@ -249,12 +249,12 @@ impl Service {
         word.map_err(|why| match why {
             Unasked::Slot => conflict(format!("slot {slot} of group `{id}` has nothing to resolve"))
                 .cause(
-                    "the slot has no plugin call with an unknown outcome, or it is too early to resolve \
-                     the call because it may still take effect",
+                    "the slot (a member's position in the group) has no plugin call with an unknown outcome, \
+                     or it is too early to resolve the call because it may still take effect",
                 )
                 .remedy("`infrakit group describe` shows what the group is waiting for; nothing was changed"),
             Unasked::BelongsElsewhere => conflict(format!("`{made}` was not created for this slot"))
-                .cause("the instance belongs to another slot or another cluster")
+                .cause("the instance belongs to another slot (position in the group) or another cluster")
                 .remedy(
                     "specify the instance that was created for this slot, or pass --absent; nothing was \
                      changed",

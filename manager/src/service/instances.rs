@@ -62,8 +62,9 @@ impl Service {
                 .cause(error.message)
         })?;
         let found = listed.into_iter().find(|it| it.id == member.id).ok_or_else(|| {
-            Error::new(Code::NotFound, format!("plugin `{plugin}` does not list `{}`", member.id))
-                .remedy(format!("run `infrakit why {group}` to see what the managers do about it"))
+            Error::new(Code::NotFound, format!("plugin `{plugin}` has no instance `{}`", member.id)).remedy(
+                format!("run `infrakit why {group}` to see how the managers handle the missing instance"),
+            )
         })?;
         Ok(self.shown(plugin, found, role))
     }

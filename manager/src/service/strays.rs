@@ -37,7 +37,7 @@ impl Service {
         }
         let group = state.group(&group_id).ok_or_else(|| no_group(&request.group))?;
         let not_observed = || {
-            Error::new(Code::Unavailable, "the group has not been observed yet")
+            Error::new(Code::Unavailable, "the leader has not listed the group's instances yet")
                 .remedy("try again in a moment; nothing was changed")
         };
         let assessment = self.assessments.of(&group_id).ok_or_else(not_observed)?;

@@ -200,7 +200,8 @@ pub fn refused(status: StatusCode, why: Error) -> Answer {
 
 /// The plugins behind the mux at `HOST:PORT`, and whether it says that the leader is there.
 pub async fn plugins_at(address: &str, deadline: Duration) -> Result<(bool, Vec<Found>), Error> {
-    let unavailable = |why: String| Error::new(Class::Unavailable, format!("the mux at {address}: {why}"));
+    let unavailable =
+        |why: String| Error::new(Class::Unavailable, format!("plugin proxy (mux) at {address}: {why}"));
     let url = format!("http://{address}/");
     let answer = http::send("OPTIONS", &url, &[], Vec::new(), Trust::Anybody, LARGEST_LIST, deadline);
     let answer = answer.await.map_err(unavailable)?;

@@ -53,8 +53,8 @@ pub(crate) struct Files {
     named: Named,
     /// Accept groups whose plugins are not running
     ///
-    /// The managers store such a group, but do not act on it until its plugins have started and validated the
-    /// spec.
+    /// Once such a group is committed, the managers store it, but do not act on it until its plugins have
+    /// started and validated the spec.
     #[arg(long)]
     pub(crate) allow_missing_plugins: bool,
     /// Fail unless the group's current revision is N; use 0 to require that the group does not exist

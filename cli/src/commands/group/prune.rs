@@ -12,11 +12,12 @@ use crate::report::Failure;
 
 #[derive(Args)]
 pub(super) struct ApplySet {
-    /// Label the groups as belonging to the apply set NAME: a set of groups that you apply together, and that
-    /// --prune cleans up
+    /// The apply set that the groups belong to once committed: a set of groups that you apply together, and
+    /// that --prune cleans up
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     applyset: Option<String>,
-    /// Destroy every group that belongs to the --applyset but is no longer declared in the files
+    /// Also select for destruction every group that belongs to the --applyset but is no longer declared in
+    /// the files; `apply` and `commit` destroy these groups, and `plan` only lists them
     #[arg(long, requires = "applyset")]
     pub(super) prune: bool,
 }

@@ -20,7 +20,7 @@ pub(super) fn object_first(words: &[String], objects: &[String]) -> Result<Optio
             Failure::new(format!(
                 "path `{word}` does not start with the name of a plugin object (PLUGIN or PLUGIN/TYPE)"
             ))
-            .remedy("`infrakit local` lists the objects with their verbs")
+            .remedy("run `infrakit local` to list plugin objects and their commands")
             .exit(report::NOT_FOUND)
         })?;
         if let Some(other) = named.replace(object).filter(|other| *other != object) {

@@ -16,7 +16,7 @@ pub(crate) fn can_lose(nodes: &[Node], leaving: &str) -> Result<(), String> {
     }
     if reachable < needed {
         return Err(format!(
-            "without it the Swarm would have {} managers and need {needed} for a quorum, but only \
+            "without this manager the Swarm would have {} managers and need {needed} for a quorum, but only \
              {reachable} can be reached",
             left.len()
         ));

@@ -112,7 +112,7 @@ impl Selector {
         match refused.is_empty() {
             true => Err(Error::new(
                 Class::Exhausted,
-                "every plugin of this selector is closed to new instances; nothing was created",
+                "none of this selector's plugins accepts new instances; nothing was created",
             )),
             false => Err(Error::new(of_all(&refused), causes(&refused))),
         }

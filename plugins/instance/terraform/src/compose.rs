@@ -148,12 +148,16 @@ fn check(fragment: &Fragment) -> Result<(), Error> {
     if let [_, others @ ..] = &machines[..] {
         for (kind, name, _) in others {
             let what = "this is a second machine resource, but an instance can have only one".to_owned();
-            problems.push(problem(format!("resource.{kind}.{name}"), what, "keep one of them"));
+            problems.push(problem(format!("resource.{kind}.{name}"), what, "keep one machine resource"));
         }
     } else {
         let what =
             format!("none of the resources is a machine; the recognized machine types are {}", names());
-        problems.push(problem("resource".to_owned(), what, "add one, or mark one with `@machine`"));
+        problems.push(problem(
+            "resource".to_owned(),
+            what,
+            "add a resource of such a type, or mark a resource with `@machine`",
+        ));
     }
     for (kind, name, arguments) in all {
         for key in ["count", "for_each"].iter().filter(|it| arguments.contains_key(**it)) {

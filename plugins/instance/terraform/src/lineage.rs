@@ -81,7 +81,7 @@ pub(crate) async fn check(
     let what = match version(directory, terraform).await? {
         None => "is missing".to_owned(),
         Some(now) if now.lineage != before.lineage => {
-            format!("has the lineage {}, not {}", now.lineage, before.lineage)
+            format!("has the lineage {} (a state's unique ID) instead of {}", now.lineage, before.lineage)
         }
         Some(now) if now.serial < before.serial => {
             format!("went back from serial {} to {}", before.serial, now.serial)

@@ -78,7 +78,9 @@ async fn read(directory: &Directory, path: &str) -> Result<Option<Value>, Error>
 
 async fn write(directory: &Directory, path: &str, value: serde_json::Value) -> Result<(), Error> {
     let Place::Within(values, inner) = find(directory, path).await? else {
-        return Err(Error::not_found("no running plugin stores metadata at this path"));
+        return Err(Error::not_found(
+            "cannot write the value: the path must be PLUGIN/KEY, where PLUGIN is a running metadata plugin",
+        ));
     };
     values.commit(values.propose(vec![(inner, value)]).await?).await
 }
