@@ -117,7 +117,9 @@ impl Subject {
             Role::Manager => {
                 let node = common.parse().map_err(|_| bad("its common name is not a manager id"))?;
                 let lineage = attribute(name, SERIAL).and_then(|text| text.parse().ok());
-                let lineage = lineage.ok_or_else(|| bad("it has no lineage"))?;
+                let lineage = lineage.ok_or_else(|| {
+                    bad("it has no lineage (the number that increases with each cluster recovery)")
+                })?;
                 Ok(Subject::Manager { cluster, lineage, node: NodeId(node) })
             }
             role => {

@@ -78,7 +78,10 @@ pub fn publish(address: &str, socket: &Path) -> io::Result<()> {
     let dir = runtime_dir();
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
     if std::fs::symlink_metadata(&dir)?.uid() != rustix::process::geteuid().as_raw() {
-        return Err(io::Error::other(format!("{} belongs to another user", dir.display())));
+        return Err(io::Error::other(format!(
+            "the runtime directory {} belongs to another user",
+            dir.display()
+        )));
     }
     sweep(&dir);
     publish_in(&dir, address, namespace(), &std::path::absolute(socket)?)

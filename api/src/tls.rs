@@ -53,7 +53,9 @@ impl Tls {
 
     fn ends(&self) -> io::Result<Ends> {
         let known = self.ends.read().expect("nobody panics while holding it").clone();
-        known.ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "there are no credentials yet"))
+        known.ok_or_else(|| {
+            io::Error::new(io::ErrorKind::NotConnected, "this process has no TLS credentials yet")
+        })
     }
 
     /// The configuration for an outgoing connection.

@@ -195,7 +195,7 @@ impl fmt::Display for Refusal {
                 write!(f, "the address {address} belongs to manager `{name}`")
             }
             Refusal::NoManager { node } => write!(f, "manager {node} not found"),
-            Refusal::LastVoter => f.write_str("the cluster would have no voters left"),
+            Refusal::LastVoter => f.write_str("the change would leave the cluster with no voting managers"),
             Refusal::Removed { node } => {
                 write!(
                     f,
@@ -247,9 +247,9 @@ impl fmt::Display for Refusal {
             }
             Refusal::NotAStray { group, instance } => write!(
                 f,
-                "`{instance}` is not an available stray of group `{group}`: the instance is already a \
-                 member, is being destroyed or runs a manager, or another member has taken the slot it \
-                 would fill"
+                "`{instance}` is not an available stray (an instance that is not a member) of group \
+                 `{group}`: the instance is already a member, is being destroyed or runs a manager, or \
+                 another member has taken the slot (position in the group) it would fill"
             ),
             Refusal::NotAMember { group, instance } => {
                 write!(f, "`{instance}` is not a member of group `{group}`, or is already being removed")

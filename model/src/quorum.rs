@@ -68,7 +68,7 @@ impl Votes<'_> {
 impl fmt::Display for Unsafe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unsafe::NoVoters => f.write_str("the cluster would have no voters left"),
+            Unsafe::NoVoters => f.write_str("the change would leave the cluster with no voting managers"),
             Unsafe::NoMajorityNow { reachable, needed } => {
                 write!(
                     f,

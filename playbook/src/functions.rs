@@ -124,7 +124,7 @@ impl Told {
 /// `cond $b` lets the question that follows pass, or hands it what came before instead.
 fn cond(own: &[Value], piped: Option<&Value>) -> Result<Value, String> {
     let held = piped.or(own.get(1)).cloned().unwrap_or_default();
-    let asks = match own.first().ok_or("takes a condition")? {
+    let asks = match own.first().ok_or("needs a condition as its first argument")? {
         Value::String(text) => Kind::Bool.read(text) == Ok(Value::Bool(true)),
         other => other.is_true(),
     };
@@ -139,5 +139,5 @@ fn text_at(values: &[Value], at: usize) -> Result<&str, String> {
 }
 
 fn last_text(piped: Option<&Value>) -> Result<&str, String> {
-    piped.map_or(Err("takes a string".to_owned()), |value| text_at(std::slice::from_ref(value), 0))
+    piped.map_or(Err("needs a string argument".to_owned()), |value| text_at(std::slice::from_ref(value), 0))
 }

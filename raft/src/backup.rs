@@ -65,9 +65,9 @@ pub enum BadBackup {
     Foreign,
     #[error("created by infrakit {program}, in a format that this version does not support")]
     Newer { program: String },
-    #[error("truncated")]
+    #[error("the file is truncated")]
     Short,
-    #[error("damaged, or encrypted with another key")]
+    #[error("the file is damaged, or encrypted with another key")]
     Sealed,
     #[error("the state cannot be decoded: {0}")]
     Corrupt(String),

@@ -47,7 +47,7 @@ pub(crate) struct Corrupt(pub(crate) String);
 
 impl Corrupt {
     pub(crate) fn missing(what: &str) -> Self {
-        Self(format!("`{what}` is missing"))
+        Self(format!("the stored or received cluster data lacks the required field `{what}`"))
     }
 }
 
@@ -101,7 +101,8 @@ pub(crate) fn from_membership(membership: pb::Membership) -> Result<Membership, 
     if configs.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
     }
-    Membership::new(configs, nodes).map_err(|error| Corrupt(format!("membership: {error}")))
+    Membership::new(configs, nodes)
+        .map_err(|error| Corrupt(format!("the Raft membership (the list of managers) is invalid: {error}")))
 }
 
 pub(crate) fn stored_membership(stored: &StoredMembership) -> pb::StoredMembership {

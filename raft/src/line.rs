@@ -56,7 +56,7 @@ fn chain(error: &dyn StdError) -> String {
 
 fn endpoint(address: &str) -> Result<Endpoint, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| format!("`{address}` is not an address: {error}"))?
+        .map_err(|error| format!("`{address}` is not a valid manager address: {error}"))?
         .connect_timeout(CONNECT)
         // A hung peer is detected within three seconds, even if its machine still responds.
         .http2_keep_alive_interval(Duration::from_secs(1))

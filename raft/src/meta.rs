@@ -19,7 +19,10 @@ pub(crate) fn prepare(db: &Db) -> io::Result<()> {
         Some(bytes) if bytes == LAYOUT.to_be_bytes() => Ok(()),
         Some(bytes) => Err(io::Error::new(
             io::ErrorKind::Unsupported,
-            format!("the database has layout {bytes:?}, but this version supports layout {LAYOUT}"),
+            format!(
+                "the manager's database has storage format {bytes:?}, but this version of infrakit supports \
+                 only format {LAYOUT}"
+            ),
         )),
     }
 }

@@ -342,7 +342,9 @@ impl Peers for PeerService {
         while let Some(chunk) = chunks.message().await? {
             let piece = pieces.data(chunk)?;
             if (data.len() + piece.len()) as u64 > head.bytes {
-                return Err(Status::invalid_argument("the snapshot is longer than announced"));
+                return Err(Status::invalid_argument(
+                    "the received snapshot is larger than the size in its header",
+                ));
             }
             data.extend_from_slice(&piece);
         }

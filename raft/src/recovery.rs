@@ -67,7 +67,7 @@ impl Disk {
             let entry = codec::from_entry(codec::decode::<pb::Entry>(Bytes::from(value))?)?;
             let id = entry.log_id;
             if id.index != next {
-                return Err(Corrupt(format!("log entry {next} is missing")).into());
+                return Err(Corrupt(format!("entry {next} is missing from the Raft log on disk")).into());
             }
             next += 1;
             match entry.payload {

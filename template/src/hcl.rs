@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
         while self.peek().is_some_and(|c| c != '{') {
             labels.push(self.name()?);
             if labels.len() > DEEPEST_VALUE / 4 {
-                return Err(self.wrong("too many labels"));
+                return Err(self.wrong("a block has too many labels"));
             }
         }
         let body = self.braces()?;

@@ -109,7 +109,11 @@ impl<'a> Reader<'a> {
                 }
                 ("else", from, rest) => return Ok((nodes, Stop::Else(from, rest))),
                 ("define", ..) => {
-                    return Err(Fault::new(at, "`define` inside a block", "move it out of all blocks"));
+                    return Err(Fault::new(
+                        at,
+                        "`define` is not allowed inside a block",
+                        "move it out of all blocks",
+                    ));
                 }
                 _ => nodes.push(self.node(at, inner)?),
             }
@@ -139,7 +143,11 @@ impl<'a> Reader<'a> {
             "break" | "continue" if is_jump => {
                 nothing_after(word, from, rest)?;
                 if self.loops == 0 {
-                    return Err(Fault::new(at, format!("`{word}` outside `range`"), "remove it"));
+                    return Err(Fault::new(
+                        at,
+                        format!("`{word}` is allowed only inside a `range` loop"),
+                        "remove it",
+                    ));
                 }
                 Ok(if word == "break" { Node::Break } else { Node::Continue })
             }
@@ -150,7 +158,7 @@ impl<'a> Reader<'a> {
     fn branch(&mut self, word: &str, at: usize, from: usize, rest: &str) -> Result<Node, Fault> {
         self.depth += 1;
         if self.depth > DEEPEST_BLOCK {
-            let why = format!("more than {DEEPEST_BLOCK} nested blocks");
+            let why = format!("the template has more than {DEEPEST_BLOCK} nested blocks");
             return Err(Fault::new(
                 at,
                 why,
@@ -207,7 +215,7 @@ impl<'a> Reader<'a> {
     fn apart(&mut self, word: &str, at: usize) -> Result<Vec<Node>, Fault> {
         self.depth += 1;
         if self.depth > DEEPEST_BLOCK {
-            let why = format!("more than {DEEPEST_BLOCK} nested blocks");
+            let why = format!("the template has more than {DEEPEST_BLOCK} nested blocks");
             return Err(Fault::new(
                 at,
                 why,

@@ -57,7 +57,7 @@ pub(crate) fn named(
             let name = Expr { at, what: What::Literal(Value::from(name.as_str())) };
             Ok((name, pipe.map(|pipe| reader.pipe(pipe)).transpose()?))
         }
-        _ => Err(reader.odd("a name is missing")),
+        _ => Err(reader.odd("the name of the template is missing")),
     }
 }
 
@@ -78,7 +78,11 @@ fn node<'a>(
     let whole = format!("{before}{text} }}}}");
     let reader = Reader { text, at, before: before.len(), names, variables };
     if text.trim_matches(is_blank).is_empty() {
-        let why = if verb == Verb::Action { "the action is empty" } else { "a value is missing" };
+        let why = if verb == Verb::Action {
+            "the `{{ }}` action is empty"
+        } else {
+            "the keyword needs a value after it"
+        };
         return Err(Fault::new(at, why, "add an expression, for example `{{ .Name }}`"));
     }
     let parsed = theirs::Parser::new(&whole, "{{", "}}").and_then(theirs::Parser::parse);
@@ -157,7 +161,7 @@ impl Reader<'_> {
             exprs.push(self.expr(at, argument)?);
         }
         let mut exprs = exprs.into_iter();
-        let first = exprs.next().ok_or_else(|| self.odd("a command is empty"))?;
+        let first = exprs.next().ok_or_else(|| self.odd("a command in the pipeline is empty"))?;
         let arguments: Vec<Expr> = exprs.collect();
         let is_value = matches!(first.what, What::Literal(_) | What::Dot);
         if is_value && (is_later || !arguments.is_empty()) {
@@ -176,7 +180,11 @@ impl Reader<'_> {
             theirs::Expr::Dot(_) => What::Dot,
             theirs::Expr::Field(_, names) => {
                 if self.text[at - self.at..].starts_with("..") {
-                    return Err(Fault::new(at, "two consecutive dots", "remove one of them"));
+                    return Err(Fault::new(
+                        at,
+                        "the field reference has two consecutive dots",
+                        "remove one of them",
+                    ));
                 }
                 What::Field(fields(names))
             }

@@ -24,11 +24,14 @@ const MAP_COST: usize = 256;
 pub(crate) fn search(run: &mut Run<'_>, expression: &str, value: &Value) -> Result<Value, Failure> {
     let signs = expression.chars().filter(|c| !c.is_alphanumeric() && !c.is_whitespace()).count();
     if signs > MOST_SIGNS {
-        return Err(Failure::new("the expression is too long", "split it into several queries"));
+        return Err(Failure::new("the JMESPath query is too long", "split it into several queries"));
     }
     let (size, growth) = (measure([value])?, growth(expression));
     if size.weight as f64 * growth > 2.0 * HEAVIEST_VALUE as f64 {
-        return Err(Failure::new("the result could be too large", "select less data, or split the query"));
+        return Err(Failure::new(
+            "the query's result could exceed the size limit for a value",
+            "select less data, or split the query",
+        ));
     }
     // The whole expression may be applied to every part.
     let per_part = expression.len() + signs * PART + expression.matches('{').count() * MAP_COST;
@@ -131,9 +134,9 @@ fn growth(expression: &str) -> f64 {
 /// Whole numbers stay whole here.
 fn from(found: &Variable, depth: usize, left: &mut usize) -> Result<Value, Failure> {
     let weight = if let Variable::String(text) = found { PART + text.len() } else { PART };
-    *left = left.checked_sub(weight).ok_or("the result is too large")?;
+    *left = left.checked_sub(weight).ok_or("the query's result is too large; select less data")?;
     if depth > DEEPEST_VALUE {
-        return Err("the result is nested too deeply".into());
+        return Err("the query's result is nested too deeply".into());
     }
     Ok(match found {
         Variable::Null | Variable::Expref(_) => Value::Nil,

@@ -187,7 +187,13 @@ fn endless(why: String) -> Failure {
 /// Refuses a text that is longer than a rendering may write.
 pub(crate) fn check_length(bytes: usize) -> Result<(), Failure> {
     match bytes > LARGEST_TEXT {
-        true => Err(Failure::new(format!("the result is larger than {} MiB", LARGEST_TEXT >> 20), "")),
+        true => Err(Failure::new(
+            format!(
+                "the text that this function produces is larger than the limit of {} MiB",
+                LARGEST_TEXT >> 20
+            ),
+            "",
+        )),
         false => Ok(()),
     }
 }

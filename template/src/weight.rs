@@ -46,10 +46,16 @@ impl Scale {
             _ => PART,
         };
         if self.depth > DEEPEST_VALUE {
-            return Err(format!("a value is nested more than {DEEPEST_VALUE} levels deep").into());
+            return Err(
+                format!("a value in the template is nested more than {DEEPEST_VALUE} levels deep").into()
+            );
         }
         if self.weight > HEAVIEST_VALUE {
-            return Err(format!("a value is larger than {} MiB", HEAVIEST_VALUE >> 20).into());
+            return Err(format!(
+                "a value in the template is larger than the limit of {} MiB",
+                HEAVIEST_VALUE >> 20
+            )
+            .into());
         }
         Ok(())
     }

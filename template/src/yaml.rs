@@ -159,7 +159,7 @@ impl<'a> Reader<'a> {
             let entries = map.entries();
             self.merged += PART + entries.keys().map(|name| BUILT_PART + name.len()).sum::<usize>();
             if self.merged > MOST_HANDLED / 2 {
-                return Err(self.wrong("the merges copy too many entries", ""));
+                return Err(self.wrong("the `<<` merges copy too many entries", ""));
             }
             merged.extend(entries);
         }
@@ -171,7 +171,10 @@ impl<'a> Reader<'a> {
             Value::String(name) => Ok(name),
             Value::Bool(it) => Ok(it.to_string().into()),
             Value::Float(it) if it.fract() == 0.0 && it.abs() < 9e15 => Ok(format!("{it}").into()),
-            other => Err(self.wrong(&format!("a key is {}", other.kind()), "quote the key")),
+            other => {
+                Err(self
+                    .wrong(&format!("a map key is {}, but must be a string", other.kind()), "quote the key"))
+            }
         }
     }
 

@@ -414,7 +414,7 @@ fn problem(place: Place, what: impl Into<String>, remedy: &str) -> Problem {
 }
 
 fn too_deep(place: Place) -> Problem {
-    problem(place, format!("more than {DEEPEST} levels of nesting"), "reduce the nesting")
+    problem(place, format!("the document has more than {DEEPEST} levels of nesting"), "reduce the nesting")
 }
 
 /// What a value counts, and how many levels are below it.

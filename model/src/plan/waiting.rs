@@ -600,9 +600,9 @@ impl fmt::Display for Anomaly {
         match self {
             Anomaly::UnknownIntent { instance, token } => {
                 let token = if token.is_empty() {
-                    "no intent token".to_owned()
+                    "no intent token (the tag that identifies the plugin call that created it)".to_owned()
                 } else {
-                    format!("the intent token {token}, which this cluster never issued")
+                    format!("the intent token (plugin call ID) {token}, which this cluster never issued")
                 };
                 write!(
                     f,
@@ -614,9 +614,10 @@ impl fmt::Display for Anomaly {
             }
             Anomaly::SharedToken { intent, instances: [one, other] } => write!(
                 f,
-                "Instances {one} and {other} both have the token of intent {intent}, which was used only \
-                 once. Two clusters may be running with the same ID. Nothing is destroyed because of \
-                 this. Stop the other cluster's managers, and destroy the instance that is not a member."
+                "Instances {one} and {other} both have the intent token of plugin call {intent}, which \
+                 was used only once. Two clusters may be running with the same ID. Nothing is destroyed \
+                 because of this. Stop the other cluster's managers, and destroy the instance that is not a \
+                 member."
             ),
             Anomaly::TagsLost { plugin, members } => write!(
                 f,

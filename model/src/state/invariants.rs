@@ -31,26 +31,35 @@ impl State {
     /// The first thing that contradicts another: a defect of this program, or memory that went bad.
     pub fn check(&self) -> Result<(), Broken> {
         for (id, group) in self.groups.iter() {
-            group.check(id).map_err(|why| Broken(format!("group `{id}`: {why}")))?;
+            group
+                .check(id)
+                .map_err(|why| Broken(format!("internal consistency error in group `{id}`: {why}")))?;
         }
         if self.groups.sums() != self.groups.counted() {
             return Err(Broken(
-                "the cached totals for all groups differ from the sums over the individual groups".to_owned(),
+                "internal consistency error: the cached totals for all groups differ from the sums over the \
+                 individual groups"
+                    .to_owned(),
             ));
         }
         if !self.answers.is_consistent() {
             return Err(Broken(
-                "the responses stored for answering retried requests do not match their lookup index"
+                "internal consistency error: the responses stored for answering retried requests do not \
+                 match their lookup index"
                     .to_owned(),
             ));
         }
         if let Some(id) = self.managers.keys().find(|id| self.removed.contains_key(*id)) {
             return Err(Broken(format!(
-                "manager {id} is in both the list of current managers and the list of removed managers"
+                "internal consistency error: manager {id} is in both the list of current managers and the \
+                 list of removed managers"
             )));
         }
         match self.learners.iter().find(|id| !self.managers.contains_key(*id)) {
-            Some(id) => Err(Broken(format!("learner {id} is not a manager"))),
+            Some(id) => Err(Broken(format!(
+                "internal consistency error: manager {id} is recorded as a learner (non-voting), but is not \
+                 in the list of current managers"
+            ))),
             None => Ok(()),
         }
     }
@@ -59,9 +68,12 @@ impl State {
 impl GroupState {
     fn check(&self, id: &GroupId) -> Result<(), String> {
         let fail = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_owned()) };
-        fail(self.spec.id == *id, "the spec has a different group name")?;
-        fail(self.templates.contains_key(&self.target), "the target revision has no template")?;
-        fail(self.intents.len() <= MOST_OPEN, "too many intents are open")?;
+        fail(self.spec.id == *id, "the stored spec names a different group")?;
+        fail(
+            self.templates.contains_key(&self.target),
+            "the instance template of the revision that members should run is not stored",
+        )?;
+        fail(self.intents.len() <= MOST_OPEN, "too many plugin calls are recorded as in progress")?;
         fail(self.revisions.len() <= MOST_REVISIONS, "too many revisions are stored")?;
         let weight: usize = self.revisions.values().map(|it| it.spec.weight()).sum();
         fail(self.revisions.len() <= 1 || weight <= HEAVIEST_HISTORY, "the stored revisions are too large")?;
@@ -70,11 +82,11 @@ impl GroupState {
             "a stored revision is newer than the current one",
         )?;
         let has_stable = self.rollout.stable_template.is_none_or(|at| self.templates.contains_key(&at));
-        fail(has_stable, "the stable template is not stored")?;
+        fail(has_stable, "the last stable instance template, used for rollbacks, is not stored")?;
         let mut again: Roster =
             self.roster.iter().map(|(slot, member)| (slot.clone(), member.clone())).collect();
         again.set_logical_ids(self.spec.allocation.logical_ids().unwrap_or_default());
-        fail(again == self.roster, "the roster's cached counts do not match its members")?;
+        fail(again == self.roster, "the cached member counts do not match the list of members")?;
         self.check_slots()?;
         self.check_intents()
     }
@@ -97,7 +109,7 @@ impl GroupState {
             }
             for it in member.instances() {
                 if !held.insert(&it.instance) {
-                    return Err(format!("{} is in two slots", it.instance));
+                    return Err(format!("instance {} is recorded twice in the list of members", it.instance));
                 }
                 if it.generation > member.generation {
                     return Err(format!(
@@ -107,7 +119,7 @@ impl GroupState {
                     ));
                 }
                 if !self.templates.contains_key(&it.template) {
-                    return Err(format!("{} has no template", it.instance));
+                    return Err(format!("the template that instance {} runs is not stored", it.instance));
                 }
                 if it.terminating.is_some_and(|intent| !self.destroys(intent, &it.instance)) {
                     return Err(format!(
@@ -184,7 +196,7 @@ impl GroupState {
             // What holds no slot may have been made from a template that is forgotten.
             let stray = matches!(open.task, Task::Destroy { slot: None, .. });
             if !stray && !self.templates.contains_key(&open.task.template()) {
-                return Err(format!("intent {} has no template", open.id));
+                return Err(format!("the instance template that operation {} uses is not stored", open.id));
             }
         }
         match slots.into_iter().find(|(_, intents)| *intents > 1) {

@@ -155,7 +155,12 @@ fn from_refusal(refusal: pb::Refusal) -> Result<Refusal, Corrupt> {
         Written::VariableChanged(it) => Refusal::VariableChanged { key: it.key, index: LogIndex(it.index) },
         Written::NoSteer(it) => {
             let why = NoSteer::ALL.into_iter().find(|why| why.code() == it.why);
-            let why = why.ok_or_else(|| Corrupt(format!("unknown refusal reason `{}`", it.why)))?;
+            let why = why.ok_or_else(|| {
+                Corrupt(format!(
+                    "a stored response has the refusal reason `{}`, which this version does not know",
+                    it.why
+                ))
+            })?;
             Refusal::Rollout { group: it.group.into(), why }
         }
         Written::SecretInUse(it) => {

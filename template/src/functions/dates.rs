@@ -23,7 +23,10 @@ pub(super) const ALL: &[Builtin] = &[
     function(&["dateInZone", "date_in_zone"], (3, 3), |run, a| by(run, a.text(0)?, a.value(1), a.text(2)?)),
     function(&["dateModify", "date_modify"], (2, 2), |_, a| match (span(a.text(0)?), a.value(1)) {
         (Some(span), Value::Time(moment)) => Ok(Value::Time(moment.moved(span))),
-        (None, _) => Err(Failure::new("invalid duration", "use a value such as `24h` or `-1h30m`")),
+        (None, _) => Err(Failure::new(
+            "the first argument is not a valid duration",
+            "use a value such as `24h` or `-1h30m`",
+        )),
         (_, other) => Err(format!("takes a time, found {}", other.kind()).into()),
     }),
 ];

@@ -87,7 +87,9 @@ fn beyond(at: i64, length: usize) -> Failure {
 
 fn slice(_: &mut Run<'_>, a: &Arguments<'_>) -> Answer {
     let length = match a.value(0) {
-        Value::String(_) if a.len() == 4 => return Err("a string takes at most two indexes".into()),
+        Value::String(_) if a.len() == 4 => {
+            return Err("a string can be sliced with at most two indexes".into());
+        }
         Value::String(text) => text.len(),
         Value::List(list) => list.len(),
         other => return Err(format!("takes a list or a string, found {}", other.kind()).into()),

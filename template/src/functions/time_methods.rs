@@ -54,7 +54,10 @@ const ALL: &[(&str, usize, Method)] = &[
 pub(crate) fn call_time_method(run: &mut Run<'_>, time: &Moment, name: &str, values: &[Value]) -> Answer {
     let Some((_, count, method)) = ALL.iter().find(|(known, ..)| *known == name) else {
         let names: Vec<&str> = ALL.iter().map(|(name, ..)| *name).collect();
-        return Err(Failure::new("a time has no such method", format!("use one of {}", names.join(", "))));
+        return Err(Failure::new(
+            "a time value has no method with this name",
+            format!("use one of {}", names.join(", ")),
+        ));
     };
     if values.len() != *count {
         return Err(format!("takes {count} arguments, found {}", values.len()).into());
