@@ -18,9 +18,11 @@ pub enum Code {
     PluginRefused,
     /// The group, member or other object does not exist. Check its name.
     NotFound,
-    /// The object's current state does not allow the change, or it changed after a plan was saved. Inspect it and try again.
+    /// The current state of the group or other object does not allow the change, or the object changed after
+    /// you saved a plan with `infrakit plan --out`. Inspect the object and try again.
     Conflict,
-    /// A safety check refused the change, for example because it would lose the quorum or destroy a protected member.
+    /// A safety check refused the change, for example because it would leave the managers without a majority
+    /// (quorum), or destroy a member protected with `infrakit instance protect`.
     Guarded,
     /// The caller is not authenticated, or its role does not allow the call. Log in with a token of a sufficient role.
     Forbidden,

@@ -178,7 +178,7 @@ pub struct VariableChange {
 /// What is done to a declared object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verb {
-    /// The group's plugins validated a spec that was committed while they were unavailable.
+    /// The group's plugins validated a spec that had been stored while those plugins were unavailable.
     Accept(Revision),
     /// The group is no longer managed. Its instances keep running.
     Release,

@@ -79,9 +79,11 @@ kinds! {
     ClusterBootstrapped,
     /// A manager joined the cluster.
     ManagerJoined,
-    /// A manager was promoted from learner to voter.
+    /// A manager was promoted from learner (non-voting) to voter. The manager now votes in elections and
+    /// counts toward the quorum.
     ManagerPromoted,
-    /// A manager was demoted from voter to learner.
+    /// A manager was demoted from voter to learner. A learner receives the cluster's data, but does not vote
+    /// or count toward the quorum.
     ManagerDemoted,
     /// A manager was removed from the cluster, by an operator or automatically.
     ManagerRemoved,
@@ -89,8 +91,8 @@ kinds! {
     ManagerMoved,
     /// Two processes are running as the same manager. Stop the one that uses a copy of the data directory.
     ManagerDuplicated,
-    /// All managers support a newer feature level, so the cluster enabled it. Versions that do not support
-    /// this level can no longer join.
+    /// The cluster switched to a newer data format (feature level), because all managers now support it.
+    /// Managers whose release does not support this format can no longer join.
     LevelRaised,
     /// A user logged in with a token.
     PersonLoggedIn,
@@ -103,48 +105,55 @@ kinds! {
     AuthorityAnnounced,
     /// The new certificate authority started signing certificates. The previous one is still trusted.
     AuthorityRotated,
-    /// The rotation finished, and the previous certificate authority is no longer trusted. Users with
+    /// A certificate authority rotation finished, and the previous authority is no longer trusted. Users with
     /// certificates from it must log in again.
     AuthorityRetired,
     /// A secret was created or updated.
     SecretSet,
     /// A secret was removed.
     SecretRemoved,
-    /// A new revision of a group's spec was committed.
+    /// A new version (revision) of a group's spec was stored, for example by `infrakit apply`.
     GroupCommitted,
     /// A group's desired size changed.
     GroupResized,
     /// All instances of a group were destroyed, and the group was removed.
     GroupDestroyed,
-    /// A rollout started, because the template changed or an operator requested a rolling restart.
+    /// A rollout (rolling update) started, because the spec's `Instance` or `Flavor` section changed or an
+    /// operator requested a rolling restart.
     RolloutStarted,
-    /// A rollout finished: all members are ready with the new template.
+    /// A rollout finished: all members are ready and use the new version of the spec's `Instance` and
+    /// `Flavor` sections.
     RolloutSucceeded,
     /// A rollout was paused, by an operator or automatically. The message gives the cause; continue with
     /// `infrakit rollout resume`, `abort` or `undo`.
     RolloutPaused,
     /// A paused or failed rollout was resumed.
     RolloutResumed,
-    /// The canaries were promoted, so the rollout continues with the remaining members.
+    /// The first few members that a rollout updated (the canaries) were approved, automatically or by an
+    /// operator. The rollout continues with the remaining members.
     RolloutPromoted,
-    /// The canaries are healthy and are being monitored before promotion.
+    /// The first few members that a rollout updated (the canaries) are healthy. The rollout monitors them for
+    /// the time `Updating.Canary.Bake` before it may update the other members.
     RolloutBaking,
-    /// A rollback to an earlier template started.
+    /// A rollback started. The members are returning to an earlier version of the spec's `Instance` and
+    /// `Flavor` sections.
     RolloutRollingBack,
-    /// A rollback finished: all members are ready with the earlier template.
+    /// A rollback finished: all members are ready and use the earlier version of the spec's `Instance` and
+    /// `Flavor` sections.
     RolloutRolledBack,
-    /// A rollout or rollback made no progress within `Updating.ProgressDeadline` and stopped. Commit a fix,
-    /// or run `infrakit rollout resume` or `abort`.
+    /// A rollout or rollback made no progress within `Updating.ProgressDeadline` and stopped. Apply a
+    /// corrected spec, or run `infrakit rollout resume` or `abort`.
     RolloutFailed,
-    /// A new member failed during a rollout. When the failures reach the group's limit, `Updating.OnFailure`
-    /// applies.
+    /// A new member failed during a rollout. When the failures reach `Updating.MaxFailureRatio`, the rollout
+    /// pauses, rolls back or continues, as set in `Updating.OnFailure`.
     RolloutMemberFailed,
-    /// The plugin created an instance for a slot.
+    /// The instance plugin created a new machine or container for the group.
     InstanceProvisioned,
-    /// An existing instance became a member of the group.
+    /// An instance that already existed became a member of the group, and is now managed like the other
+    /// members.
     InstanceAdopted,
-    /// The plugin no longer lists a member, although the cluster did not destroy it. Its slot is refilled
-    /// automatically.
+    /// A member disappeared: the instance plugin no longer reports it, although InfraKit did not destroy it.
+    /// A replacement is created automatically.
     InstanceLost,
     /// A member passed its health checks and became ready.
     InstanceReady,
@@ -165,19 +174,20 @@ kinds! {
     InstanceNotDrained,
     /// A stopped member was started again, because the group sets `Healing.Start`.
     InstanceStarted,
-    /// A member was restarted, to heal it or at an operator's request.
+    /// A member was restarted, because it was unhealthy or because an operator requested the restart.
     InstanceRestarted,
     /// A member was drained at an operator's request. It stays out of service until `infrakit instance
     /// activate`.
     InstanceDrained,
     /// A drained member was returned to service.
     InstanceActivated,
-    /// A member was updated to a new template in place, without being replaced.
+    /// A change to the spec was applied to a running member, without replacing the member.
     InstanceUpdated,
-    /// Healing was suspended, because too many members are unhealthy. Look for a common cause, such as the
-    /// image, the network or the health check.
+    /// The automatic restart and replacement of unhealthy members was suspended, because too many members are
+    /// unhealthy. Look for a common cause, such as the image, the network or the health check.
     BreakerOpened,
-    /// Healing resumed, because enough members are healthy again.
+    /// The automatic restart and replacement of unhealthy members resumed, because enough members are healthy
+    /// again.
     BreakerClosed,
     /// An operator requested an action on one member, such as replace, restart, protect or drain. The event
     /// also reports a requested replacement that was abandoned.
@@ -185,11 +195,14 @@ kinds! {
     /// An operator requested the destruction of stray instances, which have the group's tag but are not
     /// members.
     StraysGivenUp,
-    /// An instance was labelled for adoption. It becomes a member when the plugin lists the label.
+    /// An existing instance was tagged to make it a member of the group (adoption). The instance becomes a
+    /// member when the instance plugin reports the new tags.
     InstanceLabelled,
-    /// An attempt to label an instance for adoption failed. The message gives the cause.
+    /// An attempt to tag an existing instance, to make it a member of the group, failed. The message gives
+    /// the cause.
     LabelRefused,
-    /// An operator recorded the outcome of a plugin call with `infrakit group resolve`.
+    /// A request to create an instance had an unknown outcome. An operator used `infrakit group resolve` to
+    /// record whether the instance exists.
     IntentSettled,
     /// A manager became the leader.
     LeaderElected,

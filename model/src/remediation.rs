@@ -105,11 +105,12 @@ pub struct Remedies {
 /// Why nobody in a group is restarted or replaced for its health: it would do more harm than good.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Breaker {
-    /// More members are unhealthy than `Healing.MaxUnhealthy` allows, so healing is suspended. Look for a
-    /// common cause, such as the image or the network.
+    /// More members are unhealthy than `Healing.MaxUnhealthy` allows, so unhealthy members are not restarted
+    /// or replaced automatically. Look for a common cause, such as the image or the network.
     TooManyUnhealthy { unhealthy: usize, most: usize },
-    /// All members that this flavor checks are unhealthy, in every group, so healing is suspended. Check
-    /// whether the flavor plugin can reach the members.
+    /// The plugin that runs the health checks (the spec's `Flavor`) finds no healthy member in any group that
+    /// uses it. The checks themselves may be broken, so unhealthy members are not restarted or replaced
+    /// automatically. Check whether that plugin can reach the members.
     ProbesFail { flavor: PluginName },
 }
 

@@ -84,15 +84,16 @@ pub struct Rollout {
 /// Why a rollout does not go on to its target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cause {
-    /// Too many new members failed. Commit a fix, or run `infrakit rollout abort` or `resume`.
+    /// The rollout stopped because its failed new members reached the limit `Updating.MaxFailureRatio` (by
+    /// default, one member). Apply a corrected spec, or run `infrakit rollout abort` or `resume`.
     Failures(u32),
-    /// No new member became ready within `Updating.ProgressDeadline`. Commit a fix, or run `infrakit rollout
-    /// abort` or `resume`.
+    /// The rollout stopped because no new member became ready (running and healthy) within the time
+    /// `Updating.ProgressDeadline`. Apply a corrected spec, or run `infrakit rollout abort` or `resume`.
     NoProgress,
     /// An operator paused or aborted the rollout. `infrakit rollout resume` continues a paused rollout.
     Operator(Actor),
-    /// All members that still need replacing are protected or run a manager. The rollout continues
-    /// automatically when that changes.
+    /// The rollout cannot replace its remaining members, because each one is protected (`infrakit instance
+    /// protect`) or runs an InfraKit manager. The rollout continues automatically when that changes.
     MembersStay,
 }
 

@@ -65,9 +65,10 @@ pub struct GroupStatus {
 pub enum GroupProgress {
     /// The group matches its spec, and no changes are in progress.
     Converged,
-    /// Members are being created, destroyed or healed so that the group matches its spec.
+    /// Members are being created, destroyed or repaired so that the group matches its spec.
     Converging,
-    /// Members are being updated to a new template.
+    /// A rolling update is bringing the members to a new version of the spec's `Instance` and `Flavor`
+    /// sections.
     RollingOut,
     /// The group is not making progress and probably needs an operator. Run `infrakit why` to see the cause.
     Stalled,
@@ -77,8 +78,8 @@ pub enum GroupProgress {
     PendingValidation,
     /// The group's instances are being destroyed. The group is removed when none are left.
     Destroying,
-    /// The group is being freed. It is removed when its plugin calls have finished, and its instances keep
-    /// running.
+    /// InfraKit is ceasing to manage the group (`infrakit group free`). The group is removed when its plugin
+    /// calls have finished. Its instances keep running.
     Releasing,
 }
 
@@ -141,8 +142,8 @@ pub enum ConditionType {
     /// The group is not making progress: an operation keeps failing, a plugin stays unreachable, or an
     /// operator must act. Run `infrakit why` to see the cause.
     Stalled,
-    /// Unhealthy members are not being healed, because too many are unhealthy or a slot's member was replaced
-    /// too often. Look for the underlying cause.
+    /// Unhealthy members are not being restarted or replaced automatically. Either too many members are
+    /// unhealthy, or the same member was replaced too often. Look for the underlying cause.
     Degraded,
 }
 
@@ -159,7 +160,8 @@ pub enum Reason {
     AllHealthy,
     /// At least one member is unhealthy or not running. `infrakit group describe` shows which.
     Unhealthy { members: usize },
-    /// This manager has not observed the group, because it is not the leader or was only just elected.
+    /// The manager that answered has no current data on the group's instances, because that manager is not
+    /// the leader or was only just elected.
     NotObserved,
     /// An operator paused the group. Run `infrakit group resume` to continue.
     Paused { by: String },

@@ -15,31 +15,35 @@ pub enum Wait {
     /// An operator paused the group, so no action of any kind is taken. Run `infrakit group resume` to
     /// continue.
     Paused { since: Timestamp, by: String },
-    /// The group's plugins have not validated its spec yet, or they accepted it earlier and now reject it.
-    /// Check that the plugins are running with `infrakit plugin ls`, and fix any error that they report.
+    /// The plugins that the group's spec names have not validated the spec yet (`PluginsHaveNotAccepted`), or
+    /// they accepted it earlier and now reject it (`PluginsNoLongerAccept`). Check that the plugins are
+    /// running with `infrakit plugin ls`, and fix any error that they report.
     Validation { message: String, was_accepted: bool },
     /// A plugin that the group needs is unreachable. Check it with `infrakit plugin ls`; the managers retry
     /// automatically.
     Plugin { plugin: PluginName, since: Timestamp, message: String },
-    /// The leader is waiting for a current instance list from the plugin. No action is needed.
+    /// The leading manager has asked the instance plugin which instances exist, and is waiting for an
+    /// up-to-date answer. No action is needed.
     Listing { plugin: PluginName },
-    /// The group was declared again, and the plugin may not have listed all of its earlier members yet. New
-    /// instances are created after the wait, which avoids duplicates.
+    /// A group of this name existed before, and its instances may still be running. To avoid duplicates, the
+    /// managers give the instance plugin time to list those instances before they create new ones.
     Known { plugin: PluginName, until: Timestamp },
     /// Plugin calls for the group are in progress. No action is needed.
     Calls { open: usize },
-    /// A plugin call timed out or its response was lost. The leader checks the instance list to find out
-    /// whether the call took effect.
+    /// A call to a plugin, such as a request to create an instance, timed out or its response was lost. The
+    /// leading manager checks which instances exist to find out whether the call took effect.
     Settling { intent: IntentId, until: Timestamp, message: String },
-    /// An operation on the slot failed and will be retried after a delay. If it keeps failing, fix the error
-    /// in the message.
+    /// An operation for one member, such as creating, restarting or draining it, failed and will be retried
+    /// after a delay. The message identifies the member by its slot (its position in the group). If it keeps
+    /// failing, fix the error in the message.
     Backoff { slot: Slot, until: Timestamp, message: String },
-    /// A member has not passed its health checks yet, and the next step depends on it. If this lasts, check
-    /// the member and its health check.
+    /// A member has not passed its health checks yet, and the group waits for that member before it
+    /// continues. If the wait persists, check the member and its health check.
     Health { slot: Slot, instance: InstanceId, message: String },
-    /// A member that was ready is failing its health checks. It is restarted or replaced after
-    /// `Healing.UnhealthyFor`; if the group does not replace members automatically, run `infrakit instance
-    /// replace`.
+    /// A member that used to be healthy is failing its health checks. With `Unhealthy`, the member is
+    /// restarted or replaced after the time `Healing.UnhealthyFor`. With `UnhealthyNotReplaced`, the member
+    /// is not replaced automatically, for example because `Healing.Replace` is `false`. Run `infrakit
+    /// instance replace` to replace it.
     Unhealthy {
         slot: Slot,
         instance: InstanceId,
@@ -48,8 +52,9 @@ pub enum Wait {
         until: Option<Timestamp>,
         message: String,
     },
-    /// The plugin lists a member as starting, stopped, paused or failed. If the group does not replace
-    /// members automatically, run `infrakit instance replace` or set `Healing.Start` or `Healing.Replace`.
+    /// The instance plugin reports that a member is still starting (`Starting`), or is stopped, paused or
+    /// failed (`NotRunning`). If the group does not replace members automatically, run `infrakit instance
+    /// replace` or set `Healing.Start` or `Healing.Replace`.
     NotRunning {
         slot: Slot,
         instance: InstanceId,
@@ -69,8 +74,9 @@ pub enum Wait {
         until: Option<Timestamp>,
         message: String,
     },
-    /// A new member did not become ready within `Healing.BootDeadline`. If the group does not replace members
-    /// automatically, run `infrakit instance replace`.
+    /// A new member did not become ready (running and passing its health check) within the time
+    /// `Healing.BootDeadline`. If the group does not replace members automatically, run `infrakit instance
+    /// replace`.
     Overdue {
         slot: Slot,
         instance: InstanceId,
@@ -83,62 +89,71 @@ pub enum Wait {
     /// Healing is suspended, because so many members are unhealthy that they probably share a cause. Fix that
     /// cause, or replace individual members with `infrakit instance replace`.
     Breaker { breaker: Breaker },
-    /// Unhealthy members of this slot were replaced too often, so the next replacement is delayed. Find out
-    /// why the slot's members keep failing.
+    /// The member in one slot (position in the group, such as `web/2`) was replaced too often for being
+    /// unhealthy, so its next replacement is delayed. Find out why the replacements keep failing.
     Remedies { slot: Slot, until: Timestamp },
     /// The group already has as many extra instances as `Updating.MaxSurge` allows. The next replacement
     /// starts when one of them is gone.
     Surge { above: usize },
-    /// An instance is due to be destroyed or replaced, but it is protected. Run `infrakit instance unprotect`
-    /// to allow that.
+    /// An instance is due to be destroyed or replaced, but an operator protected it with `infrakit instance
+    /// protect`. Run `infrakit instance unprotect` to allow that.
     Protected { instance: InstanceId },
-    /// An operator drained a member. Run `infrakit instance activate` to return it to service.
+    /// An operator took a member out of service with `infrakit instance drain`. Run `infrakit instance
+    /// activate` to return it to service.
     Drained { slot: Slot, instance: InstanceId },
-    /// The leader is waiting for the flavor plugin to report whether running members can be updated in place.
-    /// If this lasts, check the flavor plugin.
+    /// The leading manager has asked the plugin in the spec's `Flavor` section whether it can apply a change
+    /// to running members without replacing them. If the wait persists, check that plugin.
     Compare { flavor: PluginName, message: String },
-    /// Taking another member out of service would leave too few members available. Wait for the other
-    /// members, or return drained members to service with `infrakit instance activate`.
+    /// A member is due to be restarted, drained or destroyed, but taking it out of service now would leave
+    /// too few members available. Wait for the other members, or return drained members to service with
+    /// `infrakit instance activate`.
     OthersAway { slot: Slot },
-    /// The rollout is paused or has failed, so no more members are replaced. Commit a fix, or run `infrakit
-    /// rollout resume`, `abort` or `undo`.
+    /// The rollout is paused or has failed, so no more members are replaced. Apply a corrected spec, or run
+    /// `infrakit rollout resume`, `abort` or `undo`.
     Rollout { phase: Phase, cause: Option<Cause>, detail: String },
-    /// Members have exclusive attachments, so each must be destroyed before its replacement is created, but
-    /// `Updating.MaxUnavailable` is 0. Set it to at least 1.
+    /// Each member has a resource that only one instance can use at a time, such as a disk. A member must
+    /// therefore be destroyed before its replacement is created, which `Updating.MaxUnavailable: 0` forbids.
+    /// Set `Updating.MaxUnavailable` to at least 1.
     ExclusiveAttachment,
-    /// A member's logical ID was removed from the spec, but destroying the member now would exceed
-    /// `Updating.MaxUnavailable`. It is destroyed when enough other members are ready.
+    /// A member was removed from `Allocation.LogicalIDs`, but destroying it now would leave more members out
+    /// of service than `Updating.MaxUnavailable` allows. The member is destroyed when enough other members
+    /// are ready.
     Removal { slot: Slot },
-    /// The rollout is outside the group's `Updating.Windows`. It continues when the next window opens.
+    /// The current time is outside the group's maintenance windows (`Updating.Windows`). The rollout
+    /// continues when the next window opens.
     Window { until: Timestamp },
     /// A manager was recently unhealthy or unreachable. To protect the quorum, no other manager's machine is
     /// replaced until the managers have been stable for a while.
     Unsettled { until: Timestamp },
-    /// Too many new members failed in this slot, so the rollout does not retry it. Commit a fix, or abort the
-    /// rollout with `infrakit rollout abort`.
+    /// The rollout tried three times to replace the same member, and each new instance failed. The rollout
+    /// does not try that member again. Apply a corrected spec, or abort the rollout with `infrakit rollout
+    /// abort`.
     Tried { slot: Slot, failures: usize },
-    /// The canaries have the new template and are being monitored for `Updating.Canary.Bake`. If promotion is
-    /// manual, run `infrakit rollout promote` to update the remaining members.
+    /// The rollout has updated its first few members (the canaries). With `CanariesWatched`, the rollout is
+    /// monitoring them for the time `Updating.Canary.Bake`. With `PromotionAwaited`, the rollout is waiting
+    /// for your approval: run `infrakit rollout promote` to update the remaining members.
     Canary { canaries: usize, until: Option<Timestamp> },
-    /// All members have the new template and are being monitored for `Updating.Monitor` before the rollout
-    /// succeeds. No action is needed.
+    /// All members have been updated. The rollout monitors them for the time `Updating.Monitor` before it
+    /// reports success. No action is needed.
     Monitor { until: Timestamp },
-    /// Labelling an instance for adoption failed or has not taken effect yet. It is retried automatically.
+    /// The managers are tagging an existing instance to make it a member of the group (adoption). The tagging
+    /// failed or has not taken effect yet, and is retried automatically.
     Label { instance: InstanceId, until: Timestamp, message: String },
-    /// Destroying a surplus instance failed and will be retried after a delay. If it keeps failing, fix the
-    /// error in the message.
+    /// Destroying an instance that the group does not need failed and will be retried after a delay. If it
+    /// keeps failing, fix the error in the message.
     Stray { instance: InstanceId, until: Timestamp, message: String },
-    /// The plugin cannot show whether an instance was created for the slot. Check at the provider, then
-    /// record the result with `infrakit group resolve`.
+    /// A request to create an instance has an unknown outcome, and a retry could create a duplicate. Check at
+    /// the infrastructure provider whether the instance exists, then record the result with `infrakit group
+    /// resolve`.
     Operator { intent: IntentId, slot: Slot, message: String },
     /// Other groups have so many plugin calls in progress that this group cannot start another. It continues
     /// when some of them finish.
     Others,
-    /// The cluster has reached the limit `infrakit/max-instances`. Raise the limit with `infrakit var set`,
-    /// or scale a group down.
+    /// No instance can be created, because all groups together have as many instances as the cluster setting
+    /// `infrakit/max-instances` allows. Raise the limit with `infrakit var set`, or scale a group down.
     Ceiling,
     /// The group created too many instances in a short time, so creation is rate-limited. Check whether
-    /// something is destroying its instances; committing a changed spec resets the limit.
+    /// something is destroying its instances. Applying a changed spec resets the limit.
     Rate { until: Timestamp },
     /// An instance is due to be destroyed, but a manager runs on it. Remove that manager first with `infrakit
     /// node rm`.
@@ -146,8 +161,8 @@ pub enum Wait {
     /// An instance that runs a manager is due to be destroyed. The manager first leaves the cluster
     /// automatically, as soon as that is safe for the quorum.
     Retires { instance: InstanceId, manager: String },
-    /// Members are missing from the plugin's latest instance list. They count as lost only after further
-    /// lists confirm it.
+    /// The instance plugin's latest list of existing instances lacks some members. Those members count as
+    /// lost only if later lists also lack them.
     Missing { plugin: PluginName, members: usize },
 }
 
@@ -565,20 +580,24 @@ impl fmt::Display for Wait {
 /// Something at the provider that this cluster cannot have done. Nothing is destroyed because of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Anomaly {
-    /// An instance has this cluster's ID but no intent token that this cluster issued. Stop any copy of the
-    /// cluster, or correct the tags `infrakit.owner` and `infrakit.intent`.
+    /// An instance is tagged with this cluster's ID (`infrakit.owner`), but its tag `infrakit.intent` does
+    /// not identify a create request that this cluster made. Stop any copy of the cluster, or correct the
+    /// tags `infrakit.owner` and `infrakit.intent`.
     UnknownIntent { instance: InstanceId, token: String },
-    /// Two instances have the same single-use intent token, so two clusters may be running with the same ID.
-    /// Stop the other cluster, and destroy the instance that is not a member.
+    /// Two instances have the same value in the tag `infrakit.intent`, which identifies a single create
+    /// request. Two clusters may be running with the same ID. Stop the other cluster, and destroy the
+    /// instance that is not a member.
     SharedToken { intent: IntentId, instances: [InstanceId; 2] },
-    /// Two instances have the same logical ID, because a lost instance came back or its record was lost in a
-    /// cluster recovery. Check which one is in use, and destroy the other with `infrakit instance destroy`.
+    /// Two instances have the same fixed identity from `Allocation.LogicalIDs`. Either a lost instance came
+    /// back, or the record of an instance was lost in a cluster recovery. Check which one is in use, and
+    /// destroy the other with `infrakit instance destroy`.
     SecondOfName { instance: InstanceId, name: String },
-    /// The plugin lists members without their group tag. No new instances are created until the tags are
-    /// back, so check the provider's tags.
+    /// The instance plugin reports members that lack the tag `infrakit.group`, by which the managers find a
+    /// group's instances. No new instances are created until the tags are back, so check the provider's tags.
     TagsLost { plugin: PluginName, members: usize },
-    /// The plugin lists instances under logical IDs that differ from those in their tags. The tags take
-    /// precedence; correct what the plugin or the flavor reports.
+    /// The instance plugin reports an instance with a logical ID (a fixed identity from
+    /// `Allocation.LogicalIDs`) that differs from the ID in the instance's tags. The managers use the ID in
+    /// the tags. Correct what the instance plugin or the flavor plugin reports.
     OtherName { plugin: PluginName, members: usize, instance: InstanceId, listed: LogicalId },
 }
 

@@ -23,9 +23,11 @@ pub const RESERVED: &str = "infrakit/";
 /// The maximum number of instances in all groups together: a number, or `none` for no limit. At the limit, no
 /// more instances are created.
 const MOST_INSTANCES: &str = "infrakit/max-instances";
-/// `infrakit/plugin/NAME/class` overrides the class that plugin NAME reports, which decides how a call with
-/// an unknown outcome is retried. Use `C` to retry only after the instance list shows that the call had no
-/// effect, `D` to leave the decision to an operator, or `none` for no override.
+/// What the managers do when a request to plugin NAME to create an instance gets no reply, so that a retry
+/// could create a duplicate. Each plugin reports a class from A (safest to retry) to D, and this setting
+/// overrides that class. With `C`, the request is retried only after the plugin's list of instances shows
+/// that nothing was created. With `D`, the request is never retried, and an operator decides with `infrakit
+/// group resolve`. With `none`, the plugin's own class applies.
 const PLUGIN: &str = "infrakit/plugin/";
 /// The suffix of the setting `infrakit/plugin/NAME/class`.
 const CLASS: &str = "/class";

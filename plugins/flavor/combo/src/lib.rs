@@ -49,7 +49,7 @@ enum Written<'a> {
 /// An alternative form, with the list of flavors under the key `Flavors`.
 #[derive(Deserialize, JsonSchema)]
 struct Older<'a> {
-    /// The flavors to combine, in the order in which they prepare an instance.
+    /// The flavors to combine, in the order in which they add their boot scripts and tags to a new instance.
     #[serde(rename = "Flavors", borrow)]
     flavors: Vec<Child<'a>>,
 }

@@ -17,8 +17,8 @@ use crate::link;
 #[serde(default)]
 #[schemars(extend("required" = ["SwarmJoinIP"]))]
 pub(crate) struct Written {
-    /// Resources, such as volumes, for the instance plugin to attach. Each key is one of the group's logical
-    /// IDs, or `*` for all members.
+    /// Resources, such as volumes, for the instance plugin to attach. Each key selects the member that gets
+    /// the resources: an ID from `Allocation.LogicalIDs`, or `*` for all members.
     #[serde(rename = "Attachments")]
     attachments: Option<BTreeMap<String, Vec<Attached>>>,
     /// The URL of a boot script template to use instead of the built-in script. The URL must be allowed by
@@ -26,7 +26,7 @@ pub(crate) struct Written {
     #[serde(rename = "InitScriptTemplateURL")]
     script: Option<String>,
     /// The IP address, without a port, of the manager that initializes the Swarm and that other nodes join.
-    /// In a manager group, it must be one of the `LogicalIDs`.
+    /// In a manager group, the address must be listed in `Allocation.LogicalIDs`.
     #[serde(rename = "SwarmJoinIP")]
     join_ip: Option<String>,
     /// Labels to add to Docker Engine on each machine. Existing labels are kept.

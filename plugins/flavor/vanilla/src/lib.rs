@@ -78,8 +78,9 @@ struct Properties {
     #[serde(rename = "Attachments")]
     attachments: Option<Vec<Attached>>,
     /// The health check, run from the plugin's host. Set exactly one of `TCP`, `HTTP` and `Command`. In
-    /// these, `{ID}` is replaced by the instance ID, `{LogicalID}` by the logical ID and `{IP}` by the
-    /// instance's IP address. By default, every running instance is healthy.
+    /// these, `{ID}` is replaced by the instance ID, `{LogicalID}` by the member's ID from
+    /// `Allocation.LogicalIDs`, and `{IP}` by the instance's IP address. By default, every running instance
+    /// is healthy.
     #[serde(rename = "Health")]
     health: Option<HealthSpec>,
 }

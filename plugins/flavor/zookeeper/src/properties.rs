@@ -19,8 +19,9 @@ pub(crate) struct Written {
     /// must include Docker Engine.
     #[schemars(extend("default" = false))]
     use_docker: Option<bool>,
-    /// The password of ZooKeeper's superuser. If set, the plugin reconfigures the ensemble when `LogicalIDs`
-    /// changes. By default there is no password, and the ensemble's membership cannot be changed.
+    /// The password of ZooKeeper's superuser. If set, the plugin adds and removes ZooKeeper servers when you
+    /// change the list in `Allocation.LogicalIDs`. By default there is no password, and the ensemble's
+    /// membership cannot be changed.
     #[schemars(length(min = 1))]
     password: Option<String>,
 }

@@ -36,14 +36,14 @@ pub(crate) struct Network {
     /// driver.
     #[serde(rename = "Driver", default)]
     pub(crate) driver: String,
-    /// The subnet in CIDR notation, such as `10.0.0.0/24`, used only if the plugin creates the network. In
-    /// that case it is required for the first network if logical IDs are IP addresses. By default, Docker
-    /// Engine chooses a subnet.
+    /// The subnet in CIDR notation, such as `10.0.0.0/24`, used only if the plugin creates the network. If
+    /// the plugin creates the first network in the list and `Allocation.LogicalIDs` contains IP addresses,
+    /// that network must have a `Subnet`. By default, Docker Engine chooses a subnet.
     #[serde(rename = "Subnet", default)]
     pub(crate) subnet: Option<String>,
     /// The part of `Subnet` from which dynamic addresses are assigned, in CIDR notation, used only if the
-    /// plugin creates the network. Logical IDs that are IP addresses must be outside this range. Defaults to
-    /// the upper half of `Subnet`.
+    /// plugin creates the network. IP addresses in `Allocation.LogicalIDs` must be outside this range.
+    /// Defaults to the upper half of `Subnet`.
     #[serde(rename = "IPRange", default)]
     pub(crate) ip_range: Option<String>,
 }
@@ -51,7 +51,8 @@ pub(crate) struct Network {
 /// The container to create for each instance, in the format of the Docker Engine API.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Written {
-    /// Labels to add to every container. The group's tags override labels with the same key.
+    /// Labels to add to every container. If InfraKit or the plugin in `Flavor` sets a tag with the same key,
+    /// that tag takes precedence.
     #[serde(rename = "Tags", default)]
     tags: Option<BTreeMap<String, String>>,
     /// The container configuration, with the fields of the Docker Engine API's create-container request, such
@@ -64,8 +65,9 @@ pub(crate) struct Written {
     #[serde(rename = "HostConfig", default)]
     #[schemars(schema_with = "crate::reflect::host_config")]
     host_config: Option<HostConfig>,
-    /// Networks to connect the container to. Missing networks are created. If a member's logical ID is an IP
-    /// address, the container gets that address on the first network in this list.
+    /// Networks to connect the container to. Missing networks are created. If a member's fixed identity in
+    /// `Allocation.LogicalIDs` is an IP address, the container gets that address on the first network in this
+    /// list.
     #[serde(rename = "NetworkAttachments", default)]
     networks: Option<Vec<Network>>,
     /// When to pull `Config.Image`. `IfNotPresent` pulls it if the host does not have it. `Always` pulls it before each

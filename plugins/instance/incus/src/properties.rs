@@ -22,12 +22,14 @@ pub(crate) struct Written {
     /// The Incus profiles to apply, in order. Defaults to the profile named `default`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) profiles: Option<Vec<String>>,
-    /// Incus instance options, such as `limits.memory`. Values must be strings. The flavor's boot data is
-    /// merged into `cloud-init.user-data`. The key `user.infrakit` is reserved.
+    /// Incus instance options, such as `limits.memory`. Values must be strings. The boot script or cloud-init
+    /// data from the plugin in `Flavor` is merged into `cloud-init.user-data`. The key `user.infrakit` is
+    /// reserved.
     #[serde(default)]
     pub(crate) config: BTreeMap<String, String>,
-    /// Devices by name, in addition to those from the profiles. If a member's logical ID is an IP address,
-    /// the address is assigned to a `nic` device from this map or, if there is none, from a profile.
+    /// Devices by name, in addition to those from the profiles. If a member's fixed identity in
+    /// `Allocation.LogicalIDs` is an IP address, the address is assigned to a `nic` device from this map. If
+    /// the map has no `nic` device, one from a profile is used.
     #[serde(default)]
     pub(crate) devices: BTreeMap<String, BTreeMap<String, String>>,
 }

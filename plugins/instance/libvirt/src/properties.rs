@@ -20,11 +20,12 @@ pub(crate) struct Written {
     /// Docker's InfraKit. Cannot be combined with `XML`.
     #[serde(rename = "Domain", default)]
     domain: Option<Map<String, Value>>,
-    /// A qcow2 disk to create for each machine. If the member has a logical ID, the disk is retained when the
-    /// machine is destroyed and is reused by its replacement. By default, no disk is created.
+    /// A qcow2 disk to create for each machine. If the member has a fixed identity (`Allocation.LogicalIDs`),
+    /// the disk is retained when the machine is destroyed and is reused by its replacement. By default, no
+    /// disk is created.
     #[serde(rename = "Disk", default)]
     disk: Option<Disk>,
-    /// The storage pool for the volumes that pass boot data to the machines.
+    /// The storage pool for the volumes that pass the boot script or cloud-init data to the machines.
     #[serde(rename = "MetadataStoragePool", default)]
     #[schemars(extend("default" = "default"))]
     pool: Option<String>,

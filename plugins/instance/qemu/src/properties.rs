@@ -12,8 +12,8 @@ use spi::Error;
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Written {
     /// The absolute path of a disk image, in any format that QEMU supports. Each machine gets a copy-on-write
-    /// disk backed by this image, so the image must stay in place. If the member has a logical ID, the disk
-    /// is retained and reused by its replacement.
+    /// disk backed by this image, so the image must stay in place. If the member has a fixed identity
+    /// (`Allocation.LogicalIDs`), the disk is retained and reused by its replacement.
     #[serde(default)]
     image: Option<PathBuf>,
     /// The absolute path of a kernel to boot directly, without a boot loader.

@@ -56,8 +56,8 @@ pub const KIND: Kind = Kind {
         },
         KindOption {
             key: options::PLACEMENT,
-            summary: "what to do when a slot's plugin has no capacity: `flexible` uses another plugin, \
-                      `strict` waits [default: flexible]",
+            summary: "what to do when the plugin chosen for a new instance has no capacity: `flexible` uses \
+                      another plugin, `strict` waits [default: flexible]",
             variable: None,
         },
     ],

@@ -15,13 +15,14 @@ pub(crate) type Resources = BTreeMap<String, BTreeMap<String, Arguments>>;
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Fragment {
     /// The Terraform resources of each instance, by type and then by name, in Terraform's JSON syntax.
-    /// Exactly one resource must be the machine, which receives the instance's tags and boot data. Common
-    /// machine types such as `aws_instance` are recognized. For another type, add a `@machine` key that names
-    /// the arguments for the tags and the boot data: `@machine: {tags: ARGUMENT, user_data: ARGUMENT, base64:
-    /// false}`. Every other resource, such as a disk, can set its lifetime with a `@scope` key. With
-    /// `@default` (the default), the resource is created and destroyed with the machine. With `@dedicated` or
-    /// `@dedicated-NAME`, it is retained for the machine's replacement. With any other value, it is shared by
-    /// all machines that use the same value. `count` and `for_each` are not supported.
+    /// Exactly one resource must be the machine, which receives the instance's tags and boot data (the boot
+    /// script or cloud-init data from the plugin in `Flavor`). Common machine types such as `aws_instance`
+    /// are recognized. For another type, add a `@machine` key that names the arguments for the tags and the
+    /// boot data: `@machine: {tags: ARGUMENT, user_data: ARGUMENT, base64: false}`. Every other resource,
+    /// such as a disk, can set its lifetime with a `@scope` key. With `@default` (the default), the resource
+    /// is created and destroyed with the machine. With `@dedicated` or `@dedicated-NAME`, it is retained for
+    /// the machine's replacement. With any other value, it is shared by all machines that use the same value.
+    /// `count` and `for_each` are not supported.
     pub(crate) resource: Resources,
 }
 
