@@ -106,7 +106,10 @@ async fn inventory_is_accepted_by_the_real_tools() {
         let mut command = Command::new(words[0]);
         command.args(&words[1..]).env("INFRAKIT_HOST", cluster.addresses()).env("LC_ALL", "C.UTF-8");
         let output = command.env("ANSIBLE_INVENTORY_UNPARSED_FAILED", "true").output().expect(words[0]);
-        assert!(output.status.success() && output.stderr.is_empty(), "{words:?}: {output:?}");
+        // Ansible only warns about an inventory that it cannot use. promtool sometimes logs its shutdown at debug level.
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let is_quiet = stderr.lines().all(|line| line.starts_with("level=debug "));
+        assert!(output.status.success() && is_quiet, "{words:?}: {output:?}");
         String::from_utf8(output.stdout).expect("text")
     };
     let script = file("script", &format!("#!/bin/sh\nexec {} inventory \"$@\"\n", program().display()));
