@@ -46,7 +46,7 @@ impl PlanFile {
     /// What was asked, and what is planned for it.
     pub fn of(asked: CommitRequest, planned: PlanReply) -> Self {
         let plans = asked.items.into_iter().zip(planned.planned).map(|(item, planned)| KeptPlan {
-            spec: item.spec,
+            spec: planned.resolved.or(item.spec),
             stored_revision: planned.stored_revision,
             actions: planned.actions,
         });

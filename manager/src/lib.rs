@@ -49,7 +49,7 @@ pub use lease::Lease;
 pub use monitor::Probe;
 pub use raft::Profile;
 pub use telemetry::Telemetry;
-pub use world::{Listed, Rejection, Told, Upkeep, Verdict, Work, World};
+pub use world::{Listed, ListingError, Rejection, Told, Upkeep, Verdict, Work, World};
 
 use call_gate::CallGate;
 use reconcile::Assessments;

@@ -1,13 +1,15 @@
-//! The plugins of a directory, with the result of a handshake with each.
+//! The plugins of a directory, with the result of a handshake with each, and their diagnoses.
 
 use std::io;
 use std::time::Duration;
 
 use api::proto as pb;
 use futures_util::future::join_all;
-use spi::{Directory, Found, interface};
+use spi::{Directory, Finding, Found, Preflight, interface};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Less than the five seconds that a manager waits for another one.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(4500);
 
 /// Every entry of the directory, including those that do not answer.
 pub async fn of(directory: &Directory) -> io::Result<Vec<pb::Plugin>> {
@@ -38,4 +40,23 @@ async fn greeted(found: Found) -> pb::Plugin {
         }));
     }
     plugin
+}
+
+/// The findings of the plugins that have `Preflight/0.1.0`. Plugins that do not answer the handshake are left to [`of`].
+pub async fn diagnose(directory: &Directory) -> io::Result<Vec<pb::PluginFinding>> {
+    let found = Directory::new(directory.path()).with_deadline(DIAGNOSIS_TIMEOUT).list()?;
+    Ok(join_all(found.into_iter().map(diagnosed)).await.concat())
+}
+
+async fn diagnosed(found: Found) -> Vec<pb::PluginFinding> {
+    let client = found.client();
+    if !client.hello().await.is_ok_and(|it| it.serves(interface::PREFLIGHT, "")) {
+        return Vec::new();
+    }
+    let findings = client.diagnose().await.unwrap_or_else(|error| {
+        vec![Finding::bad(format!("the check of its provider failed: {error}"), "see the plugin's log")]
+    });
+    let named =
+        |it: Finding| pb::PluginFinding { plugin: found.name.clone(), what: it.what, remedy: it.remedy };
+    findings.into_iter().map(named).collect()
 }

@@ -5,6 +5,7 @@ mod inspect;
 mod joining;
 mod listing;
 mod pace;
+mod preflight;
 mod redact;
 mod redacted_listing;
 mod resolve;
@@ -13,7 +14,7 @@ mod tend;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::{Stream, StreamExt};
 use imbl::OrdMap;
@@ -33,7 +34,7 @@ use tokio::sync::watch;
 use crate::lease::Lease;
 use crate::metrics::{self, Metrics};
 use crate::telemetry;
-use crate::world::{Listed, Rejection, Told, Upkeep, Work, World};
+use crate::world::{Listed, ListingError, Rejection, Told, Upkeep, Work, World};
 use listing::Lister;
 use pace::Pace;
 use redacted_listing::RedactedListing;
@@ -178,24 +179,30 @@ impl Plugins {
     }
 
     /// Lists a plugin without counting the call in the metrics, whose labels would grow with every name that a plan asks for.
-    pub(crate) async fn list_now(&self, plugin: &PluginName, lease: &Lease) -> Result<Listed, String> {
+    pub(crate) async fn list_now(&self, plugin: &PluginName, lease: &Lease) -> Result<Listed, ListingError> {
         let leads = Call { epoch: Some(lease.epoch()), ..Call::default() };
-        let known = self.greet(plugin, &leads).await.map_err(|error| error.message)?;
+        let not_reached = |message| ListingError { message, reached_plugin: false, retry_after: None };
+        let known = self.greet(plugin, &leads).await.map_err(|error| not_reached(error.message))?;
         if !known.hello.serves(interface::INSTANCE, plugin.subtype()) {
-            return Err(known.hello.lacks(interface::INSTANCE, plugin.subtype()));
+            return Err(not_reached(known.hello.lacks(interface::INSTANCE, plugin.subtype())));
         }
         let mut lister = self.listers().get(plugin).cloned().unwrap_or_default();
         let listed = lister.list(&known.client, &known.hello, plugin.subtype()).await;
         let listed = listed.map(|(items, zones)| (lister.redacted.update(items, self.redactor()), zones));
         self.listers().insert(plugin.clone(), lister);
-        let (items, mut unreachable) = listed.map_err(|error| self.redact(&error.message))?;
+        let (items, mut unreachable) = listed.map_err(|error| ListingError {
+            message: self.redact(&error.message),
+            reached_plugin: true,
+            retry_after: error.retry_after(),
+        })?;
         unreachable.values_mut().for_each(|why| *why = self.redact(why));
         let guarantees = Guarantees {
-            class: known.hello.class(),
+            class: known.hello.class_of(plugin.subtype()),
             lists_within: known.hello.lists_within(),
             restarts: known.hello.serves(interface::RESTART, plugin.subtype()),
         };
-        Ok(Listed { items, guarantees, unreachable })
+        let min_interval = Duration::from_millis(known.hello.listing_interval().0);
+        Ok(Listed { items, guarantees, unreachable, min_interval })
     }
 
     /// Asks the flavor of a spec whether it accepts its properties for this allocation.
@@ -215,21 +222,29 @@ fn rejection(part: &Part, is_flavor: bool, error: spi::Error) -> Rejection {
     Rejection {
         flavor: is_flavor,
         plugin: part.plugin.clone(),
-        absent: matches!(error.class, Class::Unavailable | Class::Unsure),
+        absent: matches!(error.class, Class::Unavailable | Class::Unsure)
+            || error.shortage() == Some(spi::Shortage::Throttled),
         message: error.message,
         problems: error.problems,
     }
 }
 
-/// An event whose kind or last topic says that an instance is gone, as our plugins and Docker's InfraKit name it.
+/// Reads an event by its kind or the last part of its topic.
 fn told(event: &spi::Event) -> Told {
     let topic = event.topic.rsplit('/').next().unwrap_or_default();
-    let gone = [topic, &event.kind].iter().any(|it| it.eq_ignore_ascii_case("lost"));
-    if gone && !event.id.is_empty() { Told::Gone(InstanceId::new(&event.id)) } else { Told::Changed }
+    let is =
+        |word| !event.id.is_empty() && [topic, &event.kind].iter().any(|it| it.eq_ignore_ascii_case(word));
+    if is("lost") {
+        Told::Gone(InstanceId::new(&event.id))
+    } else if is("interrupted") {
+        Told::Interrupted(InstanceId::new(&event.id))
+    } else {
+        Told::Changed
+    }
 }
 
 impl World for Plugins {
-    async fn list(&self, plugin: &PluginName, lease: &Lease) -> Result<Listed, String> {
+    async fn list(&self, plugin: &PluginName, lease: &Lease) -> Result<Listed, ListingError> {
         let listed = self.list_now(plugin, lease).await;
         self.metrics.called(plugin, "DescribeInstances", if listed.is_ok() { "done" } else { "failed" });
         listed

@@ -15,6 +15,7 @@ mod member;
 mod mux;
 mod node;
 mod pages;
+mod resolved;
 mod rollout;
 mod scale;
 mod scripts;

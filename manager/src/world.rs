@@ -30,6 +30,24 @@ pub struct Listed {
     pub guarantees: Guarantees,
     /// The zones that could not be listed, each with its error.
     pub unreachable: BTreeMap<PluginName, String>,
+    /// The shortest time that the plugin wants between two listings.
+    pub min_interval: Duration,
+}
+
+/// Why a plugin could not be listed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListingError {
+    pub message: String,
+    /// Whether the plugin was asked for the listing. If it was not, trying again costs its provider nothing.
+    pub reached_plugin: bool,
+    /// How long the provider asks callers to wait.
+    pub retry_after: Option<Duration>,
+}
+
+impl From<&str> for ListingError {
+    fn from(message: &str) -> Self {
+        Self { message: message.to_owned(), reached_plugin: true, retry_after: None }
+    }
 }
 
 /// Everything a plugin must be told to carry out one intent.
@@ -71,6 +89,8 @@ pub struct Notes {
     pub prepared: OnceLock<Tags>,
     /// The provider refused it for lack of capacity or quota.
     pub lacks_capacity: AtomicBool,
+    /// How long the provider that refused it asks callers to wait.
+    pub retry_after: OnceLock<Duration>,
 }
 
 impl Work {
@@ -134,13 +154,18 @@ pub enum Told {
     Changed,
     /// This instance is gone, says the plugin itself.
     Gone(InstanceId),
+    /// The provider is about to take this instance away.
+    Interrupted(InstanceId),
 }
 
 /// What the reconciler needs from the outside.
 pub trait World: Send + Sync + 'static {
     /// Everything the plugin has. An error is never a shorter list. The plugin hears who leads.
-    fn list(&self, plugin: &PluginName, lease: &Lease)
-    -> impl Future<Output = Result<Listed, String>> + Send;
+    fn list(
+        &self,
+        plugin: &PluginName,
+        lease: &Lease,
+    ) -> impl Future<Output = Result<Listed, ListingError>> + Send;
 
     /// Waits for the plugin's next event, which means "look again". Ends with an error when there is
     /// no stream of events.

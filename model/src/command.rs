@@ -246,6 +246,7 @@ impl Change {
             Change::Declare { items } => items.iter().map(Declaration::level).max().unwrap_or(0),
             Change::Resize { .. } | Change::UseBackupKey { .. } => 3,
             Change::SetSecret { .. } | Change::RemoveSecret { .. } => 1,
+            Change::Member(it) if it.order == Order::Interrupt => 3,
             Change::Strays(_)
             | Change::Member(_)
             | Change::Lead { .. }
@@ -347,6 +348,8 @@ pub enum Order {
     Drain,
     /// It serves again after a drain.
     Activate,
+    /// Its provider is about to take it away, so it is drained and replaced regardless of limits. Since feature level 3.
+    Interrupt,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

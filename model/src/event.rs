@@ -192,6 +192,9 @@ kinds! {
     /// An operator requested an action on one member, such as replace, restart, protect or drain. The event
     /// also reports a requested replacement that was abandoned.
     MemberOrdered,
+    /// The provider announced that it is about to take a member away, as with a spot instance. The member is
+    /// drained and replaced immediately.
+    InstanceInterrupted,
     /// An operator requested the destruction of stray instances, which have the group's tag but are not
     /// members.
     StraysGivenUp,

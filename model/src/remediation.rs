@@ -78,6 +78,8 @@ pub enum Asked {
     Drain,
     /// It is to get work again.
     Activate,
+    /// Its provider is about to take it away. It goes now, even if the group cannot spare it.
+    Interrupted,
 }
 
 impl Asked {
@@ -88,7 +90,7 @@ impl Asked {
 
     /// Whether the member goes at once.
     pub fn ends(self) -> bool {
-        matches!(self, Asked::Destroy | Asked::Shrink)
+        matches!(self, Asked::Destroy | Asked::Shrink | Asked::Interrupted)
     }
 }
 

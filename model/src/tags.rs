@@ -29,6 +29,9 @@ pub const GENERATION: &str = "infrakit.generation";
 /// destroys a member before it creates the successor.
 pub const EXCLUSIVE: &str = "infrakit.exclusive";
 
+/// Set by a plugin on an instance that its provider is about to take away. The managers drain and replace the instance.
+pub const INTERRUPTED: &str = "infrakit.interrupted";
+
 /// The shared resources of a Terraform instance. A `@dedicated` one is exclusive.
 const ATTACH: &str = "infrakit.attach";
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use manager::{Listed, Rejection, Told, Verdict, Work, World};
+use manager::{Listed, ListingError, Rejection, Told, Verdict, Work, World};
 use model::plugin::{Guarantees, PluginClass};
 use model::state::TemplateRecord;
 use model::tags;
@@ -179,7 +179,7 @@ fn stopped() -> InstanceState {
 }
 
 impl World for Sight {
-    async fn list(&self, plugin: &PluginName, _: &manager::Lease) -> Result<Listed, String> {
+    async fn list(&self, plugin: &PluginName, _: &manager::Lease) -> Result<Listed, ListingError> {
         self.awake().await;
         tokio::time::sleep(Duration::from_millis(raft::between(1, 50))).await;
         self.awake().await;
@@ -222,7 +222,7 @@ impl World for Sight {
         };
         let items = Description::listed(items);
         let guarantees = Guarantees { class: class(plugin), lists_within, restarts: false };
-        Ok(Listed { items, guarantees, unreachable: Default::default() })
+        Ok(Listed { items, guarantees, unreachable: Default::default(), min_interval: Duration::ZERO })
     }
 
     async fn next_event(&self, _: &PluginName) -> Result<Told, String> {

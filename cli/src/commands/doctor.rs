@@ -239,4 +239,6 @@ async fn plugins(global: &Global, findings: &mut Vec<Finding>) {
     if !answering.is_empty() {
         findings.push(Finding::good(format!("plugins running in {path}: {}", answering.join(", "))));
     }
+    let diagnosed = manager::plugin_list::diagnose(&directory).await.unwrap_or_default();
+    findings.extend(diagnosed.iter().map(|it| Finding::of_plugin(it, "")));
 }

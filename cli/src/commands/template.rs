@@ -30,8 +30,8 @@ pub(crate) struct TemplateArgs {
     convert: Option<String>,
     /// Write the result to this file instead of standard output
     ///
-    /// You can also write `-o OUTPUT_FILE`, except for a file named like an output format: `-o json` selects
-    /// the format, not a file.
+    /// For scripts written for Docker's InfraKit, `-o OUTPUT_FILE` is accepted too. The exception is a value of
+    /// the global option --output, such as `json`, which is never taken for a file name.
     #[arg(long, value_name = "OUTPUT_FILE")]
     output_file: Option<PathBuf>,
 }

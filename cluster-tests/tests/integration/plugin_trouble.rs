@@ -30,9 +30,9 @@ async fn plugins_in_the_process_of_a_manager_die_and_come_back_with_it() {
     assert!(String::from_utf8_lossy(&stopped.stderr).contains("inside a manager's process"), "{stopped:?}");
     let data = cluster.path().join("other").display().to_string();
     let refused =
-        cluster.run(&["manager", "start", "--name", "m", "--data-dir", &data, "--plugin", "aws"], b"");
+        cluster.run(&["manager", "start", "--name", "m", "--data-dir", &data, "--plugin", "nosuch"], b"");
     let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(refused.status.code() == Some(64) && said.contains("`aws` is not built in"), "{said}");
+    assert!(refused.status.code() == Some(64) && said.contains("`nosuch` is not built in"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,15 +2,25 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use model::intent::Reason;
+use model::state::Lifecycle;
 use model::{Allocation, Description, InstanceId, Outcome, Part, Slot, tags};
 use opentelemetry::Context;
-use spi::{Call, Class, Flavors, Index, InstanceSpec, Instances, Placement, interface};
+use spi::{Call, Class, Flavors, Index, InstanceSpec, Instances, Placement, Shortage, interface};
 
 use super::{PluginSession, Plugins};
 use crate::telemetry;
 use crate::world::Work;
+
+/// The delay after a throttled call, if the provider names none.
+const THROTTLE_DELAY: Duration = Duration::from_secs(1);
+/// Beyond these limits, throttling is reported as a failure, so that the operator sees it.
+const MAX_THROTTLE_RETRIES: u32 = 3;
+const MAX_THROTTLE_DELAY: Duration = Duration::from_secs(10);
+/// After waiting this long for its turn, a creation is checked against the group's current size.
+const LONG_QUEUE: Duration = Duration::from_secs(5);
 
 /// It is retried, unless the class of the error rules that out.
 fn refused(part: &Part, error: &spi::Error) -> Outcome {
@@ -104,25 +114,83 @@ impl Plugins {
             let (detour, position) = (intent.placement.detour, intent.placement.position);
             Placement { repeat: intent.attempt > 1, detour, position, previous }.add_to(&mut spec.tags);
         }
-        let _turn = instances.pace.turn().await;
-        let plugin = instances.client.instances(part.plugin.subtype());
-        let mut call = self.call(work, &instances).await;
-        let span = telemetry::calls(attempt, &part.plugin, "Instance.Provision");
-        call.traceparent = span.traceparent().filter(|_| instances.hello.has_fence());
-        match span.ended(plugin.provision(&spec, &call).await) {
-            Ok(id) => {
-                instances.pace.faster();
-                Outcome::Done(id)
+        let (plugin, spec) = (&instances.client.instances(part.plugin.subtype()), &spec);
+        let queued = Instant::now();
+        let provision = |call: Call| async move {
+            if queued.elapsed() > LONG_QUEUE && self.is_unwanted(work) {
+                return Err(spi::Error::internal("the instance is no longer needed; nothing was created"));
             }
+            plugin.provision(spec, &call).await
+        };
+        match self.change(work, &instances, attempt, "Instance.Provision", provision).await {
+            Ok(id) => Outcome::Done(id),
             Err(error) if error.class.is_refusal() => {
-                if error.class == Class::Exhausted {
-                    work.notes.lacks_capacity.store(true, Ordering::Relaxed);
-                    self.metrics.was_throttled(&part.plugin);
-                    instances.pace.slower();
-                }
+                let lacks_capacity =
+                    error.class == Class::Exhausted && error.shortage() != Some(Shortage::Throttled);
+                work.notes.lacks_capacity.store(lacks_capacity, Ordering::Relaxed);
                 refused(part, &error)
             }
             Err(error) => unsure(part, &error),
+        }
+    }
+
+    /// Whether the group was paused, destroyed or made smaller since it claimed this creation. At a cloud's rate limit, a thousand
+    /// creations queue for minutes. A repeated attempt must reach the plugin, because an earlier one may have created the instance.
+    fn is_unwanted(&self, work: &Work) -> bool {
+        let state = self.secrets.borrow().state.clone();
+        let (Some(group), Some(slot)) = (state.group(&work.group), work.intent.task.slot()) else {
+            return false;
+        };
+        let is_surplus = match slot {
+            Slot::Ordinal(number) => *number as usize >= group.desired() && group.present() > group.desired(),
+            Slot::Logical(_) => !group.wants(slot),
+        };
+        work.intent.attempt == 1
+            && (group.paused.is_some() || group.lifecycle != Lifecycle::Managed || is_surplus)
+    }
+
+    /// Makes a call that changes something, at the pace of the instance plugin. A throttled call has done nothing and is no
+    /// failure of its instance, so it is repeated after the provider's delay.
+    async fn change<T, F: Future<Output = Result<T, spi::Error>>>(
+        &self,
+        work: &Work,
+        instances: &PluginSession,
+        attempt: &Context,
+        method: &'static str,
+        send: impl Fn(Call) -> F,
+    ) -> Result<T, spi::Error> {
+        let name = &work.known.template.instance.plugin;
+        let mut retries = 0;
+        loop {
+            let turn = instances.pace.turn().await;
+            let mut call = self.call(work, instances).await;
+            let span = telemetry::calls(attempt, name, method);
+            call.traceparent = span.traceparent().filter(|_| instances.hello.has_fence());
+            let error = match span.ended(send(call).await) {
+                Ok(done) => {
+                    instances.pace.faster();
+                    return Ok(done);
+                }
+                Err(error) => error,
+            };
+            // A plugin that names no cause may be throttled too.
+            if error.class == Class::Exhausted && error.shortage().is_none_or(|it| it == Shortage::Throttled)
+            {
+                self.metrics.was_throttled(name);
+                instances.pace.slower();
+            }
+            let delay = error.retry_after().unwrap_or(THROTTLE_DELAY);
+            if error.shortage() != Some(Shortage::Throttled)
+                || retries == MAX_THROTTLE_RETRIES
+                || delay > MAX_THROTTLE_DELAY
+            {
+                error.retry_after().into_iter().for_each(|it| _ = work.notes.retry_after.set(it));
+                return Err(error);
+            }
+            retries += 1;
+            // The turn is held, so that the queued calls wait too.
+            tokio::time::sleep(delay).await;
+            drop(turn);
         }
     }
 
@@ -163,14 +231,10 @@ impl Plugins {
             Ok(known) => known,
             Err(error) => return retried(&template.instance, &error),
         };
-        let _turn = instances.pace.turn().await;
-        let plugin = instances.client.instances(template.instance.plugin.subtype());
-        let mut call = self.call(work, &instances).await;
-        let span = telemetry::calls(attempt, &template.instance.plugin, "Instance.Destroy");
-        call.traceparent = span.traceparent().filter(|_| instances.hello.has_fence());
+        let plugin = &instances.client.instances(template.instance.plugin.subtype());
         let reason = if work.is_replaced { Reason::RollingUpdate } else { Reason::Terminate };
-        let destroyed = span.ended(plugin.destroy(instance, reason.as_str(), &call).await);
-        match destroyed {
+        let destroy = |call: Call| async move { plugin.destroy(instance, reason.as_str(), &call).await };
+        match self.change(work, &instances, attempt, "Instance.Destroy", destroy).await {
             Ok(()) => Outcome::Done(instance.clone()),
             Err(error) if error.class.is_refusal() => retried(&template.instance, &error),
             Err(error) => unsure(&template.instance, &error),
@@ -184,12 +248,9 @@ impl Plugins {
             Ok(known) => known,
             Err(error) => return refused(part, &error),
         };
-        let _turn = instances.pace.turn().await;
-        let plugin = instances.client.instances(name.subtype());
-        let mut call = self.call(work, &instances).await;
-        let span = telemetry::calls(attempt, name, "Instance.Label");
-        call.traceparent = span.traceparent().filter(|_| instances.hello.has_fence());
-        match span.ended(plugin.label(instance, &work.tags, &call).await) {
+        let plugin = &instances.client.instances(name.subtype());
+        let label = |call: Call| async move { plugin.label(instance, &work.tags, &call).await };
+        match self.change(work, &instances, attempt, "Instance.Label", label).await {
             Ok(()) => Outcome::Done(instance.clone()),
             // Labelling is idempotent, so an unknown outcome is simply retried.
             Err(error) => refused(part, &error),

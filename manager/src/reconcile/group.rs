@@ -3,6 +3,7 @@
 //! A wake-up only means "reconcile again". Decisions use the current state and observations, never the cause
 //! of the wake-up. An empty report is not proposed.
 
+mod interruptions;
 mod outcomes;
 mod side_work;
 mod wait;
@@ -73,6 +74,8 @@ pub(super) struct Reconciler<W> {
     started: BTreeMap<InstanceRef, Timestamp>,
     /// Members whose failure this leader has told.
     failed: BTreeSet<InstanceRef>,
+    /// When the interruption of a member was last proposed.
+    interruptions: BTreeMap<InstanceRef, Timestamp>,
     comparing: BTreeSet<(Revision, Revision)>,
     /// Members whose flavor has brought them to this template, and has still to call them healthy.
     brought: BTreeMap<InstanceRef, Revision>,
@@ -136,6 +139,7 @@ impl<W: World> Reconciler<W> {
             tending: BTreeSet::new(),
             started: BTreeMap::new(),
             failed: BTreeSet::new(),
+            interruptions: BTreeMap::new(),
             comparing: BTreeSet::new(),
             brought: BTreeMap::new(),
             validated: (Revision(0), Timestamp(0)),
@@ -157,6 +161,9 @@ impl<W: World> Reconciler<W> {
             self.take_completions(&group);
             let now = self.shared.clock.now();
             self.refresh(&published, &group, now);
+            if self.record_interruptions(&published.state, &group, now).await {
+                continue;
+            }
             // As many as an entry may carry; the others come next.
             let outcomes: Vec<_> = self.outcomes.drain(..self.outcomes.len().min(LARGEST_BATCH)).collect();
             let (recorded, group) = (group.clone(), self.with_outcomes(&published, group, &outcomes, now));

@@ -6,6 +6,8 @@
 //! After a listing, the observer pauses for nine times the listing's duration, which limits listing to a
 //! tenth of the time. While a group is changing, that pause is capped at three seconds or the listing's
 //! duration, whichever is longer. A slow plugin is then listed up to half of the time.
+//!
+//! Nothing shortens a plugin's declared minimum interval, or the back-off after a failed listing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +24,7 @@ use tokio::time::Instant;
 use super::caught::{DEFECT, caught};
 use crate::clock::Clock;
 use crate::lease::Lease;
-use crate::world::{Told, World};
+use crate::world::{ListingError, Told, World};
 
 /// The time between two listings while any group is in motion: a lost instance is noticed within a second, and then
 /// confirmed.
@@ -37,11 +39,19 @@ const LONGEST_REST: Duration = Duration::from_secs(3);
 /// The shortest time between two listings, however fast the plugin is.
 const GAP: Duration = Duration::from_millis(15);
 
+/// The limit of the back-off after failed listings, unless the provider asks for more. Twice the idle interval keeps a failing
+/// plugin from being called more often than a healthy one.
+const MAX_BACKOFF: Duration = Duration::from_secs(20);
+/// A longer declared interval is cut, so that a wrong value cannot stop healing.
+const MAX_MIN_INTERVAL: Duration = Duration::from_secs(300);
+
 /// The latest listing of one plugin, and the trouble with it if there is any.
 #[derive(Clone, Default)]
 pub(super) struct Latest {
     pub(super) listing: Option<Arc<Listing>>,
     pub(super) trouble: Option<Trouble>,
+    /// The instances whose interruption the plugin has recently announced in an event, and when.
+    pub(super) interrupted: BTreeMap<InstanceId, Instant>,
 }
 
 /// One observer for each plugin, for as long as a group needs it.
@@ -169,12 +179,22 @@ impl<W: World> Observers<W> {
 
 /// Turns the plugin's events into requests for a listing. They are read as they come: a burst of ten thousand
 /// is one request, however long a listing takes.
-async fn follow_events<W: World>(plugin: &PluginName, world: &W, demand: &Demand) {
+async fn follow_events<W: World>(
+    plugin: &PluginName,
+    world: &W,
+    latest: &watch::Sender<Latest>,
+    demand: &Demand,
+) {
     loop {
         match caught(world.next_event(plugin)).await {
             Some(Ok(told)) => {
-                if let Told::Gone(instance) = told {
-                    demand.said(instance);
+                match told {
+                    Told::Gone(instance) => demand.said(instance),
+                    // The groups act on it without waiting for a listing.
+                    Told::Interrupted(instance) if latest.borrow().interrupted.len() < MOST_SAID => {
+                        latest.send_modify(|it| _ = it.interrupted.insert(instance, Instant::now()));
+                    }
+                    Told::Interrupted(_) | Told::Changed => {}
                 }
                 // An engine may send an event before its listings show what happened: one listing is not the last.
                 demand.moved.store(true, Ordering::Relaxed);
@@ -194,18 +214,19 @@ async fn observe<W: World>(
 ) {
     tokio::select! {
         biased;
-        () = follow_events(&plugin, &*deps.world, &demand) => {}
-        () = list_again_and_again(&plugin, &deps, latest, &demand) => {}
+        () = follow_events(&plugin, &*deps.world, &latest, &demand) => {}
+        () = list_again_and_again(&plugin, &deps, &latest, &demand) => {}
     }
 }
 
 async fn list_again_and_again<W: World>(
     plugin: &PluginName,
     deps: &ObserverDeps<W>,
-    latest: watch::Sender<Latest>,
+    latest: &watch::Sender<Latest>,
     demand: &Demand,
 ) {
     let mut pause = MOVING;
+    let mut backoff = MOVING;
     let mut trouble_since = None;
     let mut listings_seen = ListingHistory::default();
     loop {
@@ -213,17 +234,22 @@ async fn list_again_and_again<W: World>(
         let (after, taken_at) = (deps.replica.published().index, deps.clock.now());
         let is_first = latest.borrow().listing.is_none();
         let looked = caught(deps.world.list(plugin, &deps.lease)).await;
-        match looked.unwrap_or_else(|| Err(DEFECT.into())) {
+        let not_before = match looked.unwrap_or_else(|| Err(DEFECT.into())) {
             Ok(look) => {
+                backoff = MOVING;
                 if trouble_since.take().is_some() {
                     tracing::info!(%plugin, "listing the plugin's instances works again");
                 }
                 let mut listing = listings_seen.showed(look.items, look.guarantees, taken_at, after);
                 listing.set_unreachable(look.unreachable, latest.borrow().listing.as_deref());
                 listing.said_gone = demand.gone_from(&listing, began);
-                latest.send_replace(Latest { listing: Some(Arc::new(listing)), trouble: None });
+                latest.send_modify(|latest| {
+                    (latest.listing, latest.trouble) = (Some(Arc::new(listing)), None);
+                    latest.interrupted.retain(|_, at| at.elapsed() < SAID_FOR);
+                });
+                began + look.min_interval.min(MAX_MIN_INTERVAL)
             }
-            Err(message) => {
+            Err(ListingError { message, reached_plugin, retry_after }) => {
                 listings_seen.failed();
                 if trouble_since.is_none() {
                     tracing::warn!(%plugin, %message, "cannot list the plugin's instances; retrying");
@@ -231,8 +257,15 @@ async fn list_again_and_again<W: World>(
                 let since = *trouble_since.get_or_insert(taken_at);
                 // The last listing stays the latest evidence, with its age.
                 latest.send_modify(|latest| latest.trouble = Some(Trouble { since, message }));
+                if reached_plugin {
+                    let delay = backoff.max(retry_after.unwrap_or_default());
+                    backoff = (backoff * 2).min(MAX_BACKOFF);
+                    Instant::now() + delay
+                } else {
+                    began
+                }
             }
-        }
+        };
         let moves = || !demand.moving.lock().expect("the lock is not poisoned").is_empty();
         // All of the first listing is new: it does not tell how long the next ones take.
         let rest =
@@ -255,6 +288,9 @@ async fn list_again_and_again<W: World>(
             () = tokio::time::sleep(pause) => "the polling interval elapsed",
             () = demand.poke.notified() => "a group needs a listing, or the plugin sent an event",
         };
+        if Instant::now() < not_before {
+            tokio::time::sleep_until(not_before).await;
+        }
         tracing::trace!(%plugin, why, in_motion, took = ?began.elapsed(), "listing again");
     }
 }
@@ -273,7 +309,7 @@ mod tests {
     struct Burst(AtomicU32);
 
     impl World for Burst {
-        async fn list(&self, _: &PluginName, _: &Lease) -> Result<Listed, String> {
+        async fn list(&self, _: &PluginName, _: &Lease) -> Result<Listed, ListingError> {
             Err("not asked here".into())
         }
 
@@ -337,6 +373,7 @@ mod tests {
     async fn a_burst_of_events_is_one_reason_to_look() {
         let (world, demand, plugin) =
             (Burst(AtomicU32::new(10_000)), Demand::default(), PluginName::new("p"));
+        let latest = watch::Sender::default();
         let until_read = async {
             while world.0.load(Ordering::SeqCst) > 0 {
                 tokio::task::yield_now().await;
@@ -345,7 +382,7 @@ mod tests {
         };
         tokio::select! {
             biased;
-            () = follow_events(&plugin, &world, &demand) => {}
+            () = follow_events(&plugin, &world, &latest, &demand) => {}
             () = until_read => {}
         }
         demand.poke.notified().await;

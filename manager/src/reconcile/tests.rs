@@ -1,6 +1,7 @@
 //! Stories of one leader and its groups, in time that nobody waits for.
 
 mod calls;
+mod clouds;
 mod healing;
 mod health;
 mod in_place;

@@ -8,7 +8,7 @@ use model::answer::Committed;
 use model::command::{Declaration, Origin};
 use model::limits::MAX_NOTE;
 use model::problem::MAX_PROBLEMS;
-use model::{Actor, Answer, Change, GroupSpec, GroupState, PluginName, Problem, RequestId, Revision};
+use model::{Actor, Answer, Change, GroupSpec, GroupState, PluginName, Problem, RequestId, Revision, Spec};
 
 use super::Service;
 use crate::telemetry;
@@ -96,10 +96,28 @@ impl Service {
         asked: Vec<pb::CommitItem>,
         allow_missing: bool,
     ) -> Result<(Vec<Declaration>, Vec<Option<String>>), Error> {
-        let items = self.declarations(asked)?;
+        let mut items = self.declarations(asked)?;
+        let mut rejections = Vec::with_capacity(items.len());
+        for batch in items.chunks_mut(MAX_CONCURRENT_VALIDATIONS) {
+            rejections.extend(join_all(batch.iter_mut().map(|item| self.preflight(item))).await);
+        }
         let specs: Vec<&GroupSpec> = items.iter().filter_map(|item| item.spec.as_group()).collect();
-        let waits = self.accept(&specs, allow_missing).await?;
+        let waits = Self::verdict_of_plugins(&specs, rejections, allow_missing)?;
         Ok((items, waits))
+    }
+
+    /// Resolves the references of a new spec, and returns what its plugins object to.
+    async fn preflight(&self, item: &mut Declaration) -> Vec<Rejection> {
+        let Spec::Group(spec) = &mut item.spec;
+        if let Some(unresolved) = self.world.resolve_references(spec).await {
+            return vec![unresolved];
+        }
+        let rejections = self.world.validate(spec).await;
+        if rejections.is_empty() {
+            self.world.check_prepared(spec).await.into_iter().collect()
+        } else {
+            rejections
+        }
     }
 
     /// The commits of a request, checked without their plugins.

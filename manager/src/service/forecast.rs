@@ -73,6 +73,7 @@ impl Service {
         let Spec::Group(spec) = &item.spec;
         let (id, state) = (&spec.id, &published.state);
         let mut planned = pb::Planned {
+            resolved: None,
             group: id.to_string(),
             summary: String::new(),
             actions: Vec::new(),

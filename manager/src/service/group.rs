@@ -51,6 +51,7 @@ impl Groups for Service {
         let asks_plugins = role(&request) >= model::Role::Operator;
         let request = request.into_inner();
         let published = self.read().await?;
+        let written: Vec<_> = request.items.iter().map(|it| it.spec.clone()).collect();
         let (items, not_validated) = match asks_plugins {
             true => self.commits(request.items, request.allow_missing_plugins).await?,
             false => {
@@ -61,14 +62,16 @@ impl Groups for Service {
             }
         };
         let mut planned = Vec::new();
-        for (item, why) in items.iter().zip(not_validated) {
+        for ((item, why), written) in items.iter().zip(not_validated).zip(written) {
             let observed = self.seen(&published, item).await?;
             let warnings = match why {
                 None => self.changed_scripts(&published.state, item, &observed).await,
                 Some(_) => Vec::new(),
             };
             let forecast = self.forecast(&published, item, observed, asks_plugins).await;
-            planned.push(pb::Planned { not_validated: why.unwrap_or_default(), warnings, ..forecast });
+            let mut plan = pb::Planned { not_validated: why.unwrap_or_default(), warnings, ..forecast };
+            super::resolved::add_to(&mut plan, written.unwrap_or_default(), item, &published.state);
+            planned.push(plan);
         }
         let of = self.replica.identity();
         Ok(Response::new(pb::PlanReply { planned, cluster: of.cluster.to_string(), lineage: of.lineage }))

@@ -35,6 +35,17 @@ impl Nodes for Service {
             .await
     }
 
+    async fn diagnose_plugins(
+        &self,
+        request: Request<pb::InspectNodeRequest>,
+    ) -> Answered<pb::PluginFindings> {
+        let own = async { Ok(pb::PluginFindings { findings: self.world.diagnoses().await? }) };
+        self.at_manager(request, own, |other, request| async move {
+            other.nodes().diagnose_plugins(request).await
+        })
+        .await
+    }
+
     async fn transfer_leadership(
         &self,
         request: Request<pb::TransferLeadershipRequest>,

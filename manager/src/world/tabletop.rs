@@ -20,7 +20,7 @@ use model::{
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{Listed, Rejection, Told, Upkeep, Work, World};
+use super::{Listed, ListingError, Rejection, Told, Upkeep, Work, World};
 use crate::lease::Lease;
 use script::Script;
 pub(crate) use script::{CallKind, Fate};
@@ -46,6 +46,8 @@ pub(crate) struct Table {
     /// How many there were, at every change of it.
     pub(crate) census: Vec<Census>,
     events: usize,
+    listing_interval: Duration,
+    listing_retry_after: Option<Duration>,
     script: Script,
 }
 
@@ -99,6 +101,8 @@ impl Tabletop {
             calls: Vec::new(),
             census: Vec::new(),
             events: 0,
+            listing_interval: Duration::ZERO,
+            listing_retry_after: None,
             script: Script::promising(guarantees),
         };
         Self(Arc::new(watch::Sender::new(table)))
@@ -152,6 +156,20 @@ impl Tabletop {
             let it = it.expect("somebody lives in the slot");
             (it.stopped, it.failure) = (true, failure);
         });
+    }
+
+    /// The provider announces that it takes the instance of a slot away.
+    pub(crate) fn interrupt(&self, slot: &Slot) {
+        self.touch(|table| {
+            let it = table.instances.iter_mut().find(|it| it.lives && it.slot.as_ref() == Some(slot));
+            it.expect("the slot has an instance").tags.insert(model::tags::INTERRUPTED.into(), "soon".into());
+        });
+        self.says_an_event();
+    }
+
+    /// Sets the plugin's minimum listing interval, and the delay in its listing errors.
+    pub(crate) fn limits_listings(&self, interval: Duration, retry_after: Option<Duration>) {
+        self.touch(|table| (table.listing_interval, table.listing_retry_after) = (interval, retry_after));
     }
 
     /// The plugin says that something has happened.
@@ -376,7 +394,7 @@ fn question(kind: CallKind, instance: Option<&InstanceId>) -> Call {
 }
 
 impl World for Tabletop {
-    async fn list(&self, plugin: &PluginName, _: &Lease) -> Result<Listed, String> {
+    async fn list(&self, plugin: &PluginName, _: &Lease) -> Result<Listed, ListingError> {
         let (fate, takes) = self.record(question(CallKind::List, None));
         // What a listing shows is what was there when it began; whatever happens meanwhile is missing.
         let (items, guarantees) = self.see(|table| (table.listed(plugin), table.script.guarantees));
@@ -388,11 +406,14 @@ impl World for Tabletop {
         .await;
         match fate {
             Fate::Done | Fate::Late(_) => {
-                Ok(Listed { items: Description::listed(items), guarantees, unreachable: Default::default() })
+                let (items, min_interval) =
+                    (Description::listed(items), self.see(|table| table.listing_interval));
+                Ok(Listed { items, guarantees, unreachable: Default::default(), min_interval })
             }
             Fate::Panics => panic!("told so: the caller has a defect"),
             Fate::Refused | Fate::Lost | Fate::HalfMade | Fate::Hangs => {
-                Err("told so: it cannot be looked at".into())
+                let retry_after = self.see(|table| table.listing_retry_after);
+                Err(ListingError { retry_after, .."told so: it cannot be looked at".into() })
             }
         }
     }

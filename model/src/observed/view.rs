@@ -36,6 +36,8 @@ pub struct View {
     pub untagged: BTreeSet<InstanceId>,
     /// Those of them that say that they do not run.
     pub not_running: BTreeSet<InstanceId>,
+    /// Instances with the tag [`tags::INTERRUPTED`].
+    pub interrupted: BTreeSet<InstanceId>,
     /// Instances that their plugin lists under another logical id than the one that they were made for.
     pub misnamed: BTreeMap<InstanceId, LogicalId>,
     /// Whether something is listed whose tags cannot be read: it may be anything.
@@ -206,6 +208,9 @@ impl View {
         if seen.not_running().is_some() {
             self.not_running.insert(id.clone());
         }
+        if item.tags.get(tags::INTERRUPTED).is_some() {
+            self.interrupted.insert(id.clone());
+        }
         if let Some(listed) = seen.is_listed_as_another() {
             self.misnamed.insert(id.clone(), listed.clone());
         }
@@ -219,6 +224,7 @@ impl View {
         self.exclusive -= usize::from(seen.description.tags.has_exclusive_attachment());
         self.untagged.remove(id);
         self.not_running.remove(id);
+        self.interrupted.remove(id);
         self.misnamed.remove(id);
         self.unknown_tokens.remove(id);
         let Some(intent) = seen.intent() else { return };

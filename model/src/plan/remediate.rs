@@ -82,7 +82,7 @@ impl<'a> Planner<'a> {
             Asked::Restart if self.has_refused(member) && !member.is_ready() => None,
             Asked::Restart => Some(Remedy::Restart),
             Asked::Replace => Some(Remedy::Replace),
-            Asked::Destroy | Asked::Shrink => Some(Remedy::Destroy),
+            Asked::Destroy | Asked::Shrink | Asked::Interrupted => Some(Remedy::Destroy),
             Asked::Drain => Some(Remedy::Drain),
             Asked::Activate => Some(Remedy::Activate),
         }

@@ -12,6 +12,7 @@ use crate::command::{MemberOrder, Order, Verb};
 use crate::event::{Kind, Sentence};
 use crate::ids::{GroupId, InstanceRef, LogIndex, ObjectKey, Revision, Slot};
 use crate::intent::Reason;
+use crate::limits::GIVEN_UP_FOR;
 use crate::remediation::{Asked, Breaker, Mark};
 use crate::spec::{Allocation, GroupSpec};
 
@@ -26,7 +27,12 @@ impl State {
             return Answer::Refused(Refusal::NotActedOn { group: id.clone() });
         }
         let acts = match it.order {
-            Order::Replace | Order::Restart | Order::Destroy | Order::Shrink | Order::Drain => true,
+            Order::Replace
+            | Order::Restart
+            | Order::Destroy
+            | Order::Shrink
+            | Order::Drain
+            | Order::Interrupt => true,
             Order::Protect
             | Order::Unprotect
             | Order::Ignore
@@ -58,7 +64,7 @@ impl State {
         else {
             return Answer::Refused(Refusal::NotAMember { group: id.clone(), instance: instance.id.clone() });
         };
-        let ends = matches!(it.order, Order::Replace | Order::Destroy | Order::Shrink);
+        let ends = matches!(it.order, Order::Replace | Order::Destroy | Order::Shrink | Order::Interrupt);
         if ends && is_kept {
             return Answer::Refused(Refusal::Stays { group: id.clone(), instance: instance.id.clone() });
         }
@@ -99,6 +105,7 @@ impl State {
                 mark(group, |it| it.asked = Some(Asked::Activate));
             }
             Order::Activate => {}
+            Order::Interrupt => group.interrupt(context, &slot, instance),
             Order::Preserve => {
                 group.care.preserve(instance, context.at);
                 group.changed = context.log.index;
@@ -106,10 +113,12 @@ impl State {
                 group.forget_marks();
             }
         }
-        if it.order == Order::Preserve || group.care.mark(instance) != before {
+        if group.roster.slot_of(instance).is_none() || group.care.mark(instance) != before {
             let what = format!("{instance} in slot {slot}: {}", it.order.describe());
             let what = Sentence::about(what, Some(&slot), Some(&instance.id));
-            context.emit(Some(id), Kind::MemberOrdered, what);
+            let kind =
+                if it.order == Order::Interrupt { Kind::InstanceInterrupted } else { Kind::MemberOrdered };
+            context.emit(Some(id), kind, what);
         }
         Answer::Done
     }
@@ -157,11 +166,31 @@ impl Order {
             Order::Preserve => "removed from its slot and preserved for inspection",
             Order::Drain => "drain requested",
             Order::Activate => "activation requested",
+            Order::Interrupt => "the provider is about to take it away; draining and replacing it",
         }
     }
 }
 
 impl GroupState {
+    /// Frees the slot of an interrupted member, so that its replacement is created while it drains. A member that cannot coexist
+    /// with its replacement, or whose manager must first leave the cluster, is destroyed in its slot instead.
+    fn interrupt(&mut self, context: &Context<'_>, slot: &Slot, instance: &InstanceRef) {
+        if self.care.mark(instance).asked == Some(Asked::Shrink) {
+            return;
+        }
+        let hosts_manager =
+            self.occupied(instance).is_some_and(|it| self.template_of(it.template).template.makes_managers());
+        if slot.logical_id().is_some() || self.stop_first || hosts_manager {
+            return self.care.update(instance, |it| it.asked = Some(Asked::Interrupted));
+        }
+        // An instance that disappears before it is destroyed leaves its entry behind.
+        let recent = self.given_up.clone().into_iter().filter(|(_, at)| context.at.since(*at) < GIVEN_UP_FOR);
+        self.given_up = recent.chain([(instance.clone(), context.at)]).collect();
+        self.changed = context.log.index;
+        self.roster.vacate(instance);
+        self.forget_marks();
+    }
+
     /// `Allocation.Min` also holds for `instance destroy --shrink`. Repeating the order for a slot changes nothing.
     fn refuse_shrink(&self, order: Order, slot: &Slot) -> Option<Refusal> {
         let (Order::Shrink, Allocation::Size(size)) = (order, &self.spec.allocation) else { return None };

@@ -93,6 +93,23 @@ pub fn user_data(text: &str) -> String {
     }
 }
 
+/// Boot data that exceeds a provider's limit.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the user data has {size} bytes, and the provider's limit is {limit}")]
+pub struct TooLarge {
+    size: usize,
+    limit: usize,
+}
+
+/// Encodes boot data in base64, if it has at most `limit` bytes before that.
+pub fn base64_within(data: &[u8], limit: usize) -> Result<String, TooLarge> {
+    if data.len() > limit {
+        Err(TooLarge { size: data.len(), limit })
+    } else {
+        Ok(data_encoding::BASE64.encode(data))
+    }
+}
+
 /// Boot data for cloud-init that was given to an instance which only runs scripts.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

@@ -7,12 +7,18 @@
 pub mod boot;
 pub mod escape;
 pub mod instance_log;
+pub mod listing;
 pub mod logging;
+pub mod memo;
 pub mod operations;
 pub mod process;
+pub mod rate_limit;
 pub mod state;
+pub mod tags;
 
 use std::process::ExitCode;
+
+pub use http_client as http;
 
 /// The whole `main` of a plugin that is a program of its own.
 pub fn main(kind: &spi::Kind) -> ExitCode {

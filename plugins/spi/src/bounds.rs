@@ -20,9 +20,13 @@ pub(crate) fn id(text: String) -> Result<InstanceId, String> {
 }
 
 /// A message from a plugin, cut to [`LONGEST_TEXT`].
-pub(crate) fn shorten(mut text: String) -> String {
-    if text.len() > LONGEST_TEXT {
-        let mut ends = (0..=LONGEST_TEXT - CUT.len_utf8()).rev();
+pub(crate) fn shorten(text: String) -> String {
+    shorten_to(text, LONGEST_TEXT)
+}
+
+pub(crate) fn shorten_to(mut text: String, max_bytes: usize) -> String {
+    if text.len() > max_bytes {
+        let mut ends = (0..=max_bytes - CUT.len_utf8()).rev();
         let end = ends.find(|end| text.is_char_boundary(*end)).unwrap_or(0);
         text.truncate(end);
         text.push(CUT);

@@ -4,6 +4,7 @@
 //! failure.
 
 mod flavor;
+mod repeats;
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -13,7 +14,7 @@ use model::plugin::PluginClass;
 use model::tags::{self, Tags};
 use model::{Description, InstanceId, Opaque};
 
-use crate::call::{Call, Epoch, since_boot};
+use crate::call::Call;
 use crate::client::Client;
 use crate::interface;
 use crate::interface::handshake::Hello;
@@ -122,7 +123,9 @@ fn awkward_init() -> String {
     while init.len() < 16 * 1024 {
         init.push_str("# padding, so that sixteen kilobytes arrive\n");
     }
-    init
+    // EC2 accepts not one byte more.
+    init.truncate(16 * 1024 - 1);
+    init + "\n"
 }
 
 /// Tests the instance plugin at `subtype`, with instances of `properties`.
@@ -148,7 +151,8 @@ pub async fn instances_telling(
         plugin: client.instances(subtype),
         properties: properties.clone(),
         mark,
-        repeats: hello.class().dedupes(),
+        repeats: hello.class_of(subtype).dedupes(),
+        lag: Duration::from_millis(hello.lists_within().unwrap_or_default().0),
     };
     let mut follower = hello.serves(interface::CHANGES, subtype).then(Follower::default);
     let mut follow = async |run: &mut Run<'_>, check| {
@@ -157,7 +161,7 @@ pub async fn instances_telling(
         }
     };
     follow(&mut run, "DescribeChanges works without a cursor").await;
-    bench.run(&hello, &mut run).await;
+    bench.run(&mut run).await;
     follow(&mut run, "DescribeChanges reports created and labelled instances").await;
     let states = bench.states(client, subtype).await.unwrap_or_else(Outcome::Failed);
     run.push("State has the required format", states);
@@ -174,12 +178,21 @@ struct Bench<P> {
     mark: String,
     /// Whether the plugin says that a call may be repeated with its token.
     repeats: bool,
+    /// The listing lag that the plugin declares.
+    lag: Duration,
 }
 
 /// A call that has taken so long and has no outcome was too short for its provider.
 const SLOW_CALL: Duration = Duration::from_secs(5);
 /// How long a provider may take for one instance.
 const SLOW_PROVIDER: Duration = Duration::from_secs(15 * 60);
+
+/// The pause between two listings while a change is awaited.
+const LISTING_INTERVAL: Duration = Duration::from_millis(500);
+
+fn has(id: &InstanceId) -> impl Fn(&[Description]) -> bool {
+    move |found| found.iter().any(|it| it.id == *id)
+}
 
 const MARK: &str = "infrakit.conformance";
 
@@ -248,6 +261,29 @@ impl<P: Instances> Bench<P> {
         self.plugin.describe(&tags, true).await.map_err(|error| format!("DescribeInstances: {error}"))
     }
 
+    /// Lists until the result is as expected, or the plugin's listing lag has passed.
+    async fn list_until(
+        &self,
+        more: &[(&str, &str)],
+        is_expected: impl Fn(&[Description]) -> bool,
+    ) -> Result<Vec<Description>, String> {
+        let began = Instant::now();
+        loop {
+            let is_last = began.elapsed() >= self.lag;
+            let found = self.list(more).await?;
+            if is_last || is_expected(&found) {
+                return Ok(found);
+            }
+            tokio::time::sleep(LISTING_INTERVAL).await;
+        }
+    }
+
+    /// A listing that shows every earlier change, so that it proves an absence too.
+    async fn list_settled(&self, more: &[(&str, &str)]) -> Result<Vec<Description>, String> {
+        tokio::time::sleep(self.lag).await;
+        self.list(more).await
+    }
+
     async fn destroy(&self, id: &InstanceId) -> Result<(), String> {
         let call = Call::default();
         let destroyed = self.patiently(|| self.plugin.destroy(id, "terminate", &call)).await;
@@ -255,16 +291,16 @@ impl<P: Instances> Bench<P> {
     }
 
     async fn clear(&self) -> Result<(), String> {
-        for found in self.list(&[]).await? {
+        for found in self.list_settled(&[]).await? {
             self.destroy(&found.id).await?;
         }
-        match self.list(&[]).await?.len() {
+        match self.list_until(&[], <[_]>::is_empty).await?.len() {
             0 => Ok(()),
             left => Err(format!("{left} instances are still listed")),
         }
     }
 
-    async fn run(&self, hello: &Hello, run: &mut Run<'_>) {
+    async fn run(&self, run: &mut Run<'_>) {
         let valid = self.plugin.validate(&self.properties).await.map_err(|error| error.message);
         run.note("Validate accepts the properties", valid);
         run.note("created instances are listed with their tags unchanged", self.tags_come_back().await);
@@ -278,25 +314,27 @@ impl<P: Instances> Bench<P> {
         run.note("concurrent calls do not interfere", self.concurrency_is_safe().await);
         // Measured, regardless of what the plugin reports.
         let knows_tokens = self.tokens_are_known().await;
-        run.report.class = match (&knows_tokens, self.is_listed_at_once().await) {
+        let overlaps = self.overlapping_calls_create_one().await;
+        run.report.class = match (knows_tokens.clone().and(overlaps.clone()), self.is_listed_in_time().await)
+        {
             (Ok(()), _) => Some(PluginClass::A),
             (Err(_), Ok(true)) => Some(PluginClass::C),
             (Err(_), Ok(false)) => Some(PluginClass::D),
             (Err(_), Err(_)) => None,
         };
-        let declared = hello.class().dedupes();
         for (check, result) in [
             ("a repeated token creates no second instance", knows_tokens),
+            ("overlapping calls with one token create one instance", overlaps),
             (
                 "a call from a former leader is rejected and creates nothing",
                 self.the_deposed_are_refused().await,
             ),
             ("a call after its deadline is rejected and creates nothing", self.the_late_are_refused().await),
         ] {
-            if declared {
+            if self.repeats {
                 run.note(check, result);
             } else {
-                let why = "the plugin does not implement Fence/0.1.0".to_owned();
+                let why = "the plugin does not implement Fence/0.1.0 for this type".to_owned();
                 run.push(check, Outcome::Skipped(why));
             }
         }
@@ -310,7 +348,7 @@ impl<P: Instances> Bench<P> {
             ("unicode", "ü—"),
         ]);
         let id = self.make(&spec).await?;
-        let found = self.list(&[("Upper.Case/slash", "v")]).await?;
+        let found = self.list_until(&[("Upper.Case/slash", "v")], has(&id)).await?;
         let one = found.iter().find(|found| found.id == id).ok_or("the created instance is not listed")?;
         for (key, value) in &spec.tags {
             if one.tags.get(key) != Some(value) {
@@ -322,6 +360,7 @@ impl<P: Instances> Bench<P> {
 
     async fn tags_match_exactly(&self) -> Result<(), String> {
         let id = self.make(&self.spec(&[("tier", "web"), ("unrelated", "x")])).await?;
+        self.list_until(&[], has(&id)).await?;
         for (tags, matches) in [
             (&[("tier", "web")][..], true),
             (&[("tier", "web"), ("unrelated", "x")], true),
@@ -345,7 +384,7 @@ impl<P: Instances> Bench<P> {
         for _ in 0..MANY {
             self.make(&spec).await?;
         }
-        let found = self.list(&[("page", "yes")]).await?;
+        let found = self.list_until(&[("page", "yes")], |it| it.len() == MANY).await?;
         if found.len() != MANY {
             return Err(format!("{MANY} instances were created, but {} are listed", found.len()));
         }
@@ -362,7 +401,7 @@ impl<P: Instances> Bench<P> {
             ..self.spec(&[(tags::LOGICAL_ID, &name)])
         };
         let id = self.make(&spec).await?;
-        let found = self.list(&[(tags::LOGICAL_ID, &name)]).await?;
+        let found = self.list_until(&[(tags::LOGICAL_ID, &name)], has(&id)).await?;
         let one = found.iter().find(|found| found.id == id).ok_or("the created instance is not listed")?;
         if one.logical_id.as_ref().map(|id| id.as_str()) != Some(name.as_str()) {
             return Err(format!("the logical ID {name} was listed as {:?}", one.logical_id));
@@ -380,7 +419,7 @@ impl<P: Instances> Bench<P> {
         let id = self.make(&self.spec(&[("keep", "me"), ("change", "old")])).await?;
         let labels = Tags::from([("change".into(), "new".into()), ("added".into(), "x".into())]);
         self.plugin.label(&id, &labels, &Call::default()).await.map_err(|error| format!("Label: {error}"))?;
-        let found = self.list(&[("keep", "me"), ("change", "new"), ("added", "x")]).await?;
+        let found = self.list_until(&[("keep", "me"), ("change", "new"), ("added", "x")], has(&id)).await?;
         if !found.iter().any(|found| found.id == id) {
             return Err(
                 "after Label added tags, the instance is not listed when filtering by its existing and new \
@@ -406,8 +445,9 @@ impl<P: Instances> Bench<P> {
 
     async fn destroying_twice_is_fine(&self) -> Result<(), String> {
         let id = self.make(&self.spec(&[])).await?;
+        self.list_until(&[], has(&id)).await?;
         self.destroy(&id).await?;
-        if self.list(&[]).await?.iter().any(|found| found.id == id) {
+        if has(&id)(&self.list_until(&[], |it| !has(&id)(it)).await?) {
             return Err("the instance is still listed after Destroy".into());
         }
         self.destroy(&id).await.map_err(|why| format!("the second call failed: {why}"))
@@ -419,7 +459,7 @@ impl<P: Instances> Bench<P> {
         let made = futures_util::future::join_all(specs.iter().map(|spec| self.make(spec))).await;
         for (name, id) in names.iter().zip(made) {
             let id = id?;
-            let found = self.list(&[("who", name)]).await?;
+            let found = self.list_until(&[("who", name)], has(&id)).await?;
             if found.len() != 1 || found[0].id != id {
                 return Err(format!(
                     "filtering by the tag who={name} must list the instance {id} and no other, but \
@@ -435,6 +475,7 @@ impl<P: Instances> Bench<P> {
     /// A plugin need not list a `State`; if it does, it has the form of the contract.
     async fn states(&self, client: &Client, subtype: &str) -> Result<Outcome, String> {
         let id = self.make(&self.spec(&[("state", "yes")])).await?;
+        self.list_until(&[], has(&id)).await?;
         let tags = self.spec(&[("state", "yes")]).tags;
         let items = client.listed(subtype, &tags, true).await.map_err(|error| error.message)?;
         self.destroy(&id).await?;
@@ -445,75 +486,5 @@ impl<P: Instances> Bench<P> {
             }
         }
         Ok(outcome)
-    }
-
-    async fn is_listed_at_once(&self) -> Result<bool, String> {
-        let id = self.make(&self.spec(&[("class", "yes")])).await?;
-        let listed = self.list(&[("class", "yes")]).await?.iter().any(|found| found.id == id);
-        self.destroy(&id).await?;
-        Ok(listed)
-    }
-
-    /// Whether a call that must be rejected has created nothing.
-    async fn is_refused(&self, mark: &str, call: Call) -> Result<(), String> {
-        let made = self.plugin.provision(&self.spec(&[("refused", mark)]), &call).await;
-        let there = self.list(&[("refused", mark)]).await?;
-        for found in &there {
-            self.destroy(&found.id).await?;
-        }
-        match made {
-            Ok(id) => Err(format!(
-                "the plugin accepted the call and created {id}, but it must reject a Provision call that \
-                 is late or comes from a former leader"
-            )),
-            Err(error) if !error.class.is_refusal() => Err(format!(
-                "the plugin must reject this Provision call, but its error means that an instance may \
-                     have been created: {error}"
-            )),
-            Err(_) if !there.is_empty() => {
-                Err("the plugin rejected the call but created an instance anyway".into())
-            }
-            Err(_) => Ok(()),
-        }
-    }
-
-    async fn the_deposed_are_refused(&self) -> Result<(), String> {
-        // A separate cluster id, so that the leaders of others are not affected.
-        let of_term = |term| {
-            let epoch = Epoch { cluster: self.mark.clone(), lineage: 1, term };
-            Call { epoch: Some(epoch), ..Call::default() }
-        };
-        let id = self.make_by(&self.spec(&[]), of_term(2)).await?;
-        self.destroy(&id).await?;
-        self.is_refused("deposed", of_term(1)).await
-    }
-
-    async fn the_late_are_refused(&self) -> Result<(), String> {
-        let past = since_boot().saturating_sub(Duration::from_millis(1));
-        self.is_refused("late", Call { not_after: Some(past), ..Call::default() }).await
-    }
-
-    async fn tokens_are_known(&self) -> Result<(), String> {
-        let token = format!("conf-{}", self.mark);
-        let spec = self.spec(&[(tags::INTENT, &token)]);
-        let call = Call { token: Some(token.clone()), ..Call::default() };
-        let first = self.make_by(&spec, call.clone()).await?;
-        let again = self
-            .plugin
-            .provision(&spec, &call)
-            .await
-            .map_err(|error| format!("the repeated call failed: {error}"))?;
-        let listed = self.list(&[(tags::INTENT, &token)]).await?.len();
-        self.destroy(&first).await?;
-        if first != again {
-            self.destroy(&again).await?;
-        }
-        if first != again || listed != 1 {
-            return Err(format!(
-                "two Provision calls with the same idempotency token must create one instance, but they \
-                 returned {first} and {again}; {listed} instances are listed"
-            ));
-        }
-        Ok(())
     }
 }

@@ -28,7 +28,7 @@ pub enum Class {
     NotFound,
     /// The call conflicts with the state of the plugin, such as a newer leader.
     Conflict,
-    /// Retry later: quota, capacity or throttling.
+    /// Retry later: quota, capacity or throttling. [`Error::exhausted`] tells them apart.
     Exhausted,
     /// The plugin cannot be reached; nothing was sent.
     Unavailable,

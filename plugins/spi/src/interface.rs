@@ -8,6 +8,7 @@ pub(crate) mod handshake;
 pub(crate) mod instance;
 pub(crate) mod l4;
 pub(crate) mod metadata;
+pub(crate) mod preflight;
 pub(crate) mod resource;
 pub(crate) mod schema;
 pub(crate) mod stack;
@@ -20,12 +21,13 @@ pub use group::ID as GROUP;
 pub use instance::ID as INSTANCE;
 pub use l4::ID as L4;
 pub use metadata::ID as METADATA;
+pub use preflight::ID as PREFLIGHT;
 pub use resource::ID as RESOURCE;
 pub use schema::ID as SCHEMA;
 pub use stack::ID as STACK;
 pub use updatable::ID as UPDATABLE;
 
 pub use crate::powers::{
-    CHANGES, ENCODED_SECRETS, FENCE, LOGS, MAINTENANCE, OWN_LOGICAL_ID, RESTART, SOURCES, START, UPDATE,
-    ZONES,
+    CHANGES, DRY_RUN, ENCODED_SECRETS, FENCE, LISTING, LOGS, MAINTENANCE, OWN_LOGICAL_ID, RESTART, SOURCES,
+    START, UPDATE, ZONES,
 };

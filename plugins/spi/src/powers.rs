@@ -44,6 +44,17 @@ pub const OWN_LOGICAL_ID: &str = "OwnLogicalID/0.1.0";
 /// An extension of instance and flavor plugins: they take the secrets in their properties [encoded](crate::secrets).
 pub const ENCODED_SECRETS: &str = "EncodedSecrets/0.1.0";
 
+/// An extension of instance plugins of any class: they declare their listing lag and minimum listing interval.
+pub const LISTING: &str = "Listing/0.1.0";
+
+/// An extension of flavor plugins: `Flavor.Prepare` has no side effect for a spec with [`DRY_RUN_TAG`](crate::DRY_RUN_TAG).
+pub const DRY_RUN: &str = "DryRun/0.1.0";
+
+/// Prefixes of the objects of `Listing/0.1.0`.
+pub(crate) const LAG: &str = "lag=";
+pub(crate) const INTERVAL: &str = "interval=";
+/// Prefix of an object of `Fence/0.1.0` that names a type which does not deduplicate, and so has class C.
+pub(crate) const WITHOUT_TOKENS: &str = "without-tokens=";
 /// Prefix of an object of `Fence/0.1.0` in Hello with the listing lag of the plugin.
 const LISTS_WITHIN: &str = "lists-within=";
 /// The object of a plugin whose listings never prove that an instance was not created: class D.
@@ -54,7 +65,7 @@ const LISTS_NEVER: &str = "lists-within=never";
 pub struct Promised {
     /// What can be done after a lost reply.
     pub class: PluginClass,
-    /// How long a new instance may be missing from listings. Only a plugin that recognizes a repeated token can say so.
+    /// How long a new instance may be missing from listings.
     pub lists_within: Millis,
     /// It can start stopped instances.
     pub starts: bool,
@@ -75,6 +86,9 @@ pub trait Promises: Send + Sync + 'static {
 pub(crate) struct Powers {
     pub(crate) knows_tokens: bool,
     pub(crate) lists_within: Millis,
+    pub(crate) listing_interval: Millis,
+    pub(crate) without_tokens: Vec<String>,
+    pub(crate) dry_runs: bool,
     pub(crate) proves_nothing: bool,
     pub(crate) starts: bool,
     pub(crate) restarts: bool,
@@ -101,6 +115,7 @@ impl Powers {
             MAINTENANCE => self.maintains,
             SOURCES => self.tells_sources,
             ZONES => self.has_zones,
+            DRY_RUN => self.dry_runs,
             OWN_LOGICAL_ID => self.needs_own_id_only,
             ENCODED_SECRETS => self.takes_encoded_secrets,
             _ => false,
@@ -131,6 +146,7 @@ impl Powers {
             (MAINTENANCE, flavors),
             (SOURCES, flavors),
             (ZONES, instances),
+            (DRY_RUN, flavors),
             (OWN_LOGICAL_ID, flavors),
             (ENCODED_SECRETS, &[instances, flavors].concat()),
         ];
@@ -146,8 +162,15 @@ impl Powers {
             } else if self.lists_within > Millis(0) {
                 names.push(format!("{LISTS_WITHIN}{}", self.lists_within));
             }
+            names.extend(self.without_tokens.iter().map(|it| format!("{WITHOUT_TOKENS}{it}")));
             objects.insert(FENCE.to_owned(), names);
         }
+        let declared = [(LAG, self.lists_within), (INTERVAL, self.listing_interval)];
+        let declared =
+            declared.iter().filter(|(_, span)| span.0 > 0).map(|(key, span)| format!("{key}{span}"));
+        objects.extend(
+            Some(declared.collect::<Vec<_>>()).filter(|it| !it.is_empty()).map(|it| (LISTING.to_owned(), it)),
+        );
         objects
     }
 }

@@ -1,6 +1,8 @@
 //! Reads the reply to a call like the client of Docker's InfraKit: `error` first, then `result`; id, version and
 //! HTTP status are ignored.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use model::Problem;
 use serde::Deserialize;
@@ -11,6 +13,7 @@ use crate::bounds;
 use crate::error::{Class, Error};
 use crate::json::{self, Tried};
 use crate::rpc::{FaultData, PropertyProblem};
+use crate::shortage::Shortage;
 use crate::transport::Failure;
 
 /// How many problems of properties are taken from a plugin: nobody reads more.
@@ -104,5 +107,12 @@ fn said(error: &RawValue) -> Fault {
         remedy: bounds::shorten(it.remedy),
     };
     let problems = data.problems.into_iter().take(MOST_PROBLEMS).map(problem).collect();
-    Fault::Said { message, class: Class::parse(&data.class), problems }
+    let class = Class::parse(&data.class);
+    let message = match Shortage::parse(&data.shortage).filter(|_| class == Some(Class::Exhausted)) {
+        Some(shortage) if Error::new(Class::Exhausted, message.clone()).shortage().is_none() => {
+            Error::exhausted(shortage, data.retry_after_ms.map(Duration::from_millis), message).message
+        }
+        _ => message,
+    };
+    Fault::Said { message, class, problems }
 }

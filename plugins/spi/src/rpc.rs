@@ -52,6 +52,10 @@ pub(crate) struct FaultData {
     pub(crate) class: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) problems: Vec<PropertyProblem>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) shortage: String,
+    #[serde(rename = "retryAfterMs", skip_serializing_if = "Option::is_none")]
+    pub(crate) retry_after_ms: Option<u64>,
 }
 
 /// What is wrong with one property.
@@ -114,8 +118,10 @@ impl Fault {
 impl From<Error> for Fault {
     fn from(error: Error) -> Self {
         let problem = |Problem { path, what, remedy, .. }| PropertyProblem { path, what, remedy };
+        let shortage = error.shortage().map(|it| it.as_str().to_owned()).unwrap_or_default();
+        let retry_after_ms = error.retry_after().map(|it| it.as_millis() as u64);
         let problems = error.problems.into_iter().map(problem).collect();
-        let data = FaultData { class: error.class.as_str().to_owned(), problems };
+        let data = FaultData { class: error.class.as_str().to_owned(), problems, shortage, retry_after_ms };
         Fault { code: -32000, message: error.message, data: serde_json::value::to_raw_value(&data).ok() }
     }
 }

@@ -26,6 +26,7 @@ pub(super) fn order(it: &MemberOrder) -> pb::MemberOrder {
             Order::Preserve => Written::Preserve,
             Order::Drain => Written::Drain,
             Order::Activate => Written::Activate,
+            Order::Interrupt => Written::Interrupt,
         }
         .into(),
     }
@@ -46,6 +47,7 @@ pub(super) fn from_order(it: pb::MemberOrder) -> Result<MemberOrder, Corrupt> {
         Written::Preserve => Order::Preserve,
         Written::Drain => Order::Drain,
         Written::Activate => Order::Activate,
+        Written::Interrupt => Order::Interrupt,
     };
     let instance = InstanceRef { id: it.instance.into(), plugin: it.plugin.into() };
     Ok(MemberOrder { group: it.group.into(), instance, order })
@@ -65,6 +67,7 @@ pub(super) fn mark(of: &InstanceRef, it: &Mark) -> pb::Mark {
             Some(Asked::Shrink) => pb::mark::Asked::Shrink,
             Some(Asked::Drain) => pb::mark::Asked::Drain,
             Some(Asked::Activate) => pb::mark::Asked::Activate,
+            Some(Asked::Interrupted) => pb::mark::Asked::Interrupted,
         }
         .into(),
         restarted: it.restarted.map(|at| at.0),
@@ -83,6 +86,7 @@ pub(super) fn from_mark(it: pb::Mark) -> Result<(InstanceRef, Mark), Corrupt> {
         pb::mark::Asked::Shrink => Some(Asked::Shrink),
         pb::mark::Asked::Drain => Some(Asked::Drain),
         pb::mark::Asked::Activate => Some(Asked::Activate),
+        pb::mark::Asked::Interrupted => Some(Asked::Interrupted),
     };
     let instance = InstanceRef { id: it.instance.into(), plugin: it.plugin.into() };
     let mark = Mark {

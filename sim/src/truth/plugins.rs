@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use manager::{Lease, Listed, Rejection, Told, Upkeep, Verdict, Work, World};
+use manager::{Lease, Listed, ListingError, Rejection, Told, Upkeep, Verdict, Work, World};
 use model::plugin::{Guarantees, PluginClass};
 use model::state::TemplateRecord;
 use model::{
@@ -96,7 +96,7 @@ fn describe(instance: &Instance) -> Arc<Description> {
 
 impl World for Plugins {
     /// A slow listing shows the instances as they were when it began.
-    async fn list(&self, _: &PluginName, _: &Lease) -> Result<Listed, String> {
+    async fn list(&self, _: &PluginName, _: &Lease) -> Result<Listed, ListingError> {
         let (listed, longest) = {
             let provider = self.provider();
             let reachable = provider.existing().filter(|it| !provider.is_down(it.zone));
@@ -109,6 +109,7 @@ impl World for Plugins {
                     restarts: false,
                 },
                 unreachable: down.into_iter().map(|zone| (zone, "the zone is down".to_owned())).collect(),
+                min_interval: std::time::Duration::ZERO,
             };
             (listed, provider.listing_time)
         };

@@ -32,6 +32,16 @@ pub(super) async fn check(
             )),
         }
     }
+    findings
+        .extend(join_all(reachable.iter().map(|node| providers(client, node))).await.into_iter().flatten());
+}
+
+/// A manager that cannot be asked has been reported already, and one of an older release has no such check.
+async fn providers(client: &Client, node: &pb::Node) -> Vec<Finding> {
+    let request = pb::InspectNodeRequest { manager: node.id.to_string() };
+    let reply =
+        client.call(async |c| c.nodes().diagnose_plugins(request.clone()).await).await.unwrap_or_default();
+    reply.findings.iter().map(|it| Finding::of_plugin(it, &format!(" of manager `{}`", node.name))).collect()
 }
 
 /// Any manager can become the leader, so each needs every plugin that a group uses.

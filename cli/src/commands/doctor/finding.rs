@@ -21,6 +21,12 @@ impl Finding {
         Self { grade: Grade::Good, what: what.into(), remedy: String::new() }
     }
 
+    /// What a plugin reports about its provider. `place` names its manager, or is empty.
+    pub(super) fn of_plugin(it: &api::proto::PluginFinding, place: &str) -> Self {
+        let what = kit::escape::line(&format!("plugin `{}`{place}: {}", it.plugin, it.what));
+        if it.remedy.is_empty() { Self::good(what) } else { Self::bad(what, kit::escape::line(&it.remedy)) }
+    }
+
     pub(super) fn warning(what: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { grade: Grade::Warning, what: what.into(), remedy: remedy.into() }
     }

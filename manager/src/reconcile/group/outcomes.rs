@@ -39,7 +39,7 @@ impl<W: World> Reconciler<W> {
                     }
                     (Outcome::Done(_) | Outcome::Refused { .. } | Outcome::Unsure { .. }, _) => {}
                 }
-                self.on_outcome(id, outcome, notes.lacks_capacity.load(Ordering::Relaxed), group, now);
+                self.on_outcome(id, outcome, &notes, group, now);
             }
             Completion::Health(id, asked, Verdict { health, message, leads }) => {
                 self.asking.remove(&id);
@@ -235,12 +235,13 @@ impl<W: World> Reconciler<W> {
         &mut self,
         id: IntentId,
         outcome: Outcome,
-        lacks_capacity: bool,
+        notes: &Notes,
         group: &GroupState,
         now: Timestamp,
     ) {
         let outcome = self.with_doubt(group, id, outcome, now);
         let task = group.intents.get(&id).map(|intent| intent.task.clone());
+        let not_before = now + Millis(notes.retry_after.get().map_or(0, |it| it.as_millis() as u64));
         match &outcome {
             Outcome::Done(instance) => {
                 self.on_done(task, instance, group, now);
@@ -251,14 +252,19 @@ impl<W: World> Reconciler<W> {
                 match task {
                     Some(Task::Destroy { instance, slot, .. }) => {
                         self.stayed(&instance, now);
-                        match slot {
-                            Some(slot) => self.slot_failed(slot, group.target, now, message.clone()),
-                            None => self.hold_off(instance, group.target, now, message),
-                        }
+                        let backoff = match slot {
+                            Some(slot) => Some(self.hold_slot(slot, group.target, 1, now, message.clone())),
+                            None => {
+                                self.hold_off(instance.clone(), group.target, now, message);
+                                self.observed.held_off.get_mut(&instance)
+                            }
+                        };
+                        backoff.into_iter().for_each(|it| it.until = it.until.max(not_before));
                     }
                     Some(Task::Provision { slot, template, .. }) => {
-                        self.hold_slot(slot, template, 1, now, message.clone()).capacity_refusals +=
-                            u32::from(lacks_capacity);
+                        let backoff = self.hold_slot(slot, template, 1, now, message.clone());
+                        backoff.capacity_refusals += u32::from(notes.lacks_capacity.load(Ordering::Relaxed));
+                        backoff.until = backoff.until.max(not_before);
                     }
                     Some(Task::Label { instance, template }) => {
                         let instance = InstanceRef::new(group.plugin_of(template), &instance);
@@ -278,7 +284,7 @@ impl<W: World> Reconciler<W> {
                 }
                 let attempt = group.intents.get(&id).map_or(1, |intent| intent.attempt);
                 self.observed.in_flight.remove(&id);
-                let retry_at = now + pause_after(attempt);
+                let retry_at = not_before.max(now + pause_after(attempt));
                 let unsure = Unsure { ended_at: now, retry_at, message: message.clone() };
                 self.observed.unsure.insert(id, unsure);
                 for plugin in self.listings.keys() {

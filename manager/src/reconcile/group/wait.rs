@@ -142,10 +142,16 @@ async fn next(
 ) {
     while listing.changed().await.is_ok() {
         let latest = listing.borrow_and_update();
-        let (Some(view), Latest { listing: Some(listing), trouble: None }) = (&at_rest, &*latest) else {
+        let (Some(view), Latest { listing: Some(listing), trouble: None, interrupted }) =
+            (&at_rest, &*latest)
+        else {
             return;
         };
-        if listing.taken_at.since(view.taken_at) >= confirmed_for || !view.is_confirmed_by(listing, group) {
+        let is_interrupted = interrupted.keys().any(|id| view.seen.contains_key(id));
+        if is_interrupted
+            || listing.taken_at.since(view.taken_at) >= confirmed_for
+            || !view.is_confirmed_by(listing, group)
+        {
             return;
         }
     }

@@ -30,6 +30,7 @@ pub fn plugin(directory: Directory) -> Plugin {
         .updating()
         .maintaining()
         .telling_sources()
+        .with_dry_runs()
         .taking_encoded_secrets()
 }
 
@@ -173,11 +174,21 @@ impl Flavors for Combo {
         let mut added_by = Vec::new();
         for child in self.children(properties)? {
             child.has_major().await.map_err(of_child(&child.name))?;
-            let part = child
+            let is_dry_run = spec.tags.contains_key(spi::DRY_RUN_TAG);
+            if is_dry_run
+                && !child.client.hello().await?.serves(spi::interface::DRY_RUN, child.name.subtype())
+            {
+                continue;
+            }
+            let part = match child
                 .flavor
                 .prepare(&child.properties, without_init.clone(), allocation, index)
                 .await
-                .map_err(of_child(&child.name))?;
+            {
+                // A dry run checks limits, and what the other flavors add may exceed them already.
+                Err(_) if is_dry_run => continue,
+                part => part.map_err(of_child(&child.name))?,
+            };
             added_by.push((child.name.to_string(), part.init));
             whole.tags.extend(part.tags.into_iter().filter(|(key, value)| spec.tags.get(key) != Some(value)));
             whole

@@ -373,7 +373,7 @@ impl Flavors for Nodes {
         spec.init = script.map_err(|why| Error::invalid(format!("swarm: {why}")))?;
         if let Some(cluster) = cluster {
             spec.tags.insert(link::CLUSTER.to_owned(), cluster.to_owned());
-            if self.engines.config.rotate {
+            if self.engines.config.rotate && !spec.tags.contains_key(spi::DRY_RUN_TAG) {
                 known.issued.given(&link.value, (cluster.to_owned(), self.role));
             }
         }

@@ -94,5 +94,6 @@ pub fn plugin(config: Config) -> Plugin {
         .updating()
         .maintaining()
         .telling_sources()
+        .with_dry_runs()
         .taking_encoded_secrets()
 }

@@ -46,6 +46,7 @@ pub fn plugin(config: Config) -> Plugin {
         .with_flavor("", Arc::new(Vanilla { config, watch: Watch::default() }))
         .updating()
         .telling_sources()
+        .with_dry_runs()
         .needing_own_id_only()
         .taking_encoded_secrets()
 }

@@ -3,24 +3,20 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::client::conn::http1::handshake;
-use hyper::header::{CONTENT_TYPE, ETAG, HOST, IF_MATCH};
-use hyper::http::response::Parts;
-use hyper::{Method, Request};
-use hyper_util::rt::TokioIo;
+use kit::http::header::{CONTENT_TYPE, ETAG, IF_MATCH};
+use kit::http::{self, Bytes, Method, Request, Response};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value;
 use spi::{Class, Error};
-use tokio::net::UnixStream;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 /// How long an answer may take that waits for nothing.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 /// How long the server is asked to wait for an operation at once.
 const WAITS_FOR: Duration = Duration::from_secs(3);
+/// A listing has about 10 KB per instance.
+const MAX_RESPONSE: usize = 256 << 20;
 
 pub(crate) struct Incus {
     /// Where its socket may be: at least one path.
@@ -89,11 +85,11 @@ impl Incus {
 
     /// Gets something that is not JSON, such as a log.
     pub(crate) async fn get_raw(&self, path: &str) -> Result<Bytes, Error> {
-        let (head, body) = self.send(Method::GET, &self.at(path), None, None).await?;
-        if !head.status.is_success() {
-            decode(&head, &body, false)?;
+        let response = self.send(Method::GET, &self.at(path), None, None).await?;
+        if !response.status().is_success() {
+            decode(&response, false)?;
         }
-        Ok(body)
+        Ok(response.into_body())
     }
 
     async fn call(
@@ -104,8 +100,7 @@ impl Incus {
         version: Option<&str>,
     ) -> Result<Answer, Error> {
         let changes = method != Method::GET;
-        let (head, body) = self.send(method, path, body, version).await?;
-        decode(&head, &body, changes)
+        decode(&self.send(method, path, body, version).await?, changes)
     }
 
     async fn send(
@@ -114,30 +109,26 @@ impl Incus {
         path: &str,
         body: Option<&Value>,
         version: Option<&str>,
-    ) -> Result<(Parts, Bytes), Error> {
-        let changes = method != Method::GET;
-        let away = |error: &dyn std::fmt::Display| {
-            Error::new(Class::Unavailable, format!("incus: {}: {error}", self.socket().display()))
-        };
-        let stream = UnixStream::connect(self.socket()).await.map_err(|error| away(&error))?;
-        let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|error| away(&error))?;
-        let connection = tokio::spawn(connection);
-        let mut request = Request::builder().method(method).uri(path).header(HOST, "incus");
+    ) -> Result<Response<Bytes>, Error> {
+        let (changes, socket) = (method != Method::GET, self.socket());
+        // No TLS is used, so the system's authorities need not be loaded.
+        let tls = http::Tls { insecure: true, ..http::Tls::default() };
+        let config = http::Config { tls, unix_socket: Some(socket.to_owned()), ..http::Config::default() };
+        let client = http::Client::new(&config).map_err(Error::internal)?;
+        let mut request = Request::builder().method(method).uri(format!("http://incus{path}"));
         if let Some(version) = version {
             request = request.header(IF_MATCH, version);
         }
         let body = body.map(Value::to_string).unwrap_or_default();
-        let request = request.header(CONTENT_TYPE, "application/json").body(Full::new(Bytes::from(body)));
-        let request = request.map_err(Error::internal)?;
-        let answered = timeout(ANSWERS_WITHIN, async {
-            let answer = sender.send_request(request).await.map_err(|error| error.to_string())?;
-            let (head, body) = answer.into_parts();
-            let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
-            Ok((head, body))
-        });
-        let answered = answered.await.unwrap_or_else(|_| Err("the request timed out".to_owned()));
-        connection.abort();
-        answered.map_err(|why| lost(changes, why))
+        let request =
+            request.header(CONTENT_TYPE, "application/json").body(body.into()).map_err(Error::internal)?;
+        client.send(request, MAX_RESPONSE, Instant::now() + ANSWERS_WITHIN).await.map_err(|error| match error
+        {
+            http::Error::NotSent(why) => {
+                Error::new(Class::Unavailable, format!("incus: {}: {why}", socket.display()))
+            }
+            http::Error::Unanswered(why) => lost(changes, why),
+        })
     }
 
     /// Whether something is going on with an instance, which may not be there yet.
@@ -183,8 +174,9 @@ fn failure(error: &Error) -> Option<String> {
 }
 
 /// The JSON body of a response, or the error that it reports.
-fn decode(head: &Parts, body: &[u8], changes: bool) -> Result<Answer, Error> {
-    let written: Written = serde_json::from_slice(body).map_err(|error| lost(changes, error.to_string()))?;
+fn decode(response: &Response<Bytes>, changes: bool) -> Result<Answer, Error> {
+    let written: Written =
+        serde_json::from_slice(response.body()).map_err(|error| lost(changes, error.to_string()))?;
     if written.error_code != 0 || !written.error.is_empty() {
         let class = match written.error_code {
             400 => Class::InvalidSpec,
@@ -196,7 +188,7 @@ fn decode(head: &Parts, body: &[u8], changes: bool) -> Result<Answer, Error> {
         };
         return Err(Error::new(class, format!("incus: {}", written.error)));
     }
-    let etag = head.headers.get(ETAG).and_then(|it| it.to_str().ok()).map(str::to_owned);
+    let etag = response.headers().get(ETAG).and_then(|it| it.to_str().ok()).map(str::to_owned);
     Ok(Answer { said: written.metadata, operation: written.operation, etag })
 }
 

@@ -13,7 +13,7 @@ use crate::options::{Choice, Rule};
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// The last parts of the topics; every other is a change.
-const TOPICS: [&str; 3] = ["found", "lost", "changed"];
+const TOPICS: [&str; 4] = ["found", "lost", "changed", "interrupted"];
 
 /// The publisher of the events of these selectors.
 pub(crate) fn of(rules: impl Iterator<Item = Rule>) -> Events {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
+use model::limits::LISTINGS_LAG;
 use model::plugin::PluginClass;
 use model::{Millis, PluginName};
 use spi::{Call, Directory, Error, Promised, Promises, interface};
@@ -48,7 +49,7 @@ impl Behind {
         let Ok::<_, Error>(hello) = hello.await else { return self.last(choice) };
         let can = |extension| hello.serves(extension, choice.subtype());
         let promised = Promised {
-            class: hello.class(),
+            class: hello.class_of(choice.subtype()),
             lists_within: hello.lists_within().unwrap_or_default(),
             starts: can(interface::START),
             restarts: can(interface::RESTART),
@@ -78,10 +79,15 @@ fn worst(all: &[Promised], has_tiers: bool) -> Promised {
     let of_tiers = has_tiers.then_some(PluginClass::C);
     let class = all.iter().map(|it| it.class).chain(of_tiers).max_by_key(badness).unwrap_or_default();
     let lists_within = all.iter().map(|it| it.lists_within).max().unwrap_or_default();
+    // Once a lag is declared, it must also cover the choices that declare none.
+    let has_unknown_lag = all.iter().any(|it| it.class == PluginClass::C && it.lists_within == Millis(0));
     Promised {
-        // One of class C cannot say that it lists late, and would be believed too early.
-        class: if class == PluginClass::C && lists_within > Millis(0) { PluginClass::D } else { class },
-        lists_within,
+        class,
+        lists_within: if has_unknown_lag && lists_within > Millis(0) {
+            lists_within.max(LISTINGS_LAG)
+        } else {
+            lists_within
+        },
         starts: all.iter().all(|it| it.starts),
         restarts: all.iter().all(|it| it.restarts),
     }
@@ -105,7 +111,8 @@ mod tests {
             (of(A, 0, true), of(A, 0, true), of(A, 0, true)),
             (of(A, 5, true), of(A, 0, true), of(A, 5, true)),
             (of(A, 0, true), of(C, 0, true), of(C, 0, true)),
-            (of(A, 5, true), of(C, 0, true), of(D, 5, true)),
+            (of(A, 5, true), of(C, 0, true), of(C, 120, true)),
+            (of(A, 5, true), of(C, 9, true), of(C, 9, true)),
             (of(A, 0, true), of(D, 0, true), of(D, 0, true)),
             (of(C, 0, true), of(D, 0, true), of(D, 0, true)),
         ] {

@@ -48,10 +48,34 @@ impl Hello {
         powers::class(self.interfaces.get(FENCE))
     }
 
+    /// The class of one type of the plugin, which may be weaker than that of its other types.
+    pub fn class_of(&self, subtype: &str) -> PluginClass {
+        let names_it = |it: &String| it.strip_prefix(powers::WITHOUT_TOKENS) == Some(subtype);
+        let is_excepted = self.interfaces.get(FENCE).is_some_and(|it| it.iter().any(names_it));
+        if is_excepted && self.class().dedupes() { PluginClass::C } else { self.class() }
+    }
+
     /// The listing lag that the plugin reports; none if it reports nothing, or that it never lists everything. With a
     /// fence, the default is no lag.
     pub fn lists_within(&self) -> Option<Millis> {
-        powers::lists_within(self.interfaces.get(FENCE)?)
+        match self.interfaces.get(FENCE) {
+            Some(fence) => {
+                powers::lists_within(fence).map(|lag| lag.max(self.declared(powers::LAG).unwrap_or_default()))
+            }
+            None => self.declared(powers::LAG),
+        }
+    }
+
+    /// The shortest time that the plugin wants between two listings; zero if it declares none.
+    pub fn listing_interval(&self) -> Millis {
+        self.declared(powers::INTERVAL).unwrap_or_default()
+    }
+
+    fn declared(&self, key: &str) -> Option<Millis> {
+        self.interfaces
+            .get(powers::LISTING)?
+            .iter()
+            .find_map(|it| Millis::parse_go(it.strip_prefix(key)?).ok())
     }
 
     /// Whether it publishes events.

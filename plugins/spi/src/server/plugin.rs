@@ -14,6 +14,7 @@ use crate::interface::group::{self, Groups};
 use crate::interface::instance::{self, Instances};
 use crate::interface::l4::{self, LoadBalancer};
 use crate::interface::metadata::{self, Metadata};
+use crate::interface::preflight::{self, Preflight};
 use crate::interface::schema::{self, Schema};
 use crate::interface::stack::{self, Leadership};
 use crate::interface::updatable::{self, Updatable};
@@ -104,7 +105,34 @@ impl Plugin {
         self
     }
 
-    /// A new instance may be missing from listings for this long.
+    /// This type is an exception to [`knowing_tokens`](Self::knowing_tokens): it has class C.
+    #[must_use]
+    pub fn without_tokens_for(mut self, subtype: &str) -> Self {
+        self.powers.without_tokens.push(subtype.to_owned());
+        self
+    }
+
+    /// The managers leave at least this time between two listings of one type (`Listing/0.1.0`).
+    #[must_use]
+    pub fn listing_at_most_every(mut self, interval: Millis) -> Self {
+        self.powers.listing_interval = interval;
+        self
+    }
+
+    /// Serves checks that run before a spec is committed (`Preflight/0.1.0`).
+    #[must_use]
+    pub fn with_preflight(self, checks: Arc<dyn Preflight>) -> Self {
+        self.with_named("Preflight", &preflight::INTERFACE, Arc::new(preflight::Served(checks)))
+    }
+
+    /// The flavor prepares a spec with [`DRY_RUN_TAG`](crate::DRY_RUN_TAG) without any side effect (`DryRun/0.1.0`).
+    #[must_use]
+    pub fn with_dry_runs(mut self) -> Self {
+        self.powers.dry_runs = true;
+        self
+    }
+
+    /// A change may be missing from listings for this long (`Listing/0.1.0`). A plugin of any class can declare it.
     #[must_use]
     pub fn listing_within(mut self, span: Millis) -> Self {
         self.powers.lists_within = span;

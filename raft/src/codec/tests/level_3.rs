@@ -124,6 +124,18 @@ pub(super) fn changes_of_level_3() -> Vec<Change> {
         // Entries 28 and 29: the first backup key stays.
         Change::UseBackupKey { key: Secret::new(&[1; 32][..]), export: false },
         Change::UseBackupKey { key: Secret::new(&[2; 32][..]), export: true },
+        // Entries 30 to 33: a member with a logical ID is interrupted.
+        commit(spec("spot", "v1", Allocation::LogicalIds(vec!["a".into()])), None),
+        Change::Report(report("spot", 1, 1).with_claims([Claim::provision(logical("a"))])),
+        Change::Report(report("spot", 1, 1).with_facts([done(31, 0, "s0")])),
+        Change::Member(model::command::MemberOrder {
+            group: "spot".into(),
+            instance: model::InstanceRef::new(
+                &spec("spot", "v1", Allocation::Size(0)).template.instance.plugin,
+                &"s0".into(),
+            ),
+            order: model::command::Order::Interrupt,
+        }),
     ]
 }
 

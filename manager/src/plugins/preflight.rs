@@ -1,0 +1,72 @@
+//! The calls of `Preflight/0.1.0`: before a commit or a plan, and for `infrakit doctor`.
+
+use api::{Code, proto as pb};
+use model::tags::{self, Tags};
+use model::{Allocation, Generation, GroupSpec, Slot};
+use spi::{Class, Error, Flavors, Index, InstanceSpec, Preflight, interface};
+
+use super::{PluginSession, Plugins, rejection};
+use crate::world::Rejection;
+
+impl Plugins {
+    async fn with_preflight(&self, spec: &GroupSpec) -> Option<PluginSession> {
+        let plugin = self.plugin(&spec.template.instance.plugin, interface::INSTANCE).await.ok()?;
+        plugin.hello.serves(interface::PREFLIGHT, "").then_some(plugin)
+    }
+
+    /// Lets the instance plugin replace references in its properties. A plugin that cannot be reached is left to the validation.
+    pub(crate) async fn resolve_references(&self, spec: &mut GroupSpec) -> Option<Rejection> {
+        let plugin = self.with_preflight(spec).await?;
+        let part = &mut spec.template.instance;
+        // The result is stored, so the references to secrets stay as they are.
+        match plugin.client.resolve(part.plugin.subtype(), &part.properties).await {
+            Ok(resolved) => part.properties = resolved,
+            Err(error) => return Some(rejection(part, false, self.redact_error(error))),
+        }
+        None
+    }
+
+    /// Checks a prepared instance against the provider's limits, if both plugins support that. Only a definite objection counts:
+    /// a flavor may be unable to prepare an instance yet, such as a worker of a Swarm that does not exist.
+    pub(crate) async fn check_prepared(&self, spec: &GroupSpec) -> Option<Rejection> {
+        let (instances, part) = (self.with_preflight(spec).await?, &spec.template.instance);
+        let prepared = self.dry_run(spec).await.ok()?;
+        let error = instances.client.check(part.plugin.subtype(), &prepared).await.err()?;
+        (error.class == Class::InvalidSpec).then(|| rejection(part, false, self.redact_error(error)))
+    }
+
+    async fn dry_run(&self, spec: &GroupSpec) -> Result<InstanceSpec, Error> {
+        let flavor = &spec.template.flavor;
+        let plugin = self.able(&flavor.plugin, interface::FLAVOR, interface::DRY_RUN).await?;
+        let logical_id = match &spec.allocation {
+            Allocation::LogicalIds(ids) => ids.first().cloned(),
+            Allocation::Size(_) => None,
+        };
+        let mut own: Tags =
+            tags::of_slot(&logical_id.clone().map_or(Slot::Ordinal(0), Slot::Logical), Generation(1));
+        let placeholders = [tags::CONFIG_HASH, tags::OWNER, tags::INTENT, spi::DRY_RUN_TAG];
+        own.extend(placeholders.map(|key| (key.to_owned(), "true".to_owned())));
+        own.insert(tags::GROUP.to_owned(), spec.id.to_string());
+        let properties = self.properties(&spec.template.instance)?;
+        let base =
+            InstanceSpec { properties, tags: own, init: String::new(), logical_id, attachments: Vec::new() };
+        let index = Index { group: spec.id.clone(), sequence: spec.allocation.count() as u32 };
+        let flavors = plugin.client.flavors(flavor.plugin.subtype());
+        let mut prepared =
+            flavors.prepare(&self.encoded_properties(flavor)?, base, &spec.allocation, &index).await?;
+        prepared.tags.remove(spi::DRY_RUN_TAG);
+        Ok(prepared)
+    }
+
+    /// What the plugins of this manager find wrong with their access to their providers.
+    pub(crate) async fn diagnoses(&self) -> Result<Vec<pb::PluginFinding>, api::Error> {
+        let mut findings = crate::plugin_list::diagnose(&self.directory).await.map_err(|error| {
+            api::Error::new(Code::PluginUnavailable, "the manager cannot read its plugin directory")
+                .cause(error.to_string())
+        })?;
+        for it in &mut findings {
+            (it.what, it.remedy) = (self.redact(&it.what), self.redact(&it.remedy));
+        }
+        Ok(findings)
+    }
+}

@@ -1,0 +1,36 @@
+//! Shows in a plan what an instance plugin has resolved, such as the name of an image.
+
+use api::proto as pb;
+use model::command::Declaration;
+use model::{Spec, State};
+use serde_json::Value;
+
+/// Adds the resolved spec to a plan, so that a saved plan commits what was planned. If the resolved properties change the group, a
+/// warning says to what, because the user's file may not have changed at all.
+pub(super) fn add_to(planned: &mut pb::Planned, mut written: pb::Spec, item: &Declaration, state: &State) {
+    let Spec::Group(spec) = &item.spec;
+    let resolved = &spec.template.instance.properties;
+    let Ok(before) = api::spec_from(Some(written.clone())).map(|it| it.template.instance.properties) else {
+        return;
+    };
+    if before == *resolved {
+        return;
+    }
+    if state.group(&spec.id).is_some_and(|it| it.spec.template.instance.properties != *resolved) {
+        let [before, resolved] =
+            [&before, resolved].map(|it| serde_json::from_str::<Value>(it.as_json()).unwrap_or_default());
+        describe(&before, &resolved, &mut planned.warnings);
+    }
+    written.instance.iter_mut().for_each(|it| it.properties = resolved.as_json().to_owned());
+    planned.resolved = Some(written);
+}
+
+fn describe(written: &Value, resolved: &Value, lines: &mut Vec<String>) {
+    match (written, resolved) {
+        (Value::Object(fields), Value::Object(_)) => {
+            fields.iter().for_each(|(key, it)| describe(it, &resolved[key], lines))
+        }
+        _ if written != resolved => lines.push(format!("{written} now resolves to {resolved}")),
+        _ => {}
+    }
+}

@@ -1,0 +1,128 @@
+//! Which servers a client trusts, and how it identifies itself.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use hyper_rustls::ConfigBuilderExt;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::{ClientConfig, RootCertStore};
+
+/// TLS settings. The default trusts the system's certificate authorities.
+#[derive(Debug, Clone, Default)]
+pub struct Tls {
+    /// A PEM file with the certificate authorities to trust instead.
+    pub ca_file: Option<PathBuf>,
+    /// Accept any server certificate.
+    pub insecure: bool,
+    /// The PEM files of the client's certificate and of its key.
+    pub identity: Option<(PathBuf, PathBuf)>,
+}
+
+/// A file of [`Tls`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TlsFile {
+    /// The certificate authorities.
+    Authorities,
+    /// The client's certificate.
+    Certificate,
+    /// The client's key.
+    Key,
+}
+
+/// A file that cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct TlsError {
+    /// Which one, so that the caller can name its own setting.
+    pub file: TlsFile,
+    message: String,
+}
+
+impl TlsFile {
+    fn error(self, path: &Path, cause: impl std::fmt::Display) -> TlsError {
+        TlsError { file: self, message: format!("{}: {cause}", path.display()) }
+    }
+
+    fn certificates(self, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        match CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
+            Ok(found) if found.is_empty() => {
+                Err(TlsError { file: self, message: format!("{} contains no certificate", path.display()) })
+            }
+            Ok(found) => Ok(found),
+            Err(error) => Err(self.error(path, error)),
+        }
+    }
+}
+
+impl Tls {
+    pub(crate) fn config(&self) -> Result<ClientConfig, TlsError> {
+        let provider = Arc::new(ring::default_provider());
+        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+            .with_safe_default_protocol_versions()
+            .expect("ring supports the default versions");
+        let mut roots = RootCertStore::empty();
+        let builder = match &self.ca_file {
+            _ if self.insecure => {
+                builder.dangerous().with_custom_certificate_verifier(Arc::new(Unverified(provider)))
+            }
+            // A machine without authorities trusts no server, and can still use plain HTTP.
+            None => {
+                builder.clone().with_native_roots().unwrap_or_else(|_| builder.with_root_certificates(roots))
+            }
+            Some(path) => {
+                for certificate in TlsFile::Authorities.certificates(path)? {
+                    roots.add(certificate).map_err(|error| TlsFile::Authorities.error(path, error))?;
+                }
+                builder.with_root_certificates(roots)
+            }
+        };
+        let Some((certificate, key)) = &self.identity else { return Ok(builder.with_no_client_auth()) };
+        let chain = TlsFile::Certificate.certificates(certificate)?;
+        let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| TlsFile::Key.error(key, error))?;
+        builder.with_client_auth_cert(chain, secret).map_err(|error| TlsFile::Key.error(key, error))
+    }
+}
+
+/// Accepts every certificate.
+#[derive(Debug)]
+struct Unverified(Arc<CryptoProvider>);
+
+impl ServerCertVerifier for Unverified {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signature: &rustls::DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        let algorithms = &self.0.signature_verification_algorithms;
+        rustls::crypto::verify_tls12_signature(message, cert, signature, algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signature: &rustls::DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        let algorithms = &self.0.signature_verification_algorithms;
+        rustls::crypto::verify_tls13_signature(message, cert, signature, algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
+        self.0.signature_verification_algorithms.supported_schemes()
+    }
+}

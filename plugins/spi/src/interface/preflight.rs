@@ -1,0 +1,146 @@
+//! `Preflight/0.1.0`, an extension for instance plugins: finds problems before a group depends on the provider. None of its
+//! methods changes anything.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use model::Opaque;
+use serde::{Deserialize, Serialize};
+
+use super::instance::{InstanceSpec, Spec};
+use crate::bounds;
+use crate::call::Call;
+use crate::client::Client;
+use crate::error::{Class, Error};
+use crate::json::{Any, any, opaque};
+use crate::object::{Interface, Method, Object};
+use crate::rpc::{self, Request, Typed};
+
+/// Its name and version.
+pub const ID: &str = "Preflight/0.1.0";
+
+/// A tag of a spec that is prepared only for [`Preflight::check`]. No instance is created from such a spec.
+pub const DRY_RUN_TAG: &str = "infrakit.dry-run";
+
+/// More findings of one plugin are dropped.
+const MAX_FINDINGS: usize = 50;
+
+pub(crate) static INTERFACE: Interface = Interface {
+    id: ID,
+    older: &[],
+    methods: &[Method::plain("Resolve"), Method::plain("Check"), Method::plain("Diagnose")],
+};
+
+/// A result of [`Preflight::diagnose`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct Finding {
+    /// What was found.
+    pub what: String,
+    /// What to do about it. Empty if nothing is wrong.
+    pub remedy: String,
+}
+
+impl Finding {
+    /// Something that works.
+    pub fn good(what: impl Into<String>) -> Self {
+        Self { what: what.into(), remedy: String::new() }
+    }
+
+    /// Something that does not work.
+    pub fn bad(what: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { what: what.into(), remedy: remedy.into() }
+    }
+}
+
+/// The checks of an instance plugin, for all its types.
+#[async_trait]
+pub trait Preflight: Send + Sync + 'static {
+    /// Replaces references that can change, such as "the latest image", with their current values. The managers store the
+    /// result, so that all members of a revision are alike. Everything else must stay unchanged, byte for byte.
+    async fn resolve(&self, _subtype: &str, properties: &Opaque) -> Result<Opaque, Error> {
+        Ok(properties.clone())
+    }
+
+    /// Checks what the flavor adds to an instance, such as tags and boot data, against the provider's limits. Only
+    /// [`Class::InvalidSpec`] rejects the spec.
+    async fn check(&self, subtype: &str, spec: &InstanceSpec) -> Result<(), Error>;
+
+    /// Checks the plugin's credentials and permissions for `infrakit doctor`, which waits four seconds.
+    async fn diagnose(&self) -> Result<Vec<Finding>, Error>;
+}
+
+pub(crate) struct Served(pub(crate) Arc<dyn Preflight>);
+
+#[async_trait]
+impl Object for Served {
+    fn names(&self) -> Vec<String> {
+        vec![".".to_owned()]
+    }
+
+    async fn answer(&self, method: &'static str, request: &Request, _: &Call) -> rpc::Result {
+        match method {
+            "Resolve" => {
+                let it: Resolve = request.params()?;
+                let properties = any(&self.0.resolve(&it.r#type, &opaque(it.properties)).await?);
+                rpc::done(&Resolve { r#type: it.r#type, properties })
+            }
+            "Check" => {
+                let it: Check = request.params()?;
+                self.0.check(&it.r#type, &it.spec.into()).await?;
+                rpc::done(&Typed { r#type: it.r#type, ok: true })
+            }
+            "Diagnose" => rpc::done(&Diagnosis { findings: self.0.diagnose().await? }),
+            _ => Err(request.no_method()),
+        }
+    }
+}
+
+#[async_trait]
+impl Preflight for Client {
+    async fn resolve(&self, subtype: &str, properties: &Opaque) -> Result<Opaque, Error> {
+        let params = Resolve { r#type: subtype.to_owned(), properties: any(properties) };
+        let reply: Result<Resolve, _> = self.call("Preflight.Resolve", &params, &Call::default()).await;
+        let resolved = reply.map_err(|fault| fault.into_error(Class::Internal))?.properties;
+        Ok(if resolved.is_some() { opaque(resolved) } else { properties.clone() })
+    }
+
+    async fn check(&self, subtype: &str, spec: &InstanceSpec) -> Result<(), Error> {
+        let params = Check { r#type: subtype.to_owned(), spec: spec.into() };
+        let reply: Result<Typed, _> = self.call("Preflight.Check", &params, &Call::default()).await;
+        reply.map(drop).map_err(|fault| fault.into_error(Class::Internal))
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>, Error> {
+        let reply: Result<Diagnosis, _> =
+            self.call("Preflight.Diagnose", &Diagnosis::default(), &Call::default()).await;
+        let findings =
+            reply.map_err(|fault| fault.into_error(Class::Internal))?.findings.into_iter().take(MAX_FINDINGS);
+        Ok(findings
+            .map(|it| Finding { what: bounds::shorten(it.what), remedy: bounds::shorten(it.remedy) })
+            .collect())
+    }
+}
+
+/// The parameters and the result of `Preflight.Resolve`.
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, rename_all = "PascalCase")]
+struct Resolve {
+    r#type: String,
+    properties: Any,
+}
+
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, rename_all = "PascalCase")]
+struct Check {
+    r#type: String,
+    spec: Spec,
+}
+
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, rename_all = "PascalCase")]
+struct Diagnosis {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    findings: Vec<Finding>,
+}
