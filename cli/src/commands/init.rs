@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use model::GroupId;
+use sha2::{Digest, Sha256};
 
 use crate::global::Global;
 use crate::output;
@@ -19,7 +20,7 @@ pub(crate) struct InitArgs {
     /// The flavor plugin that configures the members and checks their health
     #[arg(long, value_enum, default_value_t = Flavor::Vanilla)]
     flavor: Flavor,
-    /// The name of the group [default: the name of FILE without its suffix, or web]
+    /// The name of the group, or of the cluster for a Swarm on AWS [default: the name of FILE without its suffix, or web]
     #[arg(long)]
     name: Option<String>,
     /// The image that the members boot from [default: an example for the provider]
@@ -39,17 +40,22 @@ enum Provider {
     Incus,
     Vagrant,
     Terraform,
+    Aws,
+    Openstack,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Flavor {
     /// A boot script and a health check
     Vanilla,
-    /// Workers that join an existing Docker Swarm
+    /// Workers that join an existing Docker Swarm; with aws, a whole Swarm for `infrakit bootstrap`
     Swarm,
     /// A ZooKeeper ensemble
     Zookeeper,
 }
+
+const UBUNTU_AMI: &str =
+    "resolve:ssm:/aws/service/canonical/ubuntu/server/24.04/stable/current/amd64/hvm/ebs-gp3/ami-id";
 
 impl Provider {
     /// Its `Instance` section, an example of an image, and the arguments with which its plugin starts.
@@ -65,6 +71,8 @@ impl Provider {
                 (include_str!("init/vagrant.yaml"), "debian/bookworm64", "vagrant --set dir=./machines")
             }
             Self::Terraform => (include_str!("init/terraform.yaml"), "v1", "terraform --set dir=./terraform"),
+            Self::Aws => (include_str!("init/aws.yaml"), UBUNTU_AMI, "aws"),
+            Self::Openstack => (include_str!("init/openstack.yaml"), "debian-12", "openstack"),
         }
     }
 }
@@ -81,7 +89,10 @@ pub(crate) fn run(args: InitArgs, global: &Global) -> Result<u8, Failure> {
         )
         .remedy("use a file name that ends in .yaml"));
     }
-    let text = starter(name, args.provider, args.flavor, args.image.as_deref());
+    let text = match (args.provider, args.flavor) {
+        (Provider::Aws, Flavor::Swarm) => aws_swarm(name, args.image.as_deref(), &own_checksum()?),
+        (provider, flavor) => starter(name, provider, flavor, args.image.as_deref()),
+    };
     if file == Path::new("-") {
         return output::raw(text.as_bytes()).map(|()| 0);
     }
@@ -94,6 +105,26 @@ pub(crate) fn run(args: InitArgs, global: &Global) -> Result<u8, Failure> {
         .map_err(|error| Failure::new(format!("cannot write {}", file.display())).cause(error.to_string()))?;
     output::done(global.output, &format!("wrote {}; its first lines show how to run it", file.display()))
         .map(|()| 0)
+}
+
+/// The SHA-256 of this program, with which new machines verify their copy.
+fn own_checksum() -> Result<String, Failure> {
+    let program = std::env::current_exe().and_then(std::fs::read);
+    let program = program.map_err(|it| {
+        Failure::new("cannot read the running `infrakit` executable, whose checksum goes into the spec")
+            .cause(it.to_string())
+    })?;
+    Ok(Sha256::digest(program).iter().map(|byte| format!("{byte:02x}")).collect())
+}
+
+/// A whole cluster. A valid group name needs no quoting in YAML or in a shell.
+fn aws_swarm(name: &str, image: Option<&str>, checksum: &str) -> String {
+    let image = serde_json::Value::from(image.unwrap_or(UBUNTU_AMI)).to_string();
+    let parts = include_str!("init/aws-swarm.yaml").split("IMAGE");
+    parts
+        .map(|it| it.replace("SHA256", checksum).replace("=NAME", &format!("={name}")))
+        .collect::<Vec<_>>()
+        .join(&image)
 }
 
 fn starter(name: &str, provider: Provider, flavor: Flavor, image: Option<&str>) -> String {
@@ -157,12 +188,17 @@ mod tests {
             .iter()
             .flat_map(|p| Flavor::value_variants().iter().map(move |f| (p, f)))
         {
-            let text = starter("007", *provider, *flavor, None);
+            let text = match (provider, flavor) {
+                (Provider::Aws, Flavor::Swarm) => aws_swarm("007", None, "0"),
+                _ => starter("007", *provider, *flavor, None),
+            };
             let draft = model::draft::read("x.yaml", text.as_bytes(), model::draft::Yaml::Unsaid);
             let draft = draft.unwrap_or_else(|problems| panic!("{problems}\n{text}"));
-            let found = crate::lint::group(&draft.specs[0], "x.yaml", &draft.parts[0]);
             assert!(draft.warnings.list.is_empty(), "{}\n{text}", draft.warnings);
-            assert_eq!([found.errors, found.warnings].concat(), [""; 0], "{text}");
+            for (spec, parts) in draft.specs.iter().zip(&draft.parts) {
+                let found = crate::lint::group(spec, "x.yaml", parts);
+                assert_eq!([found.errors, found.warnings].concat(), [""; 0], "{text}");
+            }
         }
     }
 }

@@ -21,6 +21,23 @@ type Case = (&'static str, &'static [&'static str], &'static [&'static str]);
 
 fn cases(kind: &str) -> Option<Case> {
     Some(match kind {
+        "aws" => (
+            "aws/ec2-instance",
+            &[
+                r#"{"RunInstancesInput": {"ImageId": "a"}, "InstanceTypes": ["b"], "Spot": {}}"#,
+                r#"{"CreateVpcInput": {}}"#,
+            ],
+            &["3", r#"{"Subnets": "a"}"#, r#"{"Spot": {"Price": "1"}}"#, r#"{"CreateVpcInput": 3}"#],
+        ),
+        "openstack" => (
+            "openstack",
+            &[r#"{"Image": "a", "Flavor": "b", "Networks": ["c"]}"#],
+            &[
+                "{}",
+                r#"{"Image": "a", "Flavor": 1}"#,
+                r#"{"Image": "a", "Flavor": "b", "BootVolumeSize": 0}"#,
+            ],
+        ),
         "combo" => (
             "combo",
             &[r#"[{"Plugin": "vanilla"}]"#, r#"{"Flavors": [{"Plugin": "vanilla", "Properties": {}}]}"#],
@@ -184,6 +201,10 @@ async fn every_kind_accepts_and_refuses_what_its_schema_does() {
         let takes = async |text: &str| {
             let properties = Opaque::from_json(text);
             let valid = match hello.serves(interface::INSTANCE, name.subtype()) {
+                // Their validation would contact a cloud.
+                true if ["aws", "openstack"].contains(&kind.name) => {
+                    kind.schema.check().expect("it has an offline check")(&properties, &members).map(drop)
+                }
                 true => client.instances(name.subtype()).validate(&properties).await,
                 false => client.flavors(name.subtype()).validate(&properties, &members).await,
             };

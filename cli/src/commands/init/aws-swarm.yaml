@@ -1,0 +1,106 @@
+# A Docker Swarm on AWS with three managers and two workers, which creates, heals and updates its own machines.
+# docs/plugins/aws.md describes the IAM role, the security group and the first machine.
+#
+# 1. Replace every value that contains REPLACE. If your subnets have other ranges, change the managers' addresses too.
+# 2. Launch the first manager yourself: with the address 10.0.1.11, the settings below, and the tag infrakit.cluster=NAME.
+# 3. Copy this file and the `infrakit` program to that machine, and run: sudo infrakit bootstrap FILE
+kind: group
+metadata:
+  name: managers
+properties:
+  Allocation:
+    # The private addresses of the managers, one in each subnet. A replacement gets the address of its predecessor.
+    LogicalIDs: [10.0.1.11, 10.0.2.11, 10.0.3.11]
+  Instance:
+    Plugin: aws/ec2-instance
+    Properties:
+      RunInstancesInput:
+        ImageId: IMAGE
+        InstanceType: t3.small
+        SecurityGroupIds: [sg-REPLACE]
+        # Its role needs the policy in deploy/aws/instances-policy.json.
+        IamInstanceProfile: {Name: profile-REPLACE}
+        # Keeps containers without host networking from reading the role's credentials and the join tokens.
+        MetadataOptions: {HttpPutResponseHopLimit: 1}
+      Subnets: [subnet-REPLACE1, subnet-REPLACE2, subnet-REPLACE3]
+  Flavor:
+    Plugin: combo
+    Properties:
+      - Plugin: swarm/manager
+        Properties: {SwarmJoinIP: 10.0.1.11}
+      - Plugin: vanilla
+        Properties:
+          Init:
+            # Installs `infrakit`. The checksum is that of the program that wrote this file, so upload that program to
+            # the URL. To upgrade the managers, change both lines and apply this file.
+            - |
+              url=https://REPLACE.example/infrakit
+              sha256=SHA256
+              program=/usr/local/bin/infrakit
+              is_genuine() { echo "$sha256  $1" | sha256sum --check --status 2>/dev/null; }
+              if ! is_genuine "$program"; then
+                curl --fail --silent --show-error --location --retry 10 --retry-all-errors --output "$program.new" "$url" || exit 1
+                is_genuine "$program.new" || { echo "the program at $url does not have the checksum $sha256" >&2; exit 1; }
+                chmod 755 "$program.new" && mv "$program.new" "$program" || exit 1
+              fi
+            # Starts a manager. InfraKit fills in the managers' addresses and a single-use join token for this machine.
+            - |
+              instance=$(cat /var/lib/cloud/data/instance-id) || exit 1
+              address=$(ip -4 route get 10.0.1.11 | sed -n 's/.* src \([0-9.]*\).*/\1/p')
+              mkdir -p /etc/infrakit
+              (umask 077; echo infrakit://join-token >/etc/infrakit/token)
+              cat >/etc/infrakit/infrakit.yaml <<CONFIG
+              name: $instance
+              instance: $instance
+              instance-plugin: aws/ec2-instance
+              data-dir: /var/lib/infrakit
+              listen: 0.0.0.0:7701
+              advertise: $address:7701
+              join: [infrakit://managers]
+              token-file: /etc/infrakit/token
+              plugin: [aws, swarm, vanilla, combo]
+              set: [aws.types=ec2-instance, aws.namespace=infrakit.cluster=NAME]
+              CONFIG
+              start="$program manager start --config /etc/infrakit/infrakit.yaml"
+              if [ -d /run/systemd/system ]; then
+                cat >/etc/systemd/system/infrakit.service <<UNIT
+              [Unit]
+              Wants=network-online.target
+              After=network-online.target docker.service
+              [Service]
+              User=root
+              ExecStart=$start
+              Restart=always
+              RestartSec=2s
+              [Install]
+              WantedBy=multi-user.target
+              UNIT
+                systemctl enable --now infrakit.service
+              else
+                (while :; do $start; sleep 2; done) >>/var/log/infrakit.log 2>&1 </dev/null &
+              fi
+  Healing:
+    Start: true # start a machine that has stopped
+    AbsentFor: 30s # replace a machine that EC2 has not listed for this long
+---
+kind: group
+metadata:
+  name: workers
+properties:
+  Allocation:
+    Size: 2
+  Instance:
+    Plugin: aws/ec2-instance
+    Properties:
+      RunInstancesInput:
+        ImageId: IMAGE
+        SecurityGroupIds: [sg-REPLACE]
+        MetadataOptions: {HttpPutResponseHopLimit: 1}
+      InstanceTypes: [t3.small, t3a.small] # the second is used while AWS has no capacity for the first
+      Subnets: [subnet-REPLACE1, subnet-REPLACE2, subnet-REPLACE3]
+      # Spot: {FallbackToOnDemand: true}
+  Flavor:
+    Plugin: swarm/worker
+    Properties: {SwarmJoinIP: 10.0.1.11}
+  Healing:
+    Start: true

@@ -1,0 +1,94 @@
+//! What all types of the plugin share: the client, the namespace, and the handling of eventual consistency.
+
+use std::time::Duration;
+
+use kit::listing::Freshness;
+use kit::memo::Memo;
+use model::tags::{self, Tags};
+use serde_json::Value;
+use spi::{Call, Error, InstanceSpec};
+use tokio::time::Instant;
+
+use crate::api::Api;
+use crate::errors::Failure;
+
+pub(crate) struct Account {
+    pub(crate) api: Api,
+    pub(crate) namespace: Tags,
+    pub(crate) freshness: Freshness,
+    /// When AWS first contradicted itself about a token or an ID. A restart of the plugin only prolongs the doubt.
+    doubts: Memo<Instant>,
+}
+
+impl Account {
+    pub(crate) fn new(api: Api, namespace: Tags, freshness: Freshness) -> Self {
+        Self { api, namespace, freshness, doubts: Memo::new(freshness.lag + Duration::from_secs(3600)) }
+    }
+
+    /// Whether AWS has had its listing lag to show what `key` names, since this was first asked.
+    pub(crate) fn has_had_time_for(&self, key: &str) -> bool {
+        let since = self.doubts.get(key);
+        if since.is_none() {
+            self.doubts.insert(key, Instant::now());
+        }
+        since.is_some_and(|it| it.elapsed() >= self.freshness.lag)
+    }
+
+    /// AWS has confirmed a deletion, so it is believed when it does not find the resource.
+    pub(crate) fn note_deleted(&self, id: &str) {
+        self.doubts.insert(id, Instant::now().checked_sub(self.freshness.lag).unwrap_or_else(Instant::now));
+    }
+
+    /// A name may be used again after its resource was deleted.
+    pub(crate) fn note_created(&self, id: &str) {
+        self.doubts.remove(id);
+    }
+
+    /// Calls an operation on something that may be too new for AWS to find, and repeats it for a few seconds while that is so.
+    pub(crate) async fn call_on_new(
+        &self,
+        operation: &'static str,
+        input: &Value,
+        until: Instant,
+    ) -> Result<Value, Failure> {
+        let last_try = (Instant::now() + self.freshness.lag).min(until - Duration::from_secs(6));
+        loop {
+            match self.api.call_until(operation, input, until).await {
+                Err(it) if it.is_not_found() && Instant::now() < last_try => {
+                    tokio::time::sleep(Duration::from_secs(1)).await
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// The result of a deletion. Something that AWS does not find may only be new, so it counts as deleted after the listing lag.
+    pub(crate) fn deleted(&self, id: &str, result: Result<(), Failure>) -> Result<(), Error> {
+        match result {
+            Err(it) if it.is_not_found() && !self.has_had_time_for(id) => {
+                Err(Error::unsure(format!("AWS does not find {id}, which is either deleted or too new")))
+            }
+            Err(it) if it.is_not_found() || it.code.ends_with(".Malformed") => Ok(()),
+            result => Ok(result?),
+        }
+    }
+
+    /// All tags of something new: `own` from its properties, those of the managers, the namespace, and the idempotency token.
+    pub(crate) fn tags_for(&self, own: &Tags, spec: &InstanceSpec, call: &Call) -> Tags {
+        let mut all = own.clone();
+        all.extend(spec.tags.clone());
+        all.extend(self.namespace.clone());
+        all.extend(spec.logical_id.iter().map(|id| (tags::LOGICAL_ID.to_owned(), id.to_string())));
+        all.insert(
+            tags::INTENT.to_owned(),
+            spec.token(call).cloned().unwrap_or_else(|| spec.name(call).to_string()),
+        );
+        all
+    }
+}
+
+/// The `ClientToken` of a call, which may have 64 ASCII characters.
+pub(crate) fn client_token(spec: &InstanceSpec, call: &Call) -> String {
+    let fits = |it: &&String| (1..=64).contains(&it.len()) && it.is_ascii();
+    spec.token(call).filter(fits).cloned().unwrap_or_else(|| spec.name(call).to_string())
+}

@@ -1,0 +1,151 @@
+//! Finds the region and the credentials as the AWS CLI does, and renews the credentials.
+
+use std::time::{Duration, SystemTime};
+
+use aws_config::{BehaviorVersion, Region};
+use aws_credential_types::Credentials;
+use aws_credential_types::provider::ProvideCredentials;
+use aws_credential_types::provider::error::CredentialsError;
+use aws_smithy_runtime_api::client::http::{
+    HttpConnector, HttpConnectorFuture, SharedHttpConnector, http_client_fn,
+};
+use aws_smithy_runtime_api::client::orchestrator::{HttpRequest, HttpResponse};
+use aws_smithy_runtime_api::client::result::ConnectorError;
+use aws_smithy_types::body::SdkBody;
+use kit::http;
+use spi::Error;
+use tokio::time::Instant;
+
+use crate::errors::RENEW;
+
+/// Credentials are renewed this long before they expire, and at least this often, because their files may change.
+const RENEWAL_MARGIN: Duration = Duration::from_secs(300);
+const MAX_AGE: Duration = Duration::from_secs(900);
+/// The shortest time between two searches, which may run a program or call a service.
+const MIN_AGE: Duration = Duration::from_secs(3);
+
+/// What signs a request.
+#[derive(Clone)]
+pub(crate) struct Session {
+    pub(crate) region: String,
+    pub(crate) credentials: Credentials,
+    /// From `AWS_ENDPOINT_URL` or the profile.
+    pub(crate) endpoint: Option<String>,
+}
+
+/// Nothing is searched before the first call, so a plugin that is not used contacts no metadata service.
+pub(crate) struct Sessions {
+    region: Option<String>,
+    profile: Option<String>,
+    http: http::Client,
+    latest: tokio::sync::Mutex<Option<Found>>,
+}
+
+struct Found {
+    at: Instant,
+    renew_at: Instant,
+    session: Result<Session, Error>,
+}
+
+impl Sessions {
+    pub(crate) fn new(region: Option<String>, profile: Option<String>, http: http::Client) -> Self {
+        Self { region, profile, http, latest: Default::default() }
+    }
+
+    pub(crate) async fn current(&self) -> Result<Session, Error> {
+        let mut latest = self.latest.lock().await;
+        if let Some(found) = latest.as_ref().filter(|it| Instant::now() < it.renew_at) {
+            return found.session.clone();
+        }
+        let searched = self.search().await;
+        let lifetime = searched.as_ref().map_or(MIN_AGE, |it| time_left(it).saturating_sub(RENEWAL_MARGIN));
+        // The old credentials bridge a short outage of their source.
+        let old = latest.take().and_then(|it| it.session.ok()).filter(|it| it.credentials.expiry().is_some());
+        let session = searched.or_else(|error| old.filter(|it| !time_left(it).is_zero()).ok_or(error));
+        let at = Instant::now();
+        *latest =
+            Some(Found { at, renew_at: at + lifetime.clamp(MIN_AGE, MAX_AGE), session: session.clone() });
+        session
+    }
+
+    /// AWS has rejected the credentials, and the user may have replaced them.
+    pub(crate) async fn renew_soon(&self) {
+        self.latest.lock().await.iter_mut().for_each(|it| it.renew_at = it.at + MIN_AGE);
+    }
+
+    async fn search(&self) -> Result<Session, Error> {
+        let client = self.http.clone();
+        let mut loader = aws_config::defaults(BehaviorVersion::latest()).http_client(http_client_fn(
+            move |settings, _| {
+                let timeout = settings.read_timeout().unwrap_or(Duration::from_secs(10));
+                SharedHttpConnector::new(SdkConnector { client: client.clone(), timeout })
+            },
+        ));
+        if let Some(region) = &self.region {
+            loader = loader.region(Region::new(region.clone()));
+        }
+        if let Some(profile) = &self.profile {
+            loader = loader.profile_name(profile);
+        }
+        let config = loader.load().await;
+        let region = config.region().map(Region::to_string).ok_or_else(|| {
+            Error::internal(
+                "no AWS region is set; set AWS_REGION for the plugin, or start it with `--set region=REGION`",
+            )
+        })?;
+        // It becomes part of a host name.
+        if !region.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
+            return Err(Error::internal(format!(
+                "`{region}` is not an AWS region; use a name such as eu-west-1"
+            )));
+        }
+        let provider = config.credentials_provider().ok_or_else(no_credentials)?;
+        let credentials = provider.provide_credentials().await.map_err(|error| match error {
+            CredentialsError::CredentialsNotLoaded(_) => no_credentials(),
+            error => Error::internal(format!("cannot load the AWS credentials: {}; {RENEW}", causes(&error))),
+        })?;
+        Ok(Session { region, credentials, endpoint: config.endpoint_url().map(str::to_owned) })
+    }
+}
+
+fn time_left(session: &Session) -> Duration {
+    session
+        .credentials
+        .expiry()
+        .map_or(Duration::MAX, |it| it.duration_since(SystemTime::now()).unwrap_or_default())
+}
+
+fn no_credentials() -> Error {
+    Error::internal(
+        "no AWS credentials were found; give the plugin's machine an instance profile, or set AWS_PROFILE, or \
+         AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, for the plugin",
+    )
+}
+
+/// The messages of an error's sources. The error's own says only that loading failed.
+fn causes(error: &dyn std::error::Error) -> String {
+    let sources: Vec<String> =
+        std::iter::successors(error.source(), |it| it.source()).map(|it| it.to_string()).collect();
+    if sources.is_empty() { error.to_string() } else { sources.join(": ") }
+}
+
+/// Lets the SDK use the plugin's HTTP client, with its proxies and certificate authorities.
+#[derive(Debug)]
+struct SdkConnector {
+    client: http::Client,
+    timeout: Duration,
+}
+
+impl HttpConnector for SdkConnector {
+    fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
+        let (client, until) = (self.client.clone(), Instant::now() + self.timeout);
+        HttpConnectorFuture::new(async move {
+            let request = request.try_into_http1x().map_err(|it| ConnectorError::user(it.into()))?;
+            let request = request.map(|body| http::Bytes::copy_from_slice(body.bytes().unwrap_or_default()));
+            let response =
+                client.send(request, 1 << 20, until).await.map_err(|it| ConnectorError::io(it.into()))?;
+            HttpResponse::try_from(response.map(SdkBody::from))
+                .map_err(|it| ConnectorError::other(it.into(), None))
+        })
+    }
+}

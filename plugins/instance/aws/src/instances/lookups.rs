@@ -1,0 +1,143 @@
+//! Asks AWS about what the properties name, so that a mistake is refused at plan time.
+
+use futures_util::future::join_all;
+use model::Opaque;
+use serde_json::{Value, json};
+use spi::{Call, Class, Error, InstanceSpec};
+
+use super::launch::Offering;
+use super::{Ec2, InstanceType, Launch};
+use crate::errors::Failure;
+use crate::shapes::{none_of, problem};
+use crate::wire::{items, text};
+
+/// EC2's own notation for an image that an SSM parameter names.
+const SSM_PREFIX: &str = "resolve:ssm:";
+
+/// Turns an objection of AWS into a problem of one property.
+fn objection(failure: Failure, path: &str, remedy: &str) -> Error {
+    match failure.is_invalid() {
+        true => Error::in_properties("aws", vec![problem(path, failure.error.message, remedy)]),
+        false => failure.error,
+    }
+}
+
+impl Ec2 {
+    /// Replaces `resolve:ssm:PARAMETER` with the parameter's current value.
+    pub(crate) async fn resolve_image(&self, properties: &Opaque) -> Result<Opaque, Error> {
+        // Properties that cannot be read without their secrets are left to the validation.
+        let Ok(launch) = Launch::read(properties) else { return Ok(properties.clone()) };
+        let Some(name) = text(&launch.input["ImageId"]).strip_prefix(SSM_PREFIX) else {
+            return Ok(properties.clone());
+        };
+        let path = format!("{}.ImageId", launch.path);
+        let response = self.account.api.call("ssm:GetParameter", json!({"Name": name})).await;
+        let response = response
+            .map_err(|it| objection(it, &path, "check the name of the SSM parameter, and the region"))?;
+        let image = &response["Parameter"]["Value"];
+        if !text(image).starts_with("ami-") {
+            none_of(vec![problem(
+                &path,
+                "the value of the SSM parameter is not the ID of an AMI",
+                "name another parameter",
+            )])?;
+        }
+        let written = launch.input["ImageId"].to_string();
+        let replaced = properties.as_json().replace(&written, &image.to_string());
+        // The reference may be written with escapes.
+        let rewritten =
+            || serde_json::from_str::<Value>(properties.as_json()).unwrap_or_default().to_string();
+        Ok(Opaque::from_json(if replaced == properties.as_json() {
+            rewritten().replace(&written, &image.to_string())
+        } else {
+            replaced
+        }))
+    }
+
+    /// Describes one thing by its ID. `fields` are the request's list of IDs and the response's list.
+    async fn look_up(
+        &self,
+        operation: &'static str,
+        fields: (&str, &str),
+        id: &str,
+        path: &str,
+    ) -> Result<Value, Error> {
+        let remedy = "check the spelling, and the plugin's region and account";
+        let fetch = async {
+            let response = self.account.api.call(operation, json!({fields.0: [id]})).await;
+            let found =
+                items(&response.map_err(|it| objection(it, path, remedy))?[fields.1]).first().cloned();
+            found.ok_or_else(|| {
+                Error::in_properties("aws", vec![problem(path, format!("`{id}` does not exist"), remedy)])
+            })
+        };
+        self.lookups.get_or_fetch(&format!("{operation} {id}"), fetch).await
+    }
+
+    pub(super) async fn subnet(&self, id: &str) -> Result<Value, Error> {
+        self.look_up("ec2:DescribeSubnets", ("SubnetIds", "SubnetSet"), id, "Subnets").await
+    }
+
+    pub(super) async fn validate(&self, kind: InstanceType, properties: &Opaque) -> Result<(), Error> {
+        let launch = Launch::read(properties)?;
+        // Missing credentials are reported once, and not for each lookup.
+        self.account.api.sessions.current().await?;
+        let path = |field: &str, list: &str, is_list: bool| {
+            if is_list { list.to_owned() } else { format!("{}.{field}", launch.path) }
+        };
+        let is_list = |name: &str| {
+            properties.as_json().to_lowercase().contains(&format!("\"{}\"", name.to_lowercase()))
+        };
+        let image_path = path("ImageId", "", false);
+        let (type_path, subnet_path) = (
+            path("InstanceType", "InstanceTypes", is_list("InstanceTypes")),
+            path("SubnetId", "Subnets", is_list("Subnets")),
+        );
+        let image = launch.input["ImageId"].as_str().filter(|it| !it.starts_with(SSM_PREFIX));
+        let images =
+            image.map(|id| self.look_up("ec2:DescribeImages", ("ImageIds", "ImagesSet"), id, &image_path));
+        let types = launch.instance_types.iter().map(|id| {
+            self.look_up("ec2:DescribeInstanceTypes", ("InstanceTypes", "InstanceTypeSet"), id, &type_path)
+        });
+        let subnets = launch
+            .subnets
+            .iter()
+            .map(|id| self.look_up("ec2:DescribeSubnets", ("SubnetIds", "SubnetSet"), id, &subnet_path));
+        let results = join_all(images.into_iter().chain(types).chain(subnets)).await;
+        let mut problems = Vec::new();
+        for error in results.into_iter().filter_map(Result::err) {
+            if error.class != Class::InvalidSpec {
+                return Err(error);
+            }
+            problems.extend(error.problems);
+        }
+        none_of(problems)?;
+        self.lookups.get_or_fetch(properties.as_json(), self.dry_run(kind, &launch)).await.map(drop)
+    }
+
+    /// Checks the permissions, and the remaining fields such as key pairs and security groups.
+    async fn dry_run(&self, kind: InstanceType, launch: &Launch) -> Result<Value, Error> {
+        let spec = InstanceSpec {
+            properties: Opaque::null(),
+            tags: Default::default(),
+            init: String::new(),
+            logical_id: None,
+            attachments: Vec::new(),
+        };
+        let tags = self.instance_tags(kind, launch, &spec, &Call::default());
+        let offering = Offering::all(kind, launch, launch.subnets.first().map(String::as_str)).remove(0);
+        let mut input = offering.request(launch, &spec, &tags)?;
+        input["DryRun"] = true.into();
+        match self.account.api.call("ec2:RunInstances", input).await {
+            // The address belongs to the member that is to be replaced, and a shortage may pass.
+            Err(it) if it.code == "DryRunOperation" || it.code == "InvalidIPAddress.InUse" => Ok(Value::Null),
+            Err(it) if it.error.shortage().is_some_and(|it| it != spi::Shortage::Throttled) => {
+                Ok(Value::Null)
+            }
+            Err(it) => Err(objection(it, launch.path, "correct the field that AWS names")),
+            Ok(_) => Err(Error::internal(
+                "the endpoint ignored DryRun and may have created an instance; it is not compatible with EC2",
+            )),
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! EC2 instances and other resources of AWS. Each type of the plugin is one kind of resource.
+
+mod account;
+mod api;
+mod credentials;
+mod errors;
+mod instances;
+mod preflight;
+mod resources;
+mod schema;
+mod shapes;
+mod tags;
+mod wire;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kit::http;
+use kit::listing::Freshness;
+use spi::{Events, Kind, KindOption, NotMade, Plugin, Schema, Setup};
+
+use account::Account;
+use api::Api;
+use credentials::Sessions;
+use instances::{Ec2, InstanceType};
+use resources::Resources;
+
+/// The kind of this plugin.
+pub const KIND: Kind = Kind {
+    name: "aws",
+    summary: "creates EC2 instances and other AWS resources",
+    options: &[
+        KindOption {
+            key: "region",
+            summary: "AWS region [default: from AWS_REGION, the profile, or the instance metadata]",
+            variable: Some("INFRAKIT_AWS_REGION"),
+        },
+        KindOption {
+            key: "profile",
+            summary: "profile in the AWS configuration files [default: from AWS_PROFILE]",
+            variable: None,
+        },
+        KindOption {
+            key: "namespace",
+            summary: "tags, as KEY=VALUE,..., that every new resource gets; resources without them are not listed",
+            variable: Some("INFRAKIT_AWS_NAMESPACE_TAGS"),
+        },
+        KindOption {
+            key: "interruption-queue",
+            summary: "name or URL of an SQS queue that receives spot interruption warnings from EventBridge",
+            variable: None,
+        },
+        KindOption {
+            key: "types",
+            summary: "comma-separated resource types to serve, such as ec2-instance [default: all]",
+            variable: None,
+        },
+        KindOption {
+            key: "endpoint",
+            summary: "URL to use for all AWS services [default: from AWS_ENDPOINT_URL, or the region's endpoints]",
+            variable: None,
+        },
+        KindOption {
+            key: "ca-file",
+            summary: "PEM file with the certificate authorities to trust [default: those of the system]",
+            variable: Some("AWS_CA_BUNDLE"),
+        },
+        Freshness::lag_option("how long AWS may take to list a new resource [default: 60s]"),
+        Freshness::INTERVAL_OPTION,
+    ],
+    schema: Schema::of::<schema::AnyType>("1.0.0").with_check(schema::check),
+    make: |setup| Box::pin(async move { make(&setup) }),
+};
+
+fn make(setup: &Setup) -> Result<Plugin, NotMade> {
+    let account = Arc::new(account(setup)?);
+    let types = selected_types(setup)?;
+    let events = Events::new(InstanceType::ALL.map(InstanceType::topic));
+    let ec2 =
+        Arc::new(Ec2::new(account.clone(), events.clone(), setup.options.get("interruption-queue").cloned()));
+    tokio::spawn(instances::follow_interruptions(Arc::downgrade(&ec2)));
+    let mut plugin = Plugin::default()
+        .knowing_tokens()
+        .starting()
+        .restarting()
+        .with_logs()
+        .with_zones()
+        .with_events(events);
+    for kind in InstanceType::ALL.into_iter().filter(|it| types.contains(&it.name())) {
+        plugin = plugin.with_instances(kind.name(), Arc::new(instances::Typed { ec2: ec2.clone(), kind }));
+    }
+    for definition in resources::all().filter(|it| types.contains(&it.subtype)) {
+        plugin =
+            plugin.with_instances(definition.subtype, Arc::new(Resources::new(account.clone(), definition)));
+        if !definition.deduplicates() {
+            plugin = plugin.without_tokens_for(definition.subtype);
+        }
+    }
+    let serves_instances = InstanceType::ALL.iter().any(|it| types.contains(&it.name()));
+    Ok(account
+        .freshness
+        .declare(plugin.with_preflight(Arc::new(preflight::Checks { ec2, serves_instances }))))
+}
+
+fn account(setup: &Setup) -> Result<Account, NotMade> {
+    let option = |key: &str| setup.options.get(key).cloned();
+    let tls = http::Tls { ca_file: option("ca-file").map(PathBuf::from), ..http::Tls::default() };
+    let http = http::Client::new(&http::Config::for_api(tls))
+        .map_err(|it| NotMade::Options(format!("ca-file: {it}")))?;
+    if option("endpoint").is_some_and(|it| !spi::http::is_url(&it) || it.parse::<http::Uri>().is_err()) {
+        return Err(NotMade::Options("endpoint: the value is not an http:// or https:// URL".to_owned()));
+    }
+    // In Docker's InfraKit, `auto` stands for the region of the plugin's machine.
+    let sessions = Sessions::new(option("region").filter(|it| it != "auto"), option("profile"), http.clone());
+    let freshness = Freshness::of(setup, Duration::from_secs(60))?;
+    Ok(Account::new(Api::new(sessions, http, option("endpoint")), kit::tags::namespace(setup)?, freshness))
+}
+
+fn selected_types(setup: &Setup) -> Result<Vec<&'static str>, NotMade> {
+    let all: Vec<&str> = InstanceType::ALL
+        .map(InstanceType::name)
+        .into_iter()
+        .chain(resources::all().map(|it| it.subtype))
+        .collect();
+    let Some(named) = setup.options.get("types") else { return Ok(all) };
+    let unknown =
+        |name| NotMade::Options(format!("types: unknown type `{name}`; valid types: {}", all.join(", ")));
+    named
+        .split(',')
+        .map(|name| all.iter().copied().find(|it| *it == name).ok_or_else(|| unknown(name)))
+        .collect()
+}

@@ -1,0 +1,240 @@
+//! The resource types other than instances. Each is one creating request, which sets the tags, and optional requests that follow it.
+//!
+//! A resource with follow-up requests has the tag [`SETUP_TAG`], and is listed as starting until all have succeeded. If one is
+//! refused, the resource is deleted. The managers therefore never take a half-configured resource for a ready one.
+
+mod data;
+mod definition;
+mod ec2;
+mod iam;
+mod scaling;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use kit::listing::{SharedListing, state};
+use kit::memo::Memo;
+use kit::operations::{self, CALL_TIMEOUT, Operations};
+use model::tags::{self as names, Tags};
+use model::{Description, InstanceId, Opaque, RunStatus};
+use serde_json::json;
+use spi::{Call, Class, Error, InstanceSpec, Instances, Location, Placement};
+use tokio::time::Instant;
+
+use crate::account::{Account, client_token};
+use crate::tags;
+pub(crate) use definition::Definition;
+use definition::{Requests, Resource};
+
+const SETUP_TAG: &str = "infrakit.aws.setup";
+/// What AWS answers when a follow-up request is sent again. An instance profile has a limit of one role.
+const ALREADY_DONE: [&str; 3] = ["RouteAlreadyExists", "Resource.AlreadyAssociated", "LimitExceeded"];
+
+/// Every type.
+pub(crate) fn all() -> impl Iterator<Item = &'static Definition> {
+    [ec2::TYPES, iam::TYPES, scaling::TYPES, data::TYPES].into_iter().flatten()
+}
+
+/// The resources of one type.
+pub(crate) struct Resources {
+    shared: Arc<Shared>,
+    creations: Operations<InstanceId>,
+}
+
+struct Shared {
+    account: Arc<Account>,
+    definition: &'static Definition,
+    listing: SharedListing,
+    /// The resources that this process has completed, by token. A listing may not show them yet.
+    completed: Memo<InstanceId>,
+}
+
+impl Resources {
+    pub(crate) fn new(account: Arc<Account>, definition: &'static Definition) -> Self {
+        let (listing, completed) = (
+            SharedListing::new(account.freshness),
+            Memo::new(account.freshness.lag + Duration::from_secs(600)),
+        );
+        Self {
+            shared: Arc::new(Shared { account, definition, listing, completed }),
+            creations: Operations::default(),
+        }
+    }
+}
+
+#[async_trait]
+impl Instances for Resources {
+    async fn validate(&self, properties: &Opaque) -> Result<(), Error> {
+        self.shared.definition.read(properties)?;
+        self.shared.account.api.sessions.current().await.map(drop)
+    }
+
+    async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
+        let (shared, mut spec) = (self.shared.clone(), spec.clone());
+        Placement::take_from(&mut spec.tags);
+        let mut requests = shared.definition.read(&spec.properties)?;
+        let mut tags = shared.account.tags_for(&requests.tags, &spec, call);
+        tags.extend((!requests.steps.is_empty()).then(|| (SETUP_TAG.to_owned(), "pending".to_owned())));
+        tags::checked(&tags)?;
+        let generated = spec.name(call).as_str().replace("instance-", "infrakit-");
+        shared.definition.complete(&mut requests.create, &generated, &client_token(&spec, call), &tags);
+        let (token, what) =
+            (tags[names::INTENT].clone(), format!("the creation of the {}", shared.definition.subtype));
+        let key = token.clone();
+        self.creations
+            .run(&key, &what, operations::deadline(call), async move {
+                shared.create(&token, &requests, &tags).await
+            })
+            .await
+    }
+
+    async fn label(&self, id: &InstanceId, labels: &Tags, _: &Call) -> Result<(), Error> {
+        tags::checked(labels)?;
+        let result = self.shared.definition.service.tag(&self.shared.account, id.as_str(), labels).await;
+        self.shared.listing.invalidate();
+        Ok(result?)
+    }
+
+    async fn destroy(&self, id: &InstanceId, reason: &str, _: &Call) -> Result<(), Error> {
+        let Shared { account, definition, listing, .. } = &*self.shared;
+        if definition.holds_data && reason == "rolling_update" {
+            let why = format!(
+                "{id} is not replaced, because its data would be lost; undo the change, or remove it from its group first"
+            );
+            return Err(Error::new(Class::Conflict, why));
+        }
+        let result = definition.service.delete(account, id.as_str()).await;
+        let was_deleted = result.is_ok();
+        account.deleted(id.as_str(), result)?;
+        if was_deleted {
+            account.note_deleted(id.as_str());
+        }
+        listing.forget(id);
+        Ok(())
+    }
+
+    async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
+        let Shared { account, definition, listing, .. } = &*self.shared;
+        let fetch = async {
+            let all = definition.service.list(account).await?.into_iter();
+            Ok(all.filter(|it| kit::tags::has_all(&it.tags, &account.namespace)).map(described).collect())
+        };
+        listing.describe(tags, properties, fetch).await
+    }
+}
+
+fn described(Resource { id, tags, mut properties, status }: Resource) -> Description {
+    let state = match is_pending(&tags) {
+        true => state(RunStatus::Starting, "the requests that follow its creation have not all succeeded"),
+        false => state(status, ""),
+    };
+    if !properties.is_object() {
+        properties = json!({});
+    }
+    let zone = properties["AvailabilityZone"].as_str().unwrap_or_default().to_owned();
+    Location::new(properties["DNSName"].as_str(), &zone).add_to(&mut properties);
+    let logical_id = tags.get(names::LOGICAL_ID).map(|it| it.as_str().into());
+    Description {
+        id: id.into(),
+        logical_id,
+        tags,
+        properties: Some(Opaque::from_json(properties.to_string())),
+        state: Some(state),
+    }
+}
+
+fn is_pending(tags: &Tags) -> bool {
+    tags.get(SETUP_TAG).is_some_and(|it| it == "pending")
+}
+
+impl Shared {
+    async fn create(&self, token: &str, requests: &Requests, tags: &Tags) -> Result<InstanceId, Error> {
+        let deduplicates = self.definition.deduplicates();
+        if let Some(id) = self.completed.get(token).filter(|_| deduplicates) {
+            return Ok(id);
+        }
+        let earlier = if deduplicates { self.find(token, requests).await? } else { None };
+        let is_resumed = earlier.is_some();
+        let (id, needs_setup) = match earlier {
+            Some(found) => (found.id, is_pending(&found.tags)),
+            None => (self.send_create(token, requests, tags).await?, !requests.steps.is_empty()),
+        };
+        let result = if needs_setup { self.set_up(&id, requests, is_resumed).await } else { Ok(()) };
+        self.listing.invalidate();
+        result.map(|()| InstanceId::new(id)).inspect(|id| self.completed.insert(token, id.clone()))
+    }
+
+    /// The resource of an earlier attempt. SQS would return somebody else's queue of the same name, so a taken name is an error.
+    async fn find(&self, token: &str, requests: &Requests) -> Result<Option<Resource>, Error> {
+        let mut all = self.definition.service.list(&self.account).await?;
+        if let Some(at) = all.iter().position(|it| it.tags.get(names::INTENT).is_some_and(|it| it == token)) {
+            return Ok(Some(all.swap_remove(at)));
+        }
+        match all.iter().find(|it| self.definition.name_in(&requests.create) == Some(&it.id)) {
+            Some(other) => Err(Error::internal(format!(
+                "{} exists already; choose another name, or set Updating.MaxSurge to 0",
+                other.id
+            ))),
+            None => Ok(None),
+        }
+    }
+
+    async fn send_create(&self, token: &str, requests: &Requests, tags: &Tags) -> Result<String, Error> {
+        let Definition { create, service, uniqueness, .. } = self.definition;
+        let name = self.definition.name_in(&requests.create).unwrap_or_default();
+        service.before_create(&self.account, name, tags).await?;
+        let result = self.account.api.call(create, requests.create.clone()).await;
+        self.listing.invalidate();
+        let conflict = match result {
+            Ok(response) => {
+                let id = service.created_id(&response).unwrap_or(name);
+                self.account.note_created(id);
+                return if id.is_empty() {
+                    Err(Error::unsure(format!("the response of {create} has no ID")))
+                } else {
+                    Ok(id.to_owned())
+                };
+            }
+            Err(it) if uniqueness.conflict() == Some(&it.code) => it,
+            Err(it) => return Err(it.error),
+        };
+        // The conflict may be with an earlier attempt that is not listed yet.
+        let has_had_time = self.account.has_had_time_for(token);
+        match self.find(token, requests).await.map_err(Error::unsure)? {
+            Some(found) => Ok(found.id),
+            None if has_had_time => Err(conflict.error),
+            None => Err(Error::unsure(conflict.error)),
+        }
+    }
+
+    async fn set_up(&self, id: &str, requests: &Requests, is_resumed: bool) -> Result<(), Error> {
+        let service = self.definition.service;
+        for (step, input) in &requests.steps {
+            let mut input = input.clone();
+            input[step.target] = service.name_of(id).into();
+            match self.account.call_on_new(step.operation, &input, Instant::now() + 2 * CALL_TIMEOUT).await {
+                // A security group has a rule for all outgoing traffic from the start.
+                Err(it)
+                    if it.code == "InvalidPermission.Duplicate"
+                        || is_resumed && ALREADY_DONE.contains(&&*it.code) => {}
+                // The repeated call continues here.
+                Err(it) if it.is_transient() && self.definition.deduplicates() => {
+                    return Err(Error::unsure(it.error));
+                }
+                Err(it) => {
+                    return Err(match service.delete(&self.account, id).await {
+                        Ok(()) => Error::internal(format!("{}; the new {id} was deleted again", it.error)),
+                        Err(left) => Error::unsure(format!(
+                            "{}; the new {id} could not be deleted: {}",
+                            it.error, left.error
+                        )),
+                    });
+                }
+                Ok(_) => {}
+            }
+        }
+        let done = Tags::from([(SETUP_TAG.to_owned(), "done".to_owned())]);
+        service.tag(&self.account, id, &done).await.map_err(|it| Error::unsure(it.error))
+    }
+}
