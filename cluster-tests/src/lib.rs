@@ -1,6 +1,7 @@
 //! Real managers and plugins as processes, and what a story needs to tell: start, kill, wait for a
 //! state, and look at what the provider was asked.
 
+mod cloud;
 mod cluster;
 mod disk;
 mod golden;
@@ -13,6 +14,7 @@ mod process;
 mod relay;
 mod remote;
 
+pub use cloud::{Cloud, CloudInstance, EC2, Vpc, cloud_group};
 pub use cluster::{Cluster, Options, group};
 pub use disk::{Disk, Mood};
 pub use golden::check_golden;

@@ -30,17 +30,3 @@ suite_inventory() {
     install_packages ansible-core openssh-client
     PATH=$PATH:$cache/debian-prometheus/usr/bin run_ignored_tests inventory
 }
-
-# OpenTofu with the real AWS provider, against moto on a loopback address.
-suite_terraform_aws() {
-    command -v micromamba >/dev/null || skip "needs micromamba, to install OpenTofu and the AWS provider from conda-forge"
-    export INFRAKIT_TEST_TOFU=$cache/conda-tofu-aws INFRAKIT_TEST_MOTO=$cache/moto/bin/moto_server
-    [ -x "$INFRAKIT_TEST_TOFU/bin/tofu" ] \
-        || micromamba create --quiet --yes --prefix "$INFRAKIT_TEST_TOFU" --channel conda-forge opentofu terraform-provider-aws >/dev/null
-    if [ ! -x "$INFRAKIT_TEST_MOTO" ]; then
-        python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
-        python3 -m venv "$cache/moto"
-        "$cache/moto/bin/pip" install --quiet 'moto[ec2,server]>=5,<6'
-    fi
-    run_ignored_tests terraform-aws
-}

@@ -3,6 +3,7 @@
 mod admission;
 mod apply;
 mod bootstrap;
+mod clouds;
 mod command_line;
 mod compatibility;
 mod disk;

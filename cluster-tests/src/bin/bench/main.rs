@@ -12,6 +12,7 @@ use cluster_tests::{Cluster, Options, group, until};
 use model::tags::{self, Tags};
 use spi::{Call, Instances};
 
+mod cloud;
 mod growth;
 mod health;
 mod linear;
@@ -89,6 +90,7 @@ async fn main() {
     if !all && wants("soak") {
         rows.push(soak::run().await);
     }
+    rows.extend(cloud::run(&desired).await);
     if wants("socket") {
         rows.extend(socket::run().await);
     }

@@ -1,0 +1,244 @@
+"""moto with signature and IAM checks, behind what EC2 does and moto does not.
+
+That is: a ClientToken that holds within one zone and with one body, listings that lag, shortages, addresses and volumes that are in
+use, and the limit on user data. It follows AWS's documentation, and was not compared with AWS itself.
+"""
+
+import base64
+import contextlib
+import json
+import logging
+import os
+import re
+import signal
+import sys
+import time
+import xml.etree.ElementTree as ET
+from pathlib import Path
+from urllib.parse import parse_qsl
+
+for inherited in [name for name in os.environ if name.startswith("AWS_") or name.lower().endswith("_proxy")]:
+    del os.environ[inherited]
+ISOLATED = {
+    "AWS_EC2_METADATA_DISABLED": "true",
+    "AWS_REGION": "us-east-1",
+    "AWS_DEFAULT_REGION": "us-east-1",
+    "AWS_CONFIG_FILE": "/dev/null",
+    "AWS_SHARED_CREDENTIALS_FILE": "/dev/null",
+}
+os.environ.update(ISOLATED, MOTO_EC2_LOAD_DEFAULT_AMIS="false", MOTO_ENABLE_AMI_VALIDATION="1")
+os.environ.update(MOTO_EC2_ENABLE_INSTANCE_TYPE_VALIDATION="1", MOTO_ENABLE_KEYPAIR_VALIDATION="1")
+
+# moto reads its settings when it is imported.
+import boto3
+from ec2_machines import Machines
+from faults import Layer, Request, Response, announce_and_wait, forward, free_port
+from moto.ec2 import ec2_backends
+from moto.server import ThreadedMotoServer
+
+POLICIES = Path(__file__).parents[2] / "deploy" / "aws"
+ENDED = ("shutting-down", "terminated")
+
+
+def error(status, code, message):
+    body = f"<Response><Errors><Error><Code>{code}</Code><Message>{message}</Message></Error></Errors></Response>"
+    return Response(status, {}, body.encode())
+
+
+def field(params, name):
+    return params.get(name) or params.get("NetworkInterface.1." + name)
+
+
+class Aws(Layer):
+    def __init__(self):
+        super().__init__()
+        self.faults.update(unavailable=[], quota=False)
+        self.moto = free_port()
+        ThreadedMotoServer("127.0.0.1", self.moto, verbose=False).start()
+        self.ec2 = ec2_backends["123456789012"]["us-east-1"]
+        self.tokens, self.clients, self.machines = {}, {}, None
+        self.keys = {"AWS_ACCESS_KEY_ID": "testing", "AWS_SECRET_ACCESS_KEY": "testing"}
+        everything = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}
+        self.keys, self.clients = self.user("admin", [everything]), {}
+        forward(self.moto, Request("POST", "/moto-api/reset-auth", {"content-type": "text/plain"}, b"0"))
+
+    def control_call(self, service, action, params):
+        """Calls moto directly, as the administrator and with the vendor's SDK."""
+        if service not in self.clients:
+            keys = {name.lower(): value for name, value in self.keys.items()}
+            self.clients[service] = boto3.client(service, endpoint_url=f"http://127.0.0.1:{self.moto}", **keys)
+        with self.lock:
+            return getattr(self.clients[service], action)(**params)
+
+    def user(self, name, policies):
+        self.control_call("iam", "create_user", {"UserName": name})
+        for number, policy in enumerate(policies):
+            document = {"UserName": name, "PolicyName": f"p{number}", "PolicyDocument": json.dumps(policy)}
+            self.control_call("iam", "put_user_policy", document)
+        key = self.control_call("iam", "create_access_key", {"UserName": name})["AccessKey"]
+        return {"AWS_ACCESS_KEY_ID": key["AccessKeyId"], "AWS_SECRET_ACCESS_KEY": key["SecretAccessKey"]}
+
+    def control_user(self, policies, without=()):
+        """The keys of a new user with the published policies. moto checks their actions; it cannot check resources or conditions."""
+        documents = [json.loads((POLICIES / f"{name}-policy.json").read_text()) for name in policies]
+        for document in documents:
+            actions = [action for statement in document["Statement"] for action in statement["Action"] if action not in without]
+            document["Statement"] = [{"Effect": "Allow", "Action": actions, "Resource": "*"}]
+        return self.user(f"user{time.time_ns()}", documents)
+
+    def control_administrator(self):
+        return self.keys
+
+    def control_network(self, prefix):
+        """An image, and a VPC of PREFIX.0.0/16 with a subnet in each of three zones."""
+
+        def ec2(action, **params):
+            return self.control_call("ec2", action, params)
+
+        vpc = ec2("create_vpc", CidrBlock=f"{prefix}.0.0/16")["Vpc"]["VpcId"]
+        ranges = {f"us-east-1{zone}": f"{prefix}.{64 * (number + 1)}.0/18" for number, zone in enumerate("abc")}
+        subnets = [ec2("create_subnet", VpcId=vpc, CidrBlock=cidr, AvailabilityZone=zone) for zone, cidr in ranges.items()]
+        return {
+            "vpc": vpc,
+            "subnets": [it["Subnet"]["SubnetId"] for it in subnets],
+            "image": ec2("register_image", Name=f"image{time.time_ns()}", RootDeviceName="/dev/sda1")["ImageId"],
+            "group": ec2("create_security_group", VpcId=vpc, GroupName="machines", Description="-")["GroupId"],
+        }
+
+    def control_instances(self):
+        """Every instance that was ever created, without lag."""
+        with self.lock:
+            return [
+                {
+                    "id": it.id,
+                    "living": it.state not in ENDED,
+                    "state": it.state,
+                    "tags": {tag["key"]: tag["value"] for tag in it.get_tags()},
+                    "created": self.created.get(it.id),
+                }
+                for it in self.ec2.all_instances()
+            ]
+
+    def control_machines(self, prefix, image, keys):
+        """From now on, each instance is a container. Returns the URL at which the containers reach this layer."""
+        self.machines = Machines(prefix, image)
+        url = self.listen(f"{prefix}.0.1")
+        self.machines.environment = {**ISOLATED, **keys, "AWS_ENDPOINT_URL": url}
+        return url
+
+    def control_seed(self, params):
+        """Launches an instance by hand."""
+        instance = self.control_call("ec2", "run_instances", params)["Instances"][0]
+        self.machines.start(instance["InstanceId"], instance["PrivateIpAddress"], b"")
+        return instance["InstanceId"]
+
+    def control_lose(self, instance):
+        self.machines.remove(instance)
+        self.control_call("ec2", "terminate_instances", {"InstanceIds": [instance]})
+
+    def control_program(self):
+        return Path(os.environ["INFRAKIT_BIN"]).read_bytes()
+
+    def action(self, request):
+        target = {name.lower(): value for name, value in request.headers.items()}.get("x-amz-target")
+        return target.split(".")[-1] if target else dict(parse_qsl(request.body.decode())).get("Action", "?")
+
+    def changes(self, action):
+        return not action.startswith(("Describe", "Get", "List", "Receive"))
+
+    def throttled(self, request):
+        if request.body.startswith(b"{"):
+            return Response(400, {}, b'{"__type": "ThrottlingException", "message": "Rate exceeded"}')
+        return error(503, "RequestLimitExceeded", "Request limit exceeded.")
+
+    def serve(self, action, request):
+        params = dict(parse_qsl(request.body.decode()))
+        young = [value for name, value in params.items() if re.match(r"(Instance|Resource)Id\b", name) and self.is_young(value)]
+        if young:
+            return error(400, "InvalidInstanceID.NotFound", f"The instance ID '{young[0]}' does not exist")
+        if not self.changes(action):
+            response = forward(self.moto, request)
+            return self.without_young(response) if action == "DescribeInstances" and response.status == 200 else response
+        # moto's changes are not thread-safe.
+        with self.lock:
+            if params.get("DryRun") == "true":
+                return forward(self.moto, request)
+            return self.once(action, params, request) if "ClientToken" in params else self.change(action, params, request)
+
+    def without_young(self, response):
+        if not self.faults["lag"]:
+            return response
+        root = ET.fromstring(response.body)
+        for reservations in root.iterfind("{*}reservationSet"):
+            for reservation in list(reservations):
+                if any(self.is_young(it.text) for it in reservation.iterfind("{*}instancesSet/{*}item/{*}instanceId")):
+                    reservations.remove(reservation)
+        return response._replace(body=ET.tostring(root))
+
+    def once(self, action, params, request):
+        subnet = field(params, "SubnetId")
+        zone = self.ec2.get_subnet(subnet).availability_zone if subnet else params.get("Placement.AvailabilityZone")
+        key = (action, zone, params["ClientToken"])
+        # A token is bound to its first body even if that request was refused.
+        first, response = self.tokens.setdefault(key, (params, None))
+        if first != params:
+            self.counts["mismatches"] += 1
+            return error(400, "IdempotentParameterMismatch", "Arguments on this idempotent request are inconsistent.")
+        if response is None:
+            response = self.run(zone, params, request) if action == "RunInstances" else forward(self.moto, request)
+            self.tokens[key] = (params, response if response.status == 200 else None)
+        elif action == "RunInstances" and self.ec2.get_instance(instance_of(response)).state in ENDED:
+            return error(400, "IdempotentInstanceTerminated", "The client token is associated with a terminated instance.")
+        return response
+
+    def run(self, zone, params, request):
+        user_data, address = base64.b64decode(params.get("UserData", "")), field(params, "PrivateIpAddress")
+        offering = f"{params.get('InstanceMarketOptions.MarketType', 'on-demand')} {params.get('InstanceType')} {zone}"
+        if len(user_data) > 16384:
+            return error(400, "InvalidParameterValue", "User data is limited to 16384 bytes")
+        if self.faults["quota"]:
+            return error(400, "VcpuLimitExceeded", "You have requested more vCPU capacity than your current vCPU limit allows.")
+        if any(re.search(pattern, offering) for pattern in self.faults["unavailable"]):
+            return error(500, "InsufficientInstanceCapacity", f"We currently do not have sufficient capacity for {offering}.")
+        if address and any(it.private_ip == address and it.state not in ENDED for it in self.ec2.all_instances()):
+            return error(400, "InvalidIPAddress.InUse", f"Address {address} is in use.")
+        if address and field(params, "SubnetId"):
+            # moto does not free the address of a terminated instance.
+            self.ec2.get_subnet(field(params, "SubnetId"))._subnet_ips.pop(address, None)
+        response = forward(self.moto, request)
+        if response.status == 200:
+            instance = self.ec2.get_instance(instance_of(response))
+            self.created[instance.id] = time.time()
+            if self.machines:
+                self.machines.start(instance.id, instance.private_ip, user_data)
+        return response
+
+    def change(self, action, params, request):
+        # EC2 would refuse. The plugin should not even ask.
+        if action == "AttachVolume" and self.ec2.get_volume(params["VolumeId"]).attachment:
+            self.counts["attached twice"] += 1
+        response = forward(self.moto, request)
+        if action == "TerminateInstances" and response.status == 200 and self.machines:
+            self.machines.remove(params["InstanceId.1"])
+        return response
+
+
+def instance_of(response):
+    return re.search(rb"<instanceId>([^<]+)<", response.body)[1].decode()
+
+
+def main():
+    logging.getLogger("werkzeug").setLevel(logging.ERROR)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    aws = Aws()
+    url = aws.listen()
+    try:
+        with contextlib.redirect_stdout(sys.stderr):
+            announce_and_wait({"url": url, "environment": {**ISOLATED, **aws.control_user(["instances"]), "AWS_ENDPOINT_URL": url}})
+    finally:
+        if aws.machines:
+            aws.machines.close()
+        os._exit(0)
+
+
+main()

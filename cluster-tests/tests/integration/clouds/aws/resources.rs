@@ -1,0 +1,168 @@
+//! The resource types other than instances, with the published policy.
+
+use model::RunStatus;
+use model::tags::Tags;
+
+use super::*;
+
+/// Each type with properties that use all its follow-up requests, and whether it deduplicates.
+async fn examples(account: &Account) -> Vec<(&'static str, Value, bool)> {
+    let (Vpc { vpc, subnets, image, .. }, cloud) = (&account.vpc, &account.cloud);
+    let policy = json!({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "*"}]}).to_string();
+    let role = cloud.aws("iam.create_role", json!({"RoleName": "r", "AssumeRolePolicyDocument": "{}"})).await
+        ["Role"]["Arn"]
+        .clone();
+    let table =
+        cloud.aws("ec2.create_route_table", json!({"VpcId": vpc})).await["RouteTable"]["RouteTableId"]
+            .clone();
+    let other_vpc = cloud.vpc("10.2").await.vpc;
+    let gateway =
+        cloud.aws("ec2.create_internet_gateway", json!({})).await["InternetGateway"]["InternetGatewayId"]
+            .clone();
+    let configuration = json!({"ImageId": image, "InstanceType": "t3.small"});
+    cloud
+        .aws(
+            "autoscaling.create_launch_configuration",
+            json!({"LaunchConfigurationName": "c", "ImageId": image, "InstanceType": "t3.small"}),
+        )
+        .await;
+    let rule = json!({"IpPermissions": [{"IpProtocol": "tcp", "FromPort": 80, "ToPort": 80, "IpRanges": [{"CidrIp": "10.0.0.0/8"}]}]});
+    let listener = json!({"Protocol": "TCP", "LoadBalancerPort": 80, "InstancePort": 80});
+    let check = json!({"Target": "TCP:80", "Interval": 9, "Timeout": 3, "UnhealthyThreshold": 2, "HealthyThreshold": 2});
+    vec![
+        (
+            "ec2-vpc",
+            json!({"CreateVpcInput": {"CidrBlock": "10.9.0.0/16"}, "ModifyVpcAttributeInputs": [{"EnableDnsHostnames": {"Value": true}}]}),
+            false,
+        ),
+        ("ec2-internetgateway", json!({"AttachInternetGatewayInput": {"VpcId": other_vpc}}), false),
+        (
+            "ec2-subnet",
+            json!({"CreateSubnetInput": {"VpcId": vpc, "CidrBlock": "10.0.1.0/24"}, "RouteTableAssociation": {"RouteTableId": table}}),
+            true,
+        ),
+        (
+            "ec2-routetable",
+            json!({"CreateRouteTableInput": {"VpcId": vpc}, "AssociateRouteTableInputs": [{"SubnetId": subnets[0]}],
+            "CreateRouteInputs": [{"DestinationCidrBlock": "0.0.0.0/0", "GatewayId": gateway}]}),
+            true,
+        ),
+        (
+            "ec2-securitygroup",
+            json!({"CreateSecurityGroupInput": {"VpcId": vpc, "Description": "d"},
+            "AuthorizeSecurityGroupIngressInput": [rule], "AuthorizeSecurityGroupEgressInput": [rule]}),
+            true,
+        ),
+        ("ec2-volume", json!({"CreateVolumeInput": {"AvailabilityZone": "us-east-1a", "Size": 1}}), true),
+        (
+            "iam-role",
+            json!({"CreateRoleInput": {"AssumeRolePolicyDocument": "{}"}, "PutRolePolicyInputs": [{"PolicyDocument": policy}]}),
+            true,
+        ),
+        ("iam-instanceprofile", json!({"AddRoleToInstanceProfileInput": {"RoleName": role}}), true),
+        (
+            "elb-loadbalancer",
+            json!({"CreateLoadBalancerInput": {"Listeners": [listener], "Subnets": [subnets[0]]},
+            "ConfigureHealthCheckInput": {"HealthCheck": check},
+            "ModifyLoadBalancerAttributesInput": {"LoadBalancerAttributes": {"CrossZoneLoadBalancing": {"Enabled": true}}}}),
+            true,
+        ),
+        ("autoscaling-launchconfiguration", json!({"CreateLaunchConfigurationInput": configuration}), true),
+        (
+            "autoscaling-autoscalinggroup",
+            json!({
+            "CreateAutoScalingGroupInput": {"LaunchConfigurationName": "c", "MinSize": 0, "MaxSize": 1, "VPCZoneIdentifier": subnets[0]},
+            "PutLifecycleHookInputs": [{"LifecycleHookName": "h", "LifecycleTransition": "autoscaling:EC2_INSTANCE_TERMINATING"}]}),
+            true,
+        ),
+        (
+            "cloudwatchlogs-loggroup",
+            json!({"CreateLogGroupInput": {}, "PutRetentionPolicyInput": {"RetentionInDays": 7}}),
+            true,
+        ),
+        (
+            "dynamodb-table",
+            json!({"CreateTableInput": {"BillingMode": "PAY_PER_REQUEST",
+            "KeySchema": [{"AttributeName": "k", "KeyType": "HASH"}], "AttributeDefinitions": [{"AttributeName": "k", "AttributeType": "S"}]}}),
+            true,
+        ),
+        ("sqs-queue", json!({"CreateQueueInput": {"Attributes": {"DelaySeconds": "1"}}}), true),
+    ]
+}
+
+async fn with_resources() -> Account {
+    let mut account = Account::with(&[]).await;
+    account.cloud.use_policies(&["resources"], &[]).await;
+    account.restart_plugin(&["namespace=infrakit.cluster=test"]).await;
+    account
+}
+
+fn spec(properties: &Value, subtype: &str) -> spi::InstanceSpec {
+    spi::instance_spec_from_json(&json!({"Properties": properties, "Tags": {"example": subtype}}).to_string())
+        .expect("a spec")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto: ./deploy/test aws"]
+async fn every_type_has_a_whole_life_and_the_class_that_it_declares() {
+    let mut account = with_resources().await;
+    let (examples, client) = (examples(&account).await, client(&account.cluster.plugins_dir(), "aws"));
+    let hello = client.hello().await.expect("a handshake");
+    assert_eq!(hello.interfaces[spi::interface::INSTANCE].len(), examples.len() + 2);
+    let call = Call { token: Some("one".into()), ..Call::default() };
+    // Each resource is created, and its reply lost, before the plugin restarts.
+    account.cloud.set_faults(json!({"lose": 1})).await;
+    for (subtype, properties, _) in examples.iter().filter(|it| it.2) {
+        let plugin = client.instances(subtype);
+        plugin.validate(&opaque(properties)).await.expect(subtype);
+        assert!(plugin.provision(&spec(properties, subtype), &call).await.is_err(), "{subtype}");
+    }
+    account.cloud.set_faults(json!({"lose": 0})).await;
+    account.restart_plugin(&["namespace=infrakit.cluster=test"]).await;
+    for (subtype, properties, deduplicates) in examples {
+        assert_eq!(hello.class_of(subtype).dedupes(), deduplicates, "{subtype}");
+        let plugin = client.instances(subtype);
+        let id = plugin.provision(&spec(&properties, subtype), &call).await.expect(subtype);
+        plugin.label(&id, &Tags::from([("added".into(), "a b".into())]), &call).await.expect(subtype);
+        let listed = plugin.describe(&Tags::new(), true).await.expect(subtype);
+        let [only] = &listed[..] else { panic!("{subtype}: {listed:?}") };
+        assert!(only.id == id && only.tags["example"] == subtype && only.tags["added"] == "a b", "{only:?}");
+        assert_eq!(only.state.as_ref().map(|it| it.status), Some(RunStatus::Running), "{only:?}");
+        for _ in 0..2 {
+            plugin.destroy(&id, "terminate", &call).await.expect(subtype);
+        }
+        assert_eq!(plugin.describe(&Tags::new(), true).await, Ok(Vec::new()), "{subtype}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto: ./deploy/test aws"]
+async fn a_failed_setup_leaves_nothing_and_a_volume_is_never_replaced() {
+    let account = with_resources().await;
+    let client = client(&account.cluster.plugins_dir(), "aws");
+    let (gateways, broken) = (
+        client.instances("ec2-internetgateway"),
+        json!({"AttachInternetGatewayInput": {"VpcId": "vpc-0123abcd"}}),
+    );
+    let error =
+        gateways.provision(&spec(&broken, ""), &Call::default()).await.expect_err("there is no such VPC");
+    assert!(error.class.is_refusal() && error.message.contains("vpc-0123abcd"), "{error}");
+    assert_eq!(
+        account.cloud.aws("ec2.describe_internet_gateways", json!({})).await["InternetGateways"],
+        json!([])
+    );
+
+    let mut volumes = cloud_group(
+        "disks",
+        0,
+        "aws/ec2-volume",
+        &json!({"CreateVolumeInput": {"AvailabilityZone": "us-east-1a", "Size": 1}}),
+    );
+    volumes["Properties"]["Allocation"] = json!({"LogicalIDs": ["db"]});
+    apply_and_wait(&account.cluster, &volumes);
+    properties_of(&mut volumes)["CreateVolumeInput"]["Size"] = 2.into();
+    assert!(run(&account.cluster, "apply -", &volumes).0);
+    until_why_says(&account.cluster, "disks", "its data would be lost").await;
+    let named = json!({"Filters": [{"Name": "tag:docker-infrakit-volume", "Values": ["db"]}]});
+    assert_eq!(account.cloud.aws("ec2.describe_volumes", named).await["Volumes"][0]["Size"], 1);
+}

@@ -1,0 +1,57 @@
+# shellcheck shell=bash
+# The clouds that run on loopback addresses, and their suites. Sourced by deploy/test and deploy/bench, after lib.sh.
+
+need_python_packages() { # directory, packages
+    local directory=$1
+    shift
+    [ "$(cat "$directory/installed" 2>/dev/null)" != "$*" ] || return 0
+    say "installing $1 into $directory"
+    python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
+    python3 -m venv "$directory"
+    "$directory/bin/pip" install --quiet --no-compile "$@"
+    echo "$*" >"$directory/installed"
+}
+
+# The fault layer reads moto's state, so the version is pinned.
+need_moto() {
+    need_python_packages "${cache:?}/moto" 'moto[ec2,server]==5.2.7'
+    export INFRAKIT_TEST_AWS=$cache/moto/bin/python INFRAKIT_TEST_MOTO=$cache/moto/bin/moto_server
+}
+
+need_openstack() {
+    need_python_packages "$cache/openstack" nova==34.0.0 openstack-placement==16.0.0 keystone==30.0.0 \
+        fixtures testtools oslotest ddt testresources testscenarios wsgi-intercept requests-mock
+    export INFRAKIT_TEST_OPENSTACK=$cache/openstack/bin/python
+    "$INFRAKIT_TEST_OPENSTACK" -B "${top:?}/cluster-tests/clouds/openstack.py" --prepare
+}
+
+# OpenTofu and its AWS provider come from conda-forge, so this needs micromamba.
+need_tofu_aws() {
+    export INFRAKIT_TEST_TOFU=$cache/conda-tofu-aws
+    [ -x "$INFRAKIT_TEST_TOFU/bin/tofu" ] \
+        || micromamba create --quiet --yes --prefix "$INFRAKIT_TEST_TOFU" --channel conda-forge opentofu terraform-provider-aws >/dev/null
+}
+
+suite_aws() {
+    need_moto
+    run_ignored_tests aws
+}
+
+suite_aws_swarm() {
+    need_machine_images
+    need_moto
+    deploy/machine-image infrakit-test:ec2 iptables curl docker.io
+    run_ignored_tests aws-swarm
+}
+
+suite_openstack() {
+    need_openstack
+    run_ignored_tests openstack
+}
+
+suite_terraform_aws() {
+    command -v micromamba >/dev/null || skip "needs micromamba, to install OpenTofu and the AWS provider from conda-forge"
+    need_tofu_aws
+    need_moto
+    run_ignored_tests terraform-aws
+}
