@@ -30,13 +30,17 @@ async fn greeted(found: Found) -> pb::Plugin {
     let is_manager = hello.interfaces.contains_key(interface::STACK);
     let groups = hello.interfaces.get(interface::GROUP).filter(|_| is_manager);
     let is_group = |it: &String| it != "groups" && groups.is_some_and(|all| all.contains(it));
+    // Such an object is a setting of an extension, and cannot be named in a spec.
+    let is_setting = |it: &String| it.contains('=');
     for (interface, objects) in hello.interfaces.iter().filter(|(it, _)| *it != interface::SCHEMA) {
-        plugin.objects.extend(objects.iter().filter(|it| !is_group(it)).map(|object| pb::PluginObject {
-            name: match object.as_str() {
-                "." | "" => found.name.clone(),
-                object => format!("{}/{object}", found.name),
-            },
-            interface: interface.clone(),
+        plugin.objects.extend(objects.iter().filter(|it| !is_group(it) && !is_setting(it)).map(|object| {
+            pb::PluginObject {
+                name: match object.as_str() {
+                    "." | "" => found.name.clone(),
+                    object => format!("{}/{object}", found.name),
+                },
+                interface: interface.clone(),
+            }
         }));
     }
     plugin

@@ -71,7 +71,11 @@ impl Provider {
                 (include_str!("init/vagrant.yaml"), "debian/bookworm64", "vagrant --set dir=./machines")
             }
             Self::Terraform => (include_str!("init/terraform.yaml"), "v1", "terraform --set dir=./terraform"),
-            Self::Aws => (include_str!("init/aws.yaml"), UBUNTU_AMI, "aws"),
+            Self::Aws => (
+                include_str!("init/aws.yaml"),
+                UBUNTU_AMI,
+                "aws --set types=ec2-instance --set namespace=infrakit.cluster=prod",
+            ),
             Self::Openstack => (include_str!("init/openstack.yaml"), "debian-12", "openstack"),
         }
     }

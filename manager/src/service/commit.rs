@@ -69,24 +69,32 @@ impl Service {
             return Ok(waits.into_iter().map(|why| (!why.is_empty()).then(|| why.join("; "))).collect());
         };
         let group = &specs[first.item as usize].id;
-        let error = if first.absent {
-            Error::new(
-                Code::PluginUnavailable,
-                format!("group `{group}`: plugin `{}` does not answer", first.plugin),
-            )
-            .remedy(format!(
-                "start `{}`, use a plugin that `infrakit plugin ls` lists, or commit with \
+        let cause = said.unwrap_or_default();
+        let error =
+            if first.absent && spi::Error::new(spi::Class::Exhausted, cause.clone()).shortage().is_some() {
+                Error::new(
+                    Code::PluginUnavailable,
+                    format!("group `{group}`: the provider of plugin `{}` is throttling calls", first.plugin),
+                )
+                .remedy("run the command again; nothing was changed")
+            } else if first.absent {
+                Error::new(
+                    Code::PluginUnavailable,
+                    format!("group `{group}`: plugin `{}` does not answer", first.plugin),
+                )
+                .remedy(format!(
+                    "start `{}`, use a plugin that `infrakit plugin ls` lists, or commit with \
                  --allow-missing-plugins; nothing was changed",
-                PluginName::new(&first.plugin).lookup()
-            ))
-        } else {
-            Error::new(
-                Code::PluginRefused,
-                format!("group `{group}`: plugin `{}` rejects the spec", first.plugin),
-            )
-            .remedy("fix the properties that the plugin reports; nothing was changed")
-        };
-        let error = error.cause(said.unwrap_or_default());
+                    PluginName::new(&first.plugin).lookup()
+                ))
+            } else {
+                Error::new(
+                    Code::PluginRefused,
+                    format!("group `{group}`: plugin `{}` rejects the spec", first.plugin),
+                )
+                .remedy("fix the properties that the plugin reports; nothing was changed")
+            };
+        let error = error.cause(cause);
         Err(Error { objections, ..error })
     }
 

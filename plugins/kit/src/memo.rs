@@ -8,17 +8,20 @@ use tokio::time::Instant;
 
 /// Above this size the oldest entry is dropped, so that callers cannot fill the memory with keys.
 const MAX_ENTRIES: usize = 10_000;
+/// After waiting this long for another caller's fetch, a caller makes its own.
+const MAX_WAIT: Duration = Duration::from_secs(3);
 
 /// A map whose entries expire.
 pub struct Memo<V> {
     lifetime: Duration,
     entries: Mutex<BTreeMap<String, (Instant, V)>>,
+    fetching: spi::Turns,
 }
 
 impl<V: Clone> Memo<V> {
     /// An empty map whose entries last this long.
     pub fn new(lifetime: Duration) -> Self {
-        Self { lifetime, entries: Mutex::default() }
+        Self { lifetime, entries: Mutex::default(), fetching: spi::Turns::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Instant, V)>> {
@@ -55,12 +58,14 @@ impl<V: Clone> Memo<V> {
         self.lock().remove(key);
     }
 
-    /// The value of a key, which `fetch` supplies if there is none. An error is not remembered.
+    /// The value of a key, which `fetch` supplies if there is none. Concurrent callers share one fetch. An error is not
+    /// remembered.
     pub async fn get_or_fetch<E>(
         &self,
         key: &str,
         fetch: impl Future<Output = Result<V, E>>,
     ) -> Result<V, E> {
+        let _turn = self.fetching.turn(key, Instant::now() + MAX_WAIT).await;
         if let Some(value) = self.get(key) {
             return Ok(value);
         }
@@ -81,5 +86,16 @@ mod tests {
         tokio::time::advance(Duration::from_secs(9)).await;
         assert!(memo.values().is_empty());
         assert_eq!(memo.get_or_fetch("k", async { Ok::<_, ()>(3) }).await, Ok(3));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn concurrent_callers_share_one_fetch() {
+        let memo = Memo::new(Duration::from_secs(9));
+        let slow = |value| async move {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            Ok::<_, ()>(value)
+        };
+        let (one, other) = tokio::join!(memo.get_or_fetch("k", slow(1)), memo.get_or_fetch("k", slow(2)));
+        assert_eq!(one, other);
     }
 }

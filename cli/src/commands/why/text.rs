@@ -38,6 +38,9 @@ pub(super) fn lines(links: &[Link], now: u64, width: Option<u16>) -> String {
         }
         match &*link.acts {
             "Operator" => row("", "", "Operator action required."),
+            "Managers" if link.reason.ends_with("Backoff") => {
+                row("", "", "Retrying automatically. If the error persists, fix its cause.")
+            }
             "Managers" => row("", "", "No action needed; retrying automatically."),
             _ => {}
         }

@@ -308,6 +308,19 @@ async fn bad_input_is_refused_at_plan_time_and_creates_nothing() {
             json!({"ImageId": image, "KeyNam": "a"}),
             ["KeyNam", "did you mean `KeyName`"],
         ),
+        (
+            "Instance",
+            "RunInstancesInput",
+            json!({"ImageId": image, "KeyName": "nosuch"}),
+            ["RunInstancesInput.KeyName", "nosuch"],
+        ),
+        (
+            "Instance",
+            "RunInstancesInput",
+            json!({"ImageId": image, "SecurityGroupIds": ["sg-0123abcd"]}),
+            ["SecurityGroupIds", "sg-0123abcd"],
+        ),
+        ("Instance", "Spot", json!(true), ["Spot", "FallbackToOnDemand"]),
         ("Instance", "InstanceTypes", json!(["t3.small", "t3.nosuch"]), ["InstanceTypes", "t3.nosuch"]),
         ("Instance", "Subnets", json!(["subnet-0123456789abcdef0"]), ["Subnets", "subnet-0123456789abcdef0"]),
         ("Instance", "Tags", json!(many), ["45 tags", "remove 7 tags"]),
@@ -324,4 +337,20 @@ async fn bad_input_is_refused_at_plan_time_and_creates_nothing() {
     spec["Properties"]["Flavor"]["Properties"] = json!({"Init": ["x".repeat(17_000)]});
     properties_of(&mut spec)["CompressUserData"] = true.into();
     apply_and_wait(&account.cluster, &spec);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto: ./deploy/test aws"]
+async fn throttling_is_no_failure_and_a_smaller_size_cancels_the_queued_creations() {
+    let account = Account::with(&[]).await;
+    apply_and_wait(&account.cluster, &account.group(0));
+    account.cloud.set_faults(json!({"rates": {"RunInstances": [1, 2]}})).await;
+    account.cluster.expect(0, "group scale web 6 --wait");
+    let events = account.cluster.expect(0, "events").0;
+    assert!(account.cloud.count("throttled").await > 0 && !events.contains("throttled"), "{events}");
+    account.cluster.expect(0, "group scale web 100");
+    until("it grows", async || (account.cloud.instances().await.len() > 6).then_some(())).await;
+    account.cluster.expect(0, "group scale web 1 --wait --timeout 3m");
+    let created = account.cloud.instances().await.len();
+    assert!(created < 60, "{created} were created");
 }

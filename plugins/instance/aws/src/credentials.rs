@@ -2,10 +2,12 @@
 
 use std::time::{Duration, SystemTime};
 
+use aws_config::profile::ProfileFileCredentialsProvider;
+use aws_config::provider_config::ProviderConfig;
 use aws_config::{BehaviorVersion, Region};
 use aws_credential_types::Credentials;
-use aws_credential_types::provider::ProvideCredentials;
 use aws_credential_types::provider::error::CredentialsError;
+use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider};
 use aws_smithy_runtime_api::client::http::{
     HttpConnector, HttpConnectorFuture, SharedHttpConnector, http_client_fn,
 };
@@ -75,12 +77,11 @@ impl Sessions {
 
     async fn search(&self) -> Result<Session, Error> {
         let client = self.http.clone();
-        let mut loader = aws_config::defaults(BehaviorVersion::latest()).http_client(http_client_fn(
-            move |settings, _| {
-                let timeout = settings.read_timeout().unwrap_or(Duration::from_secs(10));
-                SharedHttpConnector::new(SdkConnector { client: client.clone(), timeout })
-            },
-        ));
+        let http = http_client_fn(move |settings, _| {
+            let timeout = settings.read_timeout().unwrap_or(Duration::from_secs(10));
+            SharedHttpConnector::new(SdkConnector { client: client.clone(), timeout })
+        });
+        let mut loader = aws_config::defaults(BehaviorVersion::latest()).http_client(http.clone());
         if let Some(region) = &self.region {
             loader = loader.region(Region::new(region.clone()));
         }
@@ -99,9 +100,25 @@ impl Sessions {
                 "`{region}` is not an AWS region; use a name such as eu-west-1"
             )));
         }
-        let provider = config.credentials_provider().ok_or_else(no_credentials)?;
+        let provider = match &self.profile {
+            // As with `aws --profile`, keys in the environment do not count: they may belong to another account.
+            Some(name) => {
+                let settings = ProviderConfig::without_region()
+                    .with_http_client(http)
+                    .with_region(config.region().cloned());
+                SharedCredentialsProvider::new(
+                    ProfileFileCredentialsProvider::builder().configure(&settings).profile_name(name).build(),
+                )
+            }
+            None => config.credentials_provider().ok_or_else(no_credentials)?,
+        };
         let credentials = provider.provide_credentials().await.map_err(|error| match error {
-            CredentialsError::CredentialsNotLoaded(_) => no_credentials(),
+            CredentialsError::CredentialsNotLoaded(_) => match &self.profile {
+                Some(name) => Error::internal(format!(
+                    "the AWS profile `{name}` has no credentials; correct the option `profile`"
+                )),
+                None => no_credentials(),
+            },
             error => Error::internal(format!("cannot load the AWS credentials: {}; {RENEW}", causes(&error))),
         })?;
         Ok(Session { region, credentials, endpoint: config.endpoint_url().map(str::to_owned) })

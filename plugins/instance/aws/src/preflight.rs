@@ -15,6 +15,7 @@ use crate::instances::{Ec2, InstanceType};
 use crate::wire::text;
 
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(4);
+const TRY_AGAIN: &str = "run `infrakit doctor` again";
 
 pub(crate) struct Checks {
     pub(crate) ec2: Arc<Ec2>,
@@ -37,6 +38,7 @@ impl Preflight for Checks {
     async fn diagnose(&self) -> Result<Vec<Finding>, Error> {
         Ok(match self.findings().await {
             Ok(findings) => findings,
+            Err(error) if error.shortage().is_some() => vec![Finding::bad(error.message, TRY_AGAIN)],
             Err(error) => {
                 let (what, remedy) = error
                     .message
@@ -57,14 +59,15 @@ impl Checks {
         };
         let late = |_| {
             Err(Error::internal(
-                "AWS did not answer within four seconds, or the search for credentials did not end",
+                "finding the credentials and signing in to AWS did not succeed within four seconds",
             ))
         };
         let (region, identity) = timeout_at(until, sign_in).await.unwrap_or_else(late)?;
         let mut findings =
             vec![Finding::good(format!("signed in as {} in region {region}", text(&identity["Arn"])))];
         if self.serves_instances {
-            let unfinished = |_| vec![Finding::good("AWS is slow, so not all permissions were checked")];
+            let unfinished =
+                |_| vec![Finding::bad("AWS is slow, so not all permissions were checked", TRY_AGAIN)];
             findings.extend(timeout_at(until, self.probe_permissions()).await.unwrap_or_else(unfinished));
         }
         findings.extend(
@@ -88,11 +91,17 @@ impl Checks {
             "ec2:DescribeInstances",
             "ec2:DescribeImages",
             "ec2:DescribeInstanceTypes",
+            "ec2:DescribeKeyPairs",
+            "ec2:DescribeSecurityGroups",
             "ec2:DescribeSubnets",
             "ec2:DescribeVolumes",
         ];
+        // A service that ignores `DryRun` would send megabytes.
+        let input = |it| {
+            if it == "ec2:DescribeInstanceTypes" { json!({"InstanceTypes": ["t3.micro"]}) } else { json!({}) }
+        };
         let (_, member, queue) = tokio::join!(
-            join_all(reads.map(|it| dry_run(it, json!({})))),
+            join_all(reads.map(|it| dry_run(it, input(it)))),
             self.ec2.any_member(),
             self.ec2.check_queue()
         );

@@ -100,7 +100,7 @@ impl Instances for Resources {
         let Shared { account, definition, listing, .. } = &*self.shared;
         if definition.holds_data && reason == "rolling_update" {
             let why = format!(
-                "{id} is not replaced, because its data would be lost; undo the change, or remove it from its group first"
+                "{id} is not replaced, because its data would be lost; undo the change, or remove the member from its group to delete it and its data"
             );
             return Err(Error::new(Class::Conflict, why));
         }
@@ -126,7 +126,7 @@ impl Instances for Resources {
 
 fn described(Resource { id, tags, mut properties, status }: Resource) -> Description {
     let state = match is_pending(&tags) {
-        true => state(RunStatus::Starting, "the requests that follow its creation have not all succeeded"),
+        true => state(RunStatus::Starting, "it exists, but is not completely configured yet"),
         false => state(status, ""),
     };
     if !properties.is_object() {
@@ -173,7 +173,7 @@ impl Shared {
         }
         match all.iter().find(|it| self.definition.name_in(&requests.create) == Some(&it.id)) {
             Some(other) => Err(Error::internal(format!(
-                "{} exists already; choose another name, or set Updating.MaxSurge to 0",
+                "{} exists already; choose another name, or set Updating.MaxSurge to 0 and Updating.MaxUnavailable to 1",
                 other.id
             ))),
             None => Ok(None),
@@ -224,9 +224,9 @@ impl Shared {
                 }
                 Err(it) => {
                     return Err(match service.delete(&self.account, id).await {
-                        Ok(()) => Error::internal(format!("{}; the new {id} was deleted again", it.error)),
+                        Ok(()) => Error::internal(format!("{}; the incomplete {id} was deleted", it.error)),
                         Err(left) => Error::unsure(format!(
-                            "{}; the new {id} could not be deleted: {}",
+                            "{}; the incomplete {id} could not be deleted: {}",
                             it.error, left.error
                         )),
                     });

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! PROGRAM interfaces                        says what it is: instance, flavor, start, restart, logs, update,
-//!                                           maintenance, tokens, lists-within=3s|never
+//!                                           maintenance, tokens, lists-within=3s|never, listing-interval=5s
 //! PROGRAM instance validate                 in: the properties
 //! PROGRAM instance provision TOKEN          in: the spec         out: the id, alone or as {"ID": …}
 //! PROGRAM instance describe                 in: the tags         out: a description after another
@@ -131,7 +131,7 @@ async fn plugin(program: Program) -> Result<Plugin, NotMade> {
     let said = said.map_err(|error| NotMade::Failed(format!("`{program} interfaces`: {error}")))?;
     let exec = Arc::new(Exec::new(program, said.split_whitespace().any(|it| it == "tokens")));
     let mut plugin = Plugin::default();
-    let (mut serves, mut late) = (false, false);
+    let mut serves = false;
     for word in said.split_whitespace() {
         plugin = match word {
             "instance" => plugin.with_instances("", exec.clone()),
@@ -143,29 +143,20 @@ async fn plugin(program: Program) -> Result<Plugin, NotMade> {
             "maintenance" => plugin.maintaining(),
             "tokens" => plugin.knowing_tokens(),
             "lists-within=never" => plugin.proving_nothing(),
-            _ => {
-                let span = word.strip_prefix("lists-within=").map(Millis::parse_go);
-                let Some(Ok(span)) = span else {
+            _ => match word.split_once('=').map(|(key, span)| (key, Millis::parse_go(span))) {
+                Some(("lists-within", Ok(span))) => plugin.listing_within(span),
+                Some(("listing-interval", Ok(span))) => plugin.listing_at_most_every(span),
+                _ => {
                     return Err(NotMade::Failed(format!(
                         "`{} interfaces` printed the unknown word `{word}`; valid words are instance, \
-                         flavor, start, restart, logs, update, maintenance, tokens, lists-within=DURATION and \
-                         lists-within=never",
+                         flavor, start, restart, logs, update, maintenance, tokens, lists-within=DURATION, \
+                         lists-within=never and listing-interval=DURATION",
                         exec.program
                     )));
-                };
-                plugin.listing_within(span)
-            }
+                }
+            },
         };
         serves |= matches!(word, "instance" | "flavor");
-        late |= word.starts_with("lists-within=") && word != "lists-within=never";
-    }
-    if late && !exec.knows_tokens {
-        return Err(NotMade::Failed(format!(
-            "`{} interfaces` printed `lists-within` (new instances are listed after a delay) but not \
-             `tokens` (repeated calls are detected), so a retry could create an instance twice; print \
-             lists-within=never, or support idempotency tokens and print `tokens`",
-            exec.program
-        )));
     }
     if !serves {
         return Err(NotMade::Failed(format!(

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use kit::http::Method;
 use kit::listing::{Freshness, SharedListing};
 use kit::operations::{self, CALL_TIMEOUT};
+use kit::rate_limit::RateLimiter;
 use model::tags::Tags;
 use model::{Description, InstanceId, Opaque};
 use serde_json::{Value, json};
@@ -29,6 +30,8 @@ pub(crate) struct Servers {
     namespace: Tags,
     listing: SharedListing,
     lookups: Lookups,
+    /// Held until Nova has found a host. Nova accepts any number of requests, and schedules slower the more it has.
+    scheduling: RateLimiter,
 }
 
 fn path_of(id: &InstanceId, rest: &str) -> String {
@@ -37,7 +40,13 @@ fn path_of(id: &InstanceId, rest: &str) -> String {
 
 impl Servers {
     pub(crate) fn new(nova: Nova, namespace: Tags, freshness: Freshness) -> Self {
-        Self { nova, namespace, listing: SharedListing::new(freshness), lookups: Lookups::default() }
+        Self {
+            nova,
+            namespace,
+            listing: SharedListing::new(freshness),
+            lookups: Lookups::default(),
+            scheduling: RateLimiter::new(1.0),
+        }
     }
 
     async fn server(&self, id: &InstanceId, until: Instant) -> Result<Value, Error> {

@@ -4,10 +4,15 @@ use super::*;
 
 /// moto on a busy machine may be too slow for a whole diagnosis.
 fn doctor(account: &Account) -> (bool, String) {
-    let runs = (0..10).map(|_| run(&account.cluster, "doctor", &Value::Null));
-    runs.into_iter()
-        .find(|(_, it)| !it.contains("AWS is slow") && !it.contains("did not answer"))
-        .expect("a whole diagnosis")
+    let began = std::time::Instant::now();
+    loop {
+        let (is_well, output) = run(&account.cluster, "doctor", &Value::Null);
+        if !["AWS is slow", "within four seconds", "no reply"].iter().any(|it| output.contains(it))
+            || began.elapsed() > DEADLINE
+        {
+            return (is_well, output);
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -73,7 +78,7 @@ async fn a_profile_assumes_a_role_and_changed_files_are_read_again() {
         std::fs::write(&path, text.replace('"', "")).expect("a file");
     };
     write(&json!("wrong"));
-    account.cloud.environment.retain(|name, _| !name.contains("ACCESS_KEY"));
+    // The environment still has valid keys of another user.
     account.cloud.environment.insert("AWS_CONFIG_FILE".into(), path.display().to_string());
     account.restart_plugin(&["profile=p"]).await;
     assert!(doctor(&account).1.contains("cannot load the AWS credentials"), "{}", doctor(&account).1);

@@ -213,9 +213,9 @@ impl Ec2 {
         let has_had_time = self.account.has_had_time_for(token);
         match self.find_by_token(token).await {
             Ok(Some(id)) => Ok(id),
-            Ok(None) if has_had_time => {
-                Err(Error::internal("an earlier request with this idempotency token left no instance"))
-            }
+            Ok(None) if has_had_time => Err(Error::internal(
+                "an earlier request with this idempotency token left no instance, so the managers will send a new one",
+            )),
             Ok(None) => Err(Error::unsure(
                 "EC2 knows an earlier request with this idempotency token, but lists no instance for it yet",
             )),
@@ -257,7 +257,7 @@ fn created(instance: &Value) -> Result<InstanceId, Error> {
         .ok_or_else(|| Error::unsure("the response of ec2:RunInstances names no instance"))?;
     match text(&instance["InstanceState"]["Name"]) {
         "shutting-down" | "terminated" => Err(Error::internal(format!(
-            "{id} was created and has ended already: {}",
+            "{id} was terminated right after its launch: {}",
             text(&instance["StateReason"]["Message"])
         ))),
         _ => Ok(id.into()),

@@ -13,6 +13,8 @@ use crate::wire::{items, text};
 
 /// EC2's own notation for an image that an SSM parameter names.
 const SSM_PREFIX: &str = "resolve:ssm:";
+/// EC2's own limit for one interface. It refuses a longer list.
+const MAX_SECURITY_GROUPS: usize = 16;
 
 /// Turns an objection of AWS into a problem of one property.
 fn objection(failure: Failure, path: &str, remedy: &str) -> Error {
@@ -82,29 +84,63 @@ impl Ec2 {
         let launch = Launch::read(properties)?;
         // Missing credentials are reported once, and not for each lookup.
         self.account.api.sessions.current().await?;
-        let path = |field: &str, list: &str, is_list: bool| {
-            if is_list { list.to_owned() } else { format!("{}.{field}", launch.path) }
-        };
-        let is_list = |name: &str| {
-            properties.as_json().to_lowercase().contains(&format!("\"{}\"", name.to_lowercase()))
-        };
-        let image_path = path("ImageId", "", false);
-        let (type_path, subnet_path) = (
-            path("InstanceType", "InstanceTypes", is_list("InstanceTypes")),
-            path("SubnetId", "Subnets", is_list("Subnets")),
-        );
-        let image = launch.input["ImageId"].as_str().filter(|it| !it.starts_with(SSM_PREFIX));
-        let images =
-            image.map(|id| self.look_up("ec2:DescribeImages", ("ImageIds", "ImagesSet"), id, &image_path));
-        let types = launch.instance_types.iter().map(|id| {
-            self.look_up("ec2:DescribeInstanceTypes", ("InstanceTypes", "InstanceTypeSet"), id, &type_path)
-        });
-        let subnets = launch
-            .subnets
-            .iter()
-            .map(|id| self.look_up("ec2:DescribeSubnets", ("SubnetIds", "SubnetSet"), id, &subnet_path));
-        let results = join_all(images.into_iter().chain(types).chain(subnets)).await;
         let mut problems = Vec::new();
+        for key in launch
+            .tags
+            .keys()
+            .filter(|key| self.account.namespace.get(*key).is_some_and(|it| *it != launch.tags[*key]))
+        {
+            problems.push(problem(
+                &format!("Tags.{key}"),
+                "the plugin's namespace gives this tag another value",
+                "remove the tag",
+            ));
+        }
+        let in_request = |field: &str| format!("{}.{field}", launch.path);
+        let groups = [&launch.input["SecurityGroupIds"], &launch.input["NetworkInterfaces"][0]["Groups"]];
+        let image = launch.input["ImageId"].as_str().filter(|it| !it.starts_with(SSM_PREFIX));
+        let named: [(_, _, String, Vec<&str>); 5] = [
+            (
+                "ec2:DescribeImages",
+                ("ImageIds", "ImagesSet"),
+                in_request("ImageId"),
+                image.into_iter().collect(),
+            ),
+            (
+                "ec2:DescribeInstanceTypes",
+                ("InstanceTypes", "InstanceTypeSet"),
+                launch.instance_types_path.clone(),
+                launch.instance_types.iter().map(String::as_str).collect(),
+            ),
+            (
+                "ec2:DescribeSubnets",
+                ("SubnetIds", "SubnetSet"),
+                launch.subnets_path.clone(),
+                launch.subnets.iter().map(String::as_str).collect(),
+            ),
+            (
+                "ec2:DescribeKeyPairs",
+                ("KeyNames", "KeySet"),
+                in_request("KeyName"),
+                launch.input["KeyName"].as_str().into_iter().collect(),
+            ),
+            (
+                "ec2:DescribeSecurityGroups",
+                ("GroupIds", "SecurityGroupInfo"),
+                in_request("SecurityGroupIds"),
+                groups.into_iter().flat_map(items).map(text).take(MAX_SECURITY_GROUPS).collect(),
+            ),
+        ];
+        let mut lookups = Vec::new();
+        for (operation, fields, path, ids) in &named {
+            lookups.extend(
+                ids.iter()
+                    .filter(|id| !id.is_empty())
+                    .map(|id| self.look_up(operation, *fields, id, path))
+                    .collect::<Vec<_>>(),
+            );
+        }
+        let results = join_all(lookups).await;
         for error in results.into_iter().filter_map(Result::err) {
             if error.class != Class::InvalidSpec {
                 return Err(error);
@@ -115,7 +151,7 @@ impl Ec2 {
         self.lookups.get_or_fetch(properties.as_json(), self.dry_run(kind, &launch)).await.map(drop)
     }
 
-    /// Checks the permissions, and the remaining fields such as key pairs and security groups.
+    /// Checks the permissions, and the remaining fields as far as EC2 does.
     async fn dry_run(&self, kind: InstanceType, launch: &Launch) -> Result<Value, Error> {
         let spec = InstanceSpec {
             properties: Opaque::null(),

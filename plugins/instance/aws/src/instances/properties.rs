@@ -52,7 +52,7 @@ pub(crate) struct InstanceProperties {
 
 /// How spot instances are requested.
 #[derive(Deserialize, JsonSchema, Default, Clone)]
-#[serde(default, rename_all = "PascalCase")]
+#[serde(default, rename_all = "PascalCase", expecting = "a map, such as {} or {FallbackToOnDemand: true}")]
 pub(super) struct Spot {
     /// The highest price per hour in US dollars, as a string such as "0.05". Defaults to the on-demand price.
     pub(super) max_price: Option<String>,
@@ -69,6 +69,9 @@ pub(crate) struct Launch {
     pub(super) tags: Tags,
     pub(super) subnets: Vec<String>,
     pub(super) instance_types: Vec<String>,
+    /// The properties that those two came from.
+    pub(super) subnets_path: String,
+    pub(super) instance_types_path: String,
     pub(super) spot: Option<Spot>,
     /// The ID and the device of each volume.
     pub(super) volumes: Vec<(String, String)>,
@@ -88,9 +91,10 @@ impl Launch {
         tags::check(&tags, tags::RESERVED, &mut problems);
         let subnet = take(&mut input, "SubnetId")
             .or_else(|| take(input.pointer_mut("/NetworkInterfaces/0")?, "SubnetId"));
-        let subnets = alternatives("Subnets", written.subnets, ("SubnetId", subnet), &mut problems);
-        let instance_type = ("InstanceType", take(&mut input, "InstanceType"));
-        let instance_types =
+        let (subnets, subnets_path) =
+            alternatives("Subnets", written.subnets, (path, "SubnetId", subnet), &mut problems);
+        let instance_type = (path, "InstanceType", take(&mut input, "InstanceType"));
+        let (instance_types, instance_types_path) =
             alternatives("InstanceTypes", written.instance_types, instance_type, &mut problems);
         let volume = |(at, it): (usize, Map<String, Value>)| {
             let path = format!("AttachVolumeInputs[{at}]");
@@ -102,7 +106,19 @@ impl Launch {
         let volumes = written.attach_volume_inputs.into_iter().flatten().enumerate().map(volume).collect();
         let user_data = take(&mut input, "UserData").unwrap_or_default();
         let (spot, compress) = (written.spot, written.compress_user_data);
-        let launch = Self { input, path, tags, subnets, instance_types, spot, volumes, user_data, compress };
+        let launch = Self {
+            input,
+            path,
+            tags,
+            subnets,
+            instance_types,
+            subnets_path,
+            instance_types_path,
+            spot,
+            volumes,
+            user_data,
+            compress,
+        };
         launch.check(&mut problems);
         problems.extend(launch.user_data("").err().into_iter().flat_map(|it| it.problems));
         none_of(problems).map(|()| launch)
@@ -141,7 +157,7 @@ impl Launch {
         refuse(
             self.spot.is_some() && !lacks("InstanceMarketOptions"),
             "InstanceMarketOptions",
-            "`Spot` is given too",
+            "this field and `Spot` are mutually exclusive",
             "remove one",
         );
         let is_persistent = self
@@ -215,7 +231,11 @@ impl InstanceProperties {
             );
         };
         if self.run_instances_input.is_some() {
-            problems.push(problem(SPOT, "`RunInstancesInput` is given too", "remove one"));
+            problems.push(problem(
+                SPOT,
+                "this field and `RunInstancesInput` are mutually exclusive",
+                "remove one",
+            ));
         }
         let mut spot = shapes::normalize("ec2:RequestSpotInstances", &spot.into(), SPOT, problems);
         let max_price = take(&mut spot, "SpotPrice");
@@ -243,16 +263,20 @@ fn take(object: &mut Value, field: &str) -> Option<String> {
     object.as_object_mut()?.remove(field)?.as_str().filter(|it| !it.is_empty()).map(str::to_owned)
 }
 
-/// A list of alternatives, or the single value of the request.
+/// A list of alternatives, or the single value of the request, and the path of that property.
 fn alternatives(
     name: &str,
     list: Option<Vec<String>>,
-    (field, one): (&str, Option<String>),
+    (request, field, one): (&str, &str, Option<String>),
     problems: &mut Vec<Problem>,
-) -> Vec<String> {
+) -> (Vec<String>, String) {
     let list = list.unwrap_or_default();
     if one.is_some() && !list.is_empty() {
-        problems.push(problem(name, format!("`{field}` is given too"), "remove one"));
+        problems.push(problem(
+            name,
+            format!("this field and `{field}` are mutually exclusive"),
+            "remove one",
+        ));
     } else if list.len() > MAX_ALTERNATIVES {
         problems.push(problem(
             name,
@@ -260,7 +284,7 @@ fn alternatives(
             "shorten it",
         ));
     }
-    one.map_or(list, |it| vec![it])
+    one.map_or((list, name.to_owned()), |it| (vec![it], format!("{request}.{field}")))
 }
 
 /// Whether an IPv4 range in CIDR notation contains an address.
@@ -308,7 +332,7 @@ mod tests {
             ("/Tags", json!(many), "Tags: there are 39 tags, and AWS allows 50"),
             ("/Tags", json!({"aws:x": ""}), "Tags.aws:x: AWS does not accept this key"),
             ("/Tags", json!({"a": "\u{1}"}), "control character"),
-            ("/InstanceTypes", json!(["t3.large"]), "`InstanceType` is given too"),
+            ("/InstanceTypes", json!(["t3.large"]), "`InstanceType` are mutually exclusive"),
             ("/RunInstancesInput/ImageId", json!(null), "RunInstancesInput.ImageId: this field is required"),
             ("/RunInstancesInput/UserData", json!("x".repeat(20_000)), "the user data has 20010 bytes"),
             (

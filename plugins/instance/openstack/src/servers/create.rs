@@ -13,6 +13,8 @@ use super::{POLL_INTERVAL, Servers, describe};
 use crate::lookups::Ids;
 use crate::properties::{self, ServerProperties, refused};
 
+/// The part of a call's time that is left after waiting for its turn.
+const CREATION_TIME: Duration = Duration::from_secs(8);
 /// The part of a call's time that is left for deleting a failed server.
 const CLEAN_UP_TIME: Duration = Duration::from_secs(5);
 /// The name becomes the host name, which has 63 characters, and must leave room for a number of 19 digits.
@@ -70,6 +72,7 @@ impl Servers {
         let (read, until) = (ServerProperties::read(&spec.properties)?, operations::deadline(call));
         let mut request = self.request(&read, spec, call)?;
         add_ids(&mut request["server"], &read, self.lookups.ids(&self.nova, &read).await?, address_of(spec));
+        let _turn = self.scheduling.acquire("the new server", until - CREATION_TIME).await?;
         let result = self.nova.post("/servers", &request, until).await;
         self.listing.invalidate();
         // What is in the way, such as the address of a server that is being deleted, may go.
