@@ -5,7 +5,7 @@ mod tofu;
 
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use cluster_tests::{Cloud, Cluster, EC2, cloud_group, within};
+use cluster_tests::{Cloud, Cluster, EC2, Process, cloud_group, within};
 use serde_json::{Value, json};
 
 use crate::table::{Row, median, quantile, row};
@@ -22,7 +22,10 @@ pub(crate) async fn run(desired: &[String]) -> Vec<Row> {
         rows.push(kills::on_openstack().await);
     }
     if wants("thousand") {
-        rows.extend(thousand().await);
+        rows.push(growth().await);
+    }
+    if wants("idle") {
+        rows.push(idle().await);
     }
     if wants("spot") {
         rows.push(spot().await);
@@ -37,12 +40,12 @@ async fn with_queue(cloud: &Cloud) -> Value {
     cloud.aws("sqs.create_queue", json!({"QueueName": "warnings"})).await["QueueUrl"].clone()
 }
 
-/// Creates 1,000 instances at EC2's rate, and leaves them alone for longer than the five minutes between two validations.
-async fn thousand() -> [Row; 2] {
+/// Creates 1,000 instances in 50 groups under these rate limits. Also returns how many seconds that took.
+async fn thousand(rates: Value) -> (Cluster, Process, Cloud, f64) {
     let (cloud, cluster) = (Cloud::start("aws"), Cluster::of(3).await);
     let vpc = cloud.vpc("10.0").await;
     with_queue(&cloud).await;
-    let _plugin = cloud.plugin(&cluster.plugins_dir(), &["interruption-queue=warnings"]).await;
+    let plugin = cloud.plugin(&cluster.plugins_dir(), &["interruption-queue=warnings"]).await;
     let group = |n: usize| {
         let mut properties = vpc.instance();
         properties["Tags"] = json!({"team": n.to_string()});
@@ -51,34 +54,48 @@ async fn thousand() -> [Row; 2] {
     let groups: Vec<String> = (0..50).map(group).collect();
     let began = Instant::now();
     Cluster::commit_all_by(&cluster.client(), &groups).await.expect("accepted");
-    cloud.set_faults(json!({"rates": {"RunInstances": [2, 5], "DescribeInstances": [20, 100]}})).await;
+    cloud.set_faults(json!({"rates": rates})).await;
     for n in 0..50 {
         converged(&cluster, &format!("g{n}"), 20).await;
     }
-    let (took, least) = (began.elapsed().as_secs_f64(), f64::from(1000 - 5) / 2.0);
-    let (all, throttled) = (cloud.count("all").await, cloud.count("throttled").await);
+    let took = began.elapsed().as_secs_f64();
     assert_eq!(cloud.instances().await.len(), 1000);
-    let growing = row(
+    (cluster, plugin, cloud, took)
+}
+
+async fn growth() -> Row {
+    let (_cluster, _plugin, cloud, took) =
+        thousand(json!({"RunInstances": [2, 5], "DescribeInstances": [20, 100]})).await;
+    let (all, throttled) = (cloud.count("all").await, cloud.count("throttled").await);
+    let (ratio, share) = (took / (f64::from(1000 - 5) / 2.0), throttled as f64 / all as f64 * 100.0);
+    row(
         "0 to 1,000 instances, all ready, at two creates a second",
         "≤ 1.15 × the limit's time, < 2 % throttled",
-        format!(
-            "{took:.0} s = {:.2} ×; {throttled} of {all} calls throttled ({:.1} %)",
-            took / least,
-            throttled as f64 / all as f64 * 100.0
-        ),
-    );
+        format!("{took:.0} s = {ratio:.2} ×; {throttled} of {all} calls throttled ({share:.1} %)"),
+    )
+}
+
+/// Counts for longer than the five minutes between two validations.
+async fn idle() -> Row {
+    let (_cluster, _plugin, cloud, _) = thousand(json!({})).await;
+    let counts = async || {
+        [
+            cloud.count("all").await,
+            cloud.count("DescribeInstances").await,
+            cloud.count("ReceiveMessage").await,
+        ]
+    };
     tokio::time::sleep(Duration::from_secs(30)).await;
-    let before = cloud.count("all").await;
+    let before = counts().await;
     tokio::time::sleep(Duration::from_secs(330)).await;
-    let calls = (cloud.count("all").await - before) as f64 / 5.5;
-    [
-        growing,
-        row(
-            "1,000 idle instances in 50 groups, with an interruption queue",
-            "≤ 12 calls a minute",
-            format!("{calls:.1}"),
-        ),
-    ]
+    let after = counts().await;
+    let [all, listings, polls] = [0, 1, 2].map(|at| (after[at] - before[at]) as f64 / 5.5);
+    assert!(polls > 2.5, "the interruption queue was not read all the time: {polls:.1} polls a minute");
+    row(
+        "1,000 idle instances in 50 groups, with an interruption queue",
+        "≤ 12 calls a minute",
+        format!("{all:.1}, of which {listings:.1} list and {polls:.1} read the queue"),
+    )
 }
 
 async fn spot() -> Row {

@@ -23,8 +23,7 @@ struct Outcome {
 pub(super) async fn on_aws() -> Row {
     let cloud = Cloud::start("aws");
     let spec = cloud_group("web", 0, EC2, &cloud.vpc("10.0").await.instance());
-    let Outcome { duplicates, orphans, summary } =
-        kill(&cloud, &spec, "RunInstances", "listing-interval=1s").await;
+    let Outcome { duplicates, orphans, summary } = kill(&cloud, &spec, "RunInstances").await;
     let ended = cloud.instances().await.iter().filter(|it| !it.living).count();
     row(
         "200 kills during creates on aws",
@@ -36,13 +35,8 @@ pub(super) async fn on_aws() -> Row {
 pub(super) async fn on_openstack() -> Row {
     let cloud = Cloud::start_with("openstack", &[("PAGE_SIZE", "1000")]);
     let properties = json!({"Image": "155d900f-4e14-4e4c-a73d-069cbf4541e6", "Flavor": "m1.tiny", "Networks": ["3cb9bc59-5699-4588-a4b1-b87f96708bc6"]});
-    let Outcome { duplicates, orphans, summary } = kill(
-        &cloud,
-        &cloud_group("web", 0, "openstack", &properties),
-        "POST /servers",
-        "listing-interval=10s",
-    )
-    .await;
+    let Outcome { duplicates, orphans, summary } =
+        kill(&cloud, &cloud_group("web", 0, "openstack", &properties), "POST /servers").await;
     let deleted = cloud.count("DELETE /servers/ID").await;
     row(
         "200 kills during creates on openstack",
@@ -51,10 +45,10 @@ pub(super) async fn on_openstack() -> Row {
     )
 }
 
-async fn kill(cloud: &Cloud, spec: &Value, create: &str, interval: &str) -> Outcome {
+async fn kill(cloud: &Cloud, spec: &Value, create: &str) -> Outcome {
     let mut cluster = Cluster::of(3).await;
     let directory = cluster.plugins_dir();
-    let start = async || cloud.plugin(&directory, &["listing-lag=30s", interval]).await;
+    let start = async || cloud.plugin(&directory, &["listing-lag=30s"]).await;
     let mut plugin = start().await;
     cluster.commit(&spec.to_string()).await.expect("accepted");
     cloud.set_faults(json!({"lose": 0.2, "lag": 30, "throttle": 0.1, "delay": 0.5})).await;
@@ -68,7 +62,7 @@ async fn kill(cloud: &Cloud, spec: &Value, create: &str, interval: &str) -> Outc
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        during_a_call += u32::from(tokio::time::timeout(Duration::from_secs(3), arrived).await.is_ok());
+        during_a_call += u32::from(tokio::time::timeout(Duration::from_secs(5), arrived).await.is_ok());
         tokio::time::sleep(Duration::from_millis(random.random_range(0..400))).await;
         if round % 2 == 0 {
             cluster.kill(leader);

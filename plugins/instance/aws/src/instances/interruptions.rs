@@ -15,8 +15,9 @@ use crate::wire::{items, text};
 
 /// The longest wait that SQS allows.
 const LONG_POLL: Duration = Duration::from_secs(20);
-/// Each message reaches one reader. Only the leader's plugin should be that reader, and only the leader keeps listing.
-const LISTED_WITHIN: Duration = Duration::from_secs(30);
+/// Each message reaches one reader. Only the leader's plugin should be that reader, and only the leader keeps listing. It pauses
+/// for up to 145 s after a slow listing.
+const LISTED_WITHIN: Duration = Duration::from_secs(180);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 const WARNING: &str = "EC2 Spot Instance Interruption Warning";
 
