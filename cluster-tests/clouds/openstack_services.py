@@ -4,6 +4,7 @@ Nova uses its fake hypervisor, and its own test fixtures in place of Neutron, Gl
 interface, so deploy/check/clouds.sh pins the versions.
 """
 
+import logging
 import os
 import sys
 import threading
@@ -25,6 +26,8 @@ def serve(port, application):
     # Nova's fixtures turn warnings into errors, on which its actions hang.
     warnings.resetwarnings()
     warnings.simplefilter("ignore")
+    # The fixtures keep every debug message in memory.
+    logging.disable(logging.INFO)
     make_server("127.0.0.1", port, application, Server, Quiet).serve_forever()
 
 
@@ -42,7 +45,9 @@ def nova(port, keystone_url, project):
     from nova.tests.functional import integrated_helpers
 
     class Cloud(integrated_helpers._IntegratedTestBase):
-        STUB_KEYSTONE = CAST_AS_CALL = False
+        STUB_KEYSTONE = False
+        # Concurrent builds starve the API on a lock of the fixtures. With this, a request returns when its build has ended.
+        CAST_AS_CALL = True
 
         def _setup_services(self):
             section = "keystone_authtoken"

@@ -44,6 +44,7 @@ suite_aws_swarm() {
     run_ignored_tests aws-swarm
 }
 
+# Nova needs a core of its own. On a busy machine it misses the timeout of a plugin call, so this suite runs only on request.
 suite_openstack() {
     need_openstack
     run_ignored_tests openstack

@@ -22,6 +22,8 @@ pub(crate) const PROXY_MICROVERSION: &str = "2.35";
 const MAX_RESPONSE: usize = 128 << 20;
 /// The part of a call's time that is left for the request after waiting for the rate limit.
 const REQUEST_TIME: Duration = Duration::from_secs(4);
+/// How often a throttled request is sent.
+const MAX_ATTEMPTS: u32 = 3;
 /// The pause after a failed sign-in. Keystone may lock an account after a few failures.
 const SIGN_IN_PAUSE: Duration = Duration::from_secs(5);
 
@@ -106,7 +108,7 @@ impl Nova {
         self.call(Method::POST, path, MICROVERSION, Some(body), until).await
     }
 
-    /// A request is sent again only if its token was rejected, in which case it has had no effect.
+    /// A request is sent again only if it was throttled or its token was rejected, in which case it has had no effect.
     pub(crate) async fn call(
         &self,
         method: Method,
@@ -117,7 +119,7 @@ impl Nova {
     ) -> Result<Value, Error> {
         let what = format!("{method} {}", path.split('?').next().unwrap_or(path));
         let changes = method != Method::GET;
-        let mut rejected = None;
+        let (mut rejected, mut throttled) = (None, 0);
         loop {
             let session = self.session(rejected.as_ref(), until).await?;
             let permit = if changes { &self.changes } else { &self.reads }
@@ -149,6 +151,10 @@ impl Nova {
                 let error = failure(&what, changes, &response);
                 if error.shortage() == Some(Shortage::Throttled) {
                     permit.throttled(error.retry_after());
+                    throttled += 1;
+                    if throttled < MAX_ATTEMPTS {
+                        continue;
+                    }
                 }
                 return Err(error);
             }
