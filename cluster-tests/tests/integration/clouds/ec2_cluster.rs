@@ -94,7 +94,7 @@ async fn the_starter_bootstraps_a_swarm_that_survives_the_loss_of_its_first_mana
     let seed = cloud.control("seed", json!({"params": params})).await;
     let seed = seed.as_str().expect("an ID");
     let bootstrap = format!(
-        "curl -fsS -o /root/infrakit {url} && chmod +x /root/infrakit && /root/infrakit bootstrap - --timeout 7m"
+        "curl -fsS -o /opt/infrakit {url} && chmod +x /opt/infrakit && /opt/infrakit bootstrap - --timeout 7m"
     );
     let (succeeded, output) = on(seed, &bootstrap, spec.as_bytes());
     assert!(succeeded, "{output}\n{}", on(seed, "tail -n 40 /var/log/infrakit.log", b"").1);

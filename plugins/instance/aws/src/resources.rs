@@ -165,7 +165,8 @@ impl Shared {
         result.map(|()| InstanceId::new(id)).inspect(|id| self.completed.insert(token, id.clone()))
     }
 
-    /// The resource of an earlier attempt. SQS would return somebody else's queue of the same name, so a taken name is an error.
+    /// Finds the resource that an earlier attempt created with this token. A name that another resource has is an error, because
+    /// SQS answers `CreateQueue` with the existing queue of that name.
     async fn find(&self, token: &str, requests: &Requests) -> Result<Option<Resource>, Error> {
         let mut all = self.definition.service.list(&self.account).await?;
         if let Some(at) = all.iter().position(|it| it.tags.get(names::INTENT).is_some_and(|it| it == token)) {
