@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
 
 use crate::call::Call;
+use crate::context::Context;
 use crate::error::{Class, Error};
 use crate::generation::Generation;
 use crate::reply::Fault;
@@ -30,6 +31,8 @@ pub struct Client {
     /// How many listed instances had no usable id the last time, by subtype: a warning is not repeated while
     /// that is the same.
     without_id: Arc<Mutex<BTreeMap<String, usize>>>,
+    /// Sent with the calls of flavors.
+    pub(crate) context: Option<Arc<Context>>,
 }
 
 /// An older generation that a plugin was found to speak, which holds for its socket and no later one.
@@ -44,7 +47,7 @@ impl Client {
     pub(crate) fn new(name: &str, endpoint: Endpoint, deadline: Duration) -> Self {
         let (name, transport) = (name.into(), Transport::new(endpoint));
         let (older, without_id) = Default::default();
-        Self { name, transport, deadline, older, without_id }
+        Self { name, transport, deadline, older, without_id, context: None }
     }
 
     /// The older generation that the plugin speaks, as far as is known.

@@ -87,16 +87,19 @@
 
 #![warn(missing_docs)]
 
+mod allocation;
 mod arrival;
 mod bounds;
 mod call;
 mod client;
 pub mod conformance;
 mod connections;
+mod context;
 mod directory;
 mod error;
 mod fence;
 mod file;
+mod finding;
 mod generation;
 pub mod http;
 pub mod interface;
@@ -121,9 +124,11 @@ mod wire;
 pub use bounds::{LONGEST_ID, LONGEST_TEXT};
 pub use call::{Call, Epoch, since_boot};
 pub use client::Client;
+pub use context::{Context, CredentialsRequest, Peer, Review, Scope, SecretValues};
 pub use directory::{Directory, Found};
 pub use error::{Class, Error, STILL_RUNNING};
 pub use file::{read_limited, replace_file};
+pub use finding::Finding;
 pub use generation::Generation;
 pub use interface::controller::{Controller, Enforced};
 pub use interface::event::{Event, Events};
@@ -136,7 +141,7 @@ pub use interface::instance::{
 };
 pub use interface::l4::{HealthCheck, LoadBalancer, Route};
 pub use interface::metadata::{Metadata, Values};
-pub use interface::preflight::{DRY_RUN_TAG, Finding, Preflight};
+pub use interface::preflight::{DRY_RUN_TAG, Preflight};
 pub use interface::resource::Resources;
 pub use interface::schema::{Described, OfflineCheck, Schema};
 pub use interface::stack::{Leadership, Stack};

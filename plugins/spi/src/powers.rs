@@ -50,6 +50,13 @@ pub const LISTING: &str = "Listing/0.1.0";
 /// An extension of flavor plugins: `Flavor.Prepare` has no side effect for a spec with [`DRY_RUN_TAG`](crate::DRY_RUN_TAG).
 pub const DRY_RUN: &str = "DryRun/0.1.0";
 
+/// An extension of flavor plugins: they clean up after an instance that no longer exists (`Flavor.Lost`).
+pub const LOST: &str = "Lost/0.1.0";
+
+/// An extension of flavor plugins: their calls carry a [`Context`](crate::Context) (`Flavor.Scopes`, `Flavor.Review` and
+/// `Flavor.Credentials`).
+pub const SCOPES: &str = "Scopes/0.1.0";
+
 /// Prefixes of the objects of `Listing/0.1.0`.
 pub(crate) const LAG: &str = "lag=";
 pub(crate) const INTERVAL: &str = "interval=";
@@ -89,6 +96,8 @@ pub(crate) struct Powers {
     pub(crate) listing_interval: Millis,
     pub(crate) without_tokens: Vec<String>,
     pub(crate) dry_runs: bool,
+    pub(crate) handles_lost: bool,
+    pub(crate) has_scopes: bool,
     pub(crate) proves_nothing: bool,
     pub(crate) starts: bool,
     pub(crate) restarts: bool,
@@ -116,6 +125,8 @@ impl Powers {
             SOURCES => self.tells_sources,
             ZONES => self.has_zones,
             DRY_RUN => self.dry_runs,
+            LOST => self.handles_lost,
+            SCOPES => self.has_scopes,
             OWN_LOGICAL_ID => self.needs_own_id_only,
             ENCODED_SECRETS => self.takes_encoded_secrets,
             _ => false,
@@ -147,6 +158,8 @@ impl Powers {
             (SOURCES, flavors),
             (ZONES, instances),
             (DRY_RUN, flavors),
+            (LOST, flavors),
+            (SCOPES, flavors),
             (OWN_LOGICAL_ID, flavors),
             (ENCODED_SECRETS, &[instances, flavors].concat()),
         ];

@@ -11,7 +11,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use spi::{
-    Class, Client, Directory, Error, Flavors, Index, InstanceSpec, Kind, Plugin, Schema, Source, Verdict,
+    Class, Client, Context, CredentialsRequest, Directory, Error, Flavors, Index, InstanceSpec, Kind, Plugin,
+    Review, Schema, Scope, Source, Verdict,
 };
 
 /// The kind of this plugin.
@@ -26,7 +27,9 @@ pub const KIND: Kind = Kind {
 /// The plugin; its children are looked up in `directory`.
 pub fn plugin(directory: Directory) -> Plugin {
     Plugin::default()
-        .with_flavor("", Arc::new(Combo { directory }))
+        .with_flavor("", Arc::new(Combo { directory, context: None }))
+        .handling_lost_instances()
+        .with_scopes()
         .updating()
         .maintaining()
         .telling_sources()
@@ -36,6 +39,8 @@ pub fn plugin(directory: Directory) -> Plugin {
 
 struct Combo {
     directory: Directory,
+    /// Passed on to the children.
+    context: Option<Arc<Context>>,
 }
 
 /// The flavors to combine, in the order in which they prepare an instance. Their boot data, tags and
@@ -108,7 +113,7 @@ impl Combo {
             .map(|(at, child)| {
                 let (name, major) = PluginName::with_major(&spi::secrets::decode(&child.plugin))
                     .map_err(|why| Error::invalid(format!("combo: {why}")))?;
-                let client = self.directory.find(&name)?.client();
+                let client = self.directory.find(&name)?.client().with_context(self.context.clone());
                 let flavor = client.flavors(name.subtype());
                 let properties =
                     child.properties.map_or_else(Opaque::null, |raw| Opaque::from_json(raw.get()));
@@ -265,6 +270,61 @@ impl Flavors for Combo {
         Ok(all)
     }
 
+    /// Calls all of them, even if one fails.
+    async fn lost(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        let mut result = Ok(());
+        for child in self.children(properties)? {
+            result = result
+                .and(child.flavor.lost(&child.properties, instance).await.map_err(of_child(&child.name)));
+        }
+        result
+    }
+
+    async fn scopes(&self, properties: &Opaque) -> Result<Vec<Scope>, Error> {
+        let mut all = Vec::new();
+        for child in self.children(properties)? {
+            all.extend(child.flavor.scopes(&child.properties).await.map_err(of_child(&child.name))?);
+        }
+        Ok(all)
+    }
+
+    fn with_context(&self, context: &Arc<Context>) -> Option<Arc<dyn Flavors>> {
+        Some(Arc::new(Combo { directory: self.directory.clone(), context: Some(context.clone()) }))
+    }
+
+    /// The first hold, the first replacement, and all findings.
+    async fn review(&self, properties: &Opaque, allocation: &Allocation) -> Result<Review, Error> {
+        let mut whole = Review::default();
+        for child in self.children(properties)? {
+            let part =
+                child.flavor.review(&child.properties, allocation).await.map_err(of_child(&child.name))?;
+            if whole.hold.is_empty() {
+                whole.hold = part.hold;
+            }
+            if whole.replace.is_empty() {
+                whole.replace = part.replace;
+            }
+            whole.stage.push_str(&part.stage);
+            whole.findings.extend(part.findings);
+        }
+        Ok(whole)
+    }
+
+    async fn credentials(
+        &self,
+        properties: &Opaque,
+        request: &CredentialsRequest,
+    ) -> Result<Option<String>, Error> {
+        for child in self.children(properties)? {
+            let text =
+                child.flavor.credentials(&child.properties, request).await.map_err(of_child(&child.name))?;
+            if text.is_some() {
+                return Ok(text);
+            }
+        }
+        Ok(None)
+    }
+
     async fn enter_maintenance(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
         self.maintain(properties, instance, true).await
     }
@@ -286,180 +346,4 @@ impl Flavors for Combo {
 }
 
 #[cfg(test)]
-mod tests {
-    use model::tags::Tags;
-    use spi::Attachment;
-
-    use super::*;
-
-    /// Adds its own name to everything, and says what it is told to say of health.
-    struct Child(&'static str, Health);
-
-    #[async_trait]
-    impl Flavors for Child {
-        async fn validate(&self, properties: &Opaque, _: &Allocation) -> Result<(), Error> {
-            if properties.is_null() { Ok(()) } else { Err(Error::invalid("no properties please")) }
-        }
-
-        async fn prepare(
-            &self,
-            _: &Opaque,
-            mut spec: InstanceSpec,
-            _: &Allocation,
-            _: &Index,
-        ) -> Result<InstanceSpec, Error> {
-            spec.init =
-                if spec.init.is_empty() { self.0.into() } else { format!("{}\n{}", spec.init, self.0) };
-            spec.tags.insert("by".into(), self.0.into());
-            spec.attachments.push(Attachment { id: self.0.into(), kind: "v".into() });
-            Ok(spec)
-        }
-
-        async fn healthy(&self, _: &Opaque, _: &Description) -> Result<Verdict, Error> {
-            Ok(Verdict::new(self.1, format!("{} says so", self.0)))
-        }
-
-        async fn drain(&self, _: &Opaque, _: &Description) -> Result<(), Error> {
-            if self.1 == Health::Healthy { Ok(()) } else { Err(Error::new(Class::Conflict, "cannot")) }
-        }
-    }
-
-    fn base() -> InstanceSpec {
-        InstanceSpec {
-            properties: Opaque::from_json("{}"),
-            tags: Tags::from([("infrakit.group".into(), "web".into()), ("by".into(), "base".into())]),
-            init: "BASE".into(),
-            logical_id: Some("a".into()),
-            attachments: vec![Attachment { id: "base".into(), kind: "v".into() }],
-        }
-    }
-
-    #[tokio::test]
-    async fn the_base_stands_once_and_the_last_child_wins() {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let serve = |name: &'static str, health| {
-            let plugin = Plugin::default().with_flavor("", Arc::new(Child(name, health)));
-            spi::serve(dir.path(), name, plugin).expect("it is served")
-        };
-        let _running =
-            [serve("A", Health::Healthy), serve("B", Health::Healthy), serve("C", Health::Unhealthy)];
-        let combo = Combo { directory: Directory::new(dir.path()) };
-        let index = Index { group: "web".into(), sequence: 1 };
-        let both = Opaque::from_json(r#"[{"Plugin":"A"},{"Plugin":"B"}]"#);
-        let spec = combo.prepare(&both, base(), &Allocation::Size(1), &index).await.expect("a spec");
-        let older = Opaque::from_json(r#" {"Flavors": [{"Plugin":"A"},{"Plugin":"B"}]}"#);
-        let same = combo.prepare(&older, base(), &Allocation::Size(1), &index).await;
-        assert_eq!(same.as_ref(), Ok(&spec), "the older form");
-        assert!(
-            combo.validate(&Opaque::from_json(r#"{"Plugins": []}"#), &Allocation::Size(1)).await.is_err()
-        );
-        assert_eq!(spec.init, "BASE\nA\nB");
-        assert_eq!(
-            spec.tags,
-            Tags::from([("infrakit.group".into(), "web".into()), ("by".into(), "B".into())])
-        );
-        let attached: Vec<_> = spec.attachments.iter().map(|it| it.id.as_str()).collect();
-        assert_eq!(attached, ["base", "A", "B"]);
-        let bare = InstanceSpec { init: String::new(), ..base() };
-        let spec = combo.prepare(&both, bare, &Allocation::Size(1), &index).await.expect("a spec");
-        assert_eq!(spec.init, "A\nB");
-
-        let instance = Description {
-            id: "i".into(),
-            logical_id: None,
-            tags: Tags::new(),
-            properties: None,
-            state: None,
-        };
-        assert_eq!(combo.healthy(&both, &instance).await.expect("a verdict").health, Health::Healthy);
-        let sick = Opaque::from_json(r#"[{"Plugin":"A"},{"Plugin":"C"}]"#);
-        let verdict = combo.healthy(&sick, &instance).await.expect("a verdict");
-        assert_eq!((verdict.health, verdict.message.as_str()), (Health::Unhealthy, "C: C says so"));
-        let refused = combo.drain(&sick, &instance).await.expect_err("C cannot");
-        assert!(refused.class == Class::Conflict && refused.message.contains("C: cannot"), "{refused}");
-
-        let told = async |properties: &str| {
-            let checked = combo.validate(&Opaque::from_json(properties), &Allocation::Size(1)).await;
-            checked.expect_err(properties).message
-        };
-        assert!(told("{}").await.contains("a list of"));
-        assert!(told(r#"[{"Plugin":"A","Propertys":{}}]"#).await.contains("unknown field `Propertys`"));
-        let any_case = Opaque::from_json(r#"{"flavors":[{"plugin":"A"}]}"#);
-        assert_eq!(combo.validate(&any_case, &Allocation::Size(1)).await, Ok(()));
-        assert!(told("[]").await.contains("the list is empty"));
-        assert!(told(r#"[{"Plugin":"nosuch"}]"#).await.contains("plugin not found:nosuch"));
-        assert!(
-            told(r#"[{"Plugin":"A"},{"Plugin":"B","Properties":{"x":1}}]"#)
-                .await
-                .contains("B: no properties please")
-        );
-    }
-
-    /// Can change its number while it runs.
-    struct Tunable;
-
-    #[async_trait]
-    impl Flavors for Tunable {
-        async fn validate(&self, _: &Opaque, _: &Allocation) -> Result<(), Error> {
-            Ok(())
-        }
-
-        async fn prepare(
-            &self,
-            _: &Opaque,
-            spec: InstanceSpec,
-            _: &Allocation,
-            _: &Index,
-        ) -> Result<InstanceSpec, Error> {
-            Ok(spec)
-        }
-
-        async fn healthy(&self, _: &Opaque, _: &Description) -> Result<Verdict, Error> {
-            Ok(Verdict::healthy())
-        }
-
-        async fn drain(&self, _: &Opaque, _: &Description) -> Result<(), Error> {
-            Ok(())
-        }
-
-        async fn can_update(&self, _: &Opaque, to: &Opaque) -> Result<bool, Error> {
-            Ok(to.as_json() != "0")
-        }
-
-        async fn update(&self, properties: &Opaque, _: &Description) -> Result<(), Error> {
-            Err(Error::internal(format!("told {}", properties.as_json())))
-        }
-    }
-
-    #[tokio::test]
-    async fn members_change_while_they_run_when_each_child_that_changes_can() {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let fixed = Plugin::default().with_flavor("", Arc::new(Child("A", Health::Healthy)));
-        let tunable = Plugin::default().with_flavor("", Arc::new(Tunable)).updating();
-        let _running = [("A", fixed), ("T", tunable)]
-            .map(|(name, plugin)| spi::serve(dir.path(), name, plugin).expect("it is served"));
-        let combo = Combo { directory: Directory::new(dir.path()) };
-        let of = |a: &str, t: &str| {
-            Opaque::from_json(format!(
-                r#"[{{"Plugin":"A","Properties":{a}}},{{"Plugin":"T","Properties":{t}}}]"#
-            ))
-        };
-        for (from, to, can) in [
-            (of("1", "1"), of("1", "2"), true),
-            (of("1", "1"), of("1", "0"), false),
-            (of("1", "1"), of("2", "1"), false),
-            (of("1", "1"), Opaque::from_json(r#"[{"Plugin":"T","Properties":1}]"#), false),
-        ] {
-            assert_eq!(combo.can_update(&from, &to).await, Ok(can), "{} to {}", from.as_json(), to.as_json());
-        }
-        let instance = Description {
-            id: "i".into(),
-            logical_id: None,
-            tags: Tags::new(),
-            properties: None,
-            state: None,
-        };
-        let told = combo.update(&of("1", "2"), &instance).await.expect_err("it says what it was told");
-        assert!(told.message.contains("T: told 2"), "{told}");
-    }
-}
+mod tests;

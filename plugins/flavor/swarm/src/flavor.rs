@@ -421,6 +421,14 @@ impl Flavors for Nodes {
         Drain::new(&*known.engine, self.engines.config.drain, &known.demotion).run(&who).await
     }
 
+    /// An instance without a link is known only by its address, which its successor may have by now.
+    async fn lost(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        match Who::is(instance) {
+            Who::Link(_) => self.drain(properties, instance).await,
+            Who::Address(_) | Who::Node(_) | Who::Nobody => Ok(()),
+        }
+    }
+
     async fn enter_maintenance(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
         let known = self.engines.of(&Properties::read(properties)?)?;
         let who = Who::is(instance);

@@ -93,6 +93,7 @@ pub fn plugin(config: Config) -> Plugin {
         .with_flavor(Role::Worker.as_str(), of(Role::Worker))
         .updating()
         .maintaining()
+        .handling_lost_instances()
         .telling_sources()
         .with_dry_runs()
         .taking_encoded_secrets()

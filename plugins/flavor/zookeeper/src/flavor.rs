@@ -363,6 +363,19 @@ impl Flavors for Members {
             None => Ok(()),
         }
     }
+
+    /// Removes the vote of a lost member, which would otherwise count toward the quorum even after its logical ID is removed.
+    async fn lost(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        let properties = Properties::read(properties)?;
+        let Some(address) = address_of(instance).filter(|_| properties.password.is_some()) else {
+            return Ok(());
+        };
+        match self.ask(address).await {
+            Answer::Silent(_) => self.leave(&properties, address).await,
+            // Its successor has started.
+            _ => Ok(()),
+        }
+    }
 }
 
 #[cfg(test)]

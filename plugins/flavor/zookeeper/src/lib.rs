@@ -41,5 +41,5 @@ pub const KIND: Kind = Kind {
 
 /// The plugin.
 pub fn plugin() -> Plugin {
-    Plugin::default().with_flavor("", Arc::new(Members::at(ensemble::CLIENTS)))
+    Plugin::default().with_flavor("", Arc::new(Members::at(ensemble::CLIENTS))).handling_lost_instances()
 }

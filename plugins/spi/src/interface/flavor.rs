@@ -1,22 +1,20 @@
-//! `Flavor/0.1.1`: prepares, checks and drains instances. The contract, its messages, and both
-//! ends of the wire.
+//! `Flavor/0.1.1`: the interface of plugins that prepare, check and drain instances.
+
+mod client;
+mod messages;
+pub(crate) mod server;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use model::spec::GroupSpec;
-use model::{Allocation, Description, GroupId, Health, LogicalId, Opaque};
+use model::{Allocation, Description, GroupId, Health, Opaque};
 use serde::{Deserialize, Serialize};
 
-use super::instance::{Described, InstanceSpec, Spec};
-use crate::bounds;
-use crate::call::Call;
-use crate::client::{Client, Remote};
+use super::instance::InstanceSpec;
+use crate::context::{Context, CredentialsRequest, Review, Scope};
 use crate::error::{Class, Error};
-use crate::json::{Any, any, opaque};
-use crate::object::{Interface, Method, Object};
-use crate::powers::{MAINTENANCE, SOURCES, UPDATE};
-use crate::rpc::{self, Request, Typed};
+use crate::object::{Interface, Method};
+use crate::powers::{LOST, MAINTENANCE, SCOPES, SOURCES, UPDATE};
 
 /// Its name and version.
 pub const ID: &str = "Flavor/0.1.1";
@@ -34,11 +32,12 @@ pub(crate) static INTERFACE: Interface = Interface {
         Method::extension("EnterMaintenance", MAINTENANCE),
         Method::extension("LeaveMaintenance", MAINTENANCE),
         Method::extension("Sources", SOURCES),
+        Method::extension("Lost", LOST),
+        Method::extension("Scopes", SCOPES),
+        Method::extension("Review", SCOPES),
+        Method::extension("Credentials", SCOPES),
     ],
 };
-
-/// How many sources are taken from a plugin: nobody reads more.
-const MOST_SOURCES: usize = 1000;
 
 /// The group that a flavor prepares for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -153,6 +152,44 @@ pub trait Flavors: Send + Sync + 'static {
         let _ = (properties, allocation);
         Ok(Vec::new())
     }
+
+    /// Cleans up after an instance that no longer exists, because it was lost or destroyed. `instance` is its last description.
+    /// Only for plugins that list `Lost/0.1.0`.
+    ///
+    /// The call may be repeated, may arrive after a successor has started, and is missed if the leader fails at that moment.
+    async fn lost(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        let _ = (properties, instance);
+        Ok(())
+    }
+
+    /// The scopes of these properties. The result must depend on nothing else. This method and the following ones are only for
+    /// plugins that list `Scopes/0.1.0`.
+    async fn scopes(&self, properties: &Opaque) -> Result<Vec<Scope>, Error> {
+        let _ = properties;
+        Ok(Vec::new())
+    }
+
+    /// Returns the flavor that answers one call with this context, or `None` to answer without the context.
+    fn with_context(&self, context: &Arc<Context>) -> Option<Arc<dyn Flavors>> {
+        let _ = context;
+        None
+    }
+
+    /// Looks at a whole group, and does its housekeeping. The leader calls it every few seconds for each group that has a scope.
+    async fn review(&self, properties: &Opaque, allocation: &Allocation) -> Result<Review, Error> {
+        let _ = (properties, allocation);
+        Ok(Review::default())
+    }
+
+    /// Issues credentials to an admin, as the text of a file. `None` if the flavor does not have the requested format.
+    async fn credentials(
+        &self,
+        properties: &Opaque,
+        request: &CredentialsRequest,
+    ) -> Result<Option<String>, Error> {
+        let _ = (properties, request);
+        Ok(None)
+    }
 }
 
 fn no_maintenance(instance: &Description) -> Error {
@@ -163,305 +200,4 @@ fn no_maintenance(instance: &Description) -> Error {
             instance.id
         ),
     )
-}
-
-/// A flavor plugin, as it is served.
-pub(crate) struct Served(pub(crate) Arc<dyn Flavors>);
-
-#[async_trait]
-impl Object for Served {
-    async fn answer(&self, method: &'static str, request: &Request, _: &Call) -> rpc::Result {
-        match method {
-            "Validate" => {
-                let it: ValidateFlavor = request.params()?;
-                let allocation = it.allocation.into();
-                self.0.validate(&opaque(it.properties), &allocation).await?;
-                rpc::done(&Typed { r#type: it.r#type, ok: true })
-            }
-            "Prepare" => {
-                let it: Prepare = request.params()?;
-                let allocation = it.allocation.into();
-                let index = Index { group: it.index.group.into(), sequence: it.index.sequence };
-                let spec =
-                    self.0.prepare(&opaque(it.properties), it.spec.into(), &allocation, &index).await?;
-                rpc::done(&Prepared { r#type: it.r#type, spec: Spec::from(&spec) })
-            }
-            "Healthy" => {
-                let it: AboutInstance = request.params()?;
-                let verdict = self.0.healthy(&opaque(it.properties), &it.instance.into()).await?;
-                rpc::done(&Healthy {
-                    r#type: it.r#type,
-                    health: number_of(verdict.health),
-                    message: verdict.message,
-                    leads: verdict.leads,
-                })
-            }
-            "Drain" => {
-                let it: AboutInstance = request.params()?;
-                self.0.drain(&opaque(it.properties), &it.instance.into()).await?;
-                rpc::done(&Typed { r#type: it.r#type, ok: true })
-            }
-            "CanUpdate" => {
-                let it: CanUpdate = request.params()?;
-                let ok = self.0.can_update(&opaque(it.from), &opaque(it.to)).await?;
-                rpc::done(&Typed { r#type: it.r#type, ok })
-            }
-            "Update" => {
-                let it: AboutInstance = request.params()?;
-                self.0.update(&opaque(it.properties), &it.instance.into()).await?;
-                rpc::done(&Typed { r#type: it.r#type, ok: true })
-            }
-            "EnterMaintenance" => {
-                let it: AboutInstance = request.params()?;
-                self.0.enter_maintenance(&opaque(it.properties), &it.instance.into()).await?;
-                rpc::done(&Typed { r#type: it.r#type, ok: true })
-            }
-            "LeaveMaintenance" => {
-                let it: AboutInstance = request.params()?;
-                self.0.leave_maintenance(&opaque(it.properties), &it.instance.into()).await?;
-                rpc::done(&Typed { r#type: it.r#type, ok: true })
-            }
-            "Sources" => {
-                let it: ValidateFlavor = request.params()?;
-                let sources = self.0.sources(&opaque(it.properties), &it.allocation.into()).await?;
-                rpc::done(&Sources { r#type: it.r#type, sources })
-            }
-            _ => Err(request.no_method()),
-        }
-    }
-}
-
-impl Client {
-    /// The flavor plugin at `subtype`.
-    pub fn flavors(&self, subtype: &str) -> impl Flavors + use<> {
-        Remote { client: self.clone(), subtype: subtype.to_owned() }
-    }
-}
-
-#[async_trait]
-impl Flavors for Remote {
-    async fn validate(&self, properties: &Opaque, allocation: &Allocation) -> Result<(), Error> {
-        let properties = &self.with_secrets(properties).await?;
-        let params = ValidateFlavor {
-            r#type: self.subtype.clone(),
-            properties: any(properties),
-            allocation: allocation.into(),
-        };
-        let reply: Result<Typed, _> = self.client.call("Flavor.Validate", &params, &Call::default()).await;
-        reply.map(|_| ()).map_err(|fault| fault.into_error(Class::InvalidSpec))
-    }
-
-    async fn prepare(
-        &self,
-        properties: &Opaque,
-        spec: InstanceSpec,
-        allocation: &Allocation,
-        index: &Index,
-    ) -> Result<InstanceSpec, Error> {
-        let properties = &self.with_secrets(properties).await?;
-        let params = Prepare {
-            r#type: self.subtype.clone(),
-            properties: any(properties),
-            spec: Spec::from(&spec),
-            allocation: allocation.into(),
-            index: GroupIndex { group: index.group.to_string(), sequence: index.sequence },
-        };
-        let reply: Prepared = self
-            .client
-            .call("Flavor.Prepare", &params, &Call::default())
-            .await
-            .map_err(|fault| fault.into_error(Class::Internal))?;
-        Ok(reply.spec.into())
-    }
-
-    async fn healthy(&self, properties: &Opaque, instance: &Description) -> Result<Verdict, Error> {
-        let params = self.about(properties, instance);
-        let reply: Healthy = self
-            .client
-            .call("Flavor.Healthy", &params, &Call::default())
-            .await
-            .map_err(|fault| fault.into_error(Class::Internal))?;
-        let message = bounds::shorten(reply.message);
-        Ok(Verdict { health: health_of(reply.health), message, leads: reply.leads })
-    }
-
-    async fn drain(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
-        let params = self.about(properties, instance);
-        let reply: Result<Typed, _> = self.client.call("Flavor.Drain", &params, &Call::default()).await;
-        reply.map(|_| ()).map_err(|fault| fault.into_error(Class::Internal))
-    }
-
-    async fn can_update(&self, from: &Opaque, to: &Opaque) -> Result<bool, Error> {
-        // It is asked once for each change of a spec.
-        if !self.client.hello().await?.serves(UPDATE, &self.subtype) {
-            return Ok(false);
-        }
-        let params = CanUpdate { r#type: self.subtype.clone(), from: any(from), to: any(to) };
-        let reply: Result<Typed, _> = self.client.call("Flavor.CanUpdate", &params, &Call::default()).await;
-        reply.map(|it| it.ok).map_err(|fault| fault.into_error(Class::Internal))
-    }
-
-    async fn update(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
-        let params = self.about(properties, instance);
-        let reply: Result<Typed, _> = self.client.call("Flavor.Update", &params, &Call::default()).await;
-        reply.map(|_| ()).map_err(|fault| fault.into_error(Class::Internal))
-    }
-
-    async fn enter_maintenance(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
-        self.maintain("Flavor.EnterMaintenance", properties, instance).await
-    }
-
-    async fn leave_maintenance(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
-        self.maintain("Flavor.LeaveMaintenance", properties, instance).await
-    }
-
-    async fn sources(&self, properties: &Opaque, allocation: &Allocation) -> Result<Vec<Source>, Error> {
-        if !self.client.hello().await?.serves(SOURCES, &self.subtype) {
-            return Ok(Vec::new());
-        }
-        let properties = &self.with_secrets(properties).await?;
-        let params = ValidateFlavor {
-            r#type: self.subtype.clone(),
-            properties: any(properties),
-            allocation: allocation.into(),
-        };
-        let reply: Result<Sources, _> = self.client.call("Flavor.Sources", &params, &Call::default()).await;
-        let sources = reply.map_err(|fault| fault.into_error(Class::Internal))?.sources;
-        let short =
-            |it: Source| Source { url: bounds::shorten(it.url), sha256: bounds::shorten(it.sha256), ..it };
-        Ok(sources.into_iter().take(MOST_SOURCES).map(short).collect())
-    }
-}
-
-impl Remote {
-    async fn maintain(&self, method: &str, properties: &Opaque, instance: &Description) -> Result<(), Error> {
-        if !self.client.hello().await?.serves(MAINTENANCE, &self.subtype) {
-            return Err(no_maintenance(instance));
-        }
-        let reply: Result<Typed, _> =
-            self.client.call(method, &self.about(properties, instance), &Call::default()).await;
-        reply.map(|_| ()).map_err(|fault| fault.into_error(Class::Internal))
-    }
-
-    fn about(&self, properties: &Opaque, instance: &Description) -> AboutInstance {
-        AboutInstance { r#type: self.subtype.clone(), properties: any(properties), instance: instance.into() }
-    }
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default)]
-struct AllocationMethod {
-    #[serde(rename = "Size")]
-    size: u32,
-    #[serde(rename = "LogicalIDs")]
-    logical_ids: Option<Vec<String>>,
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct GroupIndex {
-    group: String,
-    sequence: u32,
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct ValidateFlavor {
-    r#type: String,
-    properties: Any,
-    allocation: AllocationMethod,
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct Prepare {
-    r#type: String,
-    properties: Any,
-    spec: Spec,
-    allocation: AllocationMethod,
-    index: GroupIndex,
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct Prepared {
-    r#type: String,
-    spec: Spec,
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct Sources {
-    r#type: String,
-    sources: Vec<Source>,
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct CanUpdate {
-    r#type: String,
-    from: Any,
-    to: Any,
-}
-
-/// Parameters of `Flavor.Healthy` and of all methods that do something to an instance.
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct AboutInstance {
-    r#type: String,
-    properties: Any,
-    instance: Described,
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct Healthy {
-    r#type: String,
-    health: i64,
-    /// An extension: the reason. Clients of Docker's InfraKit ignore it.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    #[serde(rename = "Because")]
-    message: String,
-    /// An extension, too.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    leads: bool,
-}
-
-impl From<&Allocation> for AllocationMethod {
-    fn from(allocation: &Allocation) -> Self {
-        match allocation {
-            Allocation::Size(size) => AllocationMethod { size: *size, logical_ids: None },
-            Allocation::LogicalIds(ids) => AllocationMethod {
-                size: 0,
-                logical_ids: Some(ids.iter().map(LogicalId::to_string).collect()),
-            },
-        }
-    }
-}
-
-impl From<AllocationMethod> for Allocation {
-    fn from(allocation: AllocationMethod) -> Self {
-        match allocation.logical_ids {
-            Some(ids) if !ids.is_empty() => {
-                Allocation::LogicalIds(ids.into_iter().map(LogicalId::from).collect())
-            }
-            Some(_) | None => Allocation::Size(allocation.size.min(GroupSpec::MOST_MEMBERS)),
-        }
-    }
-}
-
-fn number_of(health: Health) -> i64 {
-    match health {
-        Health::Unknown => 0,
-        Health::Healthy => 1,
-        Health::Unhealthy => 2,
-    }
-}
-
-fn health_of(number: i64) -> Health {
-    match number {
-        1 => Health::Healthy,
-        2 => Health::Unhealthy,
-        _ => Health::Unknown,
-    }
 }

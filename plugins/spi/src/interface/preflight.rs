@@ -8,10 +8,10 @@ use model::Opaque;
 use serde::{Deserialize, Serialize};
 
 use super::instance::{InstanceSpec, Spec};
-use crate::bounds;
 use crate::call::Call;
 use crate::client::Client;
 use crate::error::{Class, Error};
+use crate::finding::Finding;
 use crate::json::{Any, any, opaque};
 use crate::object::{Interface, Method, Object};
 use crate::rpc::{self, Request, Typed};
@@ -22,37 +22,11 @@ pub const ID: &str = "Preflight/0.1.0";
 /// A tag of a spec that is prepared only for [`Preflight::check`]. No instance is created from such a spec.
 pub const DRY_RUN_TAG: &str = "infrakit.dry-run";
 
-/// More findings of one plugin are dropped.
-const MAX_FINDINGS: usize = 50;
-
 pub(crate) static INTERFACE: Interface = Interface {
     id: ID,
     older: &[],
     methods: &[Method::plain("Resolve"), Method::plain("Check"), Method::plain("Diagnose")],
 };
-
-/// A result of [`Preflight::diagnose`].
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-#[non_exhaustive]
-pub struct Finding {
-    /// What was found.
-    pub what: String,
-    /// What to do about it. Empty if nothing is wrong.
-    pub remedy: String,
-}
-
-impl Finding {
-    /// Something that works.
-    pub fn good(what: impl Into<String>) -> Self {
-        Self { what: what.into(), remedy: String::new() }
-    }
-
-    /// Something that does not work.
-    pub fn bad(what: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { what: what.into(), remedy: remedy.into() }
-    }
-}
 
 /// The checks of an instance plugin, for all its types.
 #[async_trait]
@@ -115,11 +89,7 @@ impl Preflight for Client {
     async fn diagnose(&self) -> Result<Vec<Finding>, Error> {
         let reply: Result<Diagnosis, _> =
             self.call("Preflight.Diagnose", &Diagnosis::default(), &Call::default()).await;
-        let findings =
-            reply.map_err(|fault| fault.into_error(Class::Internal))?.findings.into_iter().take(MAX_FINDINGS);
-        Ok(findings
-            .map(|it| Finding { what: bounds::shorten(it.what), remedy: bounds::shorten(it.remedy) })
-            .collect())
+        Ok(Finding::bounded(reply.map_err(|fault| fault.into_error(Class::Internal))?.findings))
     }
 }
 

@@ -61,7 +61,7 @@ impl Plugin {
     /// Serves a flavor plugin at this subtype.
     #[must_use]
     pub fn with_flavor(self, subtype: &str, flavor: Arc<dyn Flavors>) -> Self {
-        self.with(&flavor::INTERFACE, subtype, Arc::new(flavor::Served(flavor)))
+        self.with(&flavor::INTERFACE, subtype, Arc::new(flavor::server::Served(flavor)))
     }
 
     /// Serves a load balancer at this subtype.
@@ -186,6 +186,20 @@ impl Plugin {
     #[must_use]
     pub fn telling_sources(mut self) -> Self {
         self.powers.tells_sources = true;
+        self
+    }
+
+    /// The flavor cleans up after instances that no longer exist (`Lost/0.1.0`).
+    #[must_use]
+    pub fn handling_lost_instances(mut self) -> Self {
+        self.powers.handles_lost = true;
+        self
+    }
+
+    /// The flavor's groups share secrets and know about each other (`Scopes/0.1.0`).
+    #[must_use]
+    pub fn with_scopes(mut self) -> Self {
+        self.powers.has_scopes = true;
         self
     }
 

@@ -212,3 +212,21 @@ async fn the_node_of_a_lost_machine_leaves_when_another_has_its_slot() {
     ask().await;
     assert_eq!(fake.ids(), ["10.0.0.1", "10.0.0.2", "10.0.0.3", "joins"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_node_of_a_lost_machine_leaves_without_a_successor() {
+    let tags = base(None, "3").tags;
+    let link = link::of(&tags).expect("it has a slot");
+    let up = |id: &str, link: &str| fake::manager(id, link, true);
+    let fake = Arc::new(Fake::of(vec![
+        up("10.0.0.1", "a"),
+        up("10.0.0.2", "b"),
+        fake::manager("lost", &link, false),
+    ]));
+    let (managers, properties) = (flavor(Role::Manager, &fake), Opaque::from_json(PROPERTIES));
+    let by_address = Description { logical_id: Some("10.0.0.2".into()), ..described(Tags::new()) };
+    for lost in [described(tags), by_address] {
+        assert_eq!(managers.lost(&properties, &lost).await, Ok(()));
+    }
+    assert_eq!(fake.ids(), ["10.0.0.1", "10.0.0.2"]);
+}

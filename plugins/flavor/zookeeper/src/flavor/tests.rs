@@ -242,3 +242,17 @@ async fn it_keeps_the_contract() {
     let report = spi::conformance::flavors(&client, "", &json(WITHOUT)).await;
     assert!(report.passed(), "{report}");
 }
+
+#[tokio::test]
+async fn a_lost_member_loses_its_vote_unless_its_successor_runs() {
+    let mut lab = Lab::of(&[1, 2, 3]).await;
+    let flavor = Members::at(lab.port);
+    assert_eq!(health(&flavor, WITH, 3).await.0, Health::Healthy);
+    lab.kill(3).await;
+    for (properties, member, left) in
+        [(WITH, 2, &[1, 2, 3][..]), (WITHOUT, 3, &[1, 2, 3]), (WITH, 3, &[1, 2])]
+    {
+        assert_eq!(flavor.lost(&json(properties), &instance(member)).await, Ok(()));
+        assert_eq!(lab.ids(), left);
+    }
+}

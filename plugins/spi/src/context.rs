@@ -1,0 +1,165 @@
+//! `Scopes/0.1.0`, an extension for flavors whose groups form one system, such as a Kubernetes cluster.
+//!
+//! A flavor names the *scopes* that its properties belong to. Each call then carries a [`Context`] with the secrets of those scopes
+//! and the other groups in them. The flavor keeps no state of its own, so any manager's copy of the plugin can take over.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use model::Allocation;
+use model::tags::Tags;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::finding::Finding;
+
+/// Values of secrets, by their full names.
+pub type SecretValues = BTreeMap<String, String>;
+
+/// Something that several groups share.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct Scope {
+    /// It begins with the name of the plugin and a dot. The scope owns the secrets whose names begin with this name and a dot.
+    pub name: String,
+    /// What the other groups in the scope need to know about these properties. The managers do not read it.
+    pub summary: Value,
+}
+
+impl Scope {
+    /// A scope with its summary.
+    pub fn new(name: impl Into<String>, summary: Value) -> Self {
+        Self { name: name.into(), summary }
+    }
+
+    /// Whether the secret belongs to this scope.
+    pub fn owns(&self, secret: &str) -> bool {
+        secret.strip_prefix(&self.name).is_some_and(|rest| rest.starts_with('.'))
+    }
+}
+
+/// A group that shares a scope with the group of a call, or that group itself.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct Peer {
+    /// The name of the group.
+    pub group: String,
+    /// Its size or logical IDs.
+    #[serde(with = "crate::allocation")]
+    pub allocation: Allocation,
+    /// The scopes of its latest spec. During a plan or a commit, that is the submitted spec.
+    pub target: Vec<Scope>,
+    /// The scopes of the templates of its members that are ready or have been.
+    pub running: Vec<Scope>,
+    /// The latest spec is being planned or committed. Otherwise it is stored, and rejecting it would stop its group's healing.
+    pub submitted: bool,
+    /// Its rollout has not completed.
+    pub rolling: bool,
+    /// It is being destroyed.
+    pub destroying: bool,
+}
+
+impl Peer {
+    /// A submitted group without members.
+    pub fn new(group: impl Into<String>, allocation: Allocation, target: Vec<Scope>) -> Self {
+        Self {
+            group: group.into(),
+            allocation,
+            target,
+            running: Vec::new(),
+            submitted: true,
+            rolling: false,
+            destroying: false,
+        }
+    }
+}
+
+/// What the managers know about the scopes of one call, and what the flavor asks them to store.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Context {
+    /// The group that the call is about.
+    pub group: String,
+    /// The secrets of the scopes.
+    pub secrets: SecretValues,
+    /// The groups in the scopes.
+    pub peers: Vec<Peer>,
+    /// The flavor of some group did not answer, so `peers` may lack that group.
+    pub incomplete: bool,
+    /// The flavor must change nothing, and nothing will be stored.
+    pub read_only: bool,
+    #[serde(skip)]
+    to_store: Mutex<SecretValues>,
+}
+
+impl Context {
+    /// A context in which nothing has been stored yet.
+    pub fn new(group: impl Into<String>, secrets: SecretValues, peers: Vec<Peer>, read_only: bool) -> Self {
+        Self { group: group.into(), secrets, peers, incomplete: false, read_only, to_store: Mutex::default() }
+    }
+
+    /// Asks the managers to store a secret when `Prepare` or `Review` succeeds.
+    ///
+    /// They store it before they use the result, and only if [`secrets`](Self::secrets) is still current. Otherwise they discard the
+    /// result and call again. Several secrets are stored one by one, in the order of their names.
+    pub fn store(&self, name: impl Into<String>, value: impl Into<String>) {
+        self.lock().insert(name.into(), value.into());
+    }
+
+    /// What the flavor has asked to store.
+    pub fn to_store(&self) -> SecretValues {
+        self.lock().clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, SecretValues> {
+        self.to_store.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Without the values of the secrets.
+impl fmt::Debug for Context {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Context")
+            .field("group", &self.group)
+            .field("peers", &self.peers)
+            .finish_non_exhaustive()
+    }
+}
+
+/// A flavor's view of a whole group.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct Review {
+    /// Why a rollout must not begin to replace another member now. Empty if it may.
+    pub hold: String,
+    /// The tags of a member that is due for replacement. Empty if there is none.
+    pub replace: Tags,
+    /// Any text that changes whenever a call that the flavor has refused may succeed. The managers then end their back-off early.
+    pub stage: String,
+    /// Results for `infrakit doctor`.
+    pub findings: Vec<Finding>,
+}
+
+/// A request for a user's credentials for the system that a group runs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct CredentialsRequest {
+    /// The kind of file, such as `kubeconfig`.
+    pub format: String,
+    /// The authenticated user.
+    pub user: String,
+    /// How long the credentials are to be valid.
+    pub lifetime_seconds: u64,
+}
+
+impl CredentialsRequest {
+    /// A request with all its fields.
+    pub fn new(format: impl Into<String>, user: impl Into<String>, lifetime_seconds: u64) -> Self {
+        Self { format: format.into(), user: user.into(), lifetime_seconds }
+    }
+}
