@@ -81,6 +81,11 @@ pub struct Observed {
     pub leader_on: Option<InstanceRef>,
     /// The member of which its flavor has said last that it leads the others: a rollout replaces them before it.
     pub leading_member: Option<InstanceRef>,
+    /// The flavor does not let the rollout to this template replace members, with its reason. The reason is empty until the flavor
+    /// has answered.
+    pub hold: Option<(Revision, String)>,
+    /// When the flavor last asked for a hold. The `ProgressDeadline` counts from then.
+    pub held_at: Timestamp,
     /// Why the plugins do not accept the spec; empty when they do, or were not asked.
     pub unaccepted: String,
     /// Since when this manager leads: calls of earlier leaders began before.

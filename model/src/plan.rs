@@ -2,6 +2,7 @@
 
 mod adopt;
 mod allocate;
+mod anomaly;
 mod attachments;
 mod evidence;
 mod health;
@@ -27,10 +28,11 @@ use crate::spec::Allocation;
 use crate::state::{GroupState, Lifecycle};
 use crate::time::Timestamp;
 
+pub use anomaly::Anomaly;
 pub use evidence::see;
 pub use operator::{NoStray, Unasked, is_own_stray, operators_word, word_on_strays};
 pub use steps::{Action, Plan};
-pub use waiting::{Anomaly, Wait};
+pub use waiting::Wait;
 
 /// The next steps for a group, in order. An empty plan means that the group is as desired.
 ///

@@ -74,7 +74,7 @@ A condition's reason is a wait reason or one of these:
         table(["reason", "meaning"], reasons),
         table(["state", "meaning"], status.coded("GroupProgress")),
         table(["condition", "meaning"], status.coded("ConditionType")),
-        table(["reason", "meaning"], [status.coded("Reason"), waiting.coded("Anomaly")].concat())
+        table(["reason", "meaning"], [status.coded("Reason"), Items::of("model/src/plan/anomaly.rs").coded("Anomaly")].concat())
     )
 }
 

@@ -7,10 +7,11 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use super::anomaly::Anomaly;
 use super::evidence;
 use super::planner::Planner;
 use super::steps::Action;
-use super::waiting::{Anomaly, Wait};
+use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{InstanceId, InstanceRef, IntentId, PluginName, Revision, Slot};
 use crate::intent::{Intent, Reason, Task};

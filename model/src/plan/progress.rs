@@ -117,7 +117,7 @@ impl<'a> Planner<'a> {
         let windows = if rolls_back { Windows::default() } else { updating.windows };
         let since =
             self.group.rollout.progressed.max(self.observed.leading_since).max(self.observed.outage_ended_at);
-        let elapsed = windows.open_between(since, self.now);
+        let elapsed = windows.open_between(since.max(self.observed.held_at), self.now);
         if elapsed >= deadline {
             // `stop_for_failures` adds the cause when all waits are known.
             self.plan.findings.push(Finding::NoProgress { message: String::new() });

@@ -77,6 +77,9 @@ impl<'a> Planner<'a> {
             return;
         }
         let replaces = is_active && !self.is_outside_windows();
+        self.plan.waits.extend(
+            self.hold().filter(|_| replaces).map(|message| Wait::Held { message: message.to_owned() }),
+        );
         if replaces {
             // Unhealthy old members are replaced first, so their health is checked too. The reconciler limits the rate of those
             // checks. In the first second the verdicts of the regular patrol are used.
@@ -121,6 +124,15 @@ impl<'a> Planner<'a> {
         self.wake(until);
         self.plan.waits.push(Wait::Window { until });
         true
+    }
+
+    /// Why the flavor does not let the rollout replace members. The reason is empty until the flavor has answered.
+    pub(super) fn hold(&self) -> Option<&'a str> {
+        self.observed
+            .hold
+            .as_ref()
+            .filter(|(target, _)| *target == self.group.target)
+            .map(|(_, why)| why.as_str())
     }
 
     /// Whether the members host managers and one of them recently became unhealthy or recovered. If so, the plan gets a wait and
@@ -354,6 +366,9 @@ impl<'a> Planner<'a> {
         let mut candidates = census.outdated;
         candidates.retain(|it| !it.unreachable);
         room = self.begin_updates(&mut candidates, room);
+        if self.hold().is_some() {
+            return;
+        }
         let mut surge_left = surge.saturating_sub(self.surge_in_use());
         let mut unavailable_left = unavailable.saturating_sub(census.unavailable);
         let mut silent = census.silent;

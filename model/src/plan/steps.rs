@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::waiting::{Anomaly, Wait};
+use super::anomaly::Anomaly;
+use super::waiting::Wait;
 use crate::ObjectKey;
 use crate::ids::{GroupId, InstanceId, InstanceRef, IntentId, PluginName, Revision, Slot, Term};
 use crate::intent::{Outcome, Reason};

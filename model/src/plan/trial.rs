@@ -80,6 +80,7 @@ impl Planner<'_> {
         self.group.is_on_trial()
             && self.group.phase.is_rolling_forward()
             && self.observed.unaccepted.is_empty()
+            && self.hold().is_none_or(str::is_empty)
             && self.group.spec.updating.windows.open_next(self.now).is_none()
             && !self.observed.troubles.contains_key(self.plugin_of(self.group.target))
     }

@@ -94,10 +94,7 @@ impl Roster {
     }
 
     /// The slots with an instance of this template, in their order.
-    pub(crate) fn with_template(
-        &self,
-        template: Revision,
-    ) -> impl DoubleEndedIterator<Item = (&Slot, &Member)> {
+    pub fn with_template(&self, template: Revision) -> impl DoubleEndedIterator<Item = (&Slot, &Member)> {
         self.templates.get(&template).into_iter().flat_map(|it| {
             let named = it.named.iter().filter_map(|slot| Some((slot, self.get(slot)?)));
             self.numbered(&it.slots, Some(0)).chain(named)

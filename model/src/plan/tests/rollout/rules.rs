@@ -117,6 +117,28 @@ fn between_its_windows_a_group_is_filled_and_scaled_and_its_rollout_does_not_fai
     assert_eq!((story.of_image("v1"), story.of_image("v2")), (4, 0));
 }
 
+#[test]
+fn a_hold_by_the_flavor_stops_replacements_and_the_deadline_but_not_healing() {
+    let mut chance = seeded(31);
+    let mut story = Story::new(updated("v1", 3, Updating::default())).settles();
+    story.commit(updated("v2", 3, Updating::default()));
+    story.observed.hold = Some((story.group().target, "the control plane is upgrading".into()));
+    story.provider.remove(0);
+    for _ in 0..60 {
+        story.now = story.now + Millis::seconds(60);
+        story.observed.held_at = story.now;
+        story.turn("v2", Health::Healthy, 9, &mut chance);
+    }
+    assert_eq!((story.of_image("v1"), story.of_image("v2")), (3, 0));
+    assert_eq!(story.group().phase, Phase::Running { to: Revision(2) });
+    assert!(story.plan().waits.iter().any(|it| it.to_string().contains("the control plane is upgrading")));
+    story.observed.hold = None;
+    for _ in 0..60 {
+        story.turn("v2", Health::Healthy, 9, &mut chance);
+    }
+    assert_eq!(story.group().phase, Phase::Succeeded { at: Revision(2) }, "{:?}", story.plan());
+}
+
 /// While a window is open, its minutes count; those between two do not.
 #[test]
 fn a_deadline_of_progress_runs_only_while_a_window_is_open() {
