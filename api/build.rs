@@ -6,8 +6,8 @@ use std::fmt::Write;
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor, Value};
 
 /// One file and one service for each.
-const NOUNS: [&str; 9] =
-    ["access", "cluster", "group", "member", "node", "rollout", "secret", "terraform", "variable"];
+const NOUNS: [&str; 10] =
+    ["access", "cluster", "flavor", "group", "member", "node", "rollout", "secret", "terraform", "variable"];
 
 type Failed = Box<dyn std::error::Error>;
 
@@ -44,7 +44,37 @@ fn main() -> Result<(), Failed> {
         );
     }
     build.compile_fds(compiler.file_descriptor_set())?;
+    add_default_methods(&directory.join("infrakit.v1.rs"))?;
     compile_legacy(&directory.join("legacy"))
+}
+
+/// Methods that were added to a service of 0.3.0, with the module of that service. List every further one here.
+const ADDED_METHODS: [(&str, &str); 7] = [
+    ("cluster_server", "backup_key"),
+    ("groups_server", "apply"),
+    ("members_server", "list"),
+    ("members_server", "describe"),
+    ("members_server", "logs"),
+    ("nodes_server", "plugins"),
+    ("nodes_server", "diagnose_plugins"),
+];
+
+/// Gives the added methods a body, so that an implementation of a released server trait still compiles. tonic's own default
+/// bodies would remove the traits' stream types.
+fn add_default_methods(file: &std::path::Path) -> Result<(), Failed> {
+    let mut code = std::fs::read_to_string(file)?;
+    for (module, method) in ADDED_METHODS {
+        let after = |from: usize, text: &str| code[from..].find(text).map(|at| from + at);
+        let end = after(0, &format!("pub mod {module} {{"))
+            .and_then(|at| after(at, &format!("async fn {method}(")))
+            .and_then(|at| after(at, ";"))
+            .ok_or_else(|| format!("the generated module {module} has no method {method}"))?;
+        code.replace_range(
+            end..=end,
+            r#" { drop(request); Err(tonic::Status::unimplemented("not implemented")) }"#,
+        );
+    }
+    Ok(std::fs::write(file, code)?)
 }
 
 /// The API of 0.2.0 has the same package name, so its code goes into a directory of its own.

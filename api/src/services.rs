@@ -4,6 +4,7 @@ use tonic::transport::Channel;
 
 use crate::proto::access_client::AccessClient;
 use crate::proto::cluster_client::ClusterClient;
+use crate::proto::flavors_client::FlavorsClient;
 use crate::proto::groups_client::GroupsClient;
 use crate::proto::members_client::MembersClient;
 use crate::proto::nodes_client::NodesClient;
@@ -54,6 +55,8 @@ clients! {
     access: AccessClient,
     /// The values of `secret://NAME`.
     secrets: SecretsClient,
+    /// The systems that flavors run on groups.
+    flavors: FlavorsClient,
     /// Rollouts.
     rollouts: RolloutsClient,
     /// Variables and cluster settings.

@@ -9,7 +9,11 @@ mod preflight;
 mod redact;
 mod redacted_listing;
 mod resolve;
+mod review;
+mod scope_types;
+mod scopes;
 mod tend;
+mod validate;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -38,6 +42,7 @@ use crate::world::{Listed, ListingError, Rejection, Told, Upkeep, Work, World};
 use listing::Lister;
 use pace::Pace;
 use redacted_listing::RedactedListing;
+use scope_types::{KnownScopes, Purpose};
 
 /// Plugins found in a directory.
 pub(crate) struct Plugins {
@@ -49,6 +54,7 @@ pub(crate) struct Plugins {
     secrets: watch::Receiver<Published>,
     /// The secrets of the latest state, and their redactor.
     redaction: Mutex<(OrdMap<SecretName, StoredSecret>, Arc<Redactor>)>,
+    scopes: KnownScopes,
     metrics: Metrics,
 }
 
@@ -75,6 +81,7 @@ impl Plugins {
             listers: Mutex::default(),
             secrets,
             redaction: Mutex::default(),
+            scopes: KnownScopes::default(),
             metrics,
         }
     }
@@ -204,29 +211,10 @@ impl Plugins {
         let min_interval = Duration::from_millis(known.hello.listing_interval().0);
         Ok(Listed { items, guarantees, unreachable, min_interval })
     }
-
-    /// Asks the flavor of a spec whether it accepts its properties for this allocation.
-    pub(crate) async fn validate_flavor(&self, spec: &GroupSpec) -> Option<Rejection> {
-        let flavor = &spec.template.flavor;
-        let validate = async {
-            let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
-            self.has_major(&flavor.plugin, spec.majors.flavor).await?;
-            let plugin = known.client.flavors(flavor.plugin.subtype());
-            plugin.validate(&self.encoded_properties(flavor)?, &spec.allocation).await
-        };
-        validate.await.err().map(|error| rejection(flavor, true, self.redact_error(error)))
-    }
 }
 
-fn rejection(part: &Part, is_flavor: bool, error: spi::Error) -> Rejection {
-    Rejection {
-        flavor: is_flavor,
-        plugin: part.plugin.clone(),
-        absent: matches!(error.class, Class::Unavailable | Class::Unsure)
-            || error.shortage() == Some(spi::Shortage::Throttled),
-        message: error.message,
-        problems: error.problems,
-    }
+fn group_of(instance: &Description) -> &str {
+    instance.tags.get(model::tags::GROUP).map_or("", String::as_str)
 }
 
 /// Reads an event by its kind or the last part of its topic.
@@ -347,7 +335,8 @@ impl World for Plugins {
         let ask = async {
             let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
             let _turn = known.checks.turn().await;
-            known.client.flavors(flavor.plugin.subtype()).healthy(&self.properties(flavor)?, instance).await
+            let plugin = self.flavor(&known, flavor, Purpose::reading(group_of(instance), &[])).await;
+            plugin.healthy(&self.properties(flavor)?, instance).await
         };
         // Unknown is not unhealthy.
         let unknown = |error| spi::Verdict::new(Health::Unknown, format!("{}: {error}", flavor.plugin));
@@ -355,33 +344,27 @@ impl World for Plugins {
         spi::Verdict { message: self.redact(&verdict.message), ..verdict }
     }
 
+    fn may_serve(&self, flavor: &Part, extension: &str) -> bool {
+        let known = self.known();
+        known.get(flavor.plugin.lookup()).is_none_or(|it| it.hello.serves(extension, flavor.plugin.subtype()))
+    }
+
+    async fn review(&self, spec: &GroupSpec, lease: &Lease) -> Result<Option<spi::Review>, String> {
+        let review = self.review_group(spec, Some(lease)).await;
+        review.map_err(|error| format!("{}: {error}", spec.template.flavor.plugin))
+    }
+
+    async fn lost(&self, flavor: &Part, instance: &Description, lease: &Lease) -> Result<(), String> {
+        self.report_lost(flavor, group_of(instance), instance, lease).await.map_err(|error| error.message)
+    }
+
     async fn validate(&self, spec: &GroupSpec) -> Vec<Rejection> {
-        let instance = &spec.template.instance;
-        let by_instance = async {
-            let known = if spec.healing.start {
-                self.able(&instance.plugin, interface::INSTANCE, interface::START).await.map_err(|error| {
-                    spi::Error {
-                        message: format!("{}, but Healing.Start requires it", error.message),
-                        ..error
-                    }
-                })?
-            } else {
-                self.plugin(&instance.plugin, interface::INSTANCE).await?
-            };
-            self.has_major(&instance.plugin, spec.majors.instance).await?;
-            known
-                .client
-                .instances(instance.plugin.subtype())
-                .validate(&self.encoded_properties(instance)?)
-                .await
-        };
-        let (by_instance, by_flavor) = tokio::join!(by_instance, self.validate_flavor(spec));
-        by_instance
-            .err()
-            .map(|error| rejection(instance, false, self.redact_error(error)))
-            .into_iter()
-            .chain(by_flavor)
-            .collect()
+        // A spec that waited for its plugins has not been checked against the other groups yet.
+        let is_new = self
+            .state()
+            .group(&spec.id)
+            .is_none_or(|it| it.lifecycle == model::state::Lifecycle::PendingValidation);
+        self.validate_among(spec, if is_new { std::slice::from_ref(spec) } else { &[] }).await
     }
 }
 

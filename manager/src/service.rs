@@ -4,6 +4,7 @@ mod access;
 mod answers;
 mod cluster;
 mod commit;
+mod flavor;
 mod forecast;
 mod forward;
 mod group;
@@ -31,6 +32,7 @@ use answers::{refused, unavailable};
 use api::legacy::proto::manager_server::ManagerServer;
 use api::proto::access_server::AccessServer;
 use api::proto::cluster_server::ClusterServer;
+use api::proto::flavors_server::FlavorsServer;
 use api::proto::groups_server::GroupsServer;
 use api::proto::members_server::MembersServer;
 use api::proto::nodes_server::NodesServer;
@@ -130,6 +132,7 @@ impl Service {
             .add_service(served!(NodesServer))
             .add_service(served!(AccessServer))
             .add_service(served!(SecretsServer))
+            .add_service(served!(FlavorsServer))
             .add_service(served!(RolloutsServer))
             .add_service(served!(VariablesServer))
             .add_service(served!(TerraformStatesServer))

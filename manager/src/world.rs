@@ -85,6 +85,8 @@ pub struct Work {
 pub struct Notes {
     /// Why it was destroyed without its drain, if it was.
     pub not_drained: OnceLock<String>,
+    /// The flavor refused the drain because the member is still needed. Time that passes like this does not count as a failing drain.
+    pub is_needed: AtomicBool,
     /// The tags that the flavor prepared for what is made.
     pub prepared: OnceLock<Tags>,
     /// The provider refused it for lack of capacity or quota.
@@ -101,14 +103,20 @@ impl Work {
         if is_left_out(Protection::RefusedDrain) {
             return false;
         }
-        // Whoever skips the drains of updates has said that members may go without.
-        let may_vote = (is_needed || self.known.template.makes_managers()) && !self.spec.updating.skip_drain;
+        let may_vote = is_needed || self.known.template.makes_managers();
         match self.intent.task {
             Task::Destroy { reason: Reason::RollingUpdate, .. } => true,
-            Task::Destroy { slot: Some(_), .. } if may_vote && !self.group_ends => true,
+            Task::Destroy { .. } if may_vote && self.keeps_needed_member() => true,
             Task::Destroy { .. } => self.refused_for < DRAIN_PATIENCE,
             Task::Provision { .. } | Task::Label { .. } => false,
         }
+    }
+
+    /// Whether the member stays for as long as its flavor needs it. A spec that skips drains allows members to go without one.
+    pub fn keeps_needed_member(&self) -> bool {
+        matches!(self.intent.task, Task::Destroy { slot: Some(_), .. })
+            && !self.group_ends
+            && !self.spec.updating.skip_drain
     }
 
     /// An instance of which nothing but its id and our own tags is known.
@@ -192,6 +200,30 @@ pub trait World: Send + Sync + 'static {
 
     /// Asks the flavor how an instance is.
     fn health(&self, flavor: &Part, instance: &Description) -> impl Future<Output = Verdict> + Send;
+
+    /// Whether the flavor has this extension, or might have it. This makes no call.
+    fn may_serve(&self, _flavor: &Part, _extension: &str) -> bool {
+        false
+    }
+
+    /// Asks the flavor about the whole group. `None` if the group has no scope.
+    fn review(
+        &self,
+        _spec: &GroupSpec,
+        _lease: &Lease,
+    ) -> impl Future<Output = Result<Option<spi::Review>, String>> + Send {
+        async { Ok(None) }
+    }
+
+    /// Tells the flavor that an instance has disappeared.
+    fn lost(
+        &self,
+        _flavor: &Part,
+        _instance: &Description,
+        _lease: &Lease,
+    ) -> impl Future<Output = Result<(), String>> + Send {
+        async { Ok(()) }
+    }
 
     /// Asks both plugins of a spec whether they accept it, and gives whatever speaks against it.
     fn validate(&self, spec: &GroupSpec) -> impl Future<Output = Vec<Rejection>> + Send;

@@ -66,9 +66,13 @@ impl Plugins {
         let allocation = own_id.as_ref().unwrap_or(&work.spec.allocation);
         let prepared = {
             let _turn = flavor.pace.turn().await;
-            let flavor = flavor.client.flavors(template.flavor.plugin.subtype());
+            let (client, for_flavor, base, index) = (&flavor.client, &for_flavor, &base, &index);
+            let call = |context| async move {
+                let flavor = client.clone().with_context(context).flavors(template.flavor.plugin.subtype());
+                flavor.prepare(for_flavor, base.clone(), allocation, index).await
+            };
             let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Prepare");
-            span.ended(flavor.prepare(&for_flavor, base, allocation, &index).await)
+            span.ended(self.storing(&template.flavor, &work.group, &work.lease, call).await)
         };
         let mut spec = prepared.map_err(by_flavor)?;
         // A flavor may change the properties of the instance: the references in them are the same.
@@ -212,6 +216,10 @@ impl Plugins {
             let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Drain");
             if let Err(error) = span.ended(self.drain(&template.flavor, &seen, &work.lease).await) {
                 if is_listed && work.stays_undrained(error.class == Class::Conflict) {
+                    work.notes.is_needed.store(
+                        error.class == Class::Conflict && work.keeps_needed_member(),
+                        Ordering::Relaxed,
+                    );
                     // Half drained, it is of no use any more: its end is not taken back, whatever is planned next.
                     return match error.class {
                         Class::Unsure => unsure(&template.flavor, &error),
@@ -235,9 +243,21 @@ impl Plugins {
         let reason = if work.is_replaced { Reason::RollingUpdate } else { Reason::Terminate };
         let destroy = |call: Call| async move { plugin.destroy(instance, reason.as_str(), &call).await };
         match self.change(work, &instances, attempt, "Instance.Destroy", destroy).await {
-            Ok(()) => Outcome::Done(instance.clone()),
+            Ok(()) => {
+                self.clean_up_after(work).await;
+                Outcome::Done(instance.clone())
+            }
             Err(error) if error.class.is_refusal() => retried(&template.instance, &error),
             Err(error) => unsure(&template.instance, &error),
+        }
+    }
+
+    /// This is part of the destroy call, because the reconciler of a destroyed group ends with its last outcome.
+    async fn clean_up_after(&self, work: &Work) {
+        let Some(seen) = &work.seen else { return };
+        let flavor = &work.known.template.flavor;
+        if let Err(error) = self.report_lost(flavor, work.group.as_str(), seen, &work.lease).await {
+            tracing::warn!(group = %work.group, instance = %seen.id, %error, "the flavor cannot clean up after a destroyed instance");
         }
     }
 

@@ -5,7 +5,9 @@ use model::tags::{self, Tags};
 use model::{Allocation, Generation, GroupSpec, Slot};
 use spi::{Class, Error, Flavors, Index, InstanceSpec, Preflight, interface};
 
-use super::{PluginSession, Plugins, rejection};
+use super::scope_types::Purpose;
+use super::validate::rejection;
+use super::{PluginSession, Plugins};
 use crate::world::Rejection;
 
 impl Plugins {
@@ -51,7 +53,9 @@ impl Plugins {
         let base =
             InstanceSpec { properties, tags: own, init: String::new(), logical_id, attachments: Vec::new() };
         let index = Index { group: spec.id.clone(), sequence: spec.allocation.count() as u32 };
-        let flavors = plugin.client.flavors(flavor.plugin.subtype());
+        let flavors = self
+            .flavor(&plugin, flavor, Purpose::reading(spec.id.as_str(), std::slice::from_ref(spec)))
+            .await;
         let mut prepared =
             flavors.prepare(&self.encoded_properties(flavor)?, base, &spec.allocation, &index).await?;
         prepared.tags.remove(spi::DRY_RUN_TAG);

@@ -6,7 +6,8 @@ use model::tags::{self, Tags};
 use model::{Description, Part};
 use spi::{Call, Class, Flavors, Instances, interface};
 
-use super::Plugins;
+use super::scope_types::Purpose;
+use super::{Plugins, group_of};
 use crate::lease::Lease;
 
 impl Plugins {
@@ -46,8 +47,9 @@ impl Plugins {
     ) -> Result<(), spi::Error> {
         let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
         let _turn = known.pace.turn().await;
+        let plugin = self.flavor(&known, flavor, Purpose::acting(group_of(seen))).await;
         lease.held().await;
-        known.client.flavors(flavor.plugin.subtype()).drain(&self.properties(flavor)?, seen).await
+        plugin.drain(&self.properties(flavor)?, seen).await
     }
 
     /// The work of a member that stays moves away, or comes back.
@@ -60,8 +62,9 @@ impl Plugins {
     ) -> Result<(), spi::Error> {
         let known = self.able(&flavor.plugin, interface::FLAVOR, interface::MAINTENANCE).await?;
         let _turn = known.pace.turn().await;
+        let plugin = self.flavor(&known, flavor, Purpose::acting(group_of(instance))).await;
+        let properties = &self.properties(flavor)?;
         lease.held().await;
-        let (plugin, properties) = (known.client.flavors(flavor.plugin.subtype()), &self.properties(flavor)?);
         match begins {
             true => plugin.enter_maintenance(properties, instance).await,
             false => plugin.leave_maintenance(properties, instance).await,
@@ -79,8 +82,8 @@ impl Plugins {
         let plugin = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
         {
             let _turn = plugin.pace.turn().await;
+            let flavors = self.flavor(&plugin, flavor, Purpose::acting(group_of(instance))).await;
             lease.held().await;
-            let flavors = plugin.client.flavors(flavor.plugin.subtype());
             flavors.update(&self.properties(flavor)?, instance).await?;
         }
         // By it the instance is known again when nothing else of the group is.

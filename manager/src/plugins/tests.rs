@@ -305,6 +305,7 @@ async fn a_member_that_cannot_be_drained_stays_unless_an_operator_has_waited_for
     stage.is_needed.store(true, Ordering::SeqCst);
     let outcome = stage.plugins.perform(&waited_for).await;
     assert!(matches!(outcome, Outcome::Refused { retryable: true, .. }), "{outcome:?}");
+    assert!(waited_for.notes.is_needed.load(Ordering::SeqCst));
     assert!(!Work { group_ends: true, ..waited_for.clone() }.stays_undrained(true));
     assert!(!Work { refused_for, ..terminated }.stays_undrained(true), "drains are skipped");
     stage.is_needed.store(false, Ordering::SeqCst);

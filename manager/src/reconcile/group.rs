@@ -4,7 +4,9 @@
 //! of the wake-up. An empty report is not proposed.
 
 mod interruptions;
+mod lost;
 mod outcomes;
+mod review;
 mod side_work;
 mod wait;
 
@@ -76,6 +78,9 @@ pub(super) struct Reconciler<W> {
     failed: BTreeSet<InstanceRef>,
     /// When the interruption of a member was last proposed.
     interruptions: BTreeMap<InstanceRef, Timestamp>,
+    /// The flavors and last descriptions of members that are missing from the listings.
+    last_seen: BTreeMap<InstanceRef, (model::Part, model::Description)>,
+    reviews: Reviews,
     comparing: BTreeSet<(Revision, Revision)>,
     /// Members whose flavor has brought them to this template, and has still to call them healthy.
     brought: BTreeMap<InstanceRef, Revision>,
@@ -90,6 +95,18 @@ pub(super) struct Reconciler<W> {
     changed: Arc<Notify>,
     completion: mpsc::UnboundedSender<Completion>,
     inbox: mpsc::UnboundedReceiver<Completion>,
+}
+
+/// The state of the flavor's reviews of the group.
+#[derive(Default)]
+struct Reviews {
+    /// The template that the latest review was about, and when that review ended.
+    last: Option<(Revision, Timestamp)>,
+    is_running: bool,
+    has_no_scope: bool,
+    stage: String,
+    /// The stage changed in the latest review. A call that was under way may still be refused for the old stage.
+    stage_is_new: bool,
 }
 
 /// Since when, and when last.
@@ -114,6 +131,8 @@ enum Completion {
     /// Whether members of the first template can be brought to the second one.
     Compared(Revision, Revision, Result<bool, String>),
     Validated(model::Revision, Vec<Rejection>),
+    /// The review of the group with this target template.
+    Reviewed(Revision, Result<Option<spi::Review>, String>),
 }
 
 impl<W: World> Reconciler<W> {
@@ -140,6 +159,8 @@ impl<W: World> Reconciler<W> {
             started: BTreeMap::new(),
             failed: BTreeSet::new(),
             interruptions: BTreeMap::new(),
+            last_seen: BTreeMap::new(),
+            reviews: Reviews::default(),
             comparing: BTreeSet::new(),
             brought: BTreeMap::new(),
             validated: (Revision(0), Timestamp(0)),
@@ -161,6 +182,8 @@ impl<W: World> Reconciler<W> {
             self.take_completions(&group);
             let now = self.shared.clock.now();
             self.refresh(&published, &group, now);
+            self.report_lost(&group);
+            let next_review = self.review(&group, now);
             if self.record_interruptions(&published.state, &group, now).await {
                 continue;
             }
@@ -173,7 +196,8 @@ impl<W: World> Reconciler<W> {
             let mut report =
                 plan.report(&self.id, (group.revision, group.target), self.shared.term, outcomes);
             report.facts.splice(0..0, remarks);
-            let (wake_at, waits) = (plan.wake_at, !plan.waits.is_empty());
+            let (wake_at, waits) =
+                (plan.wake_at.into_iter().chain(next_review).min(), !plan.waits.is_empty());
             self.tell_observers(&group, &plan);
             self.shared.assessments.put(&self.id, Assessment { observed: self.observed.clone(), plan });
             if report.is_empty() {
@@ -279,7 +303,9 @@ impl<W: World> Reconciler<W> {
                     let mut view =
                         known.map_or_else(|| View::of(&listing, scope), |it| it.next(&listing, scope));
                     view.guarantees = published.state.guarantees(&plugin, view.guarantees);
+                    let before = known.cloned();
                     model::plan::see(&mut self.observed, &plugin, Arc::new(view), group);
+                    before.into_iter().for_each(|it| self.remember_missing(&plugin, &it, group));
                     has_looked = true;
                 }
             }

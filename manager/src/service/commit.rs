@@ -12,7 +12,7 @@ use model::{Actor, Answer, Change, GroupSpec, GroupState, PluginName, Problem, R
 
 use super::Service;
 use crate::telemetry;
-use crate::world::{Rejection, World};
+use crate::world::Rejection;
 
 /// Each validation under way takes a connection to its plugins, and thousands at a time cost more than linear processor time.
 const MAX_CONCURRENT_VALIDATIONS: usize = 128;
@@ -27,7 +27,12 @@ impl Service {
     ) -> Result<Vec<Option<String>>, Error> {
         let mut asked = Vec::with_capacity(specs.len());
         for batch in specs.chunks(MAX_CONCURRENT_VALIDATIONS) {
-            asked.extend(join_all(batch.iter().map(|spec| self.world.validate(spec))).await);
+            asked.extend(
+                join_all(
+                    batch.iter().map(|spec| self.world.validate_among(spec, std::slice::from_ref(*spec))),
+                )
+                .await,
+            );
         }
         Self::verdict_of_plugins(specs, asked, allow_missing)
     }
@@ -106,8 +111,10 @@ impl Service {
     ) -> Result<(Vec<Declaration>, Vec<Option<String>>), Error> {
         let mut items = self.declarations(asked)?;
         let mut rejections = Vec::with_capacity(items.len());
+        let submitted: Vec<GroupSpec> =
+            items.iter().filter_map(|item| item.spec.as_group().cloned()).collect();
         for batch in items.chunks_mut(MAX_CONCURRENT_VALIDATIONS) {
-            rejections.extend(join_all(batch.iter_mut().map(|item| self.preflight(item))).await);
+            rejections.extend(join_all(batch.iter_mut().map(|item| self.preflight(item, &submitted))).await);
         }
         let specs: Vec<&GroupSpec> = items.iter().filter_map(|item| item.spec.as_group()).collect();
         let waits = Self::verdict_of_plugins(&specs, rejections, allow_missing)?;
@@ -115,12 +122,12 @@ impl Service {
     }
 
     /// Resolves the references of a new spec, and returns what its plugins object to.
-    async fn preflight(&self, item: &mut Declaration) -> Vec<Rejection> {
+    async fn preflight(&self, item: &mut Declaration, submitted: &[GroupSpec]) -> Vec<Rejection> {
         let Spec::Group(spec) = &mut item.spec;
         if let Some(unresolved) = self.world.resolve_references(spec).await {
             return vec![unresolved];
         }
-        let rejections = self.world.validate(spec).await;
+        let rejections = self.world.validate_among(spec, submitted).await;
         if rejections.is_empty() {
             self.world.check_prepared(spec).await.into_iter().collect()
         } else {

@@ -29,7 +29,7 @@ impl Service {
         if !is_done(&state, id)? {
             group.refuse_size(request.size).map_or(Ok(()), |refusal| Err(refused(&refusal)))?;
             // Only the flavor sees the size. If it does not answer, it is asked again before it prepares an instance.
-            let rejections = self.world.validate_flavor(&spec).await.into_iter().collect();
+            let rejections = self.world.validate_flavor(&spec, &[]).await.into_iter().collect();
             Self::verdict_of_plugins(&[&spec], vec![rejections], true)?;
         }
         let if_revision = request.if_revision.map(Revision);

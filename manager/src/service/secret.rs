@@ -50,6 +50,7 @@ impl Service {
             )));
         }
         let value = Secret::new(request.value);
+        self.refuse_if_owned(&name, Some(&value)).await?;
         self.propose(id, by, Change::SetSecret { name, value }).await.map(drop)
     }
 
@@ -59,7 +60,23 @@ impl Service {
         by: &Actor,
     ) -> Result<(), Error> {
         let id = api::request_id(&request.request_id)?;
-        self.propose(id, by, Change::RemoveSecret { name: name(&request.name)? }).await.map(drop)
+        let name = name(&request.name)?;
+        self.refuse_if_owned(&name, None).await?;
+        self.propose(id, by, Change::RemoveSecret { name }).await.map(drop)
+    }
+
+    /// A flavor's secret, such as a certificate authority, cannot be replaced while machines depend on it.
+    async fn refuse_if_owned(&self, name: &SecretName, new: Option<&Secret>) -> Result<(), Error> {
+        if !name.as_str().contains('.') {
+            return Ok(());
+        }
+        if self.read().await?.state.secrets.get(name).is_none_or(|it| Some(&it.value) == new) {
+            return Ok(());
+        }
+        let Some(why) = self.world.use_by_flavor(name).await else { return Ok(()) };
+        Err(Error::new(Code::Conflict, format!("the secret `{name}` cannot be changed or removed"))
+            .cause(why)
+            .remedy("destroy the groups that use the secret first; nothing was changed"))
     }
 
     pub(super) async fn secrets(&self) -> Result<pb::SecretList, Error> {

@@ -46,6 +46,8 @@ pub(crate) struct Table {
     /// How many there were, at every change of it.
     pub(crate) census: Vec<Census>,
     events: usize,
+    /// The flavor refuses every drain, because the member is needed.
+    needs_members: bool,
     listing_interval: Duration,
     listing_retry_after: Option<Duration>,
     script: Script,
@@ -101,6 +103,7 @@ impl Tabletop {
             calls: Vec::new(),
             census: Vec::new(),
             events: 0,
+            needs_members: false,
             listing_interval: Duration::ZERO,
             listing_retry_after: None,
             script: Script::promising(guarantees),
@@ -170,6 +173,10 @@ impl Tabletop {
     /// Sets the plugin's minimum listing interval, and the delay in its listing errors.
     pub(crate) fn limits_listings(&self, interval: Duration, retry_after: Option<Duration>) {
         self.touch(|table| (table.listing_interval, table.listing_retry_after) = (interval, retry_after));
+    }
+
+    pub(crate) fn needs_members(&self, needs: bool) {
+        self.touch(|table| table.needs_members = needs);
     }
 
     /// The plugin says that something has happened.
@@ -254,6 +261,10 @@ impl Tabletop {
             || self.see(|table| table.living().any(|it| it.id == *instance && it.plugin == *plugin));
         if !skip_drain && (work.seen.is_some() || is_there()) {
             let fate = self.record(call_of(work, CallKind::Drain));
+            if self.see(|table| table.needs_members) && work.stays_undrained(true) {
+                work.notes.is_needed.store(work.keeps_needed_member(), std::sync::atomic::Ordering::Relaxed);
+                return Outcome::Refused { message: "told so: it is needed".into(), retryable: true };
+            }
             let nothing = instance.clone();
             let drained = self.carry_out(fate, |_| nothing).await;
             if !matches!(drained, Outcome::Done(_)) && work.stays_undrained(false) {

@@ -91,6 +91,7 @@ impl<W: World> Reconciler<W> {
                 self.on_validation(group, rejections, now);
             }
             Completion::Validated(..) => {}
+            Completion::Reviewed(target, review) => self.on_review(target, review, group, now),
         }
     }
 
@@ -241,6 +242,11 @@ impl<W: World> Reconciler<W> {
     ) {
         let outcome = self.with_doubt(group, id, outcome, now);
         let task = group.intents.get(&id).map(|intent| intent.task.clone());
+        if let Some(Task::Destroy { instance, .. }) =
+            task.as_ref().filter(|_| notes.is_needed.load(Ordering::Relaxed))
+        {
+            self.refused.remove(instance);
+        }
         let not_before = now + Millis(notes.retry_after.get().map_or(0, |it| it.as_millis() as u64));
         match &outcome {
             Outcome::Done(instance) => {

@@ -62,6 +62,21 @@ async fn a_member_that_cannot_be_drained_is_kept_until_it_can_unless_it_has_to_g
     world.until("the one too many is gone", |table| table.living().count() == 1).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn one_failed_drain_does_not_destroy_a_member_that_its_flavor_has_needed_for_long() {
+    let (world, manager) = at_rest(2).await;
+    world.needs_members(true);
+    manager.commit(group("web", 1, "v1")).await;
+    pass(600).await;
+    let before = calls(&world, CallKind::Drain).len();
+    world.needs_members(false);
+    world.ends(CallKind::Drain, Fate::Refused);
+    world.until("a drain fails", |table| table.calls(CallKind::Drain).count() > before).await;
+    world.needs_members(true);
+    pass(600).await;
+    assert_eq!(calls(&world, CallKind::Destroy).len(), 0);
+}
+
 /// The same group, of another plugin of the tabletop.
 fn moved(mut spec: model::GroupSpec) -> model::GroupSpec {
     spec.template.instance.plugin = "tabletop/other".into();

@@ -1,0 +1,82 @@
+//! Flavor calls about a whole group or a former member: reviews, credentials for users, and the cleanup after an instance.
+
+use model::{Description, GroupSpec, Part};
+use spi::{CredentialsRequest, Error, Finding, Flavors, Review, interface};
+
+use super::Plugins;
+use super::scope_types::Purpose;
+use crate::lease::Lease;
+
+impl Plugins {
+    /// `None` if the group has no scope. Without a lease, the flavor changes nothing.
+    pub(crate) async fn review_group(
+        &self,
+        spec: &GroupSpec,
+        lease: Option<&Lease>,
+    ) -> Result<Option<Review>, Error> {
+        let part = &spec.template.flavor;
+        let review = async {
+            if self.scopes(part).await?.is_empty() {
+                return Ok(None);
+            }
+            let (session, properties) =
+                (&self.plugin(&part.plugin, interface::FLAVOR).await?, &self.properties(part)?);
+            let call = |context| async move {
+                let flavor = session.client.clone().with_context(context).flavors(part.plugin.subtype());
+                flavor.review(properties, &spec.allocation).await
+            };
+            match lease {
+                Some(lease) => self.storing(part, &spec.id, lease, call).await.map(Some),
+                None => {
+                    call(self.context(part, Purpose::reading(spec.id.as_str(), &[])).await?).await.map(Some)
+                }
+            }
+        };
+        let mut review = review.await.map_err(|error| self.redact_error(error))?;
+        if let Some(Review { hold, findings, .. }) = &mut review {
+            *hold = self.redact(hold);
+            findings
+                .iter_mut()
+                .for_each(|it| *it = Finding::bad(self.redact(&it.what), self.redact(&it.remedy)));
+        }
+        Ok(review)
+    }
+
+    /// The result is not redacted: it is meant to contain keys.
+    pub(crate) async fn credentials(
+        &self,
+        spec: &GroupSpec,
+        request: &CredentialsRequest,
+    ) -> Result<Option<String>, Error> {
+        let part = &spec.template.flavor;
+        let issue = async {
+            let session = self.plugin(&part.plugin, interface::FLAVOR).await?;
+            let flavor = self.flavor(&session, part, Purpose::reading(spec.id.as_str(), &[])).await;
+            flavor.credentials(&self.properties(part)?, request).await
+        };
+        issue.await.map_err(|error| self.redact_error(error))
+    }
+
+    /// Tells the flavor that an instance no longer exists, if the flavor wants to know.
+    pub(super) async fn report_lost(
+        &self,
+        part: &Part,
+        group: &str,
+        instance: &Description,
+        lease: &Lease,
+    ) -> Result<(), Error> {
+        let report = async {
+            let session = self.plugin(&part.plugin, interface::FLAVOR).await?;
+            if !session.hello.serves(interface::LOST, part.plugin.subtype()) {
+                return Ok(());
+            }
+            let _turn = session.pace.turn().await;
+            let flavor = self.flavor(&session, part, Purpose::acting(group)).await;
+            lease.held().await;
+            let result = flavor.lost(&self.properties(part)?, instance).await;
+            self.metrics.called(&part.plugin, "Lost", if result.is_ok() { "done" } else { "failed" });
+            result
+        };
+        report.await.map_err(|error| self.redact_error(error))
+    }
+}

@@ -1,0 +1,67 @@
+//! Asks the plugins of a spec whether they accept it.
+
+use model::{GroupSpec, Part};
+use spi::{Class, Flavors, Instances, interface};
+
+use super::Plugins;
+use super::scope_types::Purpose;
+use crate::world::Rejection;
+
+impl Plugins {
+    /// `submitted` has all specs of the request, and is empty when a stored spec is checked again. A flavor may check them against each other.
+    pub(crate) async fn validate_among(&self, spec: &GroupSpec, submitted: &[GroupSpec]) -> Vec<Rejection> {
+        let instance = &spec.template.instance;
+        let by_instance = async {
+            let known = if spec.healing.start {
+                self.able(&instance.plugin, interface::INSTANCE, interface::START).await.map_err(|error| {
+                    spi::Error {
+                        message: format!("{}, but Healing.Start requires it", error.message),
+                        ..error
+                    }
+                })?
+            } else {
+                self.plugin(&instance.plugin, interface::INSTANCE).await?
+            };
+            self.has_major(&instance.plugin, spec.majors.instance).await?;
+            known
+                .client
+                .instances(instance.plugin.subtype())
+                .validate(&self.encoded_properties(instance)?)
+                .await
+        };
+        let (by_instance, by_flavor) = tokio::join!(by_instance, self.validate_flavor(spec, submitted));
+        by_instance
+            .err()
+            .map(|error| rejection(instance, false, self.redact_error(error)))
+            .into_iter()
+            .chain(by_flavor)
+            .collect()
+    }
+
+    /// Asks the flavor of a spec whether it accepts its properties for this allocation.
+    pub(crate) async fn validate_flavor(
+        &self,
+        spec: &GroupSpec,
+        submitted: &[GroupSpec],
+    ) -> Option<Rejection> {
+        let flavor = &spec.template.flavor;
+        let validate = async {
+            let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
+            self.has_major(&flavor.plugin, spec.majors.flavor).await?;
+            let plugin = self.flavor(&known, flavor, Purpose::reading(spec.id.as_str(), submitted)).await;
+            plugin.validate(&self.encoded_properties(flavor)?, &spec.allocation).await
+        };
+        validate.await.err().map(|error| rejection(flavor, true, self.redact_error(error)))
+    }
+}
+
+pub(super) fn rejection(part: &Part, is_flavor: bool, error: spi::Error) -> Rejection {
+    Rejection {
+        flavor: is_flavor,
+        plugin: part.plugin.clone(),
+        absent: matches!(error.class, Class::Unavailable | Class::Unsure)
+            || error.shortage() == Some(spi::Shortage::Throttled),
+        message: error.message,
+        problems: error.problems,
+    }
+}
