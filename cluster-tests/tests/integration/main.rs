@@ -23,6 +23,7 @@ mod providers;
 mod recovery;
 mod rollouts;
 mod scaling;
+mod scopes;
 mod sealing;
 mod secrecy;
 mod self_managing;

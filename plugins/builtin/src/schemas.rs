@@ -142,6 +142,18 @@ fn cases(kind: &str) -> Option<Case> {
                 r#"{"Health": {"TCP": 80}}"#,
             ],
         ),
+        "kubernetes" => (
+            "kubernetes/manager",
+            &[
+                r#"{"KubeClusterID": "a", "Version": "1.34.3", "Taints": [], "Kubeadm": {"KubeletConfiguration": {"maxPods": 9}}}"#,
+            ],
+            &[
+                r#"{"KubeClusterID": "a"}"#,
+                r#"{"KubeClusterID": "a", "Version": 1.34}"#,
+                r#"{"KubeClusterID": "a", "Version": "1.34.3", "KubeBindPort": 0}"#,
+                r#"{"KubeClusterID": "a", "Version": "1.34.3", "Kubeadm": {"Kubelet": {}}}"#,
+            ],
+        ),
         "zookeeper" => (
             "zookeeper",
             &["{}", r#"{"Type": "member", "UseDocker": true, "Password": "x"}"#],

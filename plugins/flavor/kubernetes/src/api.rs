@@ -1,0 +1,174 @@
+//! The Kubernetes API.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use futures_util::future::select_ok;
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::Client as HttpClient;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
+use kube::Api;
+use kube::api::{DeleteParams, EvictParams, ListParams, Patch, PatchParams};
+use kube::client::Body;
+use kube::client::middleware::BaseUriLayer;
+use rustls::ClientConfig;
+use serde_json::{Value, json};
+use tower::Layer;
+
+use crate::connect::{self, TIMEOUT, root_cause};
+use crate::version::Version;
+
+const SYSTEM: &str = "kube-system";
+
+/// Connections to the API servers of one cluster.
+#[derive(Clone)]
+pub(crate) struct ApiServers {
+    tls: Arc<ClientConfig>,
+    http: HttpClient<HttpsConnector<HttpConnector>, Body>,
+    port: u16,
+}
+
+/// An API server that was ready a moment ago.
+#[derive(Clone)]
+pub(crate) struct ApiServer {
+    pub(crate) address: IpAddr,
+    client: kube::Client,
+}
+
+async fn timed<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
+    match tokio::time::timeout(TIMEOUT, request).await {
+        Ok(Err(kube::Error::Api(status))) => Err(status.message),
+        Ok(result) => result.map_err(|error| root_cause(&error)),
+        Err(_) => Err(format!("no response within {TIMEOUT:?}")),
+    }
+}
+
+fn ignore_missing<T>(result: kube::Result<T>) -> kube::Result<()> {
+    match result {
+        Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
+        other => other.map(drop),
+    }
+}
+
+impl ApiServers {
+    pub(crate) fn new(tls: ClientConfig, port: u16) -> Self {
+        let tls = Arc::new(tls);
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        let http = HttpClient::builder(TokioExecutor::new()).build(HttpsConnector::from((tcp, tls.clone())));
+        Self { tls, http, port }
+    }
+
+    /// The server at this address, if it reports that it is ready.
+    pub(crate) async fn at(&self, address: IpAddr) -> Result<ApiServer, String> {
+        let base = format!("https://{}", SocketAddr::new(address, self.port))
+            .parse()
+            .map_err(|it| root_cause(&it))?;
+        let client = kube::Client::new(BaseUriLayer::new(base).layer(self.http.clone()), SYSTEM);
+        let request = http::Request::get("/readyz").body(Vec::new()).map_err(|it| root_cause(&it))?;
+        match timed(client.request_text(request)).await {
+            Ok(_) => Ok(ApiServer { address, client }),
+            // The body lists every check, and marks the failed ones.
+            Err(why) => Err(why.lines().find_map(|it| it.strip_prefix("[-]")).unwrap_or(&why).to_owned()),
+        }
+    }
+
+    /// The first server that reports that it is ready.
+    pub(crate) async fn any(&self, addresses: &[IpAddr]) -> Result<ApiServer, String> {
+        if addresses.is_empty() {
+            return Err("the control plane has no addresses".into());
+        }
+        let probe = |at: IpAddr| {
+            Box::pin(async move {
+                self.at(at).await.map_err(|why| format!("no API server is ready ({at}: {why})"))
+            })
+        };
+        Ok(select_ok(addresses.iter().copied().map(probe).collect::<Vec<_>>()).await?.0)
+    }
+
+    /// The validity of a server's certificate. kubeadm issues all certificates of a machine together.
+    pub(crate) async fn certificate(&self, address: IpAddr) -> Option<(Timestamp, Timestamp)> {
+        let connecting = connect::tls(self.tls.clone(), SocketAddr::new(address, self.port));
+        let stream = tokio::time::timeout(TIMEOUT, connecting).await.ok()?.ok()?;
+        crate::keys::validity(stream.get_ref().1.peer_certificates()?.first()?)
+    }
+}
+
+impl ApiServer {
+    fn nodes(&self) -> Api<Node> {
+        Api::all(self.client.clone())
+    }
+
+    pub(crate) async fn node(&self, name: &str) -> Result<Option<Node>, String> {
+        timed(self.nodes().get_opt(name)).await
+    }
+
+    pub(crate) async fn nodes_with(&self, labels: &str) -> Result<Vec<Node>, String> {
+        Ok(timed(self.nodes().list(&ListParams::default().labels(labels))).await?.items)
+    }
+
+    pub(crate) async fn patch_node(&self, name: &str, patch: Value) -> Result<(), String> {
+        timed(self.nodes().patch(name, &PatchParams::default(), &Patch::Merge(patch))).await.map(drop)
+    }
+
+    pub(crate) async fn delete_node(&self, name: &str) -> Result<(), String> {
+        timed(async { ignore_missing(self.nodes().delete(name, &DeleteParams::default()).await) }).await?;
+        tracing::info!(node = name, "deleted the Node of a machine that no longer exists");
+        Ok(())
+    }
+
+    pub(crate) async fn pods_on(&self, node: &str) -> Result<Vec<Pod>, String> {
+        let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
+        Ok(timed(Api::<Pod>::all(self.client.clone()).list(&on_node)).await?.items)
+    }
+
+    /// An error has Kubernetes' explanation, which names the PodDisruptionBudget that forbids the eviction.
+    pub(crate) async fn evict(&self, namespace: &str, pod: &str) -> Result<(), String> {
+        let evict = async {
+            let pods = Api::<Pod>::namespaced(self.client.clone(), namespace);
+            let mut result = ignore_missing(pods.evict(pod, &EvictParams::default()).await);
+            if let Err(kube::Error::Api(status)) = &mut result
+                && let Some(cause) = status.details.as_ref().and_then(|it| it.causes.first())
+            {
+                status.message = cause.message.clone();
+            }
+            result
+        };
+        timed(evict).await
+    }
+
+    pub(crate) async fn has_config_map(&self, name: &str) -> Result<bool, String> {
+        Ok(timed(Api::<ConfigMap>::namespaced(self.client.clone(), SYSTEM).get_opt(name)).await?.is_some())
+    }
+
+    /// `kubeadm join` reads the cluster's configuration, including the version of a new control-plane machine, from here.
+    pub(crate) async fn set_cluster_configuration(&self, configuration: &Value) -> Result<(), String> {
+        let patch = Patch::Merge(json!({"data": {"ClusterConfiguration": configuration.to_string()}}));
+        let maps = Api::<ConfigMap>::namespaced(self.client.clone(), SYSTEM);
+        timed(maps.patch("kubeadm-config", &PatchParams::default(), &patch)).await.map(drop)
+    }
+
+    /// Sets the tag of kube-proxy's image, unless there is no kube-proxy or its tag is not a plain version.
+    pub(crate) async fn upgrade_kube_proxy(&self, version: Version) -> Result<(), String> {
+        const NAME: &str = "kube-proxy";
+        let sets = Api::<DaemonSet>::namespaced(self.client.clone(), SYSTEM);
+        let pod = timed(sets.get_opt(NAME)).await?.and_then(|it| it.spec?.template.spec);
+        let image = pod
+            .and_then(|it| it.containers.into_iter().find(|it| it.name == NAME)?.image)
+            .unwrap_or_default();
+        let Some((repository, tag)) = image.rsplit_once(':') else { return Ok(()) };
+        if !tag.parse().is_ok_and(|it: Version| it != version) {
+            return Ok(());
+        }
+        let container = json!({"name": NAME, "image": format!("{repository}:{version}")});
+        let patch = Patch::Strategic(json!({"spec": {"template": {"spec": {"containers": [container]}}}}));
+        timed(sets.patch(NAME, &PatchParams::default(), &patch)).await?;
+        tracing::info!(%version, "upgraded kube-proxy");
+        Ok(())
+    }
+}

@@ -1,0 +1,148 @@
+//! One cluster, as a call sees it: its secrets, its groups, and connections to it.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use kit::memo::Memo;
+use spi::{Class, Context, Error};
+
+use crate::api::{ApiServer, ApiServers};
+use crate::connect::{CLIENT_LIFETIME, client_config};
+use crate::etcd::Etcd;
+use crate::keys::{Credential, KeyKind};
+use crate::machine::short_hash;
+use crate::membership::Membership;
+use crate::properties::{Properties, Role};
+use crate::record::{self, Record, Turn};
+use crate::topology::{Topology, scope_name};
+
+/// The health checks of a large group share one probe of the API servers for this long.
+const READY_LIFETIME: Duration = Duration::from_secs(1);
+
+/// What the calls of the plugin share. All of it can be lost at any time.
+pub(crate) struct Shared {
+    /// By a hash of the cluster's keys.
+    clients: Memo<Arc<Clients>>,
+    /// Held while etcd's membership is checked and changed.
+    pub(crate) changing: tokio::sync::Mutex<()>,
+    /// Since when each etcd member has looked abandoned, by cluster.
+    pub(crate) suspects: Mutex<BTreeMap<String, BTreeMap<u64, Instant>>>,
+    /// The clusters whose Nodes were tidied recently.
+    pub(crate) tidied: Memo<()>,
+}
+
+impl Default for Shared {
+    fn default() -> Self {
+        let (clients, tidied) = (Memo::new(CLIENT_LIFETIME / 4), Memo::new(Duration::from_secs(15)));
+        Self { clients, changing: Default::default(), suspects: Mutex::default(), tidied }
+    }
+}
+
+pub(crate) struct Clients {
+    pub(crate) api: ApiServers,
+    pub(crate) etcd: Etcd,
+    ready: Memo<Result<ApiServer, String>>,
+}
+
+pub(crate) struct Cluster<'a> {
+    pub(crate) role: Role,
+    pub(crate) properties: Properties,
+    pub(crate) context: &'a Context,
+    pub(crate) shared: &'a Shared,
+    pub(crate) topology: Topology,
+    /// `None` until the first machine is prepared.
+    pub(crate) record: Option<Record>,
+}
+
+/// The call did nothing, and may succeed later.
+pub(crate) fn not_yet(why: impl Display) -> Error {
+    Error::new(Class::Unavailable, format!("kubernetes: {why}"))
+}
+
+impl<'a> Cluster<'a> {
+    pub(crate) fn new(
+        role: Role,
+        properties: Properties,
+        context: &'a Context,
+        shared: &'a Shared,
+    ) -> Result<Self, Error> {
+        let topology = Topology::of(&properties.cluster, &context.peers);
+        let mut cluster = Self { role, properties, context, shared, topology, record: None };
+        let name = cluster.secret_name(record::SECRET);
+        // To take a damaged record for none would found a second cluster.
+        cluster.record = context.secrets.get(&name).map(|it| Record::decode(it).ok_or(())).transpose().map_err(|_| {
+            Error::invalid(format!("kubernetes: the secret `{name}` was not written by this plugin; use another KubeClusterID"))
+        })?;
+        Ok(cluster)
+    }
+
+    pub(crate) fn secret_name(&self, last: &str) -> String {
+        format!("{}.{last}", scope_name(&self.properties.cluster))
+    }
+
+    pub(crate) fn store(&self, record: &Record) {
+        if self.record.as_ref() != Some(record) {
+            self.context.store(self.secret_name(record::SECRET), record.encode());
+        }
+    }
+
+    pub(crate) fn is_established(&self) -> bool {
+        self.record.as_ref().is_some_and(|it| it.established)
+    }
+
+    pub(crate) fn turn(&self) -> Option<&Turn> {
+        self.record.as_ref()?.turn.as_ref()
+    }
+
+    /// The addresses that the control plane is to have.
+    pub(crate) fn addresses(&self) -> &[IpAddr] {
+        self.topology.control_plane().map_or(&[], |it| &it.addresses)
+    }
+
+    /// The addresses at which a control-plane machine may be running.
+    fn known_addresses(&self) -> Vec<IpAddr> {
+        let voters = self.record.iter().flat_map(|it| &it.voters).filter(|it| !self.addresses().contains(it));
+        self.addresses().iter().chain(voters).copied().collect()
+    }
+
+    /// A stored key, or one that this call has generated.
+    pub(crate) fn key(&self, kind: KeyKind) -> Result<Credential, Error> {
+        let name = self.secret_name(kind.secret());
+        let value =
+            self.context.secrets.get(&name).cloned().or_else(|| self.context.to_store().remove(&name));
+        let value = value.ok_or_else(|| not_yet(format!("the secret `{name}` does not exist")))?;
+        kind.parse(&value)
+            .map_err(|why| Error::invalid(format!("kubernetes: the secret `{name}` is unusable: {why}")))
+    }
+
+    pub(crate) fn clients(&self) -> Result<Arc<Clients>, String> {
+        let port = self.record.as_ref().ok_or("the cluster has no machine yet")?.network.port;
+        let keys = [KeyKind::Cluster, KeyKind::Etcd]
+            .map(|it| self.context.secrets.get(&self.secret_name(it.secret())));
+        let id = short_hash(&format!("{} {keys:?} {port}", self.properties.cluster));
+        if let Some(known) = self.shared.clients.get(&id) {
+            return Ok(known);
+        }
+        let config =
+            |kind| client_config(&self.key(kind).map_err(|it| it.message)?).map_err(|it| it.to_string());
+        let (api, etcd) =
+            (ApiServers::new(config(KeyKind::Cluster)?, port), Etcd::new(config(KeyKind::Etcd)?));
+        let clients = Arc::new(Clients { api, etcd, ready: Memo::new(READY_LIFETIME) });
+        self.shared.clients.insert(&id, clients.clone());
+        Ok(clients)
+    }
+
+    pub(crate) async fn api(&self) -> Result<ApiServer, String> {
+        let clients = self.clients()?;
+        let probe = async { Ok::<_, String>(clients.api.any(&self.known_addresses()).await) };
+        clients.ready.get_or_fetch("", probe).await?
+    }
+
+    pub(crate) async fn membership(&self) -> Result<Membership, String> {
+        let membership = self.clients()?.etcd.membership(&self.known_addresses()).await;
+        membership.map_err(|why| format!("etcd has no quorum, or cannot be reached ({why})"))
+    }
+}

@@ -1,0 +1,241 @@
+//! The plugin's methods.
+
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use jiff::Timestamp;
+use model::{Allocation, Description, Health, Opaque, Problem};
+use spi::{Class, Context, CredentialsRequest, Error, Flavors, Index, InstanceSpec, Review, Scope, Verdict};
+
+use crate::cluster::{Cluster, Shared, not_yet};
+use crate::keys::{DAY, KeyKind};
+use crate::machine::{Machine, NODE_TAG};
+use crate::properties::{self, Properties, Role, problem, refuse};
+use crate::{kubeconfig, topology};
+
+/// The managers wait 15 s for a call. A reply after that would lose its explanation.
+const CALL_TIMEOUT: Duration = Duration::from_secs(13);
+/// A certificate cannot be revoked, so an admin's must be short-lived.
+const KUBECONFIG_SECONDS: RangeInclusive<u64> = 60..=DAY.as_secs();
+/// kubeadm's certificates are valid for a year, and a new cluster's authority must outlast them.
+const MIN_AUTHORITY_LIFETIME: Duration = DAY.saturating_mul(365);
+
+pub(crate) struct Flavor {
+    pub(crate) role: Role,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) context: Option<Arc<Context>>,
+}
+
+fn machine(instance: &Description) -> Result<Machine, Error> {
+    Machine::of(instance).ok_or_else(|| {
+        Error::internal(format!(
+            "kubernetes: the instance has no tag {NODE_TAG}, so its Node cannot be identified"
+        ))
+    })
+}
+
+/// Runs a step that is safe to interrupt. [`Class::Conflict`] makes the managers keep the machine for as long as the step fails.
+async fn step(what: String, work: impl Future<Output = Result<(), String>>) -> Result<(), Error> {
+    let result = tokio::time::timeout(CALL_TIMEOUT, work)
+        .await
+        .unwrap_or_else(|_| Err("the cluster responds slowly".into()));
+    result.map_err(|why| Error::new(Class::Conflict, format!("kubernetes: {what}: {why}")))
+}
+
+impl Flavor {
+    fn cluster(&self, properties: &Opaque) -> Result<Cluster<'_>, Error> {
+        let properties = Properties::read(properties)?;
+        let context = self.context.as_deref().ok_or_else(|| {
+            not_yet("this call needs the cluster's keys, which only the managers have; use `infrakit apply` or `infrakit bootstrap`")
+        })?;
+        Cluster::new(self.role, properties, context, &self.shared)
+    }
+}
+
+impl Cluster<'_> {
+    /// What is wrong with the group, given the other groups and the secrets.
+    fn problems(&self, allocation: &Allocation) -> Vec<Problem> {
+        let own = self.context.peers.iter().find(|it| it.group == self.context.group);
+        // A stored spec can come to break these rules, as when the control plane rolls back. Its group must keep healing.
+        if own.is_some_and(|it| !it.submitted) {
+            return Vec::new();
+        }
+        let mut problems = self.topology.problems(&self.context.group);
+        problems
+            .extend(own.and_then(|it| topology::identity_problem(it, self.role, &self.properties.cluster)));
+        let fixed = self.record.as_ref().filter(|it| it.established).map(|it| &it.network);
+        if self.role == Role::Worker {
+            let conflicts =
+                fixed.map(|it| it.conflicts_with(&properties::addresses(allocation))).unwrap_or_default();
+            problems.extend(
+                conflicts.into_iter().map(|it| problem("", it.what, "give the workers other addresses")),
+            );
+            return problems;
+        }
+        let voters = self.record.as_ref().map_or(&[][..], |it| &it.voters);
+        if !voters.is_empty() && !properties::addresses(allocation).iter().any(|it| voters.contains(it)) {
+            let remedy = format!(
+                "keep one of the addresses {voters:?} in Allocation.LogicalIDs, and change the others first"
+            );
+            problems.push(problem("", "the control plane cannot change all its addresses at once", remedy));
+        }
+        if let Some(fixed) = fixed {
+            let values = |it: &properties::Network| {
+                [
+                    it.endpoint.clone().unwrap_or("unset".into()),
+                    it.port.to_string(),
+                    it.pod_subnet.clone(),
+                    it.service_subnet.clone(),
+                ]
+            };
+            let pairs = values(fixed).into_iter().zip(values(&self.properties.network));
+            for (path, (old, new)) in
+                ["Endpoint", "KubeBindPort", "PodSubnet", "ServiceSubnet"].into_iter().zip(pairs)
+            {
+                if old != new {
+                    problems.push(problem(
+                        path,
+                        "this cannot be changed once the cluster exists",
+                        format!("keep it as it was: {old}"),
+                    ));
+                }
+            }
+        }
+        // An authority that nears its end must not block changes to a running cluster.
+        let needed_until =
+            Timestamp::now() + if self.record.is_some() { Duration::ZERO } else { MIN_AUTHORITY_LIFETIME };
+        for kind in KeyKind::ALL {
+            let name = self.secret_name(kind.secret());
+            let Some(secret) = self.context.secrets.get(&name) else { continue };
+            let checked = kind.parse(secret).and_then(|key| {
+                if kind == KeyKind::ServiceAccount { Ok(()) } else { key.check_authority(needed_until) }
+            });
+            if let Err(why) = checked {
+                let remedy = "set the secret to a valid PEM file, or remove the secret to have one generated";
+                problems.push(problem(
+                    "KubeClusterID",
+                    format!("the secret `{name}` is unusable: {why}"),
+                    remedy,
+                ));
+            }
+        }
+        problems
+    }
+
+    async fn kubeconfig(&self, request: &CredentialsRequest) -> Result<String, Error> {
+        if !KUBECONFIG_SECONDS.contains(&request.lifetime_seconds) {
+            return Err(Error::invalid("a kubeconfig must be valid for 1m to 24h; change --expires"));
+        }
+        let network = &self.record.as_ref().ok_or_else(|| not_yet("the cluster has no machine yet"))?.network;
+        let name = &self.properties.cluster;
+        let ready = self.api().await.ok().map(|it| it.address).or(self.addresses().first().copied());
+        let direct = |address| SocketAddr::new(address, network.port).to_string();
+        let current = network
+            .endpoint
+            .clone()
+            .or(ready.map(direct))
+            .ok_or_else(|| not_yet("the cluster has no control plane"))?;
+        let each = self.addresses().iter().map(|it| (format!("{name}@{it}"), direct(*it)));
+        let servers: Vec<_> = std::iter::once((name.clone(), current)).chain(each).collect();
+        let authority = self.key(KeyKind::Cluster)?;
+        let (user, lifetime) =
+            (format!("infrakit:{}", request.user), Duration::from_secs(request.lifetime_seconds));
+        let admin = authority.issue(&user, "kubeadm:cluster-admins", lifetime).map_err(Error::internal)?;
+        Ok(format!("{:#}\n", kubeconfig::render(&servers, &authority, &admin)))
+    }
+}
+
+#[async_trait]
+impl Flavors for Flavor {
+    async fn scopes(&self, properties: &Opaque) -> Result<Vec<Scope>, Error> {
+        Ok(vec![topology::scope(self.role, &Properties::read(properties)?)])
+    }
+
+    fn with_context(&self, context: &Arc<Context>) -> Option<Arc<dyn Flavors>> {
+        Some(Arc::new(Self { role: self.role, shared: self.shared.clone(), context: Some(context.clone()) }))
+    }
+
+    async fn validate(&self, properties: &Opaque, allocation: &Allocation) -> Result<(), Error> {
+        Properties::read(properties)?.check(self.role, allocation)?;
+        if self.context.is_none() {
+            return Ok(());
+        }
+        refuse(self.cluster(properties)?.problems(allocation))
+    }
+
+    async fn prepare(
+        &self,
+        properties: &Opaque,
+        spec: InstanceSpec,
+        allocation: &Allocation,
+        index: &Index,
+    ) -> Result<InstanceSpec, Error> {
+        let cluster = self.cluster(properties)?;
+        let prepared =
+            tokio::time::timeout(CALL_TIMEOUT, cluster.prepare(spec, allocation, index.group.as_str())).await;
+        prepared.unwrap_or_else(|_| Err(not_yet("the cluster responds slowly")))
+    }
+
+    async fn healthy(&self, properties: &Opaque, instance: &Description) -> Result<Verdict, Error> {
+        Ok(match machine(instance) {
+            Ok(machine) => self.cluster(properties)?.health(&machine).await,
+            Err(error) => Verdict::new(Health::Unknown, error.message),
+        })
+    }
+
+    async fn drain(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        let cluster = self.cluster(properties).map_err(|error| Error::new(Class::Conflict, error.message))?;
+        let machine = machine(instance)?;
+        step(format!("the Node {} cannot be removed yet", machine.node), cluster.drain(&machine)).await
+    }
+
+    async fn lost(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        let Some(machine) = Machine::of(instance) else { return Ok(()) };
+        step(
+            format!("cannot clean up the Node {}", machine.node),
+            self.cluster(properties)?.clean_up(&machine),
+        )
+        .await
+    }
+
+    async fn enter_maintenance(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        let (cluster, machine) = (self.cluster(properties)?, machine(instance)?);
+        step(format!("the Node {} is not drained yet", machine.node), cluster.enter_maintenance(&machine))
+            .await
+    }
+
+    async fn leave_maintenance(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
+        let (cluster, machine) = (self.cluster(properties)?, machine(instance)?);
+        step(format!("cannot uncordon the Node {}", machine.node), cluster.leave_maintenance(&machine)).await
+    }
+
+    async fn can_update(&self, from: &Opaque, to: &Opaque) -> Result<bool, Error> {
+        Ok(Properties::read(from)?.for_machines() == Properties::read(to)?.for_machines())
+    }
+
+    /// The changes that `can_update` accepts affect only the plugin's later calls.
+    async fn update(&self, _: &Opaque, _: &Description) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn review(&self, properties: &Opaque, _: &Allocation) -> Result<Review, Error> {
+        let cluster = self.cluster(properties)?;
+        tokio::time::timeout(CALL_TIMEOUT, cluster.review())
+            .await
+            .map_err(|_| not_yet("the cluster responds slowly"))
+    }
+
+    async fn credentials(
+        &self,
+        properties: &Opaque,
+        request: &CredentialsRequest,
+    ) -> Result<Option<String>, Error> {
+        if request.format != "kubeconfig" {
+            return Ok(None);
+        }
+        self.cluster(properties)?.kubeconfig(request).await.map(Some)
+    }
+}

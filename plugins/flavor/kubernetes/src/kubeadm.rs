@@ -1,0 +1,116 @@
+//! The configuration that kubeadm gets on a machine. kubeadm reads YAML, of which JSON is a subset.
+
+use std::net::IpAddr;
+
+use serde_json::{Map, Value, json};
+
+use crate::properties::Properties;
+
+const API_VERSION: &str = "kubeadm.k8s.io/v1beta4";
+/// Where the boot script writes its files.
+pub(crate) const DIRECTORY: &str = "/etc/kubernetes/infrakit";
+
+/// How a machine registers as a Node.
+pub(crate) struct Registration<'a> {
+    pub(crate) properties: &'a Properties,
+    pub(crate) node: &'a str,
+    pub(crate) address: Option<IpAddr>,
+    /// The plugin's own labels.
+    pub(crate) labels: Vec<(&'static str, String)>,
+}
+
+/// Applies a JSON merge patch (RFC 7386).
+fn merge(base: &mut Value, patch: &Map<String, Value>) {
+    if !base.is_object() {
+        *base = json!({});
+    }
+    let Value::Object(fields) = base else { return };
+    for (key, value) in patch {
+        match value {
+            Value::Null => drop(fields.remove(key)),
+            Value::Object(inner) => merge(fields.entry(key).or_insert(Value::Null), inner),
+            _ => drop(fields.insert(key.clone(), value.clone())),
+        }
+    }
+}
+
+fn merged(mut base: Value, patch: &Map<String, Value>) -> Value {
+    merge(&mut base, patch);
+    base
+}
+
+pub(crate) fn cluster_configuration(properties: &Properties) -> Value {
+    let network = &properties.network;
+    let base = json!({
+        "apiVersion": API_VERSION,
+        "kind": "ClusterConfiguration",
+        "clusterName": properties.cluster,
+        "kubernetesVersion": properties.version.to_string(),
+        "controlPlaneEndpoint": network.api_address(),
+        "encryptionAlgorithm": "ECDSA-P256",
+        "networking": {"podSubnet": network.pod_subnet, "serviceSubnet": network.service_subnet},
+    });
+    merged(base, &properties.fields.kubeadm.cluster_configuration)
+}
+
+impl Registration<'_> {
+    /// The documents for `kubeadm init`.
+    pub(crate) fn init(&self) -> String {
+        let kubeadm = &self.properties.fields.kubeadm;
+        let mut init = self.document("InitConfiguration", &kubeadm.init_configuration);
+        init["localAPIEndpoint"] = self.api_endpoint();
+        // No machine uses a token. The one that kubeadm insists on expires before it can be abused.
+        init["bootstrapTokens"] = init.get("bootstrapTokens").cloned().unwrap_or(json!([{"ttl": "1s"}]));
+        let proxy =
+            json!({"apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration"});
+        let proxy = merged(proxy, &kubeadm.kube_proxy_configuration);
+        format!("{init}\n---\n{}\n---\n{proxy}\n", cluster_configuration(self.properties))
+    }
+
+    /// The document for `kubeadm join`.
+    pub(crate) fn join(&self, as_control_plane: bool) -> String {
+        let mut join = self.document("JoinConfiguration", &self.properties.fields.kubeadm.join_configuration);
+        join["discovery"] = json!({"file": {"kubeConfigPath": format!("{DIRECTORY}/discovery.conf")}});
+        if as_control_plane {
+            join["controlPlane"] = json!({"localAPIEndpoint": self.api_endpoint()});
+        }
+        format!("{join}\n")
+    }
+
+    fn api_endpoint(&self) -> Value {
+        json!({"advertiseAddress": self.address, "bindPort": self.properties.network.port})
+    }
+
+    fn document(&self, kind: &str, patch: &Map<String, Value>) -> Value {
+        let base = json!({
+            "apiVersion": API_VERSION,
+            "kind": kind,
+            "nodeRegistration": {"name": self.node},
+            "patches": {"directory": format!("{DIRECTORY}/patches")},
+        });
+        let mut document = merged(base, patch);
+        let registration = &mut document["nodeRegistration"];
+        if let Some(taints) = &self.properties.taints {
+            registration["taints"] = json!(taints);
+        }
+        let labels = self.properties.fields.labels.iter().map(|(key, value)| (key.as_str(), value));
+        let labels = labels.chain(self.labels.iter().map(|(key, value)| (*key, value)));
+        let own = [
+            (
+                "node-labels",
+                Some(labels.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")),
+            ),
+            ("provider-id", Some(format!("infrakit:///{}/{}", self.properties.cluster, self.node))),
+            ("node-ip", self.address.map(|it| it.to_string())),
+        ];
+        // A merge patch would replace the whole list, so the user's arguments are extended instead.
+        let mut arguments = registration["kubeletExtraArgs"].as_array().cloned().unwrap_or_default();
+        for (name, value) in own {
+            if value.is_some() && arguments.iter().all(|it| it["name"] != name) {
+                arguments.push(json!({"name": name, "value": value}));
+            }
+        }
+        registration["kubeletExtraArgs"] = arguments.into();
+        document
+    }
+}

@@ -1,0 +1,58 @@
+//! The Kubernetes flavors: `kubernetes/manager` for the control plane and `kubernetes/worker` for worker nodes.
+//!
+//! Machines are set up by kubeadm, with etcd on the control-plane machines. All groups with the same `KubeClusterID` form one
+//! cluster, which is one [scope](spi::Scope). The managers store the cluster's keys and its [`record`] as secrets of that scope, and
+//! pass them with every call. The plugin itself stores nothing.
+
+mod api;
+mod cluster;
+mod connect;
+mod drain;
+mod etcd;
+mod flavor;
+mod health;
+mod keys;
+mod kubeadm;
+mod kubeconfig;
+mod machine;
+mod membership;
+mod prepare;
+mod properties;
+mod record;
+mod review;
+mod script;
+#[cfg(test)]
+mod tests;
+mod topology;
+mod version;
+
+use std::sync::Arc;
+
+use spi::{Kind, Plugin, Schema};
+
+use flavor::Flavor;
+use properties::{Properties, Role};
+
+/// The kind of this plugin.
+pub const KIND: Kind = Kind {
+    name: "kubernetes",
+    summary: "runs a Kubernetes cluster with kubeadm: joins, checks, drains and upgrades its nodes",
+    options: &[],
+    schema: Schema::of::<properties::Fields>("1.0.0")
+        .with_check(|it, _| Properties::read(it).map(|it| it.warnings())),
+    make: |_| Box::pin(async { Ok(plugin()) }),
+};
+
+/// The plugin.
+pub fn plugin() -> Plugin {
+    let shared = Arc::default();
+    let of = |role| Arc::new(Flavor { role, shared: Arc::clone(&shared), context: None });
+    Plugin::default()
+        .with_flavor("manager", of(Role::ControlPlane))
+        .with_flavor("worker", of(Role::Worker))
+        .with_scopes()
+        .handling_lost_instances()
+        .maintaining()
+        .updating()
+        .with_dry_runs()
+}

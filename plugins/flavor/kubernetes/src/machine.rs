@@ -1,0 +1,76 @@
+//! How an instance and its Node are matched.
+
+use std::net::IpAddr;
+
+use data_encoding::HEXLOWER;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Node;
+use model::Description;
+use model::tags::{self, Tags};
+use sha2::{Digest, Sha256};
+
+/// The tag with the name of the instance's Node, which is also the name of its etcd member.
+pub(crate) const NODE_TAG: &str = "infrakit.kubernetes.node";
+/// The tag with the time at which the instance was prepared, in seconds since the Unix epoch.
+pub(crate) const CREATED_TAG: &str = "infrakit.kubernetes.created";
+
+pub(crate) const GROUP_LABEL: &str = "infrakit.io/group";
+/// A hash of the instance's slot, whose name need not be a valid label.
+pub(crate) const SLOT_LABEL: &str = "infrakit.io/slot";
+/// A hash of the addresses that the machine's local proxy knows.
+pub(crate) const PROXY_LABEL: &str = "infrakit.io/proxy";
+
+pub(crate) fn short_hash(text: &str) -> String {
+    HEXLOWER.encode(&Sha256::digest(text)[..5])
+}
+
+pub(crate) fn proxy_hash(addresses: &[IpAddr]) -> String {
+    let mut sorted = addresses.to_vec();
+    sorted.sort();
+    short_hash(&format!("{sorted:?}"))
+}
+
+/// A name that no earlier or later machine has, so that a late cleanup cannot hit a successor. It is the same each time that one
+/// instance is prepared. The first machine of `infrakit bootstrap` has no intent token, and is told apart by `salt`.
+pub(crate) fn node_name(group: &str, tags: &Tags, salt: &str) -> String {
+    let slot = tags.get(tags::SLOT).map_or("", String::as_str);
+    let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
+    let readable: String = format!("{group}-{slot}").chars().map(plain).take(52).collect();
+    let unique = short_hash(tags.get(tags::INTENT).map_or(salt, String::as_str));
+    format!("{}-{unique}", readable.trim_end_matches('-'))
+}
+
+/// An instance that the plugin has prepared.
+pub(crate) struct Machine {
+    pub(crate) node: String,
+    /// Its logical ID, if that is an address.
+    pub(crate) address: Option<IpAddr>,
+    pub(crate) created: Option<Timestamp>,
+    /// Its provider says that it is not running.
+    pub(crate) is_stopped: bool,
+}
+
+impl Machine {
+    pub(crate) fn of(instance: &Description) -> Option<Self> {
+        let logical_id = instance.tags.get(tags::LOGICAL_ID).map(String::as_str);
+        let logical_id = logical_id.or(instance.logical_id.as_ref().map(|it| it.as_str()));
+        Some(Self {
+            node: instance.tags.get(NODE_TAG)?.clone(),
+            address: logical_id.and_then(|it| it.parse().ok()),
+            created: instance
+                .tags
+                .get(CREATED_TAG)
+                .and_then(|it| Timestamp::from_second(it.parse().ok()?).ok()),
+            is_stopped: instance.state.as_ref().is_some_and(|it| it.can_be_started()),
+        })
+    }
+}
+
+/// The status and the message of a Node's `Ready` condition. The status is `Unknown` when the kubelet has stopped reporting.
+pub(crate) fn readiness(node: &Node) -> (&str, &str) {
+    let mut conditions = node.status.iter().flat_map(|it| it.conditions.iter().flatten());
+    let ready = conditions.find(|it| it.type_ == "Ready");
+    ready.map_or(("False", "it has not reported yet"), |it| {
+        (&it.status, it.message.as_deref().unwrap_or_default())
+    })
+}

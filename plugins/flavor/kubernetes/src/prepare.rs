@@ -1,0 +1,223 @@
+//! Decides whether a new machine initializes the cluster, joins it, or has to wait, and writes its boot script.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use jiff::Timestamp;
+use model::{Allocation, tags};
+use spi::{Attachment, Error, InstanceSpec};
+
+use crate::cluster::{Cluster, not_yet};
+use crate::keys::KeyKind;
+use crate::kubeadm::{self, DIRECTORY, Registration};
+use crate::machine::{
+    self, CREATED_TAG, GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, proxy_hash, short_hash,
+};
+use crate::membership::Admission;
+use crate::properties::{Network, Role};
+use crate::record::{Record, Turn};
+use crate::script::{self, Script, Step};
+use crate::{connect, kubeconfig};
+
+/// How long a machine can use its boot data to join.
+const JOIN_LIFETIME: Duration = Duration::from_secs(3600);
+
+fn slot_label(spec: &InstanceSpec) -> String {
+    short_hash(spec.tags.get(tags::SLOT).map_or("", String::as_str))
+}
+
+/// A label must end with a letter or a digit, which a group's name need not.
+fn group_label(group: &str) -> &str {
+    group.trim_end_matches(|c: char| !c.is_ascii_alphanumeric())
+}
+
+impl Cluster<'_> {
+    pub(crate) async fn prepare(
+        &self,
+        mut spec: InstanceSpec,
+        allocation: &Allocation,
+        group: &str,
+    ) -> Result<InstanceSpec, Error> {
+        let is_dry_run = spec.tags.contains_key(spi::DRY_RUN_TAG) || self.context.read_only;
+        if !self.is_established() && (self.role == Role::ControlPlane || is_dry_run) {
+            self.generate_missing_keys()?;
+        }
+        let address = spec.logical_id.as_ref().and_then(|id| id.as_str().parse::<IpAddr>().ok());
+        let salt = self.key(KeyKind::Cluster).map(|it| it.public).unwrap_or_default();
+        let node = machine::node_name(group, &spec.tags, &salt);
+        let step = match (self.role, address) {
+            (Role::Worker, _) if is_dry_run => Step::JoinWorker,
+            (Role::Worker, _) => self.admit_worker().await?,
+            (Role::ControlPlane, None) => {
+                return Err(Error::invalid("kubernetes: the instance's logical ID is not an IP address"));
+            }
+            (Role::ControlPlane, _) if is_dry_run => Step::JoinControlPlane,
+            (Role::ControlPlane, Some(address)) => {
+                let turn = Turn { node: node.clone(), address, since: Timestamp::now().as_second() };
+                match self.record.as_ref().filter(|it| it.established) {
+                    Some(record) => self.admit_control_plane(turn, record, group, &spec).await?,
+                    None => self.admit_founder(turn).await?,
+                }
+            }
+        };
+        let mut labels = vec![(GROUP_LABEL, group_label(group).to_owned()), (SLOT_LABEL, slot_label(&spec))];
+        labels.extend(self.network().endpoint.is_none().then(|| (PROXY_LABEL, proxy_hash(self.addresses()))));
+        let script =
+            self.script(step, &Registration { properties: &self.properties, node: &node, address, labels })?;
+        let init = kit::boot::join(&[("the Kubernetes flavor", &script), ("Init", &spec.init)]);
+        spec.init = init.map_err(|why| Error::invalid(format!("kubernetes: {why}")))?;
+        spec.tags.insert(NODE_TAG.to_owned(), node);
+        spec.tags.insert(CREATED_TAG.to_owned(), Timestamp::now().as_second().to_string());
+        let keys = [Some("*"), spec.logical_id.as_ref().map(|id| id.as_str())];
+        for it in keys.into_iter().filter_map(|key| self.properties.fields.attachments.get(key?)).flatten() {
+            if spec.attachments.iter().all(|there| there.id != it.id) {
+                spec.attachments.push(Attachment { id: it.id.clone(), kind: it.kind.clone() });
+            }
+        }
+        spec.share_attachments(allocation);
+        Ok(spec)
+    }
+
+    fn network(&self) -> &Network {
+        self.record.as_ref().filter(|it| it.established).map_or(&self.properties.network, |it| &it.network)
+    }
+
+    fn generate_missing_keys(&self) -> Result<(), Error> {
+        for kind in KeyKind::ALL {
+            let name = self.secret_name(kind.secret());
+            if !self.context.secrets.contains_key(&name) {
+                self.context.store(name, kind.generate().map_err(Error::internal)?);
+            }
+        }
+        Ok(())
+    }
+
+    async fn admit_founder(&self, turn: Turn) -> Result<Step, Error> {
+        if let Some(founder) =
+            self.record.as_ref().and_then(|it| it.other_founder(turn.address, self.addresses()))
+        {
+            return Err(not_yet(format!("waiting for the machine {founder} to initialize the cluster")));
+        }
+        // A repeated call may find the machine running already.
+        if self.turn().is_some_and(|it| it.node == turn.node) {
+            return Ok(Step::Init);
+        }
+        // The managers' state may have been restored from a backup that is older than the cluster.
+        let servers = self.addresses().iter().map(|it| SocketAddr::new(*it, self.properties.network.port));
+        let probe = |at| async move { connect::is_listening(at).await.then_some(at) };
+        // The first machine of `infrakit bootstrap` exists already, and may be running an earlier, unfinished attempt.
+        let others = servers.filter(|it| it.ip() != turn.address);
+        if let Some(server) = join_all(others.map(probe)).await.into_iter().flatten().next() {
+            return Err(not_yet(format!(
+                "a server that is not part of this cluster listens at {server}; remove that machine, or use other addresses"
+            )));
+        }
+        self.store(&Record {
+            network: self.properties.network.clone(),
+            established: false,
+            turn: Some(turn),
+            voters: Vec::new(),
+        });
+        Ok(Step::Init)
+    }
+
+    async fn admit_control_plane(
+        &self,
+        new: Turn,
+        record: &Record,
+        group: &str,
+        spec: &InstanceSpec,
+    ) -> Result<Step, Error> {
+        let problem =
+            self.topology.control_plane().and_then(|it| it.upgrade_problem(self.properties.version));
+        crate::properties::refuse(problem.into_iter().collect())?;
+        let _changing = self.shared.changing.lock().await;
+        let mut membership = self.membership().await.map_err(|why| {
+            not_yet(format!("cluster `{}` exists, but {why}; run `infrakit doctor`", self.properties.cluster))
+        })?;
+        let turn = loop {
+            match membership.admit(new.clone(), record.turn.as_ref(), self.addresses()) {
+                Admission::Join(turn) => break turn,
+                Admission::Wait(why) => return Err(not_yet(why)),
+                Admission::Remove(member) => {
+                    let (id, etcd) = (member.id, &self.clients().map_err(not_yet)?.etcd);
+                    let removed = etcd.remove(member, &membership).await;
+                    removed.map_err(|why| {
+                        not_yet(format!("cannot remove {member} of the previous machine: {why}"))
+                    })?;
+                    membership.0.retain(|it| it.id != id);
+                }
+            }
+        };
+        let api = self.api().await.map_err(not_yet)?;
+        let in_slot = format!("{GROUP_LABEL}={},{SLOT_LABEL}={}", group_label(group), slot_label(spec));
+        for before in
+            api.nodes_with(&in_slot).await.map_err(not_yet)?.into_iter().filter_map(|it| it.metadata.name)
+        {
+            if before != new.node {
+                api.delete_node(&before).await.map_err(not_yet)?;
+            }
+        }
+        api.set_cluster_configuration(&kubeadm::cluster_configuration(&self.properties))
+            .await
+            .map_err(not_yet)?;
+        self.store(&Record { turn: Some(turn), ..record.clone() });
+        Ok(Step::JoinControlPlane)
+    }
+
+    async fn admit_worker(&self) -> Result<Step, Error> {
+        let (cluster, version) = (&self.properties.cluster, self.properties.version);
+        let control_plane = self.topology.control_plane().filter(|it| !it.destroying).ok_or_else(|| {
+            not_yet(format!("no group with the flavor kubernetes/manager has the KubeClusterID `{cluster}`"))
+        })?;
+        if !self.is_established() {
+            return Err(not_yet(format!(
+                "waiting for group `{}` to initialize the cluster",
+                control_plane.name
+            )));
+        }
+        if version.minor > control_plane.oldest().minor {
+            return Err(not_yet(format!(
+                "a worker with {version} must wait until the whole control plane has been upgraded"
+            )));
+        }
+        if !self.properties.fields.skip_manager_validation {
+            self.api().await.map_err(not_yet)?;
+        }
+        Ok(Step::JoinWorker)
+    }
+
+    fn script(&self, step: Step, registration: &Registration<'_>) -> Result<String, Error> {
+        let (network, node) = (self.network(), registration.node);
+        let configuration = match step {
+            Step::Init => registration.init(),
+            Step::JoinControlPlane | Step::JoinWorker => registration.join(step == Step::JoinControlPlane),
+        };
+        let mut files = vec![(format!("{DIRECTORY}/kubeadm.yaml"), configuration)];
+        for kind in KeyKind::ALL.into_iter().filter(|_| step != Step::JoinWorker) {
+            let key = self.key(kind)?;
+            files.extend(
+                kind.files()
+                    .map(|it| format!("/etc/kubernetes/pki/{it}"))
+                    .into_iter()
+                    .zip([key.public, key.key]),
+            );
+        }
+        if step != Step::Init {
+            // A bootstrap token could register any Node. This certificate can register only its own.
+            let authority = self.key(KeyKind::Cluster)?;
+            let own = authority
+                .issue(&format!("system:node:{node}"), "system:nodes", JOIN_LIFETIME)
+                .map_err(Error::internal)?;
+            let server = (self.properties.cluster.clone(), network.api_address());
+            files.push((
+                format!("{DIRECTORY}/discovery.conf"),
+                kubeconfig::render(&[server], &authority, &own).to_string(),
+            ));
+        }
+        let proxy =
+            network.endpoint.is_none().then(|| script::proxy_configuration(self.addresses(), network.port));
+        Ok(Script { properties: &self.properties, node, step, proxy, files }.render())
+    }
+}

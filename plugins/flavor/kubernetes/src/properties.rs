@@ -1,0 +1,196 @@
+//! The properties of a group.
+
+mod check;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use model::{Allocation, Opaque, Problem};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use spi::Error;
+
+use crate::version::Version;
+
+/// The port of the local proxy on each machine.
+pub(crate) const PROXY_PORT: u16 = 7443;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Role {
+    ControlPlane,
+    Worker,
+}
+
+/// The settings for the control plane of a Kubernetes cluster (`kubernetes/manager`), or for a group of its workers
+/// (`kubernetes/worker`). The control plane's `LogicalIDs` must be 1, 3, 5 or 7 IP addresses.
+#[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase")]
+#[schemars(extend("required" = ["KubeClusterID", "Version"]))]
+pub(crate) struct Fields {
+    /// The name of the cluster: up to 32 lower-case letters, digits and `-`. Groups with the same name form one cluster.
+    #[serde(rename = "KubeClusterID")]
+    cluster: Option<String>,
+    /// The Kubernetes release, such as `1.34.3`; 1.31 or later. The machines must have kubeadm and the kubelet in this release.
+    /// Changing the version upgrades the group by replacing its machines.
+    version: Option<String>,
+    /// For the control plane: the address of a load balancer or a DNS name for the API servers, as `HOST:PORT`. By default, each
+    /// machine runs HAProxy on 127.0.0.1:7443 as a local proxy to all API servers. The endpoint cannot be changed later.
+    endpoint: Option<String>,
+    /// For the control plane: the port of the API servers. It cannot be changed later.
+    #[schemars(range(min = 1), extend("default" = 6443))]
+    kube_bind_port: Option<u16>,
+    /// For the control plane: the address range of pods, or an IPv4 and an IPv6 range separated by a comma. It cannot be changed
+    /// later.
+    #[schemars(extend("default" = "10.244.0.0/16"))]
+    pod_subnet: Option<String>,
+    /// For the control plane: the address range of Services, in the same form as `PodSubnet`. It cannot be changed later.
+    #[schemars(extend("default" = "10.96.0.0/12"))]
+    service_subnet: Option<String>,
+    /// For the control plane: manifests, such as a CNI plugin, that each new control-plane machine applies in this order.
+    pub(crate) kube_add_ons: Vec<AddOn>,
+    /// Labels of the Nodes. A kubelet may not set most labels in the namespaces `kubernetes.io` and `k8s.io`.
+    pub(crate) labels: BTreeMap<String, String>,
+    /// Taints of the Nodes, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`. By default, control-plane Nodes get kubeadm's
+    /// `NoSchedule` taint, and workers get none. With `[]`, pods can run on the control plane.
+    taints: Option<Vec<String>>,
+    /// Additions to the configuration that kubeadm gets.
+    pub(crate) kubeadm: Kubeadm,
+    /// How long a new machine may be without a Node before it counts as unhealthy.
+    #[schemars(extend("default" = "10m"))]
+    node_deadline: Option<String>,
+    /// Resources, such as volumes, for the instance plugin to attach. Each key is an ID from `Allocation.LogicalIDs`, or `*` for
+    /// all members.
+    pub(crate) attachments: BTreeMap<String, Vec<Attached>>,
+    /// For workers: create machines even while the plugin cannot reach an API server.
+    pub(crate) skip_manager_validation: bool,
+    /// Has no effect, because no control-plane machine is special. It is accepted for specs of Docker's original InfraKit.
+    #[serde(rename = "KubeJoinIP")]
+    join_ip: Option<String>,
+    /// Accepted for specs of Docker's original InfraKit. For the control plane, it must list all of the group's `LogicalIDs`.
+    control_plane: Option<Vec<String>>,
+    /// Not supported, because the scripts of Docker's original InfraKit do not work with today's kubeadm. Use `Kubeadm`, or add
+    /// commands with the `combo` flavor.
+    #[serde(rename = "InitScriptTemplateURL")]
+    script: Option<String>,
+}
+
+/// Kubernetes objects to apply. Set either `Path` or `Manifest`.
+#[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct AddOn {
+    /// A name for the add-on in the machine's boot log.
+    pub(crate) name: String,
+    /// Has no effect. It is accepted for specs of Docker's original InfraKit.
+    r#type: String,
+    /// The URL of a manifest, or its path on the machine.
+    pub(crate) path: String,
+    /// The manifest itself, in YAML or JSON.
+    pub(crate) manifest: String,
+}
+
+/// Each configuration is merged into the one that the plugin generates, as a JSON merge patch.
+#[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Kubeadm {
+    /// For the control plane: fields of kubeadm's ClusterConfiguration (v1beta4), such as `imageRepository` or `apiServer`.
+    pub(crate) cluster_configuration: Map<String, Value>,
+    /// For the control plane: fields of the InitConfiguration, which only the cluster's first machine uses.
+    pub(crate) init_configuration: Map<String, Value>,
+    /// Fields of the JoinConfiguration, which all other machines use.
+    pub(crate) join_configuration: Map<String, Value>,
+    /// Fields of the KubeletConfiguration of this group's machines.
+    pub(crate) kubelet_configuration: Map<String, Value>,
+    /// For the control plane: fields of the KubeProxyConfiguration. They are used only when the cluster is created.
+    pub(crate) kube_proxy_configuration: Map<String, Value>,
+    /// kubeadm's patch files for static pods, by file name, such as `kube-apiserver+strategic.yaml`.
+    pub(crate) patches: BTreeMap<String, String>,
+}
+
+/// A resource to attach to an instance.
+#[derive(Debug, Clone, PartialEq, Deserialize, JsonSchema)]
+pub(crate) struct Attached {
+    /// The ID of the resource, such as a volume name. The instance plugin interprets it.
+    #[serde(rename = "ID")]
+    pub(crate) id: String,
+    /// The type of the resource, such as `volume`. The instance plugin defines the valid types.
+    #[serde(rename = "Type")]
+    pub(crate) kind: String,
+}
+
+/// The settings that are fixed when a cluster is created.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Network {
+    /// `None` stands for the local proxy.
+    pub(crate) endpoint: Option<String>,
+    pub(crate) port: u16,
+    pub(crate) pod_subnet: String,
+    pub(crate) service_subnet: String,
+}
+
+impl Network {
+    /// Where the machines reach the API, as `HOST:PORT`.
+    pub(crate) fn api_address(&self) -> String {
+        self.endpoint.clone().unwrap_or_else(|| format!("127.0.0.1:{PROXY_PORT}"))
+    }
+}
+
+/// Valid properties.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Properties {
+    pub(crate) fields: Fields,
+    pub(crate) cluster: String,
+    pub(crate) version: Version,
+    pub(crate) network: Network,
+    /// As kubeadm takes them.
+    pub(crate) taints: Option<Vec<Value>>,
+    pub(crate) node_deadline: Duration,
+}
+
+pub(crate) fn problem(
+    path: impl Into<String>,
+    what: impl Into<String>,
+    remedy: impl Into<String>,
+) -> Problem {
+    Problem { place: None, path: path.into(), what: what.into(), remedy: remedy.into() }
+}
+
+/// An error with all these problems, if there are any.
+pub(crate) fn refuse(problems: Vec<Problem>) -> Result<(), Error> {
+    if problems.is_empty() { Ok(()) } else { Err(Error::in_properties("kubernetes", problems)) }
+}
+
+/// The logical IDs that are IP addresses.
+pub(crate) fn addresses(allocation: &Allocation) -> Vec<IpAddr> {
+    allocation.logical_ids().into_iter().flatten().filter_map(|id| id.as_str().parse().ok()).collect()
+}
+
+impl Properties {
+    pub(crate) fn read(properties: &Opaque) -> Result<Self, Error> {
+        match properties.is_null() {
+            true => Fields::default().parse(),
+            false => spi::properties::read_opaque::<Fields>("kubernetes", properties)?.parse(),
+        }
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<Problem> {
+        let unused = |_| {
+            problem("KubeJoinIP", "this field has no effect", "remove it; machines join through `Endpoint`")
+        };
+        self.fields.join_ip.iter().map(unused).collect()
+    }
+
+    /// The properties without those that no machine ever sees.
+    pub(crate) fn for_machines(self) -> Self {
+        let fields = Fields {
+            node_deadline: None,
+            skip_manager_validation: false,
+            join_ip: None,
+            control_plane: None,
+            version: None,
+            ..self.fields
+        };
+        Self { fields, node_deadline: Duration::ZERO, ..self }
+    }
+}

@@ -1,0 +1,234 @@
+//! Looks at a whole group: when its rollout must wait, what `infrakit doctor` reports, and the housekeeping of the cluster.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Node;
+use kube::ResourceExt;
+use spi::{Finding, Review};
+
+use crate::api::ApiServer;
+use crate::cluster::Cluster;
+use crate::drain::{DRAINED, DRAINING, undo_drain};
+use crate::keys::{self, DAY, KeyKind};
+use crate::machine::{GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, proxy_hash, readiness};
+use crate::membership::{JOIN_TIMEOUT, Member, Membership};
+use crate::properties::Role;
+use crate::record::Record;
+use crate::script::ESTABLISHED_MARKER;
+
+/// The managers repeat a drain at least every 30 s. After this long without one, the rollout was paused or aborted.
+const DRAIN_ABANDONED_AFTER: SignedDuration = SignedDuration::from_mins(3);
+const AUTHORITY_WARNING: Duration = DAY.saturating_mul(180);
+const RECOVERY_STEPS: &str = "no machine is replaced until etcd has a quorum. \
+    1. Start the stopped control-plane machines, and check that the managers can reach port 2379 on them. \
+    2. If most are lost for good, pause the group, copy /var/lib/etcd on a surviving machine, add --force-new-cluster to the command in its \
+    /etc/kubernetes/manifests/etcd.yaml, wait for the API to answer, remove the flag, and resume the group. \
+    3. If no machine survives, create a new cluster; see \"Recover from a lost quorum\" in docs/kubernetes.md";
+
+/// A machine is replaced in the last quarter of its certificates' lifetime, which is 91 days with kubeadm's default.
+pub(crate) fn is_due(now: Timestamp, (from, until): (Timestamp, Timestamp)) -> bool {
+    until.duration_since(now) < until.duration_since(from) / 4
+}
+
+/// The Nodes whose machines are gone although `Lost` was never called, as happens when the leader fails at that moment. Their
+/// kubelets are silent, and they were either drained for destruction or have a working successor.
+pub(crate) fn stale_nodes(nodes: &[Node]) -> Vec<&Node> {
+    let slot = |node: &Node| [GROUP_LABEL, SLOT_LABEL].map(|key| node.labels().get(key).cloned());
+    let is_successor = |new: &Node, old: &Node| {
+        slot(new) == slot(old)
+            && readiness(new).0 == "True"
+            && new.creation_timestamp() > old.creation_timestamp()
+    };
+    let is_replaced = |old: &Node| {
+        old.annotations().contains_key(DRAINED) || nodes.iter().any(|new| is_successor(new, old))
+    };
+    nodes.iter().filter(|it| readiness(it).0 == "Unknown" && is_replaced(it)).collect()
+}
+
+impl Cluster<'_> {
+    pub(crate) async fn review(&self) -> Review {
+        let mut review = Review::default();
+        match (self.role, &self.record) {
+            (Role::Worker, _) => self.review_workers(&mut review).await,
+            (Role::ControlPlane, Some(record)) if record.established => {
+                self.review_control_plane(record, &mut review).await
+            }
+            (Role::ControlPlane, Some(record)) => {
+                let is_complete = async { self.api().await?.has_config_map(ESTABLISHED_MARKER).await };
+                if is_complete.await == Ok(true) {
+                    self.store(&Record {
+                        established: true,
+                        turn: None,
+                        voters: record.turn.iter().map(|it| it.address).collect(),
+                        ..record.clone()
+                    });
+                }
+            }
+            (Role::ControlPlane, None) => {}
+        }
+        review
+    }
+
+    async fn review_workers(&self, review: &mut Review) {
+        let Some(control_plane) = self.topology.control_plane() else {
+            let what = format!("Kubernetes cluster `{}` has no control plane", self.properties.cluster);
+            review.hold.clone_from(&what);
+            return review
+                .findings
+                .push(Finding::bad(what, "declare a kubernetes/manager group with this KubeClusterID"));
+        };
+        if self.is_established() {
+            let trouble = self.api().await.err();
+            review.stage = format!("{} {}", control_plane.oldest(), trouble.is_some());
+            review.hold = self.topology.upgrade_hold(&self.context.group).or(trouble).unwrap_or_default();
+        }
+    }
+
+    async fn review_control_plane(&self, record: &Record, review: &mut Review) {
+        let membership = match self.membership().await {
+            Ok(membership) => membership,
+            Err(why) => {
+                review.findings.push(Finding::bad(&why, RECOVERY_STEPS));
+                review.hold = why;
+                return;
+            }
+        };
+        let members: Vec<_> = membership.0.iter().map(|it| (it.id, it.trouble.is_none())).collect();
+        review.stage = format!("{members:?}");
+        if let [only] = &membership.0[..] {
+            review.hold = membership
+                .check_removal(only, 1)
+                .err()
+                .map(|why| format!("the machine cannot be replaced: {why}"))
+                .unwrap_or_default();
+        }
+        review.findings.push(Finding::good(format!(
+            "etcd has a quorum, with {} healthy members",
+            membership.healthy().count()
+        )));
+        for (member, trouble) in membership.0.iter().filter_map(|it| Some((it, it.trouble.as_ref()?))) {
+            let remedy =
+                "unless the machine is being replaced, check its etcd, or run `infrakit instance replace`";
+            review.findings.push(Finding::bad(format!("{member} is unhealthy: {trouble}"), remedy));
+        }
+        if let Some(problem) = self.topology.control_plane().and_then(|it| it.upgrade_problem(it.target)) {
+            review.hold = problem.to_string();
+        }
+        let turn = record.turn.clone().filter(|it| !membership.has_joined(it));
+        let mut voters: Vec<_> = membership.voters().filter_map(|it| it.address).collect();
+        voters.sort();
+        self.store(&Record { turn, voters, ..record.clone() });
+        self.check_certificates(&membership, review).await;
+        let result = match self.context.read_only {
+            true => self.check_proxies(review).await,
+            false => self.tidy(&membership).await,
+        };
+        if let Err(why) = result {
+            review
+                .findings
+                .push(Finding::bad(why, "check the API servers with `infrakit why` and the machines' logs"));
+        }
+    }
+
+    async fn check_certificates(&self, membership: &Membership, review: &mut Review) {
+        let Ok(clients) = self.clients() else { return };
+        let (now, api) = (Timestamp::now(), &clients.api);
+        let validity = |member: &Member| {
+            let (name, address) = (member.name.clone(), member.address);
+            async move { Some((api.certificate(address?).await?, name)) }
+        };
+        let all = join_all(membership.healthy().map(validity).collect::<Vec<_>>()).await;
+        if let Some(((_, until), node)) = all.into_iter().flatten().filter(|(it, _)| is_due(now, *it)).min() {
+            let remedy = "the managers replace the machine once the group is healthy, unless it is protected or the only one; \
+                 otherwise run `kubeadm certs renew all` on it";
+            review
+                .findings
+                .push(Finding::bad(format!("the certificates of the Node {node} expire at {until}"), remedy));
+            if review.hold.is_empty() {
+                review.replace.insert(NODE_TAG.to_owned(), node);
+            }
+        }
+        for kind in KeyKind::ALL {
+            let until = self.key(kind).ok().and_then(|it| keys::validity(&it.der())).map(|(_, until)| until);
+            if let Some(until) = until.filter(|it| *it < now + AUTHORITY_WARNING) {
+                let what = format!(
+                    "the certificate authority in `{}` expires at {until}",
+                    self.secret_name(kind.secret())
+                );
+                review.findings.push(Finding::bad(
+                    what,
+                    "move the workloads to a new cluster; an authority cannot be rotated",
+                ));
+            }
+        }
+    }
+
+    /// A local proxy knows only the addresses that the control plane had when its machine was created.
+    async fn check_proxies(&self, review: &mut Review) -> Result<(), String> {
+        let outdated = format!("{PROXY_LABEL},{PROXY_LABEL}!={}", proxy_hash(self.addresses()));
+        let mut by_group: BTreeMap<String, usize> = BTreeMap::new();
+        for node in self.api().await?.nodes_with(&outdated).await? {
+            *by_group.entry(node.labels().get(GROUP_LABEL).cloned().unwrap_or_default()).or_default() += 1;
+        }
+        review.findings.extend(by_group.into_iter().map(|(group, count)| {
+            let what = format!("the local proxies of {count} machines of group `{group}` have outdated control-plane addresses");
+            Finding::bad(what, format!("run `infrakit rollout restart {group}`"))
+        }));
+        Ok(())
+    }
+
+    async fn tidy(&self, membership: &Membership) -> Result<(), String> {
+        let cluster = &self.properties.cluster;
+        if self.shared.tidied.get(cluster).is_some() {
+            return Ok(());
+        }
+        self.shared.tidied.insert(cluster, ());
+        self.remove_abandoned_member(membership).await?;
+        let api = self.api().await?;
+        tidy_nodes(&api).await?;
+        // kube-proxy must not be newer than any API server.
+        match self.topology.control_plane().filter(|it| !it.rolling && !it.is_upgrading()) {
+            Some(control_plane) => api.upgrade_kube_proxy(control_plane.target).await,
+            None => Ok(()),
+        }
+    }
+
+    /// A failed join leaves a learner behind, and a lost machine whose address left the group leaves a voter. Both block all joins.
+    async fn remove_abandoned_member(&self, membership: &Membership) -> Result<(), String> {
+        let is_wanted = |it: &Member| it.address.is_some_and(|address| self.addresses().contains(&address));
+        let suspects =
+            membership.0.iter().filter(|it| it.is_learner || it.trouble.is_some() && !is_wanted(it));
+        let abandoned = {
+            let mut all = self.shared.suspects.lock().expect("the lock is not poisoned");
+            let since = all.entry(self.properties.cluster.clone()).or_default();
+            *since =
+                suspects.map(|it| (it.id, since.get(&it.id).copied().unwrap_or_else(Instant::now))).collect();
+            since
+                .iter()
+                .find(|(_, at)| at.elapsed().as_secs() > JOIN_TIMEOUT.unsigned_abs())
+                .map(|(id, _)| *id)
+        };
+        let Some(member) = membership.0.iter().find(|it| Some(it.id) == abandoned) else { return Ok(()) };
+        let _changing = self.shared.changing.lock().await;
+        membership.check_removal(member, self.addresses().len())?;
+        self.clients()?.etcd.remove(member, membership).await
+    }
+}
+
+async fn tidy_nodes(api: &ApiServer) -> Result<(), String> {
+    let nodes = api.nodes_with(SLOT_LABEL).await?;
+    for node in stale_nodes(&nodes) {
+        api.delete_node(&node.name_any()).await?;
+    }
+    for node in nodes.iter().filter(|it| readiness(it).0 == "True") {
+        let drained = node.annotations().get(DRAINING).and_then(|it| it.parse::<Timestamp>().ok());
+        if drained.is_some_and(|at| Timestamp::now().duration_since(at) > DRAIN_ABANDONED_AFTER) {
+            api.patch_node(&node.name_any(), undo_drain(node)).await?;
+            tracing::info!(node = node.name_any(), "ended a drain that the managers no longer continue");
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,91 @@
+//! The boot script of a machine.
+
+use std::fmt::Write;
+use std::net::{IpAddr, SocketAddr};
+
+use serde_json::Value;
+use template::shell_quote;
+
+use crate::kubeadm::DIRECTORY;
+use crate::properties::{PROXY_PORT, Properties};
+
+const BODY: &str = include_str!("boot.sh");
+/// The ConfigMap in `kube-system` that the first machine creates last. It proves that `kubeadm init` has completed.
+pub(crate) const ESTABLISHED_MARKER: &str = "infrakit-established";
+
+/// What a machine does at boot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Step {
+    Init,
+    JoinControlPlane,
+    JoinWorker,
+}
+
+pub(crate) struct Script<'a> {
+    pub(crate) properties: &'a Properties,
+    pub(crate) node: &'a str,
+    pub(crate) step: Step,
+    /// The configuration of the local proxy, if the cluster uses one.
+    pub(crate) proxy: Option<String>,
+    /// Paths and contents.
+    pub(crate) files: Vec<(String, String)>,
+}
+
+/// HAProxy's configuration. The TLS connections pass through, so clients verify the servers themselves.
+pub(crate) fn proxy_configuration(servers: &[IpAddr], port: u16) -> String {
+    let mut text = format!(
+        "global\n maxconn 2000\nlisten api\n bind 127.0.0.1:{PROXY_PORT}\n mode tcp\n timeout connect 1s\n timeout check 5s\n \
+         timeout client 4h\n timeout server 4h\n retries 3\n option redispatch 1\n option httpchk GET /readyz\n \
+         default-server check check-ssl verify none inter 1s fall 2 rise 1 on-marked-down shutdown-sessions\n"
+    );
+    for (number, address) in servers.iter().enumerate() {
+        let _ = writeln!(text, " server api-{number} {}", SocketAddr::new(*address, port));
+    }
+    text
+}
+
+impl Script<'_> {
+    /// The script runs in a subshell, so that its options and its `exit` do not affect the commands of other flavors after it.
+    pub(crate) fn render(mut self) -> String {
+        let fields = &self.properties.fields;
+        let patches = fields
+            .kubeadm
+            .patches
+            .iter()
+            .map(|(name, text)| (format!("{DIRECTORY}/patches/{name}"), text.clone()));
+        self.files.extend(patches);
+        if !fields.kubeadm.kubelet_configuration.is_empty() {
+            let patch = Value::Object(fields.kubeadm.kubelet_configuration.clone()).to_string();
+            self.files.push((format!("{DIRECTORY}/patches/kubeletconfiguration-infrakit+merge.json"), patch));
+        }
+        let mut finish = String::new();
+        for (number, add_on) in
+            fields.kube_add_ons.iter().enumerate().filter(|_| self.step != Step::JoinWorker)
+        {
+            let mut source = add_on.path.clone();
+            if source.is_empty() {
+                source = format!("{DIRECTORY}/add-on-{number}.yaml");
+                self.files.push((source.clone(), add_on.manifest.clone()));
+            }
+            let _ = writeln!(finish, "apply {} {}", shell_quote(&add_on.name), shell_quote(&source));
+        }
+        if self.step == Step::Init {
+            let marker = format!("{DIRECTORY}/established.json");
+            let object = serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": ESTABLISHED_MARKER, "namespace": "kube-system"}});
+            self.files.push((marker.clone(), object.to_string()));
+            let _ = writeln!(finish, "apply {ESTABLISHED_MARKER} {marker}");
+        }
+        let write =
+            |(path, text): &(String, String)| format!("file {} {}\n", shell_quote(path), shell_quote(text));
+        let body = BODY.lines().filter(|line| !line.is_empty() && !line.trim_start().starts_with('#'));
+        format!(
+            "#!/bin/sh\n(\nnode={} version={} command={}\nproxy={}\nwrite_files() {{\n{}}}\nfinish() {{\n:\n{finish}}}\n{}\n)\n[ $? = 0 ] || exit 1\n",
+            shell_quote(self.node),
+            self.properties.version,
+            if self.step == Step::Init { "'init --skip-token-print'" } else { "join" },
+            shell_quote(&self.proxy.unwrap_or_default()),
+            self.files.iter().map(write).collect::<String>(),
+            body.collect::<Vec<_>>().join("\n"),
+        )
+    }
+}

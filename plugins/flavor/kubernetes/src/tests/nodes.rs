@@ -1,0 +1,80 @@
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::ResourceExt;
+
+use super::*;
+use crate::drain::{DRAINED, DRAINING, must_leave, undo_drain};
+use crate::machine::{GROUP_LABEL, SLOT_LABEL, node_name};
+use crate::review::{is_due, stale_nodes};
+
+fn node(name: &str, slot: &str, year: u32, ready: &str, annotations: Value) -> Node {
+    let metadata = json!({"name": name, "creationTimestamp": format!("{year}-01-01T00:00:00Z"),
+        "labels": {GROUP_LABEL: "workers", SLOT_LABEL: slot}, "annotations": annotations});
+    serde_json::from_value(
+        json!({"metadata": metadata, "status": {"conditions": [{"type": "Ready", "status": ready}]}}),
+    )
+    .unwrap()
+}
+
+#[test]
+fn a_silent_node_is_stale_only_if_it_was_drained_or_has_a_working_successor() {
+    let nodes = [
+        node("replaced", "0", 2020, "Unknown", json!({})),
+        node("successor", "0", 2021, "True", json!({})),
+        node("silent-successor", "0", 2022, "Unknown", json!({})),
+        node("partitioned", "1", 2020, "Unknown", json!({})),
+        node("booting", "1", 2021, "False", json!({})),
+        node("destroyed", "2", 2020, "Unknown", json!({DRAINED: "x"})),
+        node("blocked", "4", 2020, "Unknown", json!({DRAINING: "x"})),
+        node("draining", "3", 2020, "True", json!({DRAINING: "x"})),
+    ];
+    assert_eq!(
+        stale_nodes(&nodes).iter().map(|it| it.name_any()).collect::<Vec<_>>(),
+        ["replaced", "destroyed"]
+    );
+}
+
+#[test]
+fn an_abandoned_drain_undoes_only_its_own_cordon() {
+    let undone = |annotations| undo_drain(&node("a", "0", 2020, "True", annotations)).get("spec").is_some();
+    assert!(
+        undone(json!({DRAINING: "x", "infrakit.io/cordoned": "true"})) && !undone(json!({DRAINING: "x"}))
+    );
+}
+
+#[test]
+fn a_drain_waits_for_the_pods_that_can_move() {
+    let now: Timestamp = "2030-01-01T01:00:00Z".parse().unwrap();
+    let owner = |kind| json!({"ownerReferences": [{"apiVersion": "apps/v1", "kind": kind, "name": "a", "uid": "1", "controller": true}]});
+    for (metadata, phase, leaves) in [
+        (json!({}), "Running", true),
+        (owner("ReplicaSet"), "Pending", true),
+        (json!({"deletionTimestamp": "2030-01-01T00:59:00Z"}), "Running", true),
+        (json!({"deletionTimestamp": "2030-01-01T00:00:00Z"}), "Running", false),
+        (owner("DaemonSet"), "Running", false),
+        (json!({"annotations": {"kubernetes.io/config.mirror": "1"}}), "Running", false),
+        (json!({}), "Succeeded", false),
+    ] {
+        let pod: Pod =
+            serde_json::from_value(json!({"metadata": metadata, "status": {"phase": phase}})).unwrap();
+        assert_eq!(must_leave(&pod, now), leaves, "{metadata} {phase}");
+    }
+}
+
+#[test]
+fn certificates_are_due_in_their_last_quarter() {
+    let day = |number: i64| Timestamp::from_second(number * 86_400).unwrap();
+    assert_eq!(
+        [0, 273, 274, 400].map(|now| is_due(day(now), (day(0), day(365)))),
+        [false, false, true, true]
+    );
+}
+
+#[test]
+fn every_group_and_slot_gives_a_valid_node_name() {
+    for (group, slot) in [("Web_1.a-", "0"), (&*"g".repeat(63), "fd00::1"), ("a", "ä ${x} ")] {
+        let name = node_name(group, &Tags::from([(tags::SLOT.into(), slot.into())]), "salt");
+        assert!(name.len() <= 63 && !name.starts_with('-'), "{name}");
+        assert!(name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-'), "{name}");
+    }
+}

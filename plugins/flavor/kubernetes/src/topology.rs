@@ -1,0 +1,177 @@
+//! The groups of one cluster, and the rules between them: one control plane, and Kubernetes' version skew policy.
+
+use std::net::IpAddr;
+
+use model::Problem;
+use serde::{Deserialize, Serialize};
+use spi::{Peer, Scope};
+
+use crate::properties::{Properties, Role, addresses, problem};
+use crate::version::Version;
+
+/// How many minor versions a kubelet may be older than the API servers.
+const MAX_KUBELET_SKEW: u32 = 3;
+
+#[derive(Serialize, Deserialize)]
+struct Summary {
+    role: Role,
+    version: Version,
+}
+
+pub(crate) fn scope_name(cluster: &str) -> String {
+    format!("kubernetes.{cluster}")
+}
+
+pub(crate) fn scope(role: Role, properties: &Properties) -> Scope {
+    let summary = serde_json::to_value(Summary { role, version: properties.version }).unwrap_or_default();
+    Scope::new(scope_name(&properties.cluster), summary)
+}
+
+fn summaries<'a>(scopes: &'a [Scope], name: Option<&'a str>) -> impl Iterator<Item = (&'a str, Summary)> {
+    let named = scopes
+        .iter()
+        .filter(move |it| name.map_or(it.name.starts_with(&scope_name("")), |name| it.name == name));
+    named.filter_map(|it| Some((it.name.as_str(), Summary::deserialize(&it.summary).ok()?)))
+}
+
+#[derive(Debug)]
+pub(crate) struct Group {
+    pub(crate) name: String,
+    role: Role,
+    pub(crate) target: Version,
+    /// The versions of its members, oldest first.
+    running: Vec<Version>,
+    pub(crate) addresses: Vec<IpAddr>,
+    pub(crate) rolling: bool,
+    pub(crate) destroying: bool,
+}
+
+impl Group {
+    /// The oldest version that runs, or else the one that will.
+    pub(crate) fn oldest(&self) -> Version {
+        self.running.first().copied().unwrap_or(self.target)
+    }
+
+    /// API servers may differ by one minor version, and the data of a newer minor version is not readable by an older one.
+    pub(crate) fn upgrade_problem(&self, to: Version) -> Option<Problem> {
+        let from = *self.running.first()?;
+        if to.minor > from.minor + 1 {
+            let what =
+                format!("the control plane runs {from}, and cannot skip a minor version to reach {to}");
+            return Some(problem(
+                "Version",
+                what,
+                format!("upgrade to 1.{} first, and wait for that rollout", from.minor + 1),
+            ));
+        }
+        (to.minor < from.minor).then(|| {
+            let what = format!("the control plane runs {from}, and cannot be downgraded to {to}");
+            problem("Version", what, format!("use a release of 1.{} or 1.{}", from.minor, from.minor + 1))
+        })
+    }
+
+    pub(crate) fn is_upgrading(&self) -> bool {
+        self.running.iter().any(|it| *it != self.target)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Topology(Vec<Group>);
+
+impl Topology {
+    pub(crate) fn of(cluster: &str, peers: &[Peer]) -> Self {
+        let name = scope_name(cluster);
+        let group = |peer: &Peer| {
+            let mut running: Vec<Version> =
+                summaries(&peer.running, Some(&name)).map(|(_, it)| it.version).collect();
+            running.sort();
+            // A group that moves to another cluster counts as long as it has members in this one.
+            let (_, Summary { role, version }) =
+                summaries(&peer.target, Some(&name)).chain(summaries(&peer.running, Some(&name))).next()?;
+            let (addresses, rolling, destroying) =
+                (addresses(&peer.allocation), peer.rolling, peer.destroying);
+            Some(Group {
+                name: peer.group.clone(),
+                role,
+                target: version,
+                running,
+                addresses,
+                rolling,
+                destroying,
+            })
+        };
+        Self(peers.iter().filter_map(group).collect())
+    }
+
+    fn with_role(&self, role: Role) -> impl Iterator<Item = &Group> {
+        self.0.iter().filter(move |it| it.role == role)
+    }
+
+    pub(crate) fn control_plane(&self) -> Option<&Group> {
+        self.with_role(Role::ControlPlane).next()
+    }
+
+    /// What is wrong with the named group among the others.
+    pub(crate) fn problems(&self, name: &str) -> Vec<Problem> {
+        let (Some(own), Some(control_plane)) =
+            (self.0.iter().find(|it| it.name == name), self.control_plane())
+        else {
+            return Vec::new();
+        };
+        if own.role == Role::Worker {
+            return skew(control_plane, own, own.target).into_iter().collect();
+        }
+        if let Some(other) = self.with_role(Role::ControlPlane).find(|it| it.name != name) {
+            let what = format!("group `{}` is the control plane of this cluster already", other.name);
+            return vec![problem(
+                "KubeClusterID",
+                what,
+                "use the flavor kubernetes/worker, or another cluster name",
+            )];
+        }
+        // Workers that are held at an older version must not keep the control plane from rolling back.
+        let workers = self.with_role(Role::Worker).filter(|it| !it.destroying);
+        let skews = workers.filter_map(|group| group.running.iter().find_map(|it| skew(own, group, *it)));
+        own.upgrade_problem(own.target).into_iter().chain(skews).collect()
+    }
+
+    /// Why a worker group must not replace its members with those of its new version yet.
+    pub(crate) fn upgrade_hold(&self, name: &str) -> Option<String> {
+        let own = self.with_role(Role::Worker).find(|it| it.name == name && it.is_upgrading())?;
+        let first = self.control_plane()?;
+        let waits = first.rolling || first.is_upgrading() || own.target.minor > first.oldest().minor;
+        waits.then(|| {
+            format!(
+                "the control plane (group `{}`) must complete its rollout before workers get {}",
+                first.name, own.target
+            )
+        })
+    }
+}
+
+/// A control plane can neither move to another cluster nor change its role, because that would destroy its etcd members one by one.
+pub(crate) fn identity_problem(own: &Peer, role: Role, cluster: &str) -> Option<Problem> {
+    let is_changed = |(name, was): &(&str, Summary)| match was.role {
+        Role::ControlPlane => role != was.role || *name != scope_name(cluster),
+        Role::Worker => role != was.role,
+    };
+    summaries(&own.running, None).find(is_changed)?;
+    let what = "a group with members cannot change its role, and a control plane cannot change its cluster";
+    Some(problem("KubeClusterID", what, "declare a new group instead"))
+}
+
+fn skew(control_plane: &Group, workers: &Group, version: Version) -> Option<Problem> {
+    let api = control_plane.target;
+    let (rule, remedy) = if version.minor > api.minor {
+        ("be newer than".to_owned(), "upgrade the control plane first, or in the same commit")
+    } else if version.minor + MAX_KUBELET_SKEW < api.minor {
+        (format!("be more than {MAX_KUBELET_SKEW} minor versions older than"), "upgrade the workers first")
+    } else {
+        return None;
+    };
+    let what = format!(
+        "the workers of group `{}` ({version}) must not {rule} the control plane ({api})",
+        workers.name
+    );
+    Some(problem("Version", what, remedy))
+}
