@@ -13,6 +13,7 @@ pub(crate) mod group;
 pub(crate) mod init;
 pub(crate) mod instance;
 pub(crate) mod inventory;
+pub(crate) mod kubeconfig;
 pub(crate) mod login;
 pub(crate) mod manager;
 pub(crate) mod node;

@@ -30,7 +30,8 @@ enum Noun {
 }
 
 /// The arguments that name something, by the command that they are below.
-const NAMED: [(&str, &str, Noun); 25] = [
+const NAMED: [(&str, &str, Noun); 26] = [
+    ("kubeconfig", "group", Noun::Group),
     ("group", "name", Noun::Group),
     ("rollout", "name", Noun::Group),
     ("events", "group", Noun::Group),

@@ -114,6 +114,7 @@ const EXAMPLES: &[&str] = &[
     "secret set password --file password.txt",
     "secret ls",
     "secret rm password",
+    "kubeconfig control-plane --expires 1h --file admin.kubeconfig",
     "tfstate ls",
     "tfstate get web",
     "tfstate unlock web 3a51dc6d-d717-5f69-7351-4d2d959adf1d",

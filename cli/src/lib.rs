@@ -36,9 +36,9 @@ use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use commands::{
     backup, bootstrap, ca, context, dev, doctor, events, explain, flavor, group, init, instance,
-    interruptible, inventory, login, manager, node, object, operator, playbook, plugin, recover, restore,
-    rollout, schema, secret, status, template, tfstate, token, up, util, validate, var, version, watch, why,
-    x,
+    interruptible, inventory, kubeconfig, login, manager, node, object, operator, playbook, plugin, recover,
+    restore, rollout, schema, secret, status, template, tfstate, token, up, util, validate, var, version,
+    watch, why, x,
 };
 use global::{Format, Global, PluginsFlag};
 use report::Failure;
@@ -248,6 +248,11 @@ pub(crate) enum Verb {
     /// Values are stored encrypted, passed to the plugin whose properties reference them, and never printed.
     #[command(subcommand, visible_alias = "secrets")]
     Secret(secret::SecretVerb),
+    /// Print a short-lived admin kubeconfig for a Kubernetes cluster
+    ///
+    /// The kubeconfig has a client certificate in the Kubernetes group `kubeadm:cluster-admins`. The certificate
+    /// cannot be revoked before it expires. The command requires the admin role.
+    Kubeconfig(kubeconfig::KubeconfigArgs),
     /// Manage Terraform states stored in the cluster through Terraform's `http` backend
     #[command(subcommand)]
     Tfstate(tfstate::TfstateVerb),
@@ -354,6 +359,7 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::Context(verb) => context::run(verb, &global),
         Verb::Ca(verb) => interruptible(ca::run(verb, &global)).await,
         Verb::Secret(verb) => interruptible(secret::run(verb, &global)).await,
+        Verb::Kubeconfig(args) => interruptible(kubeconfig::run(args, &global)).await,
         Verb::Tfstate(verb) => interruptible(tfstate::run(verb, &global)).await,
         Verb::Backup(args) => interruptible(backup::run(args, &global)).await,
         Verb::Restore(args) => restore::run(args, &global).await,

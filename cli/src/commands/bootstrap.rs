@@ -1,11 +1,13 @@
 //! `infrakit bootstrap`: makes this machine the first manager of a cluster that makes all others.
 
 mod boot;
+mod flavors;
 mod follow;
 mod growth;
 mod outside;
 mod plugins;
 mod seat;
+mod secrets;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -26,6 +28,7 @@ use crate::output;
 use crate::progress::Steps;
 use crate::report::{self, Failure};
 use boot::Boot;
+use flavors::LocalFlavors;
 use follow::{ANSWERS_WITHIN, FIRST_MANAGER, answered, declare, grown};
 use outside::Outside;
 use seat::Seat;
@@ -66,6 +69,12 @@ pub(crate) struct BootstrapArgs {
     /// Set a plugin option; applies to every built-in plugin that this command starts and that has the option
     #[arg(long = "set", value_name = "KEY=VALUE")]
     options: Vec<String>,
+    /// Store the content of FILE as the secret NAME before the groups are committed; can be repeated
+    ///
+    /// Use this for secrets that the specs reference as `secret://NAME`, and for your own Kubernetes certificate
+    /// authorities. A secret that the cluster already has is not changed.
+    #[arg(long = "secret", value_name = "NAME=FILE")]
+    secrets: Vec<String>,
     /// How long to wait before exiting with code 3, such as 30s or 10m
     #[arg(long, default_value = "30m", value_name = "TIME")]
     timeout: String,
@@ -74,9 +83,10 @@ pub(crate) struct BootstrapArgs {
 pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Failure> {
     let until = Instant::now() + duration(&args.timeout)?;
     let declared = args.named.read(&args.reading).await?;
+    let mut secrets = secrets::read(&args.secrets)?;
     if args.outside {
         let BootstrapArgs { state_dir, peers, options, advertise, .. } = args;
-        return Outside { state_dir, peers, options, advertise }.run(&declared, until, global).await;
+        return Outside { state_dir, peers, options, advertise, secrets }.run(&declared, until, global).await;
     }
     let seat = Seat::of_this_machine(&declared.specs, args.logical_id.as_deref())?;
     let mut steps = Steps::new();
@@ -85,8 +95,11 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
     let client = on_this_machine(global)?;
     if !boot.is_done() && !has_groups(&client).await {
         steps.waits("running the boot script on this machine", "");
-        let prepared = boot::prepared(&seat, 0, &args.options, global).await?;
-        boot::validate(&declared.specs, &seat, &args.options, global).await?;
+        // An earlier run of the script may have used generated secrets already.
+        let known = boot.secrets()?.into_iter().chain(secrets.clone()).collect();
+        let flavors = LocalFlavors::start(&declared.specs, &seat, known, &args.options, global).await?;
+        flavors.validate().await?;
+        let prepared = flavors.prepare(&seat, 0).await?;
         boot.run(&prepared, &seat.peers(&args.peers)).await?;
         steps.done("the boot script finished");
     }
@@ -119,7 +132,10 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
             me.instance, seat.group.id
         ));
     }
+    secrets.extend(boot.secrets()?);
+    secrets::store(&secrets, &client).await?;
     declare(&missing, &client, &mut steps).await?;
+    boot.forget_secrets();
 
     let grown = grown(&client, &seat, until, &mut steps).await?;
     steps.done(&grown);
@@ -151,7 +167,7 @@ pub(super) async fn init_of(group: &GroupSpec, sequence: u32, global: &Global) -
         })
     });
     let seat = Seat { group, logical_id: logical_id.transpose()? };
-    Ok(boot::prepared(&seat, sequence, &[], global).await?.init)
+    Ok(LocalFlavors::without_cluster(&seat, sequence, global).await?.prepare(&seat, sequence).await?.init)
 }
 
 /// The manager of this machine: another cluster may be the default one of this user.

@@ -25,6 +25,7 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
             managers(&status, &mut findings);
             if status.outage.is_none() {
                 groups(&status, &mut findings);
+                findings.extend(flavors(&client).await);
             }
             each_manager::check(&client, &status, is_remote, &mut findings).await;
         }
@@ -198,6 +199,14 @@ fn groups(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
             ));
         }
     }
+}
+
+/// What the flavors report about the systems that they run. The managers of earlier releases have no such check.
+async fn flavors(client: &api::Client) -> Vec<Finding> {
+    let reply = client.call(async |c| c.flavors().diagnose(pb::DiagnoseFlavorsRequest {}).await).await;
+    let finding =
+        |it: &pb::FlavorFinding| Finding::reported(&format!("group `{}`: {}", it.group, it.what), &it.remedy);
+    reply.unwrap_or_default().findings.iter().map(finding).collect()
 }
 
 async fn plugins(global: &Global, findings: &mut Vec<Finding>) {

@@ -20,7 +20,7 @@ pub(crate) struct InitArgs {
     /// The flavor plugin that configures the members and checks their health
     #[arg(long, value_enum, default_value_t = Flavor::Vanilla)]
     flavor: Flavor,
-    /// The name of the group, or of the cluster for a Swarm on AWS [default: the name of FILE without its suffix, or web]
+    /// The name of the group, or of the cluster if the spec describes a whole cluster [default: the name of FILE without its suffix, or web]
     #[arg(long)]
     name: Option<String>,
     /// The image that the members boot from [default: an example for the provider]
@@ -52,6 +52,8 @@ enum Flavor {
     Swarm,
     /// A ZooKeeper ensemble
     Zookeeper,
+    /// A whole Kubernetes cluster for `infrakit bootstrap`, with docker or aws
+    Kubernetes,
 }
 
 const UBUNTU_AMI: &str =
@@ -93,10 +95,7 @@ pub(crate) fn run(args: InitArgs, global: &Global) -> Result<u8, Failure> {
         )
         .remedy("use a file name that ends in .yaml"));
     }
-    let text = match (args.provider, args.flavor) {
-        (Provider::Aws, Flavor::Swarm) => aws_swarm(name, args.image.as_deref(), &own_checksum()?),
-        (provider, flavor) => starter(name, provider, flavor, args.image.as_deref()),
-    };
+    let text = spec(name, args.provider, args.flavor, args.image.as_deref(), own_checksum)?;
     if file == Path::new("-") {
         return output::raw(text.as_bytes()).map(|()| 0);
     }
@@ -121,27 +120,58 @@ fn own_checksum() -> Result<String, Failure> {
     Ok(Sha256::digest(program).iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// A whole cluster. A valid group name needs no quoting in YAML or in a shell.
-fn aws_swarm(name: &str, image: Option<&str>, checksum: &str) -> String {
-    let image = serde_json::Value::from(image.unwrap_or(UBUNTU_AMI)).to_string();
-    let parts = include_str!("init/aws-swarm.yaml").split("IMAGE");
-    parts
-        .map(|it| it.replace("SHA256", checksum).replace("=NAME", &format!("={name}")))
-        .collect::<Vec<_>>()
-        .join(&image)
+fn spec(
+    name: &str,
+    provider: Provider,
+    flavor: Flavor,
+    image: Option<&str>,
+    checksum: fn() -> Result<String, Failure>,
+) -> Result<String, Failure> {
+    let one_group = |section, plugin| Ok(starter(name, provider, flavor, (section, plugin), image));
+    let (text, example, plugin) = match (provider, flavor) {
+        (Provider::Aws, Flavor::Swarm) => (include_str!("init/aws-swarm.yaml"), UBUNTU_AMI, "swarm"),
+        (Provider::Aws, Flavor::Kubernetes) => {
+            (include_str!("init/aws-kubernetes.yaml"), UBUNTU_AMI, "kubernetes")
+        }
+        (Provider::Docker, Flavor::Kubernetes) => {
+            (include_str!("init/docker-kubernetes.yaml"), "infrakit-kubernetes-demo:1.34.3", "kubernetes")
+        }
+        (_, Flavor::Kubernetes) => {
+            return Err(Failure::usage("there is no Kubernetes starter for this provider")
+                .remedy("write the one for --provider aws, and replace its Instance sections and the manager's plugin"));
+        }
+        (Provider::Docker, Flavor::Vanilla) if image.is_none() => {
+            return one_group(include_str!("init/vanilla-http.yaml"), "vanilla");
+        }
+        (_, Flavor::Vanilla) => return one_group(include_str!("init/vanilla.yaml"), "vanilla"),
+        (_, Flavor::Swarm) => return one_group(include_str!("init/swarm.yaml"), "swarm"),
+        (_, Flavor::Zookeeper) => return one_group(include_str!("init/zookeeper.yaml"), "zookeeper"),
+    };
+    let manager = match provider {
+        Provider::Aws => {
+            include_str!("init/aws-manager.yaml").replace("FLAVOR", plugin).replace("SHA256", &checksum()?)
+        }
+        _ => String::new(),
+    };
+    // A valid group name needs no quoting in YAML or in a shell, but the name of a Kubernetes cluster is more restricted.
+    let cluster: String = name.to_ascii_lowercase().replace(['.', '_'], "-").chars().take(32).collect();
+    let fill = |part: &str| {
+        part.replace("CLUSTER", cluster.trim_end_matches('-')).replace("=NAME", &format!("={name}"))
+    };
+    let parts: Vec<String> = text.replace("START_MANAGER\n", &manager).split("IMAGE").map(fill).collect();
+    Ok(parts.join(&serde_json::Value::from(image.unwrap_or(example)).to_string()))
 }
 
-fn starter(name: &str, provider: Provider, flavor: Flavor, image: Option<&str>) -> String {
+/// One group, with this `Flavor` section for this plugin.
+fn starter(
+    name: &str,
+    provider: Provider,
+    flavor: Flavor,
+    (flavor_section, flavor_plugin): (&str, &str),
+    image: Option<&str>,
+) -> String {
     let (instance, example, plugin) = provider.parts();
     let is_docker = provider == Provider::Docker;
-    let (flavor_section, flavor_plugin) = match flavor {
-        Flavor::Vanilla if is_docker && image.is_none() => {
-            (include_str!("init/vanilla-http.yaml"), "vanilla")
-        }
-        Flavor::Vanilla => (include_str!("init/vanilla.yaml"), "vanilla"),
-        Flavor::Swarm => (include_str!("init/swarm.yaml"), "swarm"),
-        Flavor::Zookeeper => (include_str!("init/zookeeper.yaml"), "zookeeper"),
-    };
     let (instance, example) = match flavor {
         Flavor::Swarm if is_docker => (include_str!("init/docker-machine.yaml"), "docker:dind"),
         Flavor::Zookeeper if is_docker => (include_str!("init/docker-zookeeper.yaml"), "debian:12"),
@@ -153,7 +183,7 @@ fn starter(name: &str, provider: Provider, flavor: Flavor, image: Option<&str>) 
              LogicalIDs: [172.29.0.11, 172.29.0.12, 172.29.0.13]\n",
             "    MaxUnavailable: 1 # replace one member at a time\n",
         ),
-        Flavor::Vanilla | Flavor::Swarm => (
+        _ => (
             "    Size: 3\n",
             "    MaxSurge: 1 # create a new member before an old one is destroyed\n    MaxUnavailable: 0\n",
         ),
@@ -192,10 +222,11 @@ mod tests {
             .iter()
             .flat_map(|p| Flavor::value_variants().iter().map(move |f| (p, f)))
         {
-            let text = match (provider, flavor) {
-                (Provider::Aws, Flavor::Swarm) => aws_swarm("007", None, "0"),
-                _ => starter("007", *provider, *flavor, None),
-            };
+            let text = spec("007", *provider, *flavor, None, || Ok("0".into()));
+            let has_starter =
+                *flavor != Flavor::Kubernetes || matches!(provider, Provider::Docker | Provider::Aws);
+            assert_eq!(text.is_ok(), has_starter);
+            let Ok(text) = text else { continue };
             let draft = model::draft::read("x.yaml", text.as_bytes(), model::draft::Yaml::Unsaid);
             let draft = draft.unwrap_or_else(|problems| panic!("{problems}\n{text}"));
             assert!(draft.warnings.list.is_empty(), "{}\n{text}", draft.warnings);

@@ -137,7 +137,7 @@ impl Drop for Silence {
 }
 
 /// Shells and editors end a text with one, which is no part of it.
-fn without_line_ending(mut value: Vec<u8>) -> Vec<u8> {
+pub(super) fn without_line_ending(mut value: Vec<u8>) -> Vec<u8> {
     if value.pop_if(|last| *last == b'\n').is_some() {
         value.pop_if(|last| *last == b'\r');
     }

@@ -1,27 +1,22 @@
 //! The boot script of the first manager: that of every other one, run here, and no more than once at a time.
 
-use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use model::joining::{self, Joining};
-use model::secret;
+use model::joining::Joining;
 use model::tags::Tags;
-use model::{Generation, GroupSpec, Part, PluginName, Slot, tags as names};
-use spi::{Class, Directory, Flavors, Index, InstanceSpec};
+use spi::SecretValues;
 use tokio::process::Command;
 
-use super::plugins::Plugins;
-use super::seat::Seat;
-use crate::global::Global;
 use crate::progress::Steps;
 use crate::report::{self, Failure};
 
 /// How much of the output of a failed script is shown.
 const LINES: usize = 12;
+const SECRETS: &str = "secrets.json";
 
 /// The directory that says what was done on this machine.
 pub(super) struct Boot {
@@ -33,7 +28,9 @@ pub(super) struct Boot {
 /// What the flavors made for this machine.
 pub(super) struct Prepared {
     pub(super) init: String,
-    tags: Tags,
+    pub(super) tags: Tags,
+    /// The secrets that the script depends on, including those that the flavors generated.
+    pub(super) secrets: SecretValues,
 }
 
 impl Boot {
@@ -81,6 +78,24 @@ impl Boot {
         })
     }
 
+    /// The secrets with which the script was prepared, until the cluster has them.
+    pub(super) fn secrets(&self) -> Result<SecretValues, Failure> {
+        let path = self.directory.join(SECRETS);
+        match std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(SecretValues::new()),
+            read => read.map_err(|error| {
+                Failure::new(format!("cannot read {}", path.display())).cause(error.to_string())
+            }),
+        }
+    }
+
+    /// Removes the files that contain secrets.
+    pub(super) fn forget_secrets(&self) {
+        for name in [SECRETS, "init"] {
+            let _ = std::fs::remove_file(self.directory.join(name));
+        }
+    }
+
     /// Runs the script. When this process dies, it goes on, and the next call waits for it.
     pub(super) async fn run(&self, prepared: &Prepared, peers: &str) -> Result<(), Failure> {
         let cannot = |error: io::Error| {
@@ -94,6 +109,8 @@ impl Boot {
         private(&path, script.as_bytes()).map_err(cannot)?;
         let tags = serde_json::to_vec(&prepared.tags).map_err(|error| cannot(error.into()))?;
         private(&self.directory.join("tags.json"), &tags).map_err(cannot)?;
+        let secrets = serde_json::to_vec(&prepared.secrets).map_err(|error| cannot(error.into()))?;
+        private(&self.directory.join(SECRETS), &secrets).map_err(cannot)?;
         let log = File::create(self.log()).map_err(cannot)?;
         let status = Command::new("/bin/sh")
             // The lock is the input of this shell, and not that of what the script leaves running.
@@ -125,11 +142,15 @@ impl Boot {
     }
 }
 
-/// Writes a file that only its owner may read.
+/// Replaces a file with one that only its owner may read. A crash leaves the old file or the new one.
 fn private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     use std::io::Write;
-    let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(path)?;
-    file.write_all(bytes)
+    let unfinished = path.with_extension("new");
+    let mut file =
+        OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&unfinished)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    std::fs::rename(unfinished, path)
 }
 
 /// Who runs the script: as its first line says, with at most one argument; a shell without one.
@@ -151,110 +172,16 @@ fn interpreter(script: &str) -> Result<(&str, Option<&str>), Failure> {
     Ok(("/bin/sh", None))
 }
 
-/// Has the flavors of the group prepare this machine, as they prepare every other member.
-pub(super) async fn prepared(
-    seat: &Seat<'_>,
-    sequence: u32,
-    options: &[String],
-    global: &Global,
-) -> Result<Prepared, Failure> {
-    let flavor = &seat.group.template.flavor;
-    if let Some(name) = secret::named_in(&flavor.properties).first() {
-        return Err(Failure::new(format!(
-            "the boot script of group `{}` needs the secret `{name}`",
-            seat.group.id
-        ))
-        .cause("secrets are stored in the cluster, which does not exist yet")
-        .remedy("remove the secret from the manager group's Init; nothing was changed")
-        .exit(report::INVALID_FILE));
-    }
-    let plugins =
-        Plugins::serve(&[flavor.plugin.lookup()], options, seat.logical_id.filter(|_| sequence == 0), global)
-            .await?;
-    prepare(seat, sequence, &flavor.plugin, plugins.directory()).await
-}
-
-/// Asks the flavors of all these groups whether they accept them, before anything is changed. What only the cluster can ask
-/// is left to it: a flavor that is not there yet, and properties with secrets.
-pub(super) async fn validate(
-    groups: &[GroupSpec],
-    seat: &Seat<'_>,
-    options: &[String],
-    global: &Global,
-) -> Result<(), Failure> {
-    let named: BTreeSet<&str> = groups.iter().map(|it| it.template.flavor.plugin.lookup()).collect();
-    let plugins = Plugins::serve(&Vec::from_iter(named), options, seat.logical_id, global).await?;
-    let directory = Directory::new(plugins.directory());
-    for group in groups {
-        let Part { plugin, properties, .. } = &group.template.flavor;
-        let Ok(found) = directory.find(plugin) else { continue };
-        if !secret::named_in(properties).is_empty() {
-            continue;
-        }
-        match found.client().flavors(plugin.subtype()).validate(properties, &group.allocation).await {
-            Err(error) if error.class == Class::InvalidSpec => {
-                return Err(Failure::new(format!("flavor plugin `{plugin}` rejected group `{}`", group.id))
-                    .cause(error.message)
-                    .remedy(
-                        "fix the group's spec, or set the plugin's options with --set; nothing was changed",
-                    )
-                    .exit(report::INVALID_FILE));
-            }
-            Ok(()) | Err(_) => {}
-        }
-    }
-    Ok(())
-}
-
-async fn prepare(
-    seat: &Seat<'_>,
-    sequence: u32,
-    plugin: &PluginName,
-    directory: &Path,
-) -> Result<Prepared, Failure> {
-    let group = seat.group;
-    let of_flavor = |error: spi::Error| {
-        let failure = Failure::from(error);
-        Failure {
-            what: format!("flavor plugin `{plugin}` failed to prepare this machine: {}", failure.what),
-            ..failure
-        }
-    };
-    let client = Directory::new(directory).find(plugin).map_err(of_flavor)?.client();
-    let flavors = client.flavors(plugin.subtype());
-    flavors.validate(&group.template.flavor.properties, &group.allocation).await.map_err(of_flavor)?;
-    let mut tags = seat.tags();
-    if let Some(id) = seat.logical_id {
-        tags.extend(names::of_slot(&Slot::Logical(id.clone()), Generation(0)));
-    }
-    let spec = InstanceSpec {
-        properties: group.template.instance.properties.clone(),
-        tags,
-        init: String::new(),
-        logical_id: seat.logical_id.cloned(),
-        attachments: Vec::new(),
-    };
-    let index = Index { group: group.id.clone(), sequence };
-    let made = flavors.prepare(&group.template.flavor.properties, spec, &group.allocation, &index).await;
-    let made = made.map_err(of_flavor)?;
-    if group.template.makes_managers() && !joining::asks_for_token(&made.init) {
-        return Err(Failure::new(format!(
-            "the boot script of group `{}` does not start a manager",
-            group.id
-        ))
-        .cause("the script does not contain infrakit://join-token")
-        .remedy("see docs/swarm.md for an example; nothing was changed")
-        .exit(report::INVALID_FILE));
-    }
-    Ok(Prepared { init: made.init, tags: made.tags })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn prepared(init: &str) -> Prepared {
-        Prepared { init: init.into(), tags: Tags::from([("a".into(), "b".into())]) }
+        Prepared {
+            init: init.into(),
+            tags: Tags::from([("a".into(), "b".into())]),
+            secrets: SecretValues::new(),
+        }
     }
 
     #[tokio::test]

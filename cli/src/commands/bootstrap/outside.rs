@@ -8,13 +8,14 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use api::{Client, proto as pb};
-use model::{Allocation, secret};
+use model::Allocation;
 use serde::{Deserialize, Serialize};
 
 use super::boot::Boot;
 use super::follow::{ANSWERS_WITHIN, FIRST_MANAGER, answered, declare, grown};
 use super::plugins::Plugins;
 use super::seat::{self, Seat};
+use super::secrets;
 use crate::commands::group::Declared;
 use crate::commands::{addresses, login, manager::configured, request_id, saved_client, token};
 use crate::contexts::{self, Context};
@@ -55,6 +56,7 @@ pub(super) struct Outside {
     pub(super) options: Vec<String>,
     /// Where the members reach this machine.
     pub(super) advertise: Option<String>,
+    pub(super) secrets: spi::SecretValues,
 }
 
 impl Outside {
@@ -78,6 +80,7 @@ impl Outside {
         let _ = std::fs::remove_dir_all(&kept.data);
         let status = client.status().await?;
         let there: BTreeSet<&str> = status.groups.iter().map(|group| group.id.as_str()).collect();
+        secrets::store(&self.secrets, &client).await?;
         declare(&declared.without(&there), &client, &mut steps).await?;
         let grown = grown(&client, &seat, until, &mut steps).await?;
         steps.done(&grown);
@@ -160,15 +163,8 @@ async fn made(
     global: &Global,
 ) -> Result<(Client, String), Failure> {
     for spec in &declared.specs {
-        let parts = [&spec.template.instance, &spec.template.flavor];
-        if let Some(name) = parts.iter().flat_map(|part| secret::named_in(&part.properties)).next() {
-            return Err(Failure::new(format!("group `{}` needs the secret `{name}`", spec.id))
-                .cause("secrets are stored in the cluster, which does not exist yet")
-                .remedy(
-                    "bootstrap without this group, then set the secret and commit the group; nothing was \
-                     changed",
-                )
-                .exit(report::INVALID_FILE));
+        for part in [&spec.template.instance, &spec.template.flavor] {
+            secrets::fill(spec, part, &of.secrets, str::to_owned)?;
         }
     }
     let templates = declared.specs.iter().map(|spec| &spec.template);
@@ -210,6 +206,7 @@ async fn made(
         ));
         let (name, mut context) = kept.log_in(&status.cluster, &here, &host).await?;
         let there: BTreeSet<&str> = status.groups.iter().map(|group| group.id.as_str()).collect();
+        secrets::store(&of.secrets, &here).await?;
         declare(&declared.without(&there), &here, steps).await?;
         let save = |managers: &str| {
             // Should this machine be lost from now on, the way to the others is known.

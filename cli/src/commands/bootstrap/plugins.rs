@@ -13,7 +13,7 @@ use crate::global::Global;
 use crate::report::Failure;
 
 /// The flavors that this program has: one may use another.
-const FLAVORS: [&str; 3] = ["vanilla", "combo", "swarm"];
+const FLAVORS: [&str; 4] = ["vanilla", "combo", "swarm", "kubernetes"];
 
 /// They are there as long as this is.
 pub(super) struct Plugins {

@@ -23,8 +23,13 @@ impl Finding {
 
     /// What a plugin reports about its provider. `place` names its manager, or is empty.
     pub(super) fn of_plugin(it: &api::proto::PluginFinding, place: &str) -> Self {
-        let what = kit::escape::line(&format!("plugin `{}`{place}: {}", it.plugin, it.what));
-        if it.remedy.is_empty() { Self::good(what) } else { Self::bad(what, kit::escape::line(&it.remedy)) }
+        Self::reported(&format!("plugin `{}`{place}: {}", it.plugin, it.what), &it.remedy)
+    }
+
+    /// A finding in a plugin's words. Without a remedy, nothing is wrong.
+    pub(super) fn reported(what: &str, remedy: &str) -> Self {
+        let what = kit::escape::line(what);
+        if remedy.is_empty() { Self::good(what) } else { Self::bad(what, kit::escape::line(remedy)) }
     }
 
     pub(super) fn warning(what: impl Into<String>, remedy: impl Into<String>) -> Self {

@@ -1,0 +1,159 @@
+//! Calls the flavors as the managers would, before there is a manager.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use model::{Generation, GroupSpec, Slot, joining, secret, tags};
+use spi::{Class, Context, Directory, Flavors, Index, InstanceSpec, Peer, SecretValues};
+
+use super::boot::Prepared;
+use super::plugins::Plugins;
+use super::seat::Seat;
+use super::secrets;
+use crate::global::Global;
+use crate::report::{self, Failure};
+
+/// The flavors of the groups that are to be declared.
+pub(super) struct LocalFlavors<'a> {
+    plugins: Plugins,
+    groups: &'a [GroupSpec],
+    secrets: SecretValues,
+    /// Whether a cluster will store the secrets that a flavor generates.
+    can_store: bool,
+}
+
+impl<'a> LocalFlavors<'a> {
+    /// The flavors for the first machine of a new cluster.
+    pub(super) async fn start(
+        groups: &'a [GroupSpec],
+        seat: &Seat<'_>,
+        secrets: SecretValues,
+        options: &[String],
+        global: &Global,
+    ) -> Result<Self, Failure> {
+        let named: BTreeSet<&str> = groups.iter().map(|it| it.template.flavor.plugin.lookup()).collect();
+        let plugins = Plugins::serve(&Vec::from_iter(named), options, seat.logical_id, global).await?;
+        Ok(Self { plugins, groups, secrets, can_store: true })
+    }
+
+    /// The flavor for one boot script that is only printed.
+    pub(super) async fn without_cluster(
+        seat: &Seat<'a>,
+        sequence: u32,
+        global: &Global,
+    ) -> Result<Self, Failure> {
+        let first = seat.logical_id.filter(|_| sequence == 0);
+        let plugins =
+            Plugins::serve(&[seat.group.template.flavor.plugin.lookup()], &[], first, global).await?;
+        Ok(Self {
+            plugins,
+            groups: std::slice::from_ref(seat.group),
+            secrets: SecretValues::new(),
+            can_store: false,
+        })
+    }
+
+    fn flavor(
+        &self,
+        group: &GroupSpec,
+        context: Option<Arc<Context>>,
+    ) -> Result<impl Flavors + use<>, spi::Error> {
+        let plugin = &group.template.flavor.plugin;
+        let client = Directory::new(self.plugins.directory()).find(plugin)?.client();
+        Ok(client.with_context(context).flavors(plugin.subtype()))
+    }
+
+    async fn peer(&self, group: &GroupSpec) -> Option<Peer> {
+        let properties = secrets::fill(group, &group.template.flavor, &self.secrets, str::to_owned).ok()?;
+        let scopes = self.flavor(group, None).ok()?.scopes(&properties).await.ok()?;
+        Some(Peer::new(group.id.as_str(), group.allocation.clone(), scopes))
+    }
+
+    async fn context(&self, group: &GroupSpec, read_only: bool) -> Option<Arc<Context>> {
+        let scopes = self.peer(group).await.filter(|it| self.can_store && !it.target.is_empty())?.target;
+        let mut peers = Vec::new();
+        for other in self.groups {
+            let is_shared =
+                |peer: &Peer| peer.target.iter().any(|it| scopes.iter().any(|own| own.name == it.name));
+            peers.extend(self.peer(other).await.filter(is_shared));
+        }
+        let mut secrets = self.secrets.clone();
+        secrets.retain(|name, _| scopes.iter().any(|it| it.owns(name)));
+        Some(Arc::new(Context::new(group.id.as_str(), secrets, peers, read_only)))
+    }
+
+    /// Asks the flavors whether they accept their groups. A flavor that is not running, and a group that needs a secret that was not
+    /// given, are left to the cluster.
+    pub(super) async fn validate(&self) -> Result<(), Failure> {
+        for group in self.groups {
+            let part = &group.template.flavor;
+            let Ok(properties) = secrets::fill(group, part, &self.secrets, spi::secrets::encode) else {
+                continue;
+            };
+            let Ok(flavor) = self.flavor(group, self.context(group, true).await) else { continue };
+            match flavor.validate(&properties, &group.allocation).await {
+                Err(error) if error.class == Class::InvalidSpec => {
+                    return Err(Failure::new(format!(
+                        "flavor plugin `{}` rejected group `{}`",
+                        part.plugin, group.id
+                    ))
+                    .cause(self.redact(&error.message))
+                    .remedy(
+                        "fix the group's spec, or set the plugin's options with --set; nothing was changed",
+                    )
+                    .exit(report::INVALID_FILE));
+                }
+                Ok(()) | Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn redact(&self, text: &str) -> String {
+        let held = |(name, value): (&String, &String)| {
+            (secret::SecretName::new(name), model::access::Secret::new(value.as_bytes()))
+        };
+        secret::redacted(text, &self.secrets.iter().map(held).collect::<Vec<_>>())
+    }
+
+    /// Prepares this machine like any other member of its group.
+    pub(super) async fn prepare(&self, seat: &Seat<'_>, sequence: u32) -> Result<Prepared, Failure> {
+        let (group, part) = (seat.group, &seat.group.template.flavor);
+        let of_flavor = |error: spi::Error| {
+            let failure = Failure::from(spi::Error { message: self.redact(&error.message), ..error });
+            let what =
+                format!("flavor plugin `{}` failed to prepare this machine: {}", part.plugin, failure.what);
+            Failure { what, ..failure }
+        };
+        let properties = secrets::fill(group, part, &self.secrets, spi::secrets::encode)?;
+        let context = self.context(group, false).await;
+        let flavor = self.flavor(group, context.clone()).map_err(of_flavor)?;
+        flavor.validate(&properties, &group.allocation).await.map_err(of_flavor)?;
+        let mut own = seat.tags();
+        if let Some(id) = seat.logical_id {
+            own.extend(tags::of_slot(&Slot::Logical(id.clone()), Generation(0)));
+        }
+        let spec = InstanceSpec {
+            properties: group.template.instance.properties.clone(),
+            tags: own,
+            init: String::new(),
+            logical_id: seat.logical_id.cloned(),
+            attachments: Vec::new(),
+        };
+        let index = Index { group: group.id.clone(), sequence };
+        let prepared =
+            flavor.prepare(&properties, spec, &group.allocation, &index).await.map_err(of_flavor)?;
+        if group.template.makes_managers() && !joining::asks_for_token(&prepared.init) {
+            return Err(Failure::new(format!(
+                "the boot script of group `{}` does not start a manager",
+                group.id
+            ))
+            .cause("the script does not contain infrakit://join-token")
+            .remedy("see docs/swarm.md for an example; nothing was changed")
+            .exit(report::INVALID_FILE));
+        }
+        let mut secrets = self.secrets.clone();
+        secrets.extend(context.map(|it| it.to_store()).unwrap_or_default());
+        Ok(Prepared { init: prepared.init, tags: prepared.tags, secrets })
+    }
+}

@@ -1,0 +1,71 @@
+//! The secrets of a cluster that does not exist yet: those from `--secret`, and those that the flavors generate for the first
+//! machine.
+
+use std::path::Path;
+
+use api::{Client, proto as pb};
+use model::access::Secret;
+use model::secret::{self, LARGEST, Missing, SecretName};
+use model::{GroupSpec, Opaque, Part};
+use spi::SecretValues;
+
+use crate::commands::{read_file, request_id};
+use crate::report::{self, Failure};
+
+/// Reads the arguments of `--secret`.
+pub(super) fn read(arguments: &[String]) -> Result<SecretValues, Failure> {
+    let mut values = SecretValues::new();
+    for argument in arguments {
+        let Some((name, file)) = argument.split_once('=') else {
+            return Err(Failure::usage("--secret needs a name and a file").remedy("write --secret NAME=FILE"));
+        };
+        SecretName::check(name).map_err(|why| Failure::usage(format!("--secret: {why}")))?;
+        let bytes = crate::commands::secret::without_line_ending(read_file(Path::new(file))?.1);
+        let text = String::from_utf8(bytes)
+            .ok()
+            .filter(|it| (1..=LARGEST).contains(&it.len()) && !it.contains('\0'));
+        let text = text.ok_or_else(|| {
+            Failure::usage(format!("--secret {name}: the file must have 1 to {LARGEST} bytes of UTF-8 text"))
+        })?;
+        if values.insert(name.to_owned(), text).is_some() {
+            return Err(Failure::usage(format!("--secret {name} is given twice")));
+        }
+    }
+    Ok(values)
+}
+
+/// The properties of a part, with the values of the secrets that it references.
+pub(super) fn fill(
+    group: &GroupSpec,
+    part: &Part,
+    values: &SecretValues,
+    encode: fn(&str) -> String,
+) -> Result<Opaque, Failure> {
+    let secrets: Vec<_> = values.iter().map(|(name, value)| (name, Secret::new(value.as_bytes()))).collect();
+    let value =
+        |name: &SecretName| secrets.iter().find(|(it, _)| *it == name.as_str()).map(|(_, value)| value);
+    let (part, _) = secret::filled_as(part, value, encode).map_err(|Missing(name)| {
+        Failure::new(format!("group `{}` needs the secret `{name}`", group.id))
+            .cause("secrets are stored in the cluster, which does not exist yet")
+            .remedy(format!("pass --secret {name}=FILE to `infrakit bootstrap`; nothing was changed"))
+            .exit(report::INVALID_FILE)
+    })?;
+    Ok(part.properties)
+}
+
+/// Stores the secrets that the cluster does not have yet.
+pub(super) async fn store(values: &SecretValues, client: &Client) -> Result<(), Failure> {
+    if values.is_empty() {
+        return Ok(());
+    }
+    let stored = client.call(async |c| c.secrets().list(pb::ListSecretsRequest {}).await).await?.secrets;
+    for (name, value) in values.iter().filter(|(name, _)| stored.iter().all(|it| it.name != **name)) {
+        let request = pb::SetSecretRequest {
+            request_id: request_id(),
+            name: name.clone(),
+            value: value.clone().into(),
+        };
+        client.call(async |c| c.secrets().set(request.clone()).await).await?;
+    }
+    Ok(())
+}

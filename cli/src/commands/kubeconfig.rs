@@ -1,0 +1,50 @@
+//! `infrakit kubeconfig`: issues admin credentials for a Kubernetes cluster.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use api::proto as pb;
+use clap::Args;
+
+use super::{client, duration};
+use crate::global::Global;
+use crate::output;
+use crate::report::{self, Failure};
+
+#[derive(Args)]
+pub(crate) struct KubeconfigArgs {
+    /// A group of the Kubernetes cluster: its control plane, or any of its worker groups
+    group: String,
+    /// How long the credentials are valid, from 1m to 24h
+    #[arg(long, value_name = "TIME", default_value = "8h")]
+    expires: String,
+    /// Write the kubeconfig to this file, readable only by you, instead of standard output
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Overwrite the file if it exists
+    #[arg(long, requires = "file")]
+    force: bool,
+}
+
+pub(crate) async fn run(args: KubeconfigArgs, global: &Global) -> Result<u8, Failure> {
+    let lifetime_seconds = duration(&args.expires)?.as_secs();
+    if let Some(file) = args.file.as_ref().filter(|it| !args.force && it.symlink_metadata().is_ok()) {
+        return Err(Failure::new(format!("{} already exists", file.display()))
+            .remedy("choose another file, or pass --force to overwrite it")
+            .exit(report::REFUSED));
+    }
+    let request = pb::CredentialsRequest { group: args.group, format: "kubeconfig".into(), lifetime_seconds };
+    let reply = client(global).await?.call(async |c| c.flavors().credentials(request.clone()).await).await?;
+    let Some(file) = args.file else { return output::raw(reply.text.as_bytes()).map(|()| 0) };
+    write_private(&file, &reply.text)
+        .map_err(|error| Failure::new(format!("cannot write {}", file.display())).cause(error.to_string()))?;
+    output::done(global.output, &format!("wrote {}, which is valid for {}", file.display(), args.expires))
+        .map(|()| 0)
+}
+
+/// A temporary file is readable only by its owner, whatever the mode of the file that it replaces.
+fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
+    let mut file = tempfile::NamedTempFile::new_in(std::path::absolute(path)?.with_file_name(""))?;
+    file.write_all(text.as_bytes())?;
+    file.persist(path).map(drop).map_err(|it| it.error)
+}
