@@ -4,7 +4,7 @@
 # To add one: list it in PROVIDERS, write suite_NAME, and mark its tests `#[ignore]`. See ignored_tests_of in cargo.sh.
 
 # shellcheck disable=SC2034 # deploy/test reads it.
-PROVIDERS=(docker aws terraform qemu libvirt swarm zookeeper incus vagrant aws-swarm)
+PROVIDERS=(docker aws terraform qemu libvirt swarm zookeeper incus vagrant aws-swarm kubernetes)
 
 need_docker() {
     if [ ! -S /var/run/docker.sock ] || ! docker version >/dev/null 2>&1; then skip "no Docker engine answers"; fi
@@ -91,4 +91,19 @@ suite_vagrant() {
     export INFRAKIT_TEST_VAGRANT=infrakit-test:vagrant
     deploy/vagrant-image "$INFRAKIT_TEST_VAGRANT"
     run_ignored_tests vagrant
+}
+
+kubernetes_trials() {
+    need_machine_images
+    command -v micromamba >/dev/null || skip "needs micromamba, to install Kubernetes from conda-forge"
+    [ "$(docker info --format '{{.CgroupVersion}}')" = 1 ] || skip "the containers that act as machines need cgroup v1"
+    python3 -B cluster-tests/kubernetes/trials.py "$@"
+}
+
+suite_kubernetes() {
+    kubernetes_trials start lose-worker lose-leader
+}
+
+suite_kubernetes_trials() {
+    kubernetes_trials roll-workers lose-each failed-join quorum certificates resize recover outside interrupted upgrade
 }

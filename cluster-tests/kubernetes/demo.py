@@ -1,0 +1,178 @@
+"""Drives and inspects the cluster of deploy/kubernetes-demo from the host."""
+
+import base64
+import json
+import ssl
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import urllib.request
+from contextlib import contextmanager
+from pathlib import Path
+
+DEMO = str(Path(__file__).resolve().parents[2] / "deploy/kubernetes-demo")
+ADDRESSES = ["10.214.0.11", "10.214.0.12", "10.214.0.13"]
+CONTROL_PLANE, WORKERS = "control-plane", "workers"
+
+
+class Failed(Exception):
+    pass
+
+
+def say(text):
+    print(f"   {time.strftime('%T')} {text}", file=sys.stderr, flush=True)
+
+
+def check(condition, what):
+    if not condition:
+        raise Failed(what)
+
+
+def run(*command, text="", timeout=60, codes=(0,)):
+    done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=timeout, check=False)
+    check(done.returncode in codes, f"{' '.join(command)} exited with {done.returncode}: {done.stdout}{done.stderr}")
+    return done.stdout if done.returncode == 0 else done.stdout + done.stderr
+
+
+def until(what, condition, timeout=600, interval=1):
+    """Returns the first true result. A condition that fails is tried again."""
+    deadline, last = time.monotonic() + timeout, None
+    while time.monotonic() < deadline:
+        try:
+            if last := condition():
+                return last
+        except (Failed, OSError, subprocess.TimeoutExpired) as error:
+            last = error
+        time.sleep(interval)
+    raise Failed(f"timed out waiting until {what}: {last}")
+
+
+def infrakit(*arguments, **options):
+    return run(DEMO, "--", "infrakit", *arguments, **options)
+
+
+def machines(group):
+    """The running containers of a group, by address."""
+    labels = ["--filter=label=infrakit.demo=kubernetes-demo", f"--filter=label=infrakit.group={group}"]
+    ids = run("docker", "ps", "--quiet", *labels).split()
+    address = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}} {{printf \"%.12s\" .Id}}"
+    lines = run("docker", "inspect", "--format", address, *ids).splitlines() if ids else []
+    return dict(line.split(" ") for line in lines)
+
+
+def leader():
+    """The address of the InfraKit leader."""
+    nodes = json.loads(infrakit("node", "ls", "-o", "json"))["items"]
+    return next(it["address"].split(":")[0] for it in nodes if it["role"] == "Leader")
+
+
+def etcdctl(address, *arguments):
+    pki = "/etc/kubernetes/pki/etcd"
+    keys = [f"--cacert={pki}/ca.crt", f"--cert={pki}/peer.crt", f"--key={pki}/peer.key"]
+    return run("docker", "exec", machines(CONTROL_PLANE).get(address, "none"), "etcdctl", *keys, *arguments)
+
+
+def etcd_members(address):
+    """The cluster's ID and its voters, as one member sees them. This fails unless all members are healthy."""
+    etcdctl(address, "endpoint", "health", "--cluster")
+    listed = json.loads(etcdctl(address, "member", "list", "-w", "json"))
+    return listed["header"]["cluster_id"], sorted(it.get("name", "") for it in listed["members"] if not it.get("isLearner"))
+
+
+class Api:
+    """The Kubernetes API, with credentials from `infrakit kubeconfig`. Like a load balancer, it moves on from a server that fails."""
+
+    def __init__(self):
+        config = json.loads(until("a kubeconfig is issued", lambda: infrakit("kubeconfig", WORKERS, "--expires", "4h")))
+        user = config["users"][0]["user"]
+        self.tls = ssl.create_default_context(
+            cadata=base64.b64decode(config["clusters"][0]["cluster"]["certificate-authority-data"]).decode()
+        )
+        with tempfile.NamedTemporaryFile() as file:
+            file.write(base64.b64decode(user["client-certificate-data"]) + base64.b64decode(user["client-key-data"]))
+            file.flush()
+            self.tls.load_cert_chain(file.name)
+        self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self.tls))
+        self.current = 0
+
+    def call(self, path, body=None, method=None):
+        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        data = None if body is None else json.dumps(body).encode()
+        for _ in ADDRESSES:
+            server = self.current
+            request = urllib.request.Request(f"https://{ADDRESSES[server]}:6443{path}", data, {"Content-Type": kind}, method=method)
+            try:
+                with self.opener.open(request, timeout=3) as response:
+                    return json.load(response)
+            except (OSError, ValueError) as error:
+                last, self.current = error, (server + 1) % len(ADDRESSES)
+        raise Failed(f"{path}: {last}")
+
+    def nodes(self):
+        return {it["metadata"]["name"]: it for it in self.call("/api/v1/nodes")["items"]}
+
+
+def is_ready(item):
+    conditions = item["status"].get("conditions", [])
+    return "deletionTimestamp" not in item["metadata"] and any(it["type"] == "Ready" and it["status"] == "True" for it in conditions)
+
+
+def is_whole(api):
+    """Exactly one cluster, with a Ready Node for each of 3 + 2 machines and no other Node, and three healthy etcd members."""
+    groups = json.loads(infrakit("group", "ls", "-o", "json"))["items"]
+    check([it["converged"] for it in groups] == [True, True], f"the groups have not converged: {[it['waiting'] for it in groups]}")
+    nodes, control_plane, workers = api.nodes(), machines(CONTROL_PLANE), machines(WORKERS)
+    check((len(control_plane), len(workers)) == (3, 2), f"the machines are {control_plane} and {workers}")
+    addresses = sorted(it["status"]["addresses"][0]["address"] for it in nodes.values())
+    check(addresses == sorted([*control_plane, *workers]) and all(map(is_ready, nodes.values())), f"the Nodes are {list(nodes)}")
+    views = [etcd_members(it) for it in ADDRESSES]
+    names = sorted(it for it in nodes if it.startswith(CONTROL_PLANE))
+    check(all(it == (views[0][0], names) for it in views), f"the etcd members are {views}")
+    return True
+
+
+def until_whole(api, timeout=600):
+    until("the cluster is whole", lambda: is_whole(api), timeout, interval=3)
+
+
+@contextmanager
+def repeating(action, interval):
+    stopped = threading.Event()
+
+    def loop():
+        while not stopped.wait(interval):
+            try:
+                action()
+            except Failed:
+                pass
+
+    thread = threading.Thread(target=loop)
+    thread.start()
+    try:
+        yield
+    finally:
+        stopped.set()
+        thread.join()
+
+
+class Writer:
+    """Creates ConfigMaps, and remembers which ones the API acknowledged, and when."""
+
+    PATH = "/api/v1/namespaces/default/configmaps"
+
+    def __init__(self, api):
+        self.api, self.names, self.times = api, [], [time.monotonic()]
+
+    def write(self):
+        self.names.append(self.api.call(self.PATH, {"metadata": {"generateName": "write-"}})["metadata"]["name"])
+        self.times.append(time.monotonic())
+
+    def longest_gap(self):
+        times = [*self.times, time.monotonic()]
+        return max(after - before for before, after in zip(times, times[1:]))
+
+    def check_none_lost(self):
+        stored = {it["metadata"]["name"] for it in self.api.call(self.PATH)["items"]}
+        check(self.names and stored >= set(self.names), f"acknowledged writes were lost: {set(self.names) - stored}")
