@@ -10,6 +10,7 @@ import threading
 import time
 import urllib.request
 from contextlib import contextmanager
+from itertools import pairwise
 from pathlib import Path
 
 DEMO = str(Path(__file__).resolve().parents[2] / "deploy/kubernetes-demo")
@@ -62,10 +63,15 @@ def machines(group):
     return dict(line.split(" ") for line in lines)
 
 
+def managers():
+    return json.loads(infrakit("node", "ls", "-o", "json"))["items"]
+
+
 def leader():
     """The address of the InfraKit leader."""
-    nodes = json.loads(infrakit("node", "ls", "-o", "json"))["items"]
-    return next(it["address"].split(":")[0] for it in nodes if it["role"] == "Leader")
+    addresses = [it["address"].split(":")[0] for it in managers() if it["role"] == "Leader"]
+    check(addresses, "there is no leader")
+    return addresses[0]
 
 
 def etcdctl(address, *arguments):
@@ -171,7 +177,7 @@ class Writer:
 
     def longest_gap(self):
         times = [*self.times, time.monotonic()]
-        return max(after - before for before, after in zip(times, times[1:]))
+        return max(after - before for before, after in pairwise(times))
 
     def check_none_lost(self):
         stored = {it["metadata"]["name"] for it in self.api.call(self.PATH)["items"]}

@@ -32,6 +32,7 @@ from demo import (
     is_ready,
     leader,
     machines,
+    managers,
     repeating,
     run,
     say,
@@ -211,10 +212,15 @@ def upgrade():
         infrakit("apply", "-", text=new)
         until("a control-plane Node is upgraded", lambda: versions and any(upgraded(versions[-1], CONTROL_PLANE)))
         until("the next machine is being replaced", lambda: len(upgraded(versions[-1], CONTROL_PLANE)) == 2, interval=0.5)
-        # With one machine away, the loss of the leader's whole machine would cost etcd its quorum.
+        until("its new manager votes", lambda: sum(it["role"] != "Learner" for it in managers()) == 3, interval=0.2)
+        # With one machine away, the loss of the leader's whole machine would cost etcd its quorum. So only the process is killed,
+        # as often as its machine restarts it.
         victim = until("there is a leader", leader)
         say(f"killing the leader on {victim}")
-        run("docker", "exec", machines(CONTROL_PLANE)[victim], "pkill", "-KILL", "-x", "infrakit")
+        command = ["docker", "exec", machines(CONTROL_PLANE)[victim], "pkill", "-KILL", "-x", "infrakit"]
+        run(*command)
+        with repeating(lambda: run(*command), 0.3):
+            until("another manager leads", lambda: leader() != victim)
         until("all Nodes are upgraded", lambda: list(versions[-1].values()) == [True] * 5, timeout=1800)
         until_whole(api)
         gap = writer.longest_gap()
@@ -230,7 +236,7 @@ def certificates():
     """One API server gets a certificate that is near its end."""
     api, address = cluster(), ADDRESSES[1]
     old, (identity, _) = machines(CONTROL_PLANE)[address], etcd_members(address)
-    renew = f"""cd /etc/kubernetes/pki
+    renew = """cd /etc/kubernetes/pki
         openssl x509 -in apiserver.crt -CA ca.crt -CAkey ca.key -out apiserver.crt \\
             -not_before "$(date -ud '-300 days' +%Y%m%d%H%M%SZ)" -not_after "$(date -ud '+65 days' +%Y%m%d%H%M%SZ)" """
     run("docker", "exec", old, "sh", "-ec", renew)
