@@ -33,6 +33,8 @@ start_proxy() {
   systemctl daemon-reload
   systemctl enable --now kubernetes-proxy.service
 }
+# kubeadm and the kubelet look up the Node's name, which takes ten seconds each time where no DNS server answers.
+grep -qF " $node" /etc/hosts || echo "127.0.1.1 $node" >>/etc/hosts || :
 [ -z "$proxy" ] || start_proxy
 if has_systemd; then systemctl enable kubelet.service; fi
 
