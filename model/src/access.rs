@@ -5,6 +5,9 @@
 //! last step, servers also present the new authority's certificate signed by the old one, for peers that
 //! trust only the old one.
 
+pub mod redaction;
+pub mod secret;
+
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;

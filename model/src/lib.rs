@@ -6,45 +6,34 @@
 
 pub mod access;
 pub mod answer;
-mod awake;
-pub mod bounds;
 #[cfg(test)]
 mod chance;
+mod cluster;
 pub mod command;
 pub mod draft;
 pub mod event;
 pub mod failpoints;
-pub mod fingerprint;
-pub mod forecast;
+mod group;
 pub mod ids;
-pub mod intent;
-pub mod joining;
 pub mod limits;
-pub mod lineage;
-pub mod membership;
-pub mod next;
-pub mod observed;
 pub mod part;
-pub mod plan;
 pub mod plugin;
 pub mod problem;
-pub mod quorum;
-pub mod redaction;
-pub mod remediation;
-pub mod report;
-pub mod rollout;
-pub mod secret;
-pub mod spec;
 pub mod state;
-pub mod status;
 pub mod tags;
 pub mod terraform;
 pub mod time;
-pub mod took;
 
 pub use access::Role;
+pub use access::{redaction, secret};
 pub use answer::{Answer, Refusal};
+pub use cluster::{joining, lineage, membership, quorum};
 pub use command::{Actor, Change, Command};
+use group::awake;
+pub use group::{
+    bounds, fingerprint, forecast, intent, next, observed, plan, remediation, report, rollout, spec, status,
+    took,
+};
 pub use ids::{
     ClusterId, Generation, GroupId, InstanceId, InstanceRef, IntentId, LogId, LogIndex, LogicalId, NodeId,
     ObjectKey, PluginName, RequestId, Revision, Slot, Term,
