@@ -3,38 +3,20 @@
 //! This is the only crate that uses openraft and RocksDB. It calls `State::apply` and never interprets a
 //! change.
 
-mod acks;
-mod addresses;
-mod agreed;
-mod backup;
-mod clocks;
 mod codec;
-mod detector;
-mod disk;
-mod divergence;
 mod error;
 mod identity;
-mod joining;
-mod line;
-mod log_store;
 mod machine;
 mod membership;
-mod meta;
-mod peer_service;
-mod peers;
-mod processes;
+mod network;
 mod profile;
 mod published;
-mod reason;
-mod recovery;
 mod replica;
 mod rng;
 mod runtime;
-mod seal;
-mod snapshot;
-mod store;
+mod safety;
+mod storage;
 mod types;
-mod wire;
 
 /// The generated messages, for the wire and the disk.
 #[allow(clippy::all, unreachable_pub)]
@@ -50,6 +32,7 @@ pub use joining::{Application, JoinHandler, Joined, PeerIdentity};
 pub use line::{Broken, Dial, Line, line};
 pub use log_store::Sync;
 pub use membership::MemberStatus;
+use network::{addresses, clocks, detector, joining, line, peer_service, peers, wire};
 pub use peers::join;
 pub use profile::Profile;
 pub use proto::peers_server::PeersServer;
@@ -57,6 +40,8 @@ pub use published::Published;
 pub use recovery::Holding;
 pub use replica::{Replica, ReplicaMetrics, Role};
 pub use rng::{between, seed, unique};
+use safety::{acks, agreed, divergence, processes, reason};
 pub use seal::Key;
+use storage::{backup, disk, log_store, meta, recovery, seal, snapshot, store};
 pub use store::MemoryDisk;
 pub use wire::SERVICE;

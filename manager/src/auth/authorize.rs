@@ -351,7 +351,7 @@ mod tests {
 
     #[test]
     fn one_that_is_left_behind_tells_nobody_to_stop() {
-        // Peers stop at a word of permission denied (raft/src/peers.rs, Expelled).
+        // Peers stop at a word of permission denied (raft/src/network/peers.rs, Expelled).
         let state = state();
         let of = |lineage| shown(Subject::Manager { cluster: "ours".into(), lineage, node: NodeId(1) });
         let code = |lineage| {

@@ -1,0 +1,10 @@
+//! The connections between replicas, and what a replica learns about its peers through them.
+
+pub(crate) mod addresses;
+pub(crate) mod clocks;
+pub(crate) mod detector;
+pub(crate) mod joining;
+pub(crate) mod line;
+pub(crate) mod peer_service;
+pub(crate) mod peers;
+pub(crate) mod wire;
