@@ -15,8 +15,8 @@ use tokio::task::JoinHandle;
 
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
+use crate::controllers::{self, Assessments};
 use crate::leadership::while_leading;
-use crate::reconcile::{self, Assessments};
 use crate::world::World;
 
 pub(crate) const CLUSTER: &str = "0123456789abcdef0123456789abcdef";
@@ -118,7 +118,7 @@ impl Alone {
         let (assessments, gate) = (alone.assessments.clone(), alone.gate.clone());
         let work = while_leading(alone.replica.watch_role(), move |term| {
             let (replica, world, clock) = (replica.clone(), world.clone(), clock.clone());
-            reconcile::run(term, replica, world, assessments.clone(), clock, gate.clone())
+            controllers::run(term, replica, world, assessments.clone(), clock, gate.clone())
         });
         alone.work = Some(tokio::spawn(work));
         alone

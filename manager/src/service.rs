@@ -51,11 +51,11 @@ use tonic::{Request, Response, Status};
 use crate::about::About;
 use crate::auth::Principal;
 use crate::clock::Clock;
+use crate::controllers::Assessments;
 use crate::dial::Secure;
 use crate::members::Members;
 use crate::outage::Outage;
 use crate::plugins::Plugins;
-use crate::reconcile::Assessments;
 use crate::replica_thread::Away;
 
 pub(crate) use mux::{Mux, in_the_api};

@@ -12,13 +12,13 @@ use crate::about::About;
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
 use crate::config::Config;
+use crate::controllers::Assessments;
 use crate::dial::Secure;
 use crate::members::Members;
 use crate::metrics::Metrics;
 use crate::monitor::Probe;
 use crate::outage::Outage;
 use crate::plugins::Plugins;
-use crate::reconcile::Assessments;
 use crate::service::{Mux, Service};
 
 #[derive(Clone)]

@@ -14,10 +14,12 @@ use tokio::task::JoinSet;
 use super::parts::Parts;
 use crate::clock::Clock;
 use crate::config::Config;
+use crate::controllers::Assessments;
 use crate::monitor::Probe;
 use crate::plugins::Plugins;
-use crate::reconcile::Assessments;
-use crate::{backup, bootstrap, http, keys, leadership, metrics, outage, reconcile, restart_managers, tools};
+use crate::{
+    backup, bootstrap, controllers, http, keys, leadership, metrics, outage, restart_managers, tools,
+};
 
 /// How long a new leader tries to announce its instance before it continues.
 const ANNOUNCED_IN: Duration = Duration::from_secs(5);
@@ -129,6 +131,6 @@ async fn lead(term: Term, parts: Parts, bootstrap: Option<Command>) {
         members.retire(term, &assessments),
         tell_duplicates(term, &replica, &clock, &me),
         keys::rotate(replica.clone(), clock.clone(), term),
-        reconcile::run(term, replica.clone(), world, assessments.clone(), clock.clone(), gate),
+        controllers::run(term, replica.clone(), world, assessments.clone(), clock.clone(), gate),
     );
 }

@@ -6,7 +6,7 @@ use model::state::Lifecycle;
 use model::{GroupState, Health, InstanceRef, Millis, Plan, Revision, Slot, Timestamp};
 
 use super::{ASKED_AT_ONCE, Completion, Reconciler, holder};
-use crate::reconcile::caught::{DEFECT, caught};
+use crate::controllers::caught::{DEFECT, caught};
 use crate::world::{Upkeep, Verdict, World};
 
 /// How often plugins are asked whether they still accept what is stored: they may have been replaced.

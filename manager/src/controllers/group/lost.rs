@@ -7,7 +7,7 @@ use model::{GroupState, InstanceRef, PluginName};
 use spi::interface;
 
 use super::Reconciler;
-use crate::reconcile::caught::caught;
+use crate::controllers::caught::caught;
 use crate::world::World;
 
 /// Together they outlast an election in the system that has lost the member.

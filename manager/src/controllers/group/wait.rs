@@ -10,7 +10,7 @@ use model::{GroupState, Health, InstanceRef, Millis, Timestamp};
 use tokio::sync::watch;
 
 use super::{ASKED_AT_ONCE, Completion, Reconciler, is_watched};
-use crate::reconcile::observer::Latest;
+use crate::controllers::observer::Latest;
 use crate::world::{Verdict, World};
 
 /// How long the end of one call waits for that of others.

@@ -6,7 +6,7 @@ use model::command::MemberRole;
 use model::{Actor, Change, Command, GroupId, InstanceRef, NodeId, RequestId, State, Term};
 
 use super::{EVERY, Members};
-use crate::reconcile::Assessments;
+use crate::controllers::Assessments;
 
 impl Members {
     /// The work of the leader: managers on members that are to go leave one after another, the leader last, and each only

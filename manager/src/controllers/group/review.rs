@@ -7,7 +7,7 @@ use model::{Actor, Change, Command, GroupState, InstanceRef, Millis, Revision, T
 use spi::{Review, interface};
 
 use super::{Completion, Reconciler};
-use crate::reconcile::caught::{DEFECT, caught};
+use crate::controllers::caught::{DEFECT, caught};
 use crate::world::World;
 
 const BUSY_INTERVAL: Millis = Millis::seconds(1);

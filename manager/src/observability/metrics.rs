@@ -14,8 +14,8 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use raft::{Replica, Role};
 
+use crate::controllers::Assessments;
 use crate::members::is_fresh;
-use crate::reconcile::Assessments;
 
 /// The labels of one series.
 pub(crate) type Labels = Vec<(&'static str, String)>;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use raft::{Replica, Role};
 
 use crate::clock::Clock;
+use crate::controllers::Assessments;
 use crate::metrics::{Export, Metrics};
-use crate::reconcile::Assessments;
 
 /// A follower without a heartbeat for this long is not ready: several heartbeats of the slowest profile.
 const HEARD_WITHIN: Duration = Duration::from_secs(3);
