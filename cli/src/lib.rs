@@ -36,18 +36,18 @@ use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use commands::{
     backup, bootstrap, ca, context, dev, doctor, events, explain, flavor, group, init, instance,
-    interruptible, inventory, kubeconfig, login, manager, node, object, operator, playbook, plugin, recover,
-    restore, rollout, schema, secret, status, template, tfstate, token, up, util, validate, var, version,
-    watch, why, x,
+    interruptible, inventory, kubeconfig, login, manager, node, operator, playbook, plugin, recover, restore,
+    rollout, schema, secret, status, template, tfstate, token, up, validate, var, version, watch, why,
 };
 use global::{Format, Global, PluginsFlag};
+use legacy::{local, util, x};
 use report::Failure;
 
 /// Runs the command that the process arguments name.
 pub fn main() -> ExitCode {
     manual::complete(command);
     let command = command();
-    let arguments = legacy::arguments(&command);
+    let arguments = legacy::aliases::arguments(&command);
     // Also when they cannot be parsed, so it is looked for as a word.
     let words: Vec<&str> = arguments.iter().filter_map(|it| it.to_str()).collect();
     let asks_for_json = words.windows(2).any(|it| matches!(it, ["-o" | "--output", "json"]))
@@ -192,7 +192,7 @@ pub(crate) enum Verb {
     ///
     /// Run `infrakit local` to list the objects, and `infrakit local OBJECT --help` to list an object's
     /// verbs. No verb asks for confirmation.
-    Local(object::LocalArgs),
+    Local(local::LocalArgs),
     /// List, promote, demote and remove the cluster's managers
     #[command(subcommand)]
     Node(node::NodeVerb),
@@ -345,7 +345,7 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::Group(verb) => interruptible(group::run(verb, &global)).await,
         Verb::Instance(verb) => interruptible(instance::run(verb, &global)).await,
         Verb::Flavor(verb) => interruptible(flavor::run(verb, &global)).await,
-        Verb::Local(args) => interruptible(object::run(args, &global)).await,
+        Verb::Local(args) => interruptible(local::run(args, &global)).await,
         Verb::Node(verb) => interruptible(node::run(verb, &global)).await,
         Verb::Status => interruptible(status::run(&global)).await,
         Verb::Operator(verb) => interruptible(operator::run(verb, &global)).await,

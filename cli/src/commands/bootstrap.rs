@@ -156,7 +156,7 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
 }
 
 /// The boot script that its flavor makes for the member of a group with this number, from 0 on.
-pub(super) async fn init_of(group: &GroupSpec, sequence: u32, global: &Global) -> Result<String, Failure> {
+pub(crate) async fn init_of(group: &GroupSpec, sequence: u32, global: &Global) -> Result<String, Failure> {
     let logical_id = group.allocation.logical_ids().map(|all| {
         all.get(sequence as usize).ok_or_else(|| {
             Failure::usage(format!(

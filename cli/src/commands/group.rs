@@ -21,7 +21,7 @@ use kept::Out;
 use model::command::Origin;
 use show::{inspect, list};
 
-pub(super) use declare::{Declared, Named, commit_declared, commit_text};
+pub(crate) use declare::{Declared, Named, commit_declared, commit_text};
 pub(super) use progress::{wait_for, wait_until_destroyed};
 pub(super) use request::Wait;
 pub(crate) use request::{about, briefly};

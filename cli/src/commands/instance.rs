@@ -156,7 +156,7 @@ pub(crate) struct Members {
 }
 
 /// The fields of an instance spec.
-pub(super) const SPEC: [&str; 5] = ["Properties", "Tags", "Init", "LogicalID", "Attachments"];
+pub(crate) const SPEC: [&str; 5] = ["Properties", "Tags", "Init", "LogicalID", "Attachments"];
 
 pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failure> {
     match verb {
@@ -267,7 +267,7 @@ pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failu
 }
 
 /// Creates an instance from a spec that was read from this file, and prints its id.
-pub(super) async fn provision(plugin: &str, file: &str, json: &str, global: &Global) -> Result<u8, Failure> {
+pub(crate) async fn provision(plugin: &str, file: &str, json: &str, global: &Global) -> Result<u8, Failure> {
     let spec = spi::instance_spec_from_json(json)
         .map_err(|error| Failure::new(format!("{file}: {error}")).exit(report::INVALID_FILE))?;
     let id = instances(global, plugin).await?.provision(&spec, &Call::default()).await?;
@@ -296,7 +296,7 @@ async fn instances(global: &Global, name: &str) -> Result<impl Instances + use<>
     Ok(client.instances(name.subtype()))
 }
 
-pub(super) async fn find(global: &Global, name: &str, id: &str) -> Result<Description, Failure> {
+pub(crate) async fn find(global: &Global, name: &str, id: &str) -> Result<Description, Failure> {
     let all = instances(global, name).await?.describe(&Tags::new(), true).await?;
     all.into_iter().find(|found| found.id.as_str() == id).ok_or_else(|| {
         Failure::new(format!("{name} has no instance `{id}`"))
@@ -306,7 +306,7 @@ pub(super) async fn find(global: &Global, name: &str, id: &str) -> Result<Descri
 }
 
 /// What `--tag KEY=VALUE` says.
-pub(super) fn tags_of(written: &[String]) -> Result<Tags, Failure> {
+pub(crate) fn tags_of(written: &[String]) -> Result<Tags, Failure> {
     let pair = |pair: &String| match pair.split_once('=') {
         Some((key, value)) => Ok((key.to_owned(), value.to_owned())),
         None => Err(Failure::usage(format!("--tag {pair}: expected KEY=VALUE"))),

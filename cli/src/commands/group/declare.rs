@@ -27,7 +27,7 @@ use crate::report::{self, Failure};
 
 /// Spec files and directories.
 #[derive(Args)]
-pub(in crate::commands) struct Named {
+pub(crate) struct Named {
     #[command(flatten)]
     paths: Paths,
     /// Also read the subdirectories of a directory
@@ -73,8 +73,8 @@ impl Files {
 }
 
 /// The groups of files.
-pub(in crate::commands) struct Declared {
-    pub(in crate::commands) specs: Vec<GroupSpec>,
+pub(crate) struct Declared {
+    pub(crate) specs: Vec<GroupSpec>,
     parts: Parts,
 }
 
@@ -82,12 +82,12 @@ pub(in crate::commands) struct Declared {
 type Parts = Vec<(String, [Spot; 2])>;
 
 impl Named {
-    pub(in crate::commands) fn of(files: Vec<PathBuf>) -> Self {
+    pub(crate) fn of(files: Vec<PathBuf>) -> Self {
         Self { paths: Paths { files, file: Vec::new() }, recursive: false }
     }
 
     /// The name and the text of every file, templates rendered.
-    pub(in crate::commands) async fn texts(&self, reading: &Reading) -> Result<Vec<Text>, Failure> {
+    pub(crate) async fn texts(&self, reading: &Reading) -> Result<Vec<Text>, Failure> {
         self.texts_for(reading, false).await
     }
 
@@ -101,17 +101,17 @@ impl Named {
         Ok(texts)
     }
 
-    pub(in crate::commands) async fn read(&self, reading: &Reading) -> Result<Declared, Failure> {
+    pub(crate) async fn read(&self, reading: &Reading) -> Result<Declared, Failure> {
         Declared::in_texts(&self.texts(reading).await?, reading)
     }
 }
 
 /// The name of a file, for messages, and its bytes.
-pub(in crate::commands) type Text = (String, Vec<u8>);
+pub(crate) type Text = (String, Vec<u8>);
 
 impl Declared {
     /// The groups of all files, whose problems are reported together.
-    pub(in crate::commands) fn in_texts(texts: &[Text], reading: &Reading) -> Result<Self, Failure> {
+    pub(crate) fn in_texts(texts: &[Text], reading: &Reading) -> Result<Self, Failure> {
         let mut declared = Self { specs: Vec::new(), parts: Parts::new() };
         let mut problems: Option<Failure> = None;
         for (name, bytes) in texts {
@@ -143,12 +143,12 @@ impl Declared {
     }
 
     /// What the checks that need no cluster find in each group.
-    pub(in crate::commands) fn findings(&self) -> impl Iterator<Item = Findings> {
+    pub(crate) fn findings(&self) -> impl Iterator<Item = Findings> {
         self.specs.iter().zip(&self.parts).map(|(spec, (file, spots))| lint::group(spec, file, spots))
     }
 
     /// The file that declares each group.
-    pub(in crate::commands) fn files(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn files(&self) -> impl Iterator<Item = &str> {
         self.parts.iter().map(|(file, _)| file.as_str())
     }
 
@@ -159,14 +159,14 @@ impl Declared {
     }
 
     /// The same without the groups of these names.
-    pub(in crate::commands) fn without(&self, names: &BTreeSet<&str>) -> Self {
+    pub(crate) fn without(&self, names: &BTreeSet<&str>) -> Self {
         let all = self.specs.iter().cloned().zip(self.parts.iter().cloned());
         let (specs, parts) = all.filter(|(spec, _)| !names.contains(spec.id.as_str())).unzip();
         Self { specs, parts }
     }
 
     /// Declares these groups; with `if_revision` 0, none of them may be there yet.
-    pub(in crate::commands) async fn commit(
+    pub(crate) async fn commit(
         &self,
         client: &Client,
         if_revision: Option<u64>,
@@ -268,15 +268,11 @@ pub(super) async fn commit(
 }
 
 /// Commits the groups of one text.
-pub(in crate::commands) async fn commit_text(
-    text: Text,
-    wait: &Wait,
-    global: &Global,
-) -> Result<u8, Failure> {
+pub(crate) async fn commit_text(text: Text, wait: &Wait, global: &Global) -> Result<u8, Failure> {
     commit_declared(&Declared::in_texts(&[text], &Reading::default())?, wait, global).await
 }
 
-pub(in crate::commands) async fn commit_declared(
+pub(crate) async fn commit_declared(
     declared: &Declared,
     wait: &Wait,
     global: &Global,

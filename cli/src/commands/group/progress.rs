@@ -29,7 +29,7 @@ fn ended(name: &str, group: &pb::Group, revision: u64) -> Option<Failure> {
 }
 
 /// Follows a group until it has converged at this revision or a later one.
-pub(in crate::commands) async fn wait_for(
+pub(crate) async fn wait_for(
     client: &Client,
     name: &str,
     revision: u64,
@@ -107,7 +107,7 @@ pub(in crate::commands) async fn wait_for(
     }
 }
 
-pub(in crate::commands) async fn wait_until_destroyed(
+pub(crate) async fn wait_until_destroyed(
     client: &Client,
     name: &str,
     deadline: Duration,

@@ -45,7 +45,7 @@ pub(super) async fn destroy(name: &str, ids: Vec<String>, yes: bool, global: &Gl
 }
 
 /// The strays of a group in a few words, such as `2 strays (i-1, i-2)`; none if it has none.
-pub(in crate::commands) fn summary(group: &pb::Group) -> Option<String> {
+pub(crate) fn summary(group: &pb::Group) -> Option<String> {
     const MAX_NAMED: usize = 3;
     let count = group.strays.len() as u64 + group.more_strays;
     let named = group.strays.iter().take(MAX_NAMED).map(String::as_str);
@@ -55,7 +55,7 @@ pub(in crate::commands) fn summary(group: &pb::Group) -> Option<String> {
 }
 
 /// What to do about the strays of a group.
-pub(in crate::commands) fn remedy(group: &pb::Group) -> String {
+pub(crate) fn remedy(group: &pb::Group) -> String {
     let name = &group.id;
     format!(
         "destroy strays with `infrakit group destroy-strays {name}`, or adopt one with `infrakit group \

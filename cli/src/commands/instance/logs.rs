@@ -68,7 +68,7 @@ pub(super) async fn run(args: LogsArgs, global: &Global) -> Result<u8, Failure> 
 }
 
 /// The last lines of a member's log.
-pub(in crate::commands) async fn end_of_log(
+pub(crate) async fn end_of_log(
     client: &Client,
     member: &str,
     lines: usize,

@@ -13,7 +13,7 @@ use crate::output;
 use crate::report::{self, Failure};
 
 /// The plugins of each manager, by the manager's name.
-pub(in crate::commands) async fn of_each_manager(
+pub(crate) async fn of_each_manager(
     client: &Client,
     nodes: &[pb::Node],
 ) -> Vec<(String, Result<Vec<pb::Plugin>, api::Error>)> {

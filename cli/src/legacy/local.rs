@@ -30,7 +30,7 @@ use model::draft::nearest;
 use serde_json::{Value, json};
 use spi::{Directory, Found, Hello, interface};
 
-use super::wrong;
+use crate::commands::wrong;
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};

@@ -7,8 +7,8 @@ use api::{Client, Code, proto as pb};
 use clap::{Args, Subcommand};
 use pb::member_request::Order;
 
-use super::group::about;
-use super::{client, duration, request_id};
+use crate::commands::group::about;
+use crate::commands::{client, duration, request_id};
 use crate::global::Global;
 use crate::output;
 use crate::report::{self, Failure};

@@ -10,8 +10,8 @@ use spi::Directory;
 use spi::mux::Mux;
 use tokio::net::TcpListener;
 
-use super::group::{Declared, Named};
-use super::{bootstrap, plugins_dir, start_logging};
+use crate::commands::group::{Declared, Named};
+use crate::commands::{bootstrap, plugins_dir, start_logging};
 use crate::files::Reading;
 use crate::global::Global;
 use crate::output;
