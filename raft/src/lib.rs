@@ -32,7 +32,7 @@ pub use joining::{Application, JoinHandler, Joined, PeerIdentity};
 pub use line::{Broken, Dial, Line, line};
 pub use log_store::Sync;
 pub use membership::MemberStatus;
-use network::{addresses, clocks, detector, joining, line, peer_service, peers, wire};
+use network::{addresses, clocks, detector, joining, line, peers, wire};
 pub use peers::join;
 pub use profile::Profile;
 pub use proto::peers_server::PeersServer;
