@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use model::tags::{self, Tags};
-use model::{Allocation, Description, Health, Opaque};
+use model::{Allocation, Description, Health, InstanceId, Opaque};
 use spi::{Class, Error, Flavors, Index, InstanceSpec, Verdict};
 
 use crate::ensemble::{Ensemble, Server};
@@ -33,8 +34,12 @@ const SETTLES: Duration = Duration::from_secs(3);
 pub(crate) struct Members {
     /// Where all of them serve clients.
     port: u16,
-    /// The ensembles by the addresses of their members, and since when they are known.
-    known: Mutex<BTreeMap<IpAddr, (Arc<Ensemble>, Instant)>>,
+    /// The ensembles by the addresses of their members.
+    known: Mutex<BTreeMap<IpAddr, Arc<Ensemble>>>,
+    /// The instances that were seen with a vote: when, and after how many removals. A successor at the same address inherits nothing.
+    votes: Mutex<BTreeMap<IpAddr, (InstanceId, Instant, u64)>>,
+    /// How many removals of a vote have ended. An answer from before the latest one may be outdated.
+    removals: AtomicU64,
     /// Since when machines wait for others that have no quorum.
     waiting: Mutex<BTreeMap<IpAddr, Instant>>,
 }
@@ -56,7 +61,13 @@ fn listed(addresses: impl Iterator<Item = IpAddr>) -> String {
 
 impl Members {
     pub(crate) fn at(port: u16) -> Self {
-        Self { port, known: Mutex::default(), waiting: Mutex::default() }
+        Self {
+            port,
+            known: Mutex::default(),
+            votes: Mutex::default(),
+            removals: AtomicU64::new(0),
+            waiting: Mutex::default(),
+        }
     }
 
     async fn ask(&self, address: IpAddr) -> Answer {
@@ -73,13 +84,13 @@ impl Members {
         let ensemble = Arc::new(ensemble);
         let mut known = self.known.lock().expect("nobody panics while holding this");
         for server in &ensemble.servers {
-            known.insert(server.address, (Arc::clone(&ensemble), Instant::now()));
+            known.insert(server.address, Arc::clone(&ensemble));
         }
         Ok(ensemble)
     }
 
-    /// The ensemble that a member belonged to when it was asked last, and when that was.
-    fn known(&self, address: IpAddr) -> Option<(Arc<Ensemble>, Instant)> {
+    /// The ensemble that a member belonged to when it was asked last.
+    fn known(&self, address: IpAddr) -> Option<Arc<Ensemble>> {
         self.known.lock().expect("nobody panics while holding this").get(&address).cloned()
     }
 
@@ -161,7 +172,11 @@ impl Members {
     async fn join(&self, properties: &Properties, instance: &Description, address: IpAddr) -> Verdict {
         let ill = |message: String| Verdict::new(Health::Unhealthy, message);
         let has_vote = |ensemble: &Ensemble| ensemble.voters().any(|it| it == address);
-        if self.known(address).is_some_and(|(it, since)| has_vote(&it) && since.elapsed() < BELIEVED) {
+        let (votes, removals) =
+            (|| self.votes.lock().expect("the lock is not poisoned"), self.removals.load(Ordering::SeqCst));
+        if votes().get(&address).is_some_and(|(id, since, after)| {
+            *id == instance.id && *after == removals && since.elapsed() < BELIEVED
+        }) {
             return Verdict::healthy();
         }
         let ensemble = match self.ensemble(address, None).await {
@@ -169,6 +184,7 @@ impl Members {
             Err(trouble) => return ill(format!("the server is not serving clients: {trouble}")),
         };
         if has_vote(&ensemble) {
+            votes().insert(address, (instance.id.clone(), Instant::now(), removals));
             return Verdict::healthy();
         }
         let Some(id) = instance.tags.get(ID).and_then(|id| id.parse().ok()) else {
@@ -218,7 +234,7 @@ impl Members {
             Error::new(Class::Conflict, format!("zookeeper: cannot remove {address} yet: {why}"))
         };
         let own = self.ask(address).await;
-        let known = self.known(address).map(|(ensemble, _)| ensemble);
+        let known = self.known(address);
         let others = known.iter().flat_map(|it| it.voters()).filter(|it| *it != address);
         let via = match own {
             Answer::Serves { .. } | Answer::Observes | Answer::Unclear(_) => Some(address),
@@ -257,6 +273,8 @@ impl Members {
                 Err(Trouble::Lost(_)) if self.has_left(address, &ensemble).await => Ok(()),
                 other => other.map(drop),
             };
+            // Even a removal that failed may have taken effect.
+            self.removals.fetch_add(1, Ordering::SeqCst);
             match removed {
                 Ok(()) => {
                     self.known.lock().expect("nobody panics while holding this").remove(&address);

@@ -256,3 +256,16 @@ async fn a_lost_member_loses_its_vote_unless_its_successor_runs() {
         assert_eq!(lab.ids(), left);
     }
 }
+
+#[tokio::test]
+async fn a_successor_is_not_believed_to_have_the_vote_of_its_predecessor() {
+    let lab = Lab::of(&[1, 2, 3]).await;
+    let flavor = Members::at(lab.port);
+    assert_eq!(health(&flavor, WITH, 3).await.0, Health::Healthy);
+    // This plugin does not learn of the removal.
+    assert_eq!(Members::at(lab.port).drain(&json(WITH), &instance(3)).await, Ok(()));
+    assert_eq!(lab.ids(), [1, 2]);
+    let successor = Description { id: "successor".into(), ..instance(3) };
+    assert_eq!(flavor.healthy(&json(WITH), &successor).await.map(|it| it.health), Ok(Health::Healthy));
+    assert_eq!(lab.ids(), [1, 2, 3]);
+}
