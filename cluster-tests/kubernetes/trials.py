@@ -93,7 +93,7 @@ def interrupted():
     """The command is killed five times. Every second time, its boot script on the first machine is killed too."""
     seed = int(os.environ.get("INFRAKIT_BENCH_SEED", random.randrange(1 << 32)))
     say(f"INFRAKIT_BENCH_SEED={seed}")
-    delays = [random.Random(seed + it).uniform(1, 35) for it in range(5)]
+    delays = [random.Random(seed + it).uniform(1, 12) for it in range(5)]
     spec(NEW)
     stop()
     for number, delay in enumerate(delays):
