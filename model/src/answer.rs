@@ -168,6 +168,28 @@ pub enum Refusal {
     /// The name is not a known cluster setting, or the value is not valid for the setting. The message lists
     /// what is accepted.
     BadSetting { key: String, message: String },
+    /// The change conflicts with an object other than a group, or with the relations between objects. The
+    /// message names the objects.
+    Object { why: ObjectRefusal, message: String },
+}
+
+/// The reasons of [`Refusal::Object`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ObjectRefusal {
+    NotFound,
+    /// The object has changed, or is being deleted.
+    Conflict,
+    /// A reference or a claim is wrong.
+    Invalid,
+    InUse,
+    /// The group belongs to an object.
+    Owned,
+}
+
+impl ObjectRefusal {
+    pub fn because(self, message: String) -> Refusal {
+        Refusal::Object { why: self, message }
+    }
 }
 
 impl fmt::Display for Refusal {
@@ -269,6 +291,7 @@ impl fmt::Display for Refusal {
             }
             Refusal::Rollout { group, why } => write!(f, "group `{group}`: {why}"),
             Refusal::BadSetting { key, message } => write!(f, "`{key}`: {message}"),
+            Refusal::Object { message, .. } => f.write_str(message),
         }
     }
 }

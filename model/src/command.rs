@@ -8,6 +8,7 @@ use crate::ids::{
     ClusterId, GroupId, InstanceId, InstanceRef, IntentId, LogIndex, NodeId, PluginName, RequestId, Revision,
     Slot,
 };
+use crate::objects::change::{ObjectDeclaration, ObjectReport};
 use crate::report::Report;
 use crate::secret::SecretName;
 use crate::terraform::{StateName, Step};
@@ -139,6 +140,20 @@ pub enum Change {
         /// An administrator gets a copy of the cluster's key.
         export: bool,
     },
+    /// Accept these objects and groups, all or none.
+    DeclareObjects {
+        objects: Vec<ObjectDeclaration>,
+        groups: Vec<Declaration>,
+        /// That of the objects.
+        origin: Origin,
+    },
+    /// Delete these objects of any kind, all or none.
+    DeleteObjects {
+        keys: Vec<ObjectKey>,
+        /// Forget them, and leave in place what they have created.
+        orphan: bool,
+    },
+    ReportObject(ObjectReport),
 }
 
 /// Another one after every change of any variable: what is written has a higher index than all before it, and what is removed
@@ -241,7 +256,8 @@ impl Change {
     /// entry, so none is written while the cluster has such a manager.
     pub fn level(&self) -> u32 {
         match self {
-            Change::Object { verb, .. } => verb.level(),
+            Change::Object { key, verb } => key.as_group().map_or(3, |_| verb.level()),
+            Change::DeclareObjects { .. } | Change::DeleteObjects { .. } | Change::ReportObject(_) => 3,
             Change::Report(report) => report.level(),
             Change::Declare { items } => items.iter().map(Declaration::level).max().unwrap_or(0),
             Change::Resize { .. } | Change::UseBackupKey { .. } => 3,

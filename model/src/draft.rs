@@ -7,6 +7,7 @@ mod diagnose;
 mod encoding;
 mod group;
 mod json;
+mod object;
 mod options;
 mod rules;
 mod scalar;
@@ -21,11 +22,12 @@ use std::ops::ControlFlow;
 use self::diagnose::Refusal;
 use self::tree::{Tree, Value};
 use self::yaml::Limits;
+use crate::objects::ObjectSpec;
 use crate::problem::{MAX_PROBLEMS, Problem, Problems, bounded};
 use crate::spec::GroupSpec;
 
+pub use crate::problem::nearest;
 pub use encoding::decode_text;
-pub use group::nearest;
 pub use options::Setting;
 pub use spot::Spot;
 pub use version::Yaml;
@@ -44,6 +46,8 @@ pub struct Draft {
     pub specs: Vec<GroupSpec>,
     /// The places of the instance and the flavor of each spec, for problems that are found later.
     pub parts: Vec<[Spot; 2]>,
+    /// The objects of other kinds.
+    pub objects: Vec<ObjectSpec>,
     /// Accepted, but probably not intended.
     pub warnings: Problems,
 }
@@ -60,9 +64,9 @@ pub struct Converted {
 /// What to do about an unrendered template in a file that a command reads.
 const RENDER_WITH_FLAGS: &str = "pass `--var NAME=VALUE` or `--template` to render it, or quote the value if the braces are meant for a plugin";
 
-/// Reads group specs from `bytes`; `file` only names them in messages.
+/// Reads specs from `bytes`; `file` only names them in messages.
 pub fn read(file: &str, bytes: &[u8], yaml: Yaml) -> Result<Draft, Problems> {
-    let ((specs, parts), warnings) = load(file, bytes, RENDER_WITH_FLAGS, |source, notes| {
+    let ((specs, parts, objects), warnings) = load(file, bytes, RENDER_WITH_FLAGS, |source, notes| {
         let mut specs = Vec::new();
         source.with_known_keys().each_document(yaml, &mut |tree| {
             group::decode(&tree, notes, &mut specs);
@@ -72,13 +76,13 @@ pub fn read(file: &str, bytes: &[u8], yaml: Yaml) -> Result<Draft, Problems> {
                 ControlFlow::Continue(())
             }
         })?;
-        if specs.is_empty() && notes.problems.is_empty() {
+        if specs.is_empty() && notes.objects.is_empty() && notes.problems.is_empty() {
             notes.problems.push(whole("the file has no group", "declare one with `kind: group`"));
         }
         // Every spec that is valid has one of each, in this order.
-        Ok((specs, notes.parts.as_chunks().0.to_vec()))
+        Ok((specs, notes.parts.as_chunks().0.to_vec(), std::mem::take(&mut notes.objects)))
     })?;
-    Ok(Draft { specs, parts, warnings })
+    Ok(Draft { specs, parts, objects, warnings })
 }
 
 /// Converts a JSON or YAML document to JSON, for commands that pass a file to a plugin.

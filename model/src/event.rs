@@ -112,6 +112,16 @@ kinds! {
     SecretSet,
     /// A secret was removed.
     SecretRemoved,
+    /// A new revision of an object other than a group was stored. The message of every event about such an
+    /// object starts with `KIND/NAME`.
+    ObjectCommitted,
+    /// The controller of an object did or noticed something, such as registering a backend or losing an
+    /// instance.
+    ObjectChanged,
+    /// The deletion of an object started.
+    ObjectDeleting,
+    /// An object was removed.
+    ObjectDeleted,
     /// A new version (revision) of a group's spec was stored, for example by `infrakit apply`.
     GroupCommitted,
     /// A group's desired size changed.

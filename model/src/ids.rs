@@ -206,10 +206,12 @@ impl fmt::Display for IntentId {
     }
 }
 
-/// What kinds of objects can be declared. Closed: a replica that does not know one must stop.
+/// The kinds of objects. A replica that does not know one must stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ObjectKind {
     Group,
+    /// One of [`KINDS`](crate::objects::KINDS). Since feature level 3.
+    Other(&'static str),
 }
 
 /// The name of a declared object: no two of one kind are alike.
@@ -233,6 +235,7 @@ impl ObjectKind {
     pub fn as_str(self) -> &'static str {
         match self {
             ObjectKind::Group => "group",
+            ObjectKind::Other(name) => name,
         }
     }
 }
@@ -247,7 +250,13 @@ impl ObjectKey {
     pub fn as_group(&self) -> Option<GroupId> {
         match self.kind {
             ObjectKind::Group => Some(GroupId(self.name.clone())),
+            ObjectKind::Other(_) => None,
         }
+    }
+
+    /// `KIND/NAME`, as commands take it.
+    pub fn path(&self) -> String {
+        format!("{}/{}", self.kind.as_str(), self.name)
     }
 }
 

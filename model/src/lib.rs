@@ -16,6 +16,7 @@ pub mod failpoints;
 mod group;
 pub mod ids;
 pub mod limits;
+pub mod objects;
 pub mod part;
 pub mod plugin;
 pub mod problem;

@@ -209,3 +209,6 @@ pub const CRASH_BACKOFF: Millis = Millis::seconds(10);
 
 /// The length limit of a change note, in bytes.
 pub const MAX_NOTE: usize = 1000;
+
+/// How many objects other than groups a cluster can have. A commit checks the relations of all of them.
+pub const MAX_OBJECTS: usize = 10_000;

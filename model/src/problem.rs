@@ -14,6 +14,19 @@ pub fn excerpt(text: &str) -> String {
     }
 }
 
+/// The known name that a mistyped word is nearest to; none when no name is like it.
+pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
+    let word = word.to_ascii_lowercase();
+    known
+        .iter()
+        // The comparison takes the product of both lengths.
+        .filter(|name| name.len().abs_diff(word.len()) <= 1 + name.len() / 4)
+        .map(|name| (strsim::damerau_levenshtein(&word, &name.to_ascii_lowercase()), *name))
+        .filter(|(distance, name)| *distance <= 1 + name.len() / 4)
+        .min()
+        .map(|(_, name)| name)
+}
+
 /// Cuts a list to [`MAX_PROBLEMS`], with a last entry that says so.
 pub fn bounded(mut problems: Vec<Problem>) -> Vec<Problem> {
     if problems.len() > MAX_PROBLEMS {

@@ -12,11 +12,14 @@ mod group;
 mod groups;
 mod in_place;
 mod invariants;
+mod lifecycle;
 mod members;
+mod object_state;
 mod objects;
 mod order;
 mod records;
 mod recovery;
+mod relations;
 mod report;
 mod resize;
 mod rollout;
@@ -39,12 +42,12 @@ use imbl::{OrdMap, OrdSet, Vector};
 use crate::ObjectKey;
 use crate::access::{Authorities, Token, TokenId};
 use crate::answer::Answer;
-use crate::command::{Change, Command, Manager};
+use crate::command::{Change, Command, Manager, Verb};
 use crate::event::Event;
 use crate::ids::{ClusterId, GroupId, LogId, NodeId, Revision};
 use crate::lineage::Lineages;
 use crate::secret::SecretName;
-use crate::terraform::{Kept, StateName};
+use crate::terraform::{StateName, StoredState};
 use crate::time::Timestamp;
 
 pub use answers::Answers;
@@ -53,6 +56,7 @@ pub use destroyed::Tombstone;
 pub use group::{Accepted, GroupState, Lifecycle, Paused, Recorded, TemplateRecord};
 pub use groups::Groups;
 pub use invariants::Broken;
+pub use object_state::ObjectState;
 pub use records::{BackupKey, FormerSecret, StoredSecret, Variable};
 pub use roster::Roster;
 pub use settings::{RESERVED, setting_defaults};
@@ -67,6 +71,10 @@ pub struct State {
     /// The latest time in an applied entry, by the clocks of proposers. Never runs backwards.
     pub time: Timestamp,
     pub groups: Groups,
+    /// The objects of other kinds. Since feature level 3.
+    pub objects: OrdMap<ObjectKey, Arc<ObjectState>>,
+    /// The reverse of [`ObjectState::owned`].
+    pub owners: OrdMap<GroupId, ObjectKey>,
     /// Revision numbers outlive their object: one that is declared again goes on counting, so
     /// that an old `--if-revision` never fits by accident.
     pub revisions: OrdMap<ObjectKey, Revision>,
@@ -82,7 +90,7 @@ pub struct State {
     pub tokens: OrdMap<TokenId, Token>,
     pub secrets: OrdMap<SecretName, StoredSecret>,
     /// Terraform's states. Since feature level 2.
-    pub terraform: OrdMap<StateName, Arc<Kept>>,
+    pub terraform: OrdMap<StateName, Arc<StoredState>>,
     /// The feature level that all managers have reached; never lowered. Changes of a higher level are not
     /// proposed.
     pub level: u32,
@@ -118,42 +126,63 @@ impl State {
             level: self.level,
             events: Vec::new(),
         };
-        let answer = match &command.change {
-            Change::Bootstrap { cluster, lineage, manager, authority } => {
-                self.bootstrap(&mut context, cluster, *lineage, manager, authority.as_ref())
-            }
-            Change::Join { manager, token } => self.join(&mut context, manager, token.as_ref()),
-            Change::Declare { items } => self.declare(&mut context, items),
-            Change::Object { key, verb } => self.object(&mut context, key, *verb),
-            Change::Resize { group, size, if_revision } => {
-                self.resize(&mut context, group, *size, *if_revision)
-            }
-            Change::Report(report) => self.report(&mut context, report),
-            Change::SetVariable { key, value } => self.set_variable(&mut context, key, value),
-            Change::Settle(settle) => self.settle(&mut context, settle),
-            Change::Strays(strays) => self.strays(&mut context, strays),
-            Change::Member(order) => self.order(&mut context, order),
-            Change::SetMemberRole { nodes, role } => self.set_member_role(&mut context, nodes, *role),
-            Change::Lead { node } => self.lead(&mut context, *node),
-            Change::Duplicate { node } => self.duplicate(&mut context, *node),
-            Change::CreateToken(new) => self.create_token(&mut context, new),
-            Change::RevokeToken { id } => self.revoke_token(&mut context, id),
-            Change::Login { token, name, key } => self.log_in(&mut context, token, name, key),
-            Change::Rotate { next, bridge } => self.rotate(&mut context, next, bridge),
-            Change::StepRotation { after } => self.step_rotation(&mut context, *after),
-            Change::SetSecret { name, value } => self.set_secret(&mut context, name, value),
-            Change::RemoveSecret { name } => self.remove_secret(&mut context, name),
-            Change::RemoveVariable { key } => self.remove_variable(&mut context, key),
-            Change::ChangeVariables { changes, if_version } => {
-                self.change_variables(&mut context, changes, *if_version)
-            }
-            Change::Terraform { name, step } => self.change_terraform(&mut context, name, step),
-            Change::UseBackupKey { key, export } => self.use_backup_key(&mut context, key, *export),
+        let answer = match self.check_against_objects(&command.change) {
+            Ok(()) => self.change(&mut context, &command.change),
+            Err(refusal) => Answer::Refused(refusal),
         };
-        if !matches!(command.change, Change::Report(_)) {
+        if !matches!(command.change, Change::Report(_) | Change::ReportObject(_)) {
             self.answers.keep(command.id, answer.clone());
         }
         Applied { answer, events: context.events }
+    }
+
+    fn change(&mut self, context: &mut Context<'_>, change: &Change) -> Answer {
+        match change {
+            Change::Bootstrap { cluster, lineage, manager, authority } => {
+                self.bootstrap(context, cluster, *lineage, manager, authority.as_ref())
+            }
+            Change::Join { manager, token } => self.join(context, manager, token.as_ref()),
+            Change::Declare { items } => self.declare(context, items),
+            Change::Object { key, verb: verb @ (Verb::Destroy | Verb::Release) }
+                if key.as_group().is_none() =>
+            {
+                self.atomically(context, |it, context| {
+                    it.delete_objects(context, std::slice::from_ref(key), *verb == Verb::Release)
+                })
+            }
+            Change::Object { key, verb } => self.steer_group(context, key, *verb),
+            Change::DeclareObjects { objects, groups, origin } => {
+                self.atomically(context, |it, context| it.declare_objects(context, objects, groups, origin))
+            }
+            Change::DeleteObjects { keys, orphan } => {
+                self.atomically(context, |it, context| it.delete_objects(context, keys, *orphan))
+            }
+            Change::ReportObject(report) => {
+                self.atomically(context, |it, context| it.report_object(context, report))
+            }
+            Change::Resize { group, size, if_revision } => self.resize(context, group, *size, *if_revision),
+            Change::Report(report) => self.report(context, report),
+            Change::SetVariable { key, value } => self.set_variable(context, key, value),
+            Change::Settle(settle) => self.settle(context, settle),
+            Change::Strays(strays) => self.strays(context, strays),
+            Change::Member(order) => self.order(context, order),
+            Change::SetMemberRole { nodes, role } => self.set_member_role(context, nodes, *role),
+            Change::Lead { node } => self.lead(context, *node),
+            Change::Duplicate { node } => self.duplicate(context, *node),
+            Change::CreateToken(new) => self.create_token(context, new),
+            Change::RevokeToken { id } => self.revoke_token(context, id),
+            Change::Login { token, name, key } => self.log_in(context, token, name, key),
+            Change::Rotate { next, bridge } => self.rotate(context, next, bridge),
+            Change::StepRotation { after } => self.step_rotation(context, *after),
+            Change::SetSecret { name, value } => self.set_secret(context, name, value),
+            Change::RemoveSecret { name } => self.remove_secret(context, name),
+            Change::RemoveVariable { key } => self.remove_variable(context, key),
+            Change::ChangeVariables { changes, if_version } => {
+                self.change_variables(context, changes, *if_version)
+            }
+            Change::Terraform { name, step } => self.change_terraform(context, name, step),
+            Change::UseBackupKey { key, export } => self.use_backup_key(context, key, *export),
+        }
     }
 }
 

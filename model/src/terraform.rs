@@ -20,9 +20,12 @@ pub const HEAVIEST_PAST: usize = 4 << 20;
 /// Names have the form of those of secrets.
 pub type StateName = SecretName;
 
-/// What is kept of one state.
+/// The name of [`StoredState`] in 0.3.0.
+pub type Kept = StoredState;
+
+/// The versions and the lock of one Terraform state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Kept {
+pub struct StoredState {
     /// Its versions, the newest last; none while it was only locked.
     pub versions: VecDeque<Version>,
     pub lock: Option<Lock>,
@@ -78,7 +81,7 @@ impl Step {
     }
 }
 
-impl Kept {
+impl StoredState {
     /// Adds a version, and drops the oldest when they are too many.
     pub(crate) fn add(&mut self, version: Version) {
         self.versions.push_back(version);

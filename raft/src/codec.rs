@@ -9,6 +9,7 @@ mod answer;
 mod care;
 mod command;
 mod group;
+mod objects;
 mod report;
 mod roster;
 mod spec;

@@ -230,7 +230,8 @@ fn takes_over(cloud: &Cloud, new: &Instance, old: &Instance) -> bool {
 /// An instance that was claimed while as many as were ever wanted were there, or coming, and not going:
 /// whoever is to go does not count, though its end may take a while.
 fn too_many(cloud: &Cloud, group: &Group) -> Vec<String> {
-    let mut terminating: BTreeMap<&InstanceRef, IntentId> = BTreeMap::new();
+    let mut terminating: BTreeMap<&InstanceRef, IntentId> =
+        cloud.drain_claims.iter().map(|(it, claim)| (it, *claim)).collect();
     for call in &cloud.calls {
         if let Task::Destroy { instance, .. } = &call.task {
             let first = terminating.entry(instance).or_insert(call.claim);

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use super::spot::Spot;
 use super::tree::{Key, Node, Tree, Value};
-use crate::ids::{GroupId, LogicalId, PluginName};
+use crate::ids::{GroupId, LogicalId, ObjectKey, ObjectKind, PluginName};
 use crate::joining;
+use crate::objects::{self, ObjectSpec};
 use crate::part::{Opaque, Part};
-use crate::problem::{MAX_PROBLEMS, Place, Problem, excerpt};
+use crate::problem::{MAX_PROBLEMS, Place, Problem, excerpt, nearest};
 use crate::spec::{Allocation, GroupSpec, Healing, Majors, SizeLimits, SpecError, Template, Updating};
 use crate::time::Millis;
 
@@ -23,8 +24,10 @@ pub(super) struct Notes {
     pub(super) warnings: Vec<Problem>,
     /// The instances and flavors, in the order in which they are read.
     pub(super) parts: Vec<Spot>,
-    /// The groups that the file has declared so far.
-    names: BTreeSet<GroupId>,
+    /// The valid objects other than groups.
+    pub(super) objects: Vec<ObjectSpec>,
+    /// What the file has declared so far.
+    names: BTreeSet<ObjectKey>,
 }
 
 impl Notes {
@@ -248,15 +251,32 @@ impl<'a> Reader<'a> {
             None
         };
         if let Some(spec) = spec {
-            if !self.notes.names.insert(spec.id.clone()) {
-                self.notes.wrong(
-                    node.place,
-                    path,
-                    format!("the group `{}` is declared twice", spec.id),
-                    "remove or rename one of the declarations",
-                );
-            }
+            self.declare(ObjectKey::group(&spec.id), node, path);
             specs.push(spec);
+        }
+    }
+
+    fn declare(&mut self, key: ObjectKey, node: &Node, path: &str) {
+        let twice = format!("the {key} is declared twice");
+        if !self.notes.names.insert(key) {
+            self.notes.wrong(node.place, path, twice, "remove or rename one of the declarations");
+        }
+    }
+
+    fn object(&mut self, kind: ObjectKind, node: &'a Node, fields: &Fields<'a>, path: &str) {
+        let Some((name, _)) = self.metadata(fields, path) else { return };
+        let key = ObjectKey { kind, name: name.as_str().into() };
+        self.declare(key.clone(), node, path);
+        let names = ["properties", "options"];
+        for (name, node) in names.iter().filter_map(|it| Some((it, fields.get(it)?))) {
+            self.notes.opaque(node, &join(path, name));
+        }
+        match super::object::decode(self.tree, key, (node, path), names.map(|it| fields.get(it))) {
+            Ok((spec, warnings)) => {
+                self.notes.objects.push(spec);
+                self.notes.warnings.extend(warnings);
+            }
+            Err(problems) => self.notes.problems.extend(problems),
         }
     }
 
@@ -268,20 +288,24 @@ impl<'a> Reader<'a> {
             &["kind", "version", "metadata", "properties", "options", "template", "depends", "$schema"],
         )?;
         let kind = self.text(&fields, path, "kind")?;
-        if !kind.eq_ignore_ascii_case("group") {
+        let Some(kind) = objects::kind(kind) else {
             let place = fields.get("kind").map_or(node.place, |kind| kind.place);
             self.notes.wrong(
                 place,
                 &join(path, "kind"),
                 format!("unknown kind `{kind}`"),
-                "the only kind is `group`",
+                format!("the kinds are {}", objects::kind_names()),
             );
             return None;
-        }
+        };
         for unused in ["template", "depends"] {
             if let Some(node) = fields.get(unused) {
                 self.notes.wrong(node.place, &join(path, unused), "this field is not supported", "remove it");
             }
+        }
+        if kind != ObjectKind::Group {
+            self.object(kind, node, &fields, path);
+            return None;
         }
         if let Some(options) = fields.get("options") {
             let path = join(path, "options");
@@ -628,19 +652,6 @@ impl<'a> Reader<'a> {
 fn from_kubernetes(word: &str, known: &[&'static str]) -> Option<&'static str> {
     let (_, ours) = KUBERNETES_NAMES.iter().find(|(theirs, _)| theirs.eq_ignore_ascii_case(word))?;
     known.iter().copied().find(|name| name.eq_ignore_ascii_case(ours))
-}
-
-/// The known name that a mistyped word is nearest to; none when no name is like it.
-pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
-    let word = word.to_ascii_lowercase();
-    known
-        .iter()
-        // The comparison takes the product of both lengths.
-        .filter(|name| name.len().abs_diff(word.len()) <= 1 + name.len() / 4)
-        .map(|name| (strsim::damerau_levenshtein(&word, &name.to_ascii_lowercase()), *name))
-        .filter(|(distance, name)| *distance <= 1 + name.len() / 4)
-        .min()
-        .map(|(_, name)| name)
 }
 
 pub(super) fn join(path: &str, field: &str) -> String {

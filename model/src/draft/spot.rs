@@ -29,7 +29,7 @@ impl Spot {
     }
 }
 
-fn find(node: &Node, place: Place, path: &str) -> Place {
+pub(super) fn find(node: &Node, place: Place, path: &str) -> Place {
     let path = path.strip_prefix('.').unwrap_or(path);
     let inner = match node.taken() {
         Value::Sequence(items) => path.strip_prefix('[').and_then(|rest| {

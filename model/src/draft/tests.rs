@@ -279,7 +279,7 @@ fn what_is_no_spec_gets_one_clear_sentence() {
         ("a: [1", "not valid YAML"),
         ("a: b: c", "not valid YAML"),
         ("42", "web.yaml:1:1: expected a group, found a number"),
-        ("kind: resource\nmetadata: {name: x}\n", "unknown kind `resource`"),
+        ("kind: widget\nmetadata: {name: x}\n", "unknown kind `widget`"),
         ("Allocation: {Size: 1}\n", "the group has no name"),
         ("foo: bar\n", "it has neither `kind` nor `ID`"),
         ("? [a]\n: b\n", "a key is not a string"),

@@ -9,7 +9,7 @@ mod provider;
 mod reason;
 mod rehearsal;
 mod step;
-mod told;
+mod timeline;
 
 use crate::ids::{GroupId, LogIndex};
 use crate::observed::Observed;

@@ -62,6 +62,7 @@ impl Next<'_> {
             Wait::Plugin { .. } | Wait::Validation { .. } => "plugin ls".to_owned(),
             // Whether it was made is to be seen at the provider.
             Wait::Operator { .. } => format!("instance ls {plugin} --tag {}={group}", tags::GROUP),
+            Wait::Draining { by, .. } => format!("why {}", by.path()),
             Wait::Ceiling => "var get infrakit/max-instances".to_owned(),
             Wait::Unhealthy { slot, .. }
             | Wait::Overdue { slot, replaced: false, .. }

@@ -86,6 +86,12 @@ pub struct Observed {
     pub hold: Option<(Revision, String)>,
     /// When the flavor last asked for a hold. The `ProgressDeadline` counts from then.
     pub held_at: Timestamp,
+    /// New members that their flavor calls healthy, and that become ready once their load balancers serve them.
+    pub awaiting_balancer: BTreeSet<InstanceRef>,
+    /// Members that are being restarted, drained or updated in place, and must get no requests meanwhile.
+    pub in_maintenance: BTreeSet<InstanceRef>,
+    /// Members whose destruction waits for an object, such as an ingress that is draining them.
+    pub held: BTreeMap<InstanceRef, crate::ObjectKey>,
     /// Why the plugins do not accept the spec; empty when they do, or were not asked.
     pub unaccepted: String,
     /// Since when this manager leads: calls of earlier leaders began before.

@@ -11,20 +11,20 @@ use crate::limits::ANSWERS_KEPT;
 /// So many answers are indexed together. Every change of the index copies some kilobytes, for readers have the version before.
 const AT_ONCE: usize = 32;
 
-type Kept = Arc<(RequestId, Answer)>;
+type Entry = Arc<(RequestId, Answer)>;
 
 /// The latest [`ANSWERS_KEPT`] answers. Which of them are indexed differs between replicas, and shows nowhere.
 #[derive(Debug, Clone, Default)]
 pub struct Answers {
     indexed: Arc<Indexed>,
     /// They come after those, and have pushed out as many of them as there is no room for.
-    recent: Vec<Kept>,
+    recent: Vec<Entry>,
 }
 
 #[derive(Debug, Clone, Default)]
 struct Indexed {
     /// Oldest first.
-    answers: Vector<Kept>,
+    answers: Vector<Entry>,
     /// The index of each in `answers`, plus `dropped`.
     places: OrdMap<RequestId, u64>,
     dropped: u64,

@@ -1,209 +1,245 @@
-//! Objects as people declare, pause, release and destroy them.
+//! Applies the log entries about objects other than groups.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::State;
 use super::context::Context;
-use super::group::{GroupState, Lifecycle, Paused};
-use crate::answer::{Answer, Committed, Refusal};
-use crate::command::{Declaration, Steer, Verb};
+use super::group::Lifecycle;
+use super::object_state::ObjectState;
+use crate::answer::{Answer, ObjectRefusal, Refusal};
+use crate::command::{Declaration, Origin, Verb};
 use crate::event::Kind;
 use crate::ids::{GroupId, ObjectKey, Revision};
-use crate::spec::{Allocation, GroupSpec, Spec};
+use crate::limits::MAX_OBJECTS;
+use crate::objects::change::{ObjectDeclaration, ObjectReport};
+use crate::secret;
 
 impl State {
-    pub(super) fn declare(&mut self, context: &mut Context<'_>, items: &[Declaration]) -> Answer {
-        // All or nothing: everything is checked before anything is stored.
-        for item in items {
-            if let Some(refusal) = self.refuse_declaration(item).or_else(|| self.lacks_secret(item)) {
-                return Answer::Refused(refusal);
-            }
-        }
-        let declared = items.iter().map(|item| match &item.spec {
-            Spec::Group(spec) => {
-                let committed = self.declare_group(context, spec, item);
-                self.move_to_apply_set(&spec.id, &item.origin.apply_set);
-                committed
-            }
-        });
-        Answer::Committed(declared.collect())
-    }
-
-    /// The set is not part of the spec, so changing it creates no revision.
-    fn move_to_apply_set(&mut self, id: &GroupId, set: &str) {
-        let moves = !set.is_empty() && self.groups.get(id).is_some_and(|it| it.apply_set != set);
-        if moves && let Some(group) = self.groups.get_mut(id) {
-            set.clone_into(&mut Arc::make_mut(group).apply_set);
-        }
-    }
-
-    fn declare_group(
+    /// Runs `change`, and undoes all of it if it is refused.
+    pub(super) fn atomically(
         &mut self,
         context: &mut Context<'_>,
-        spec: &GroupSpec,
-        item: &Declaration,
-    ) -> Committed {
-        let (unvalidated, note) = (item.unvalidated, &item.origin.note);
-        let (id, key) = (&spec.id, ObjectKey::group(&spec.id));
-        let before = self.groups.get(id).cloned();
-        let replaced = before.as_ref().map(|group| group.revision);
-        let spec = &spec.committed_over(before.as_ref().map(|group| &*group.spec));
-        if let Some(before) = &before
-            && *before.spec == *spec
-            && before.lifecycle != Lifecycle::Releasing
-        {
-            return Committed { group: id.clone(), revision: before.revision, replaced, unchanged: true };
-        }
-        let revision = Revision(self.revisions.get(&key).map_or(0, |last| last.0) + 1);
-        let mut group = GroupState::committed(before.as_deref(), spec, unvalidated, revision, context);
-        if self.level >= 2 {
-            group.keep_revision(context);
-        }
-        if let Some(accepted) = group.revisions.get_mut(&revision) {
-            accepted.note.clone_from(note);
-        }
-        let note = if note.is_empty() { String::new() } else { format!(" (note: {note})") };
-        if group.declared_again.is_some()
-            && let Some(tombstone) = self.take_tombstone(id)
-        {
-            (group.declared_again, group.destroyed) = (None, tombstone.destroyed);
-        }
-        context.emit(
-            Some(id),
-            Kind::GroupCommitted,
-            format!("revision {revision}: {}{note}", group.describe_spec()),
-        );
-        if let Some(before) = &before
-            && before.target != group.target
-        {
-            let what = format!("rolling out the template of revision {}", group.target);
-            context.emit(Some(id), Kind::RolloutStarted, what);
-            if group.rollout.back {
-                let what = format!("revision {revision} rolls back to the last stable template");
-                context.emit(Some(id), Kind::RolloutRollingBack, what);
-            }
-        }
-        self.revisions.insert(key, revision);
-        self.groups.insert(id.clone(), Arc::new(group));
-        Committed { group: id.clone(), revision, replaced, unchanged: false }
+        change: impl FnOnce(&mut Self, &mut Context<'_>) -> Result<Answer, Refusal>,
+    ) -> Answer {
+        let before = self.clone();
+        change(self, context).unwrap_or_else(|refusal| {
+            *self = before;
+            context.events.clear();
+            Answer::Refused(refusal)
+        })
     }
 
-    fn refuse_declaration(&self, item: &Declaration) -> Option<Refusal> {
-        let Spec::Group(spec) = &item.spec;
-        let id = &spec.id;
-        let stored = self.groups.get(id);
-        if let Some(expected) = item.if_revision {
-            let stored = stored.map_or(Revision(0), |group| group.revision);
-            if stored != expected {
-                return Some(Refusal::Conflict { group: id.clone(), stored, expected });
-            }
+    pub(super) fn declare_objects(
+        &mut self,
+        context: &mut Context<'_>,
+        objects: &[ObjectDeclaration],
+        groups: &[Declaration],
+        origin: &Origin,
+    ) -> Result<Answer, Refusal> {
+        let mut removed = Vec::new();
+        for item in objects {
+            removed.extend(self.parts_removed_by(&item.spec));
+            self.declare_object(context, item, origin)?;
         }
-        let stored = stored?;
-        if stored.lifecycle == Lifecycle::Destroying {
-            return Some(Refusal::BeingDestroyed { group: id.clone() });
+        if self.objects.len() > MAX_OBJECTS {
+            return Err(ObjectRefusal::Invalid
+                .because(format!("the limit of {MAX_OBJECTS} objects has been reached")));
         }
-        match (&stored.spec.allocation, &spec.allocation) {
-            (Allocation::Size(_), Allocation::Size(_))
-            | (Allocation::LogicalIds(_), Allocation::LogicalIds(_)) => None,
-            // An empty group has no member to lose.
-            _ if stored.is_empty() => None,
-            _ => Some(Refusal::OtherAllocation { group: id.clone() }),
-        }
+        groups.iter().try_for_each(|it| self.check_group_relations(&it.spec))?;
+        let answer = accepted(self.declare(context, groups))?;
+        self.check_relations(objects.iter().map(|it| &it.spec))?;
+        removed.iter().try_for_each(|it| self.check_unused(it))?;
+        Ok(answer)
     }
 
-    pub(super) fn object(&mut self, context: &mut Context<'_>, key: &ObjectKey, verb: Verb) -> Answer {
-        let id = key.as_group().unwrap_or_else(|| GroupId::new(&key.name));
-        let Some(group) = self.groups.get_mut(&id) else {
-            return Answer::Refused(Refusal::NotFound { group: id });
+    fn declare_object(
+        &mut self,
+        context: &mut Context<'_>,
+        item: &ObjectDeclaration,
+        origin: &Origin,
+    ) -> Result<(), Refusal> {
+        let (key, stored) = (&item.spec.key, self.objects.get(&item.spec.key).cloned());
+        let revision = stored.as_ref().map_or(Revision(0), |it| it.revision);
+        if let Some(expected) = item.if_revision.filter(|it| *it != revision) {
+            let what =
+                format!("{} is at revision {revision}, but revision {expected} was expected", key.path());
+            return Err(ObjectRefusal::Conflict.because(what));
+        }
+        if stored.as_ref().is_some_and(|it| it.deleting) {
+            return Err(ObjectRefusal::Conflict.because(format!("{} is being deleted", key.path())));
+        }
+        if let Some(name) =
+            secret::named_in(&item.spec.document).into_iter().find(|it| !self.secrets.contains_key(it))
+        {
+            return Err(Refusal::NoSecret { name });
+        }
+        let is_unchanged = stored.as_ref().is_some_and(|it| *it.spec == item.spec);
+        let mut object = match stored {
+            Some(stored) => Arc::unwrap_or_clone(stored),
+            None => ObjectState {
+                spec: Arc::new(item.spec.clone()),
+                revision,
+                committed_at: context.at,
+                committed_by: context.by.clone(),
+                apply_set: String::new(),
+                deleting: false,
+                allows_data_loss: false,
+                formerly_used: Default::default(),
+                owned: Default::default(),
+                holds: Default::default(),
+                records: Default::default(),
+            },
         };
-        if let Some(instance) = group.kept_from(verb) {
-            return Answer::Refused(Refusal::Stays { group: id, instance: instance.id.clone() });
+        if !origin.apply_set.is_empty() {
+            object.apply_set.clone_from(&origin.apply_set);
         }
-        let done = match verb {
-            Verb::Accept(revision) => accept(group, context, revision),
-            // What the open calls make would be lost, or made a second time for who declares it again.
-            // Whoever says it twice does not wait for that.
-            Verb::Release
-                if self.level >= 2
-                    && !group.intents.is_empty()
-                    && group.lifecycle != Lifecycle::Releasing =>
+        // A pipeline that applies the same spec again must not cancel a confirmation.
+        object.allows_data_loss = item.allow_data_loss || is_unchanged && object.allows_data_loss;
+        if !is_unchanged {
+            object
+                .formerly_used
+                .extend(object.spec.relations.uses.difference(&item.spec.relations.uses).cloned());
+            object.spec = Arc::new(item.spec.clone());
+            self.revise(context, &mut object);
+            let note =
+                if origin.note.is_empty() { String::new() } else { format!(" (note: {})", origin.note) };
+            context.emit(
+                None,
+                Kind::ObjectCommitted,
+                format!("{}: revision {}{note}", key.path(), object.revision),
+            );
+        }
+        self.objects.insert(key.clone(), Arc::new(object));
+        Ok(())
+    }
+
+    fn revise(&mut self, context: &Context<'_>, object: &mut ObjectState) {
+        object.revision = Revision(self.revisions.get(&object.spec.key).map_or(0, |it| it.0) + 1);
+        (object.committed_at, object.committed_by) = (context.at, context.by.clone());
+        self.revisions.insert(object.spec.key.clone(), object.revision);
+    }
+
+    /// Deletes objects of any kind. With `orphan`, they are forgotten immediately, and what they have created stays.
+    pub(super) fn delete_objects(
+        &mut self,
+        context: &mut Context<'_>,
+        keys: &[ObjectKey],
+        orphan: bool,
+    ) -> Result<Answer, Refusal> {
+        for key in keys.iter().collect::<BTreeSet<_>>() {
+            if let Some(group) = key.as_group() {
+                self.check_not_owned(&group)?;
+                accepted(self.steer_group(context, key, if orphan { Verb::Release } else { Verb::Destroy }))?;
+                continue;
+            }
+            let object = self.objects.get(key).cloned().ok_or_else(|| not_found(key))?;
+            if orphan {
+                self.remove_object(context, key, "no longer managed; what it created was left in place");
+            } else if !object.deleting {
+                let mut object = ObjectState { deleting: true, ..Arc::unwrap_or_clone(object) };
+                self.revise(context, &mut object);
+                self.objects.insert(key.clone(), Arc::new(object));
+                context.emit(None, Kind::ObjectDeleting, format!("{}: being deleted", key.path()));
+            }
+        }
+        keys.iter().try_for_each(|key| self.check_unused(&key.clone().into()))?;
+        Ok(Answer::Done)
+    }
+
+    fn remove_object(&mut self, context: &mut Context<'_>, key: &ObjectKey, message: &str) {
+        let Some(object) = self.objects.remove(key) else { return };
+        for group in &object.owned {
+            self.owners.remove(group);
+            if self.groups.get(group).is_some_and(|it| it.lifecycle != Lifecycle::Destroying) {
+                self.steer_group(context, &ObjectKey::group(group), Verb::Release);
+            }
+        }
+        context.emit(None, Kind::ObjectDeleted, format!("{}: {message}", key.path()));
+    }
+
+    pub(super) fn report_object(
+        &mut self,
+        context: &mut Context<'_>,
+        report: &ObjectReport,
+    ) -> Result<Answer, Refusal> {
+        let (key, changes) = (&report.key, &report.changes);
+        let conflict = |what: String| ObjectRefusal::Conflict.because(what);
+        let mut object = Arc::unwrap_or_clone(self.objects.get(key).cloned().ok_or_else(|| not_found(key))?);
+        if (report.term, report.revision) != (context.log.term, object.revision) {
+            return Err(conflict("the spec or the leader has changed".to_owned()));
+        }
+        let gone: Vec<GroupId> =
+            object.owned.iter().filter(|it| !self.groups.contains_key(*it)).cloned().collect();
+        for group in &gone {
+            object.owned.remove(group);
+            self.owners.remove(group);
+        }
+        for spec in &changes.declare {
+            let is_taken = self.groups.contains_key(&spec.id) || self.owners.contains_key(&spec.id);
+            if is_taken && !object.owned.contains(&spec.id) {
+                return Err(conflict(format!(
+                    "it needs the group name `{}`, which another group has",
+                    spec.id
+                )));
+            }
+            // The group's reconciler asks the plugin to validate it.
+            let is_new = self.groups.get(&spec.id).is_none_or(|it| {
+                it.spec.template != spec.template || it.lifecycle == Lifecycle::PendingValidation
+            });
+            accepted(
+                self.declare(
+                    context,
+                    &[Declaration { unvalidated: is_new, ..Declaration::of(spec.clone()) }],
+                ),
+            )?;
+            object.owned.insert(spec.id.clone());
+            self.owners.insert(spec.id.clone(), key.clone());
+        }
+        for group in changes.destroy.iter().filter(|it| object.owned.contains(*it)) {
+            accepted(self.steer_group(context, &ObjectKey::group(group), Verb::Destroy))?;
+        }
+        for (group, member) in &changes.hold {
+            if self
+                .groups
+                .get(group)
+                .and_then(|it| it.occupied(member))
+                .is_none_or(|it| it.terminating.is_some())
             {
-                Some(release(group))
+                return Err(conflict(format!("{member} is being destroyed")));
             }
-            Verb::Release => {
-                let left = format!(
-                    "the group is no longer managed; {} instances were left running",
-                    group.running()
-                );
-                self.groups.remove(&id);
-                Some(left)
-            }
-            Verb::Destroy => destroy(group),
-            Verb::Pause => pause(group, context),
-            Verb::Resume => resume(group, context),
-            Verb::Rollout(steer) => {
-                let group = Arc::make_mut(group);
-                let before = group.revision;
-                let steered = group.steer(context, &id, steer);
-                let revision = group.revision;
-                self.revisions.insert(key.clone(), revision);
-                return match steered {
-                    Err(why) => Answer::Refused(Refusal::Rollout { group: id, why }),
-                    // Who begins one wants to wait for it.
-                    Ok(()) if steer == Steer::Restart => {
-                        let replaced = Some(before);
-                        Answer::Committed(vec![Committed { group: id, revision, replaced, unchanged: false }])
-                    }
-                    Ok(()) => Answer::Done,
-                };
-            }
-        };
-        if let Some(what) = done {
-            context.emit(Some(&id), Kind::Object(verb), what);
+            object.holds.insert(member.clone());
         }
-        Answer::Done
+        changes.release.iter().for_each(|it| drop(object.holds.remove(it)));
+        for (name, value) in &changes.records {
+            match value {
+                Some(value) => object.records.insert(name.clone(), value.as_str().into()),
+                None => object.records.remove(name),
+            };
+        }
+        for message in &changes.events {
+            context.emit(None, Kind::ObjectChanged, format!("{}: {message}", key.path()));
+        }
+        if changes.settled {
+            object.allows_data_loss = false;
+            object.formerly_used.clear();
+        }
+        let is_deleted = changes.deleted && object.deleting;
+        self.objects.insert(key.clone(), Arc::new(object));
+        if is_deleted {
+            self.remove_object(context, key, "deleted");
+        }
+        Ok(Answer::Done)
     }
 }
 
-// Each returns what the event is to say, and nothing when it changed nothing.
-
-fn accept(group: &mut Arc<GroupState>, context: &Context<'_>, revision: Revision) -> Option<String> {
-    let waits = group.revision == revision && group.lifecycle == Lifecycle::PendingValidation;
-    waits.then(|| {
-        let group = Arc::make_mut(group);
-        group.lifecycle = Lifecycle::Managed;
-        group.begin_anew(context);
-        "the group's plugins accepted its spec".into()
-    })
+fn accepted(answer: Answer) -> Result<Answer, Refusal> {
+    match answer {
+        Answer::Refused(refusal) => Err(refusal),
+        other => Ok(other),
+    }
 }
 
-fn release(group: &mut Arc<GroupState>) -> String {
-    let group = Arc::make_mut(group);
-    (group.lifecycle, group.paused) = (Lifecycle::Releasing, None);
-    format!("waiting for {} plugin calls to finish before releasing the group", group.intents.len())
-}
-
-fn destroy(group: &mut Arc<GroupState>) -> Option<String> {
-    (group.lifecycle != Lifecycle::Destroying).then(|| {
-        Arc::make_mut(group).lifecycle = Lifecycle::Destroying;
-        format!("destroying {} instances", group.running())
-    })
-}
-
-fn pause(group: &mut Arc<GroupState>, context: &Context<'_>) -> Option<String> {
-    (group.paused.is_none() && group.lifecycle != Lifecycle::Releasing).then(|| {
-        Arc::make_mut(group).paused = Some(Paused { since: context.at, by: context.by.clone() });
-        "no action is taken until the group is resumed".into()
-    })
-}
-
-fn resume(group: &mut Arc<GroupState>, context: &Context<'_>) -> Option<String> {
-    group.paused.is_some().then(|| {
-        let group = Arc::make_mut(group);
-        group.paused = None;
-        // Whatever happened meanwhile is looked at before anything is made.
-        group.list_from = context.log.index;
-        group.begin_anew(context);
-        "the group is being reconciled again".into()
-    })
+fn not_found(key: &ObjectKey) -> Refusal {
+    ObjectRefusal::NotFound.because(format!("{} not found", key.path()))
 }

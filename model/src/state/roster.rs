@@ -164,7 +164,7 @@ impl Roster {
     }
 
     /// How many instances it has of other templates than this one.
-    pub(crate) fn other_than(&self, template: Revision) -> usize {
+    pub fn other_than(&self, template: Revision) -> usize {
         self.templates.iter().filter(|(it, _)| **it != template).map(|(_, it)| it.instances).sum()
     }
 

@@ -4,7 +4,7 @@ use super::State;
 use super::context::Context;
 use crate::Spec;
 use crate::access::Secret;
-use crate::answer::{Answer, Refusal};
+use crate::answer::{Answer, ObjectRefusal, Refusal};
 use crate::command::Declaration;
 use crate::event::Kind;
 use crate::limits::{MAX_CREATION_TIME, MAX_FORMER_VALUES, MOST_SECRETS};
@@ -71,6 +71,10 @@ impl State {
     pub(super) fn remove_secret(&mut self, context: &mut Context<'_>, name: &SecretName) -> Answer {
         if !self.secrets.contains_key(name) {
             return Answer::Refused(Refusal::NoSecret { name: name.clone() });
+        }
+        if let Some(user) = self.objects.values().find(|it| named_in(&it.spec.document).contains(name)) {
+            let what = format!("{} refers to the secret `{name}`", user.spec.key.path());
+            return Answer::Refused(ObjectRefusal::InUse.because(what));
         }
         let refers = self.groups.iter().find(|(_, group)| group.refers_to(name));
         if let Some((group, _)) = refers {

@@ -6,7 +6,7 @@ use super::State;
 use super::context::Context;
 use crate::answer::{Answer, Refusal};
 use crate::event::Kind;
-use crate::terraform::{Kept, Lock, MOST, StateName, Step, Version};
+use crate::terraform::{Lock, MOST, StateName, Step, StoredState, Version};
 
 impl State {
     /// Terraform repeats what it has no answer to, so whatever is so already is done.
@@ -21,7 +21,7 @@ impl State {
         if known.is_none() && makes && self.terraform.len() >= MOST {
             return Answer::Refused(Refusal::TooManyTerraformStates { most: MOST });
         }
-        let mut kept = known.map_or_else(Kept::default, |it| (**it).clone());
+        let mut kept = known.map_or_else(StoredState::default, |it| (**it).clone());
         let holds = |lock: &Lock| Some(&lock.id) == step.lock();
         if let Some(other) = kept.lock.as_ref().filter(|it| !holds(it)) {
             return Answer::Refused(Refusal::TerraformLocked { name: name.clone(), id: other.id.clone() });
@@ -53,7 +53,7 @@ impl State {
                 kept.versions.clear();
             }
         }
-        if kept == Kept::default() {
+        if kept == StoredState::default() {
             self.terraform.remove(name);
         } else {
             self.terraform.insert(name.clone(), Arc::new(kept));

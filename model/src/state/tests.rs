@@ -1,3 +1,4 @@
+mod objects;
 mod seats;
 mod terraform;
 

@@ -49,13 +49,13 @@ pub(super) fn from_rotate(it: pb::Rotate) -> Result<(Authority, Arc<[u8]>), Corr
 }
 
 pub(super) fn authorities(it: &Authorities) -> pb::Authorities {
-    use pb::authorities::Rotation as Written;
+    use pb::authorities::Rotation as Wire;
     pb::Authorities {
         signing: Some(authority(&it.signing)),
         rotation: match &it.rotation {
             Rotation::None => None,
-            Rotation::Announced { next, bridge } => Some(Written::Announced(rotate(next, bridge))),
-            Rotation::Retiring { certificate, bridge } => Some(Written::Retiring(pb::Retiring {
+            Rotation::Announced { next, bridge } => Some(Wire::Announced(rotate(next, bridge))),
+            Rotation::Retiring { certificate, bridge } => Some(Wire::Retiring(pb::Retiring {
                 certificate: certificate.to_vec().into(),
                 bridge: bridge.to_vec().into(),
             })),
@@ -65,16 +65,16 @@ pub(super) fn authorities(it: &Authorities) -> pb::Authorities {
 }
 
 pub(super) fn from_authorities(it: pb::Authorities) -> Result<Authorities, Corrupt> {
-    use pb::authorities::Rotation as Written;
+    use pb::authorities::Rotation as Wire;
     Ok(Authorities {
         signing: from_authority(it.signing.ok_or_else(|| Corrupt::missing("signing"))?),
         rotation: match it.rotation {
             None => Rotation::None,
-            Some(Written::Announced(it)) => {
+            Some(Wire::Announced(it)) => {
                 let (next, bridge) = from_rotate(it)?;
                 Rotation::Announced { next, bridge }
             }
-            Some(Written::Retiring(it)) => Rotation::Retiring {
+            Some(Wire::Retiring(it)) => Rotation::Retiring {
                 certificate: Arc::from(&it.certificate[..]),
                 bridge: Arc::from(&it.bridge[..]),
             },

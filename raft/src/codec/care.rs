@@ -9,45 +9,45 @@ use super::report::{from_slot, slot};
 use crate::proto as pb;
 
 pub(super) fn order(it: &MemberOrder) -> pb::MemberOrder {
-    use pb::member_order::Order as Written;
+    use pb::member_order::Order as Wire;
     pb::MemberOrder {
         group: it.group.to_string(),
         instance: it.instance.id.to_string(),
         plugin: it.instance.plugin.to_string(),
         order: match it.order {
-            Order::Replace => Written::Replace,
-            Order::Restart => Written::Restart,
-            Order::Destroy => Written::Destroy,
-            Order::Shrink => Written::Shrink,
-            Order::Protect => Written::Protect,
-            Order::Unprotect => Written::Unprotect,
-            Order::Ignore => Written::Ignore,
-            Order::Heed => Written::Heed,
-            Order::Preserve => Written::Preserve,
-            Order::Drain => Written::Drain,
-            Order::Activate => Written::Activate,
-            Order::Interrupt => Written::Interrupt,
+            Order::Replace => Wire::Replace,
+            Order::Restart => Wire::Restart,
+            Order::Destroy => Wire::Destroy,
+            Order::Shrink => Wire::Shrink,
+            Order::Protect => Wire::Protect,
+            Order::Unprotect => Wire::Unprotect,
+            Order::Ignore => Wire::Ignore,
+            Order::Heed => Wire::Heed,
+            Order::Preserve => Wire::Preserve,
+            Order::Drain => Wire::Drain,
+            Order::Activate => Wire::Activate,
+            Order::Interrupt => Wire::Interrupt,
         }
         .into(),
     }
 }
 
 pub(super) fn from_order(it: pb::MemberOrder) -> Result<MemberOrder, Corrupt> {
-    use pb::member_order::Order as Written;
+    use pb::member_order::Order as Wire;
     // To take an unknown one for another would be to diverge.
-    let order = match Written::try_from(it.order).map_err(|unknown| Corrupt(unknown.to_string()))? {
-        Written::Replace => Order::Replace,
-        Written::Restart => Order::Restart,
-        Written::Destroy => Order::Destroy,
-        Written::Shrink => Order::Shrink,
-        Written::Protect => Order::Protect,
-        Written::Unprotect => Order::Unprotect,
-        Written::Ignore => Order::Ignore,
-        Written::Heed => Order::Heed,
-        Written::Preserve => Order::Preserve,
-        Written::Drain => Order::Drain,
-        Written::Activate => Order::Activate,
-        Written::Interrupt => Order::Interrupt,
+    let order = match Wire::try_from(it.order).map_err(|unknown| Corrupt(unknown.to_string()))? {
+        Wire::Replace => Order::Replace,
+        Wire::Restart => Order::Restart,
+        Wire::Destroy => Order::Destroy,
+        Wire::Shrink => Order::Shrink,
+        Wire::Protect => Order::Protect,
+        Wire::Unprotect => Order::Unprotect,
+        Wire::Ignore => Order::Ignore,
+        Wire::Heed => Order::Heed,
+        Wire::Preserve => Order::Preserve,
+        Wire::Drain => Order::Drain,
+        Wire::Activate => Order::Activate,
+        Wire::Interrupt => Order::Interrupt,
     };
     let instance = InstanceRef { id: it.instance.into(), plugin: it.plugin.into() };
     Ok(MemberOrder { group: it.group.into(), instance, order })

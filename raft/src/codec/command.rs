@@ -16,8 +16,8 @@ use prost::Message;
 
 use super::access::{authority, from_authority, from_new_token, from_rotate, new_token, rotate};
 use super::report::{from_intent_id, from_report, from_round, from_slot, intent_id, report, round, slot};
-use super::spec::{from_key, from_object, key, object, unknown_kind};
-use super::{Corrupt, FORMAT, care, format_at, terraform};
+use super::spec::{from_key, from_name, from_object, key, name, object, unknown_kind};
+use super::{Corrupt, FORMAT, care, format_at, objects, terraform};
 use crate::proto as pb;
 use crate::types::Encoded;
 
@@ -54,48 +54,58 @@ pub(crate) fn decode_command(encoded: &Encoded) -> Result<Command, Corrupt> {
 }
 
 fn change(change: &Change, level: u32) -> pb::command::Change {
-    use pb::command::Change as Written;
+    use pb::command::Change as Wire;
     match change {
         Change::Bootstrap { cluster, lineage, manager: bootstraps, authority: root } => {
-            Written::Bootstrap(pb::Bootstrap {
+            Wire::Bootstrap(pb::Bootstrap {
                 cluster: cluster.to_string(),
                 lineage: *lineage,
                 manager: Some(manager(bootstraps)),
                 authority: root.as_ref().map(authority),
             })
         }
-        Change::Join { manager: joiner, token } => Written::Join(pb::Join {
+        Change::Join { manager: joiner, token } => Wire::Join(pb::Join {
             manager: Some(manager(joiner)),
             token: token.as_ref().map(|id| id.as_str().to_owned()),
         }),
         Change::Declare { items } => {
-            Written::Commit(pb::Commit { items: items.iter().map(declaration).collect() })
+            Wire::Commit(pb::Commit { items: items.iter().map(declaration).collect() })
         }
         Change::Object { key, verb } => object_verb(key, *verb, level),
-        Change::Resize { group, size, if_revision } => Written::Resize(pb::Resize {
+        Change::Resize { group, size, if_revision } => Wire::Resize(pb::Resize {
             group: group.to_string(),
             size: *size,
             if_revision: if_revision.map(|it| it.0),
         }),
         Change::UseBackupKey { key, export } => {
-            Written::UseBackupKey(pb::BackupKey { key: key.expose().to_vec().into(), exported: *export })
+            Wire::UseBackupKey(pb::BackupKey { key: key.expose().to_vec().into(), exported: *export })
         }
-        Change::Report(it) if level < 2 => Written::Round(round(it)),
-        Change::Report(it) => Written::Report(report(it)),
-        Change::Lead { node } => Written::Lead(node.0),
-        Change::Duplicate { node } => Written::Duplicate(node.0),
+        Change::DeclareObjects { objects, groups, origin } => Wire::DeclareObjects(pb::DeclareObjects {
+            objects: objects.iter().map(objects::declaration).collect(),
+            groups: groups.iter().map(declaration).collect(),
+            note: origin.note.clone(),
+            apply_set: origin.apply_set.clone(),
+        }),
+        Change::DeleteObjects { keys, orphan } => {
+            Wire::DeleteObjects(pb::DeleteObjects { keys: keys.iter().map(key).collect(), orphan: *orphan })
+        }
+        Change::ReportObject(it) => Wire::ReportObject(objects::report(it)),
+        Change::Report(it) if level < 2 => Wire::Round(round(it)),
+        Change::Report(it) => Wire::Report(report(it)),
+        Change::Lead { node } => Wire::Lead(node.0),
+        Change::Duplicate { node } => Wire::Duplicate(node.0),
         Change::SetVariable { key, value } => {
-            Written::SetVariable(pb::SetVariable { key: key.clone(), value: value.clone() })
+            Wire::SetVariable(pb::SetVariable { key: key.clone(), value: value.clone() })
         }
-        Change::Settle(it) => Written::Settle(pb::Settle {
+        Change::Settle(it) => Wire::Settle(pb::Settle {
             group: it.group.to_string(),
             intent: Some(intent_id(it.intent)),
             attempt: it.attempt,
             made: it.made.as_ref().map(InstanceId::to_string),
         }),
-        Change::Strays(it) => Written::Strays(strays(it)),
-        Change::Member(it) => Written::Member(care::order(it)),
-        Change::SetMemberRole { nodes, role } => Written::SetMemberRole(pb::SetMemberRole {
+        Change::Strays(it) => Wire::Strays(strays(it)),
+        Change::Member(it) => Wire::Member(care::order(it)),
+        Change::SetMemberRole { nodes, role } => Wire::SetMemberRole(pb::SetMemberRole {
             nodes: nodes.iter().map(|node| node.0).collect(),
             role: match role {
                 MemberRole::Voter => pb::MemberRole::Voter,
@@ -104,29 +114,27 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
             }
             .into(),
         }),
-        Change::CreateToken(it) => Written::CreateToken(new_token(it)),
-        Change::RevokeToken { id } => Written::RevokeToken(id.as_str().to_owned()),
-        Change::Login { token, name, key } => Written::Login(pb::Login {
-            token: token.as_str().to_owned(),
-            name: name.clone(),
-            key: key.clone(),
-        }),
-        Change::Rotate { next, bridge } => Written::Rotate(rotate(next, bridge)),
-        Change::StepRotation { after } => Written::StepRotation(after.0),
-        Change::SetSecret { name, value } => Written::SetSecret(pb::SetSecret {
+        Change::CreateToken(it) => Wire::CreateToken(new_token(it)),
+        Change::RevokeToken { id } => Wire::RevokeToken(id.as_str().to_owned()),
+        Change::Login { token, name, key } => {
+            Wire::Login(pb::Login { token: token.as_str().to_owned(), name: name.clone(), key: key.clone() })
+        }
+        Change::Rotate { next, bridge } => Wire::Rotate(rotate(next, bridge)),
+        Change::StepRotation { after } => Wire::StepRotation(after.0),
+        Change::SetSecret { name, value } => Wire::SetSecret(pb::SetSecret {
             name: name.as_str().to_owned(),
             value: value.expose().to_vec().into(),
         }),
-        Change::RemoveSecret { name } => Written::RemoveSecret(name.as_str().to_owned()),
-        Change::RemoveVariable { key } => Written::RemoveVariable(key.clone()),
-        Change::Terraform { name, step } => Written::Terraform(terraform::change(name, step)),
+        Change::RemoveSecret { name } => Wire::RemoveSecret(name.as_str().to_owned()),
+        Change::RemoveVariable { key } => Wire::RemoveVariable(key.clone()),
+        Change::Terraform { name, step } => Wire::Terraform(terraform::change(name, step)),
         Change::ChangeVariables { changes, if_version } => {
             let written = |it: &VariableChange| pb::change_variables::Change {
                 key: it.key.clone(),
                 value: it.value.clone(),
                 if_index: it.if_index.map(|index| index.0),
             };
-            Written::ChangeVariables(pb::ChangeVariables {
+            Wire::ChangeVariables(pb::ChangeVariables {
                 changes: changes.iter().map(written).collect(),
                 if_version: if_version
                     .map(|it| pb::change_variables::Version { last: it.last.0, count: it.count }),
@@ -136,20 +144,21 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
 }
 
 fn object_verb(of: &ObjectKey, verb: Verb, level: u32) -> pb::command::Change {
-    use pb::command::Change as Written;
+    use pb::command::Change as Wire;
     match verb {
         Verb::Accept(revision) => {
             let object = match of.kind {
                 ObjectKind::Group => pb::validated::Object::Group(of.name.to_string()),
+                ObjectKind::Other(_) => pb::validated::Object::Other(name(of)),
             };
-            Written::Validated(pb::Validated { object: Some(object), revision: revision.0 })
+            Wire::Validated(pb::Validated { object: Some(object), revision: revision.0 })
         }
-        Verb::Release if level < 2 => Written::Free(of.name.to_string()),
-        Verb::Release => Written::Release(key(of)),
-        Verb::Destroy if level < 2 => Written::Destroy(of.name.to_string()),
-        Verb::Destroy => Written::DestroyObject(key(of)),
-        Verb::Pause => Written::Pause(key(of)),
-        Verb::Resume => Written::Resume(key(of)),
+        Verb::Release if level < 2 => Wire::Free(of.name.to_string()),
+        Verb::Release => Wire::Release(key(of)),
+        Verb::Destroy if level < 2 => Wire::Destroy(of.name.to_string()),
+        Verb::Destroy => Wire::DestroyObject(key(of)),
+        Verb::Pause => Wire::Pause(key(of)),
+        Verb::Resume => Wire::Resume(key(of)),
         Verb::Rollout(steer) => {
             let steer = match steer {
                 Steer::Pause => pb::steering::Steer::Pause,
@@ -158,42 +167,41 @@ fn object_verb(of: &ObjectKey, verb: Verb, level: u32) -> pb::command::Change {
                 Steer::Abort => pb::steering::Steer::Abort,
                 Steer::Restart => pb::steering::Steer::Restart,
             };
-            Written::SteerRollout(pb::Steering { key: Some(key(of)), steer: steer.into() })
+            Wire::SteerRollout(pb::Steering { key: Some(key(of)), steer: steer.into() })
         }
     }
 }
 
 fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
-    use pb::command::Change as Written;
+    use pb::command::Change as Wire;
     Ok(match change {
-        Written::Bootstrap(it) => Change::Bootstrap {
+        Wire::Bootstrap(it) => Change::Bootstrap {
             cluster: ClusterId::new(it.cluster),
             lineage: it.lineage,
             manager: from_manager(it.manager)?,
             authority: it.authority.map(from_authority),
         },
-        Written::Join(it) => {
+        Wire::Join(it) => {
             Change::Join { manager: from_manager(it.manager)?, token: it.token.map(TokenId::new) }
         }
-        Written::Commit(it) => {
+        Wire::Commit(it) => {
             Change::Declare { items: it.items.into_iter().map(from_declaration).collect::<Result<_, _>>()? }
         }
-        Written::Validated(it) => {
+        Wire::Validated(it) => {
             let key = match it.object.ok_or_else(unknown_kind)? {
                 pb::validated::Object::Group(name) => ObjectKey::group(&name.into()),
+                pb::validated::Object::Other(name) => from_name(name)?,
             };
             Change::Object { key, verb: Verb::Accept(Revision(it.revision)) }
         }
-        Written::Free(group) => Change::Object { key: ObjectKey::group(&group.into()), verb: Verb::Release },
-        Written::Destroy(group) => {
-            Change::Object { key: ObjectKey::group(&group.into()), verb: Verb::Destroy }
-        }
-        Written::Round(it) => Change::Report(from_round(it)?),
-        Written::Release(key) => from_object_verb(key, Verb::Release)?,
-        Written::DestroyObject(key) => from_object_verb(key, Verb::Destroy)?,
-        Written::Pause(key) => from_object_verb(key, Verb::Pause)?,
-        Written::Resume(key) => from_object_verb(key, Verb::Resume)?,
-        Written::SteerRollout(it) => {
+        Wire::Free(group) => Change::Object { key: ObjectKey::group(&group.into()), verb: Verb::Release },
+        Wire::Destroy(group) => Change::Object { key: ObjectKey::group(&group.into()), verb: Verb::Destroy },
+        Wire::Round(it) => Change::Report(from_round(it)?),
+        Wire::Release(key) => from_object_verb(key, Verb::Release)?,
+        Wire::DestroyObject(key) => from_object_verb(key, Verb::Destroy)?,
+        Wire::Pause(key) => from_object_verb(key, Verb::Pause)?,
+        Wire::Resume(key) => from_object_verb(key, Verb::Resume)?,
+        Wire::SteerRollout(it) => {
             let steer = match it.steer() {
                 pb::steering::Steer::Pause => Steer::Pause,
                 pb::steering::Steer::Resume => Steer::Resume,
@@ -204,45 +212,53 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
             let key = it.key.ok_or_else(|| Corrupt::missing("key"))?;
             from_object_verb(key, Verb::Rollout(steer))?
         }
-        Written::Resize(it) => Change::Resize {
+        Wire::Resize(it) => Change::Resize {
             group: it.group.into(),
             size: it.size,
             if_revision: it.if_revision.map(Revision),
         },
-        Written::UseBackupKey(it) => {
-            Change::UseBackupKey { key: Secret::new(&it.key[..]), export: it.exported }
-        }
-        Written::Report(it) => Change::Report(from_report(it)?),
-        Written::Lead(node) => Change::Lead { node: NodeId(node) },
-        Written::Duplicate(node) => Change::Duplicate { node: NodeId(node) },
-        Written::SetVariable(it) => Change::SetVariable { key: it.key, value: it.value },
-        Written::Settle(it) => Change::Settle(Settle {
+        Wire::UseBackupKey(it) => Change::UseBackupKey { key: Secret::new(&it.key[..]), export: it.exported },
+        Wire::DeclareObjects(it) => Change::DeclareObjects {
+            objects: it.objects.into_iter().map(objects::from_declaration).collect::<Result<_, _>>()?,
+            groups: it.groups.into_iter().map(from_declaration).collect::<Result<_, _>>()?,
+            origin: Origin { note: it.note, apply_set: it.apply_set },
+        },
+        Wire::DeleteObjects(it) => Change::DeleteObjects {
+            keys: it.keys.into_iter().map(|it| from_key(Some(it))).collect::<Result<_, _>>()?,
+            orphan: it.orphan,
+        },
+        Wire::ReportObject(it) => Change::ReportObject(objects::from_report(it)?),
+        Wire::Report(it) => Change::Report(from_report(it)?),
+        Wire::Lead(node) => Change::Lead { node: NodeId(node) },
+        Wire::Duplicate(node) => Change::Duplicate { node: NodeId(node) },
+        Wire::SetVariable(it) => Change::SetVariable { key: it.key, value: it.value },
+        Wire::Settle(it) => Change::Settle(Settle {
             group: it.group.into(),
             intent: from_intent_id(it.intent)?,
             attempt: it.attempt,
             made: it.made.map(InstanceId::from),
         }),
-        Written::Strays(it) => Change::Strays(from_strays(it)?),
-        Written::Member(it) => Change::Member(care::from_order(it)?),
-        Written::SetMemberRole(it) => Change::SetMemberRole {
+        Wire::Strays(it) => Change::Strays(from_strays(it)?),
+        Wire::Member(it) => Change::Member(care::from_order(it)?),
+        Wire::SetMemberRole(it) => Change::SetMemberRole {
             role: from_member_role(it.role)?,
             nodes: it.nodes.into_iter().map(NodeId).collect(),
         },
-        Written::CreateToken(it) => Change::CreateToken(from_new_token(it)?),
-        Written::RevokeToken(id) => Change::RevokeToken { id: TokenId::new(id) },
-        Written::Login(it) => Change::Login { token: TokenId::new(it.token), name: it.name, key: it.key },
-        Written::Rotate(it) => {
+        Wire::CreateToken(it) => Change::CreateToken(from_new_token(it)?),
+        Wire::RevokeToken(id) => Change::RevokeToken { id: TokenId::new(id) },
+        Wire::Login(it) => Change::Login { token: TokenId::new(it.token), name: it.name, key: it.key },
+        Wire::Rotate(it) => {
             let (next, bridge) = from_rotate(it)?;
             Change::Rotate { next, bridge }
         }
-        Written::StepRotation(after) => Change::StepRotation { after: LogIndex(after) },
-        Written::SetSecret(it) => {
+        Wire::StepRotation(after) => Change::StepRotation { after: LogIndex(after) },
+        Wire::SetSecret(it) => {
             Change::SetSecret { name: SecretName::new(it.name), value: Secret::new(&it.value[..]) }
         }
-        Written::RemoveSecret(name) => Change::RemoveSecret { name: SecretName::new(name) },
-        Written::RemoveVariable(key) => Change::RemoveVariable { key },
-        Written::Terraform(it) => terraform::from_change(it)?,
-        Written::ChangeVariables(it) => {
+        Wire::RemoveSecret(name) => Change::RemoveSecret { name: SecretName::new(name) },
+        Wire::RemoveVariable(key) => Change::RemoveVariable { key },
+        Wire::Terraform(it) => terraform::from_change(it)?,
+        Wire::ChangeVariables(it) => {
             let change = |it: pb::change_variables::Change| VariableChange {
                 key: it.key,
                 value: it.value,

@@ -120,103 +120,101 @@ fn from_claim(read: pb::Claim) -> Result<Claim, Corrupt> {
 }
 
 fn fact(fact: &Fact) -> pb::Fact {
-    use pb::fact::Fact as Written;
+    use pb::fact::Fact as Wire;
     pb::Fact {
         fact: Some(match fact {
-            Fact::Outcome(id, it) => Written::Outcome(outcome(*id, it)),
-            Fact::NotDrained { instance, message } => Written::NotDrained(remark(instance, message)),
-            Fact::Failed { instance, message } => Written::Failed(remark(instance, message)),
-            Fact::Started { instance } => Written::Started(pb::Started {
+            Fact::Outcome(id, it) => Wire::Outcome(outcome(*id, it)),
+            Fact::NotDrained { instance, message } => Wire::NotDrained(remark(instance, message)),
+            Fact::Failed { instance, message } => Wire::Failed(remark(instance, message)),
+            Fact::Started { instance } => Wire::Started(pb::Started {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
             }),
-            Fact::Restarted { instance } => Written::Restarted(pb::Started {
+            Fact::Restarted { instance } => Wire::Restarted(pb::Started {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
             }),
-            Fact::Drained { instance } => Written::Drained(pb::Started {
+            Fact::Drained { instance } => Wire::Drained(pb::Started {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
             }),
-            Fact::Activated { instance } => Written::Activated(pb::Started {
+            Fact::Activated { instance } => Wire::Activated(pb::Started {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
             }),
-            Fact::Updating { slot, instance } => Written::Updating(verdict(slot, instance)),
-            Fact::Updated { instance, template } => Written::Updated(pb::Updated {
+            Fact::Updating { slot, instance } => Wire::Updating(verdict(slot, instance)),
+            Fact::Updated { instance, template } => Wire::Updated(pb::Updated {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
                 template: template.0,
             }),
-            Fact::Gone { slot, instance } => Written::Gone(verdict(slot, instance)),
-            Fact::Ready { slot, instance } => Written::Ready(verdict(slot, instance)),
-            Fact::Unhealthy { slot: at, instance, since } => Written::Unhealthy(pb::Unhealthy {
+            Fact::Gone { slot, instance } => Wire::Gone(verdict(slot, instance)),
+            Fact::Ready { slot, instance } => Wire::Ready(verdict(slot, instance)),
+            Fact::Unhealthy { slot: at, instance, since } => Wire::Unhealthy(pb::Unhealthy {
                 slot: Some(slot(at)),
                 instance: instance.id.to_string(),
                 since: since.0,
                 plugin: instance.plugin.to_string(),
             }),
-            Fact::Adopted(it) => Written::Adopted(adoption(it)),
-            Fact::AllReplaced(at) => Written::AllReplaced(at.0),
-            Fact::Rollout { to, finding } => Written::Rollout(rollout(*to, finding)),
-            Fact::MembersKnown => Written::MembersKnown(pb::Blank {}),
-            Fact::OutOfSight => Written::OutOfSight(pb::Blank {}),
-            Fact::StopFirst(stop_first) => Written::StopFirst(*stop_first),
-            Fact::Unreachable(members) => Written::Unreachable(*members),
-            Fact::Emptied => Written::Emptied(pb::Blank {}),
+            Fact::Adopted(it) => Wire::Adopted(adoption(it)),
+            Fact::AllReplaced(at) => Wire::AllReplaced(at.0),
+            Fact::Rollout { to, finding } => Wire::Rollout(rollout(*to, finding)),
+            Fact::MembersKnown => Wire::MembersKnown(pb::Blank {}),
+            Fact::OutOfSight => Wire::OutOfSight(pb::Blank {}),
+            Fact::StopFirst(stop_first) => Wire::StopFirst(*stop_first),
+            Fact::Unreachable(members) => Wire::Unreachable(*members),
+            Fact::Emptied => Wire::Emptied(pb::Blank {}),
         }),
     }
 }
 
 fn from_fact(read: pb::Fact) -> Result<Fact, Corrupt> {
-    use pb::fact::Fact as Written;
+    use pb::fact::Fact as Wire;
     let unknown = || {
         Corrupt("the log contains an observation that this version does not support; upgrade infrakit".into())
     };
     Ok(match read.fact.ok_or_else(unknown)? {
-        Written::Outcome(it) => from_outcome(it)?,
-        Written::Failed(it) => Fact::Failed {
+        Wire::Outcome(it) => from_outcome(it)?,
+        Wire::Failed(it) => Fact::Failed {
             instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() },
             message: it.message,
         },
-        Written::NotDrained(it) => Fact::NotDrained {
+        Wire::NotDrained(it) => Fact::NotDrained {
             instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() },
             message: it.message,
         },
-        Written::Started(it) => {
+        Wire::Started(it) => {
             Fact::Started { instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() } }
         }
-        Written::Restarted(it) => {
+        Wire::Restarted(it) => {
             Fact::Restarted { instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() } }
         }
-        Written::Drained(it) => {
+        Wire::Drained(it) => {
             Fact::Drained { instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() } }
         }
-        Written::Activated(it) => {
+        Wire::Activated(it) => {
             Fact::Activated { instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() } }
         }
-        Written::Updating(it) => {
-            from_verdict(it).map(|(slot, instance)| Fact::Updating { slot, instance })?
-        }
-        Written::Updated(it) => Fact::Updated {
+        Wire::Updating(it) => from_verdict(it).map(|(slot, instance)| Fact::Updating { slot, instance })?,
+        Wire::Updated(it) => Fact::Updated {
             instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() },
             template: Revision(it.template),
         },
-        Written::Gone(it) => from_verdict(it).map(|(slot, instance)| Fact::Gone { slot, instance })?,
-        Written::Ready(it) => from_verdict(it).map(|(slot, instance)| Fact::Ready { slot, instance })?,
-        Written::Unhealthy(it) => Fact::Unhealthy {
+        Wire::Gone(it) => from_verdict(it).map(|(slot, instance)| Fact::Gone { slot, instance })?,
+        Wire::Ready(it) => from_verdict(it).map(|(slot, instance)| Fact::Ready { slot, instance })?,
+        Wire::Unhealthy(it) => Fact::Unhealthy {
             slot: from_slot(it.slot)?,
             instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() },
             since: Timestamp(it.since),
         },
-        Written::Adopted(it) => from_adoption(it)?,
-        Written::Rollout(it) => from_rollout(it)?,
-        Written::MembersKnown(_) => Fact::MembersKnown,
-        Written::OutOfSight(_) => Fact::OutOfSight,
-        Written::AllReplaced(at) => Fact::AllReplaced(Revision(at)),
-        Written::StopFirst(stop_first) => Fact::StopFirst(stop_first),
-        Written::Unreachable(members) => Fact::Unreachable(members),
-        Written::Emptied(_) => Fact::Emptied,
+        Wire::Adopted(it) => from_adoption(it)?,
+        Wire::Rollout(it) => from_rollout(it)?,
+        Wire::MembersKnown(_) => Fact::MembersKnown,
+        Wire::OutOfSight(_) => Fact::OutOfSight,
+        Wire::AllReplaced(at) => Fact::AllReplaced(Revision(at)),
+        Wire::StopFirst(stop_first) => Fact::StopFirst(stop_first),
+        Wire::Unreachable(members) => Fact::Unreachable(members),
+        Wire::Emptied(_) => Fact::Emptied,
     })
 }
 
@@ -226,15 +224,15 @@ fn remark(instance: &InstanceRef, message: &str) -> pb::Remark {
 }
 
 fn rollout(to: Revision, finding: &Finding) -> pb::RolloutFinding {
-    use pb::rollout_finding::Finding as Written;
+    use pb::rollout_finding::Finding as Wire;
     let written = match finding {
-        Finding::Failed { slot, generation: of, .. } => Written::Failed(generation(slot, *of)),
-        Finding::NoProgress { .. } => Written::NoProgress(pb::Blank {}),
-        Finding::TemplateProven => Written::TemplateProven(pb::Blank {}),
-        Finding::CanariesHealthy => Written::CanariesHealthy(pb::Blank {}),
-        Finding::CanariesProven => Written::CanariesProven(pb::Blank {}),
-        Finding::OnlyStayingLeft => Written::OnlyStayingLeft(pb::Blank {}),
-        Finding::MoreToReplace => Written::MoreToReplace(pb::Blank {}),
+        Finding::Failed { slot, generation: of, .. } => Wire::Failed(generation(slot, *of)),
+        Finding::NoProgress { .. } => Wire::NoProgress(pb::Blank {}),
+        Finding::TemplateProven => Wire::TemplateProven(pb::Blank {}),
+        Finding::CanariesHealthy => Wire::CanariesHealthy(pb::Blank {}),
+        Finding::CanariesProven => Wire::CanariesProven(pb::Blank {}),
+        Finding::OnlyStayingLeft => Wire::OnlyStayingLeft(pb::Blank {}),
+        Finding::MoreToReplace => Wire::MoreToReplace(pb::Blank {}),
     };
     let message = match finding {
         Finding::Failed { message, .. } | Finding::NoProgress { message } => message.clone(),
@@ -248,18 +246,18 @@ fn rollout(to: Revision, finding: &Finding) -> pb::RolloutFinding {
 }
 
 fn from_rollout(read: pb::RolloutFinding) -> Result<Fact, Corrupt> {
-    use pb::rollout_finding::Finding as Written;
+    use pb::rollout_finding::Finding as Wire;
     let finding = match read.finding.ok_or_else(|| Corrupt::missing("finding"))? {
-        Written::Failed(it) => {
+        Wire::Failed(it) => {
             let (slot, generation) = from_generation(it)?;
             Finding::Failed { slot, generation, message: read.message }
         }
-        Written::NoProgress(_) => Finding::NoProgress { message: read.message },
-        Written::TemplateProven(_) => Finding::TemplateProven,
-        Written::CanariesHealthy(_) => Finding::CanariesHealthy,
-        Written::CanariesProven(_) => Finding::CanariesProven,
-        Written::OnlyStayingLeft(_) => Finding::OnlyStayingLeft,
-        Written::MoreToReplace(_) => Finding::MoreToReplace,
+        Wire::NoProgress(_) => Finding::NoProgress { message: read.message },
+        Wire::TemplateProven(_) => Finding::TemplateProven,
+        Wire::CanariesHealthy(_) => Finding::CanariesHealthy,
+        Wire::CanariesProven(_) => Finding::CanariesProven,
+        Wire::OnlyStayingLeft(_) => Finding::OnlyStayingLeft,
+        Wire::MoreToReplace(_) => Finding::MoreToReplace,
     };
     Ok(Fact::Rollout { to: Revision(read.to), finding })
 }

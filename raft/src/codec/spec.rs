@@ -14,6 +14,7 @@ pub(super) fn unknown_kind() -> Corrupt {
 pub(super) fn key(key: &ObjectKey) -> pb::Key {
     let object = match key.kind {
         model::ids::ObjectKind::Group => pb::key::Object::Group(key.name.to_string()),
+        model::ids::ObjectKind::Other(_) => pb::key::Object::Other(name(key)),
     };
     pb::Key { object: Some(object) }
 }
@@ -22,7 +23,16 @@ pub(super) fn from_key(key: Option<pb::Key>) -> Result<ObjectKey, Corrupt> {
     let key = key.ok_or_else(|| Corrupt::missing("key"))?;
     match key.object.ok_or_else(unknown_kind)? {
         pb::key::Object::Group(name) => Ok(ObjectKey::group(&name.into())),
+        pb::key::Object::Other(name) => from_name(name),
     }
+}
+
+pub(super) fn name(key: &ObjectKey) -> pb::ObjectName {
+    pb::ObjectName { kind: key.kind.as_str().to_owned(), name: key.name.to_string() }
+}
+
+pub(super) fn from_name(it: pb::ObjectName) -> Result<ObjectKey, Corrupt> {
+    Ok(ObjectKey { kind: model::objects::kind(&it.kind).ok_or_else(unknown_kind)?, name: it.name.into() })
 }
 
 pub(super) fn object(spec_of: &Spec) -> pb::commit_item::Spec {

@@ -17,8 +17,8 @@ use super::command::{from_manager, manager, request_id};
 use super::group::{destroyed, from_destroyed, from_group, guess_of_group, write_group};
 use super::report::{from_slot, slot};
 use super::roster;
-use super::spec::unknown_kind;
-use super::{Corrupt, FORMAT, format_at, terraform};
+use super::spec::{from_name, name, unknown_kind};
+use super::{Corrupt, FORMAT, format_at, objects, terraform};
 use crate::proto as pb;
 
 pub(crate) fn encode_state(state: &State) -> Vec<u8> {
@@ -105,6 +105,7 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
             .map(|(key, revision)| {
                 let object = match key.kind {
                     ObjectKind::Group => pb::revision_of::Object::Group(key.name.to_string()),
+                    ObjectKind::Other(_) => pb::revision_of::Object::Other(name(key)),
                 };
                 pb::RevisionOf { object: Some(object), revision: revision.0 }
             })
@@ -146,6 +147,7 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
         secrets: state.secrets.iter().map(|(name, it)| secret(name, it)).collect(),
         level: state.level,
         terraform: state.terraform.iter().map(terraform::state).collect(),
+        objects: state.objects.values().map(|it| objects::state(it)).collect(),
         tombstones: state.tombstones.iter().map(tombstone).collect(),
         backup_key: state
             .backup_key
@@ -189,8 +191,14 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
     for it in read.revisions {
         let key = match it.object.ok_or_else(unknown_kind)? {
             pb::revision_of::Object::Group(name) => ObjectKey::group(&name.into()),
+            pb::revision_of::Object::Other(name) => from_name(name)?,
         };
         state.revisions.insert(key, Revision(it.revision));
+    }
+    for it in read.objects {
+        let object = objects::from_state(it)?;
+        state.owners.extend(object.owned.iter().map(|group| (group.clone(), object.spec.key.clone())));
+        state.objects.insert(object.spec.key.clone(), Arc::new(object));
     }
     for it in read.managers {
         state.managers.insert(NodeId(it.id), from_manager(it.manager)?);

@@ -18,6 +18,7 @@ fn seeds_that_were_red_stay_green() {
         (112, "looks from before a member was listed were counted against it"),
         (222, "a listing that lags behind was taken for the end of a destroy"),
         (931, "the same, and the slot was filled beside it"),
+        (180_916_672_388_177, "the check counted members whose drain was being refused"),
     ] {
         assert_eq!(run(seed, &Plan::default()).violations, Vec::<String>::new(), "seed {seed}: {what}");
     }

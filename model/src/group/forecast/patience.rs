@@ -26,13 +26,13 @@ impl Rehearsal<'_> {
         for wait in &plan.waits {
             match wait {
                 Wait::Canary { until: None, .. } => {
-                    self.told.promoted_after = Some(self.told.batch);
+                    self.timeline.promoted_after = Some(self.timeline.batch);
                     let (key, verb) = (ObjectKey::group(self.id), Verb::Rollout(Steer::Promote));
                     return self.apply(Change::Object { key, verb }) == Answer::Done;
                 }
                 Wait::Canary { until: Some(until), .. } if *until > self.now => {
                     let bake = group.spec.updating.canary.map_or(Millis(0), |canary| canary.bake);
-                    self.told.waited = self.told.waited + bake;
+                    self.timeline.waited = self.timeline.waited + bake;
                     self.now = *until;
                     return true;
                 }
@@ -60,7 +60,7 @@ impl Rehearsal<'_> {
         }
         if waits {
             self.now = self.now + gate;
-            self.told.waited = self.told.waited + gate;
+            self.timeline.waited = self.timeline.waited + gate;
         }
         waits
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::provider::Provider;
 use super::reason;
 use super::step::{Forecast, Verb, Why};
-use super::told::Told;
+use super::timeline::Timeline;
 use crate::answer::{Admission, Answer};
 use crate::command::{Actor, Change, Command, Manager};
 use crate::ids::{GroupId, InstanceRef, IntentId, LogId, LogIndex, ObjectKey, RequestId, Slot, Term};
@@ -26,7 +26,7 @@ const TURN: Millis = Millis::seconds(1);
 /// The term of the leader that this plays.
 const TERM: Term = Term(u64::MAX);
 
-/// A copy of the state and of the providers, and what was told of it so far.
+/// A copy of the state and of the providers, and the steps taken on it so far.
 pub(super) struct Rehearsal<'a> {
     state: State,
     pub(super) id: &'a GroupId,
@@ -35,7 +35,7 @@ pub(super) struct Rehearsal<'a> {
     pub(super) now: Timestamp,
     /// Every instance that is recorded is listed.
     shows_all: bool,
-    pub(super) told: Told,
+    pub(super) timeline: Timeline,
 }
 
 impl<'a> Rehearsal<'a> {
@@ -53,7 +53,7 @@ impl<'a> Rehearsal<'a> {
             provider: Provider::new(observed.clone()),
             index,
             shows_all: false,
-            told: Told::default(),
+            timeline: Timeline::default(),
         };
         it.begin();
         it
@@ -119,7 +119,7 @@ impl<'a> Rehearsal<'a> {
                 self.replace(&group, slot, instance, false);
             }
         }
-        let Told { steps, promoted_after, waited, .. } = self.told;
+        let Timeline { steps, promoted_after, waited, .. } = self.timeline;
         let is_known = waited > Millis(0) && promoted_after.is_none() && !truncated;
         Forecast { steps, strays, truncated, promoted_after, takes: is_known.then_some(waited) }
     }
@@ -151,8 +151,8 @@ impl<'a> Rehearsal<'a> {
 
     /// Does what the plan says; false when it says nothing.
     fn take(&mut self, group: &GroupState, plan: &Plan) -> bool {
-        self.told.lost.extend(plan.gone.iter().map(|(slot, _)| slot.clone()));
-        let before = self.told.steps.len();
+        self.timeline.lost.extend(plan.gone.iter().map(|(slot, _)| slot.clone()));
+        let before = self.timeline.steps.len();
         for it in &plan.adopt {
             let instance = InstanceRef::new(group.plugin_of(it.template), &it.instance);
             self.provider.is_well(&instance, Timestamp(0), u32::MAX);
@@ -187,7 +187,7 @@ impl<'a> Rehearsal<'a> {
             }
             self.foretell_action(group, action);
         }
-        self.told.end_batch(before, &self.took(group));
+        self.timeline.end_batch(before, &self.took(group));
         self.perform(&intents);
         if !plan.update.is_empty() {
             let template = group.target;
@@ -219,9 +219,9 @@ impl<'a> Rehearsal<'a> {
     fn foretell_action(&mut self, group: &GroupState, action: &Action) {
         match action {
             // The successor of a member without a name takes the lowest free slot, which need not be the same.
-            Action::Provision { .. } if self.told.to_fill > 0 => self.told.to_fill -= 1,
+            Action::Provision { .. } if self.timeline.to_fill > 0 => self.timeline.to_fill -= 1,
             Action::Provision { slot, .. } => {
-                let why = if self.told.lost.contains(slot) { Why::Gone } else { Why::Missing };
+                let why = if self.timeline.lost.contains(slot) { Why::Gone } else { Why::Missing };
                 self.foretell(Verb::Create, Some(slot), None, why);
             }
             Action::Replace { slot, .. } => {
@@ -235,7 +235,7 @@ impl<'a> Rehearsal<'a> {
                     (Reason::RollingUpdate, Some(slot)) => {
                         let leaves_nobody = |it: &Member| it.incoming.is_none();
                         let to_fill = group.roster.get(slot).is_some_and(leaves_nobody);
-                        self.told.to_fill += usize::from(to_fill);
+                        self.timeline.to_fill += usize::from(to_fill);
                         self.replace(group, slot, &instance, true);
                     }
                     _ => {
@@ -267,15 +267,15 @@ impl<'a> Rehearsal<'a> {
         };
         let is_succeeded = group.roster.get(slot).is_some_and(|member| member.instances().any(stays));
         let known = self.provider.named(instance);
-        if is_succeeded && !self.told.replaced.contains(slot) {
-            self.told.add(Verb::Destroy, Some(slot), known, why, is_seen);
+        if is_succeeded && !self.timeline.replaced.contains(slot) {
+            self.timeline.add(Verb::Destroy, Some(slot), known, why, is_seen);
         } else {
-            self.told.replace(slot, known, why, is_seen);
+            self.timeline.replace(slot, known, why, is_seen);
         }
     }
 
     fn foretell(&mut self, verb: Verb, slot: Option<&Slot>, instance: Option<&InstanceRef>, why: Why) {
-        self.told.add(verb, slot, instance.and_then(|it| self.provider.named(it)), why, true);
+        self.timeline.add(verb, slot, instance.and_then(|it| self.provider.named(it)), why, true);
     }
 
     /// The plugins do what these intents are for.

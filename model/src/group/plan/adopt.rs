@@ -16,6 +16,7 @@ use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{InstanceId, InstanceRef, IntentId, PluginName, Revision, Slot};
 use crate::intent::{Intent, Reason, Task};
 use crate::limits::LISTINGS_LAG;
+use crate::objects::owned;
 use crate::observed::{Backoff, Seen, View};
 use crate::report::Adoption;
 use crate::spec::Allocation;
@@ -145,6 +146,11 @@ impl<'a> Planner<'a> {
             return;
         }
         let template = template_of(self.group, plugin, seen);
+        if template != self.group.target && owned::is_irreplaceable(&self.group.spec) {
+            // As a member, it would be replaced by a rollout, with its data.
+            self.plan.strays.push(instance.clone());
+            return;
+        }
         if template == Revision(0) && *self.plugin_of(template) != *plugin {
             // Members of unknown origin are recorded for another plugin, by which they are destroyed:
             // this one can be adopted when they are gone.

@@ -4,7 +4,7 @@ use super::planner::Planner;
 use super::steps::Action;
 use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
-use crate::ids::Slot;
+use crate::ids::{InstanceRef, Slot};
 use crate::intent::{Intent, Outcome, Task};
 use crate::limits::{HEALTH_EVERY, LONGEST_CALL, UNPROMISED_LAG};
 use crate::observed::View;
@@ -30,6 +30,11 @@ impl Planner<'_> {
                 None => under_way += 1,
             }
         }
+        let draining = |(instance, by): (&InstanceRef, &crate::ObjectKey)| Wait::Draining {
+            instance: instance.id.clone(),
+            by: by.clone(),
+        };
+        self.plan.waits.extend(self.observed.held.iter().map(draining));
         if under_way > 0 {
             self.plan.waits.push(Wait::Calls { open: under_way });
         }

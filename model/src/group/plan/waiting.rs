@@ -126,6 +126,9 @@ pub enum Wait {
     /// the upgrade of their control plane. The rollout continues by itself, and the wait does not count toward
     /// `Updating.ProgressDeadline`.
     Held { message: String },
+    /// A member is about to be destroyed, but a load balancer still has it. The managers continue when the
+    /// ingress has deregistered and drained the member. If that takes long, run `infrakit why` on the ingress.
+    Draining { instance: InstanceId, by: crate::ObjectKey },
     /// A manager was recently unhealthy or unreachable. To protect the quorum, no other manager's machine is
     /// replaced until the managers have been stable for a while.
     Unsettled { until: Timestamp },
@@ -207,6 +210,7 @@ impl Wait {
             Wait::Removal { .. } => "RemovalAwaitsOthers",
             Wait::Window { .. } => "OutsideUpdateWindows",
             Wait::Held { .. } => "HeldByFlavor",
+            Wait::Draining { .. } => "DrainingFromLoadBalancer",
             Wait::Unsettled { .. } => "ManagersUnsettled",
             Wait::Tried { .. } => "FailedTooOften",
             Wait::Canary { until: None, .. } => "PromotionAwaited",
@@ -258,6 +262,7 @@ impl Wait {
             | Wait::Drained { .. }
             | Wait::Compare { .. }
             | Wait::Held { .. }
+            | Wait::Draining { .. }
             | Wait::OthersAway { .. }
             | Wait::Operator { .. }
             | Wait::Others
@@ -291,6 +296,7 @@ impl Wait {
             | Wait::Overdue { slot, .. } => slot.to_string(),
             Wait::Label { instance, .. }
             | Wait::Stray { instance, .. }
+            | Wait::Draining { instance, .. }
             | Wait::Protected { instance }
             | Wait::Manager { instance, .. }
             | Wait::Retires { instance, .. } => instance.to_string(),
@@ -501,6 +507,9 @@ impl fmt::Display for Wait {
             }
             Wait::Window { until } => {
                 write!(f, "Waiting for the next update window, which opens on {} UTC.", time_of_week(*until))
+            }
+            Wait::Draining { instance, by } => {
+                write!(f, "Waiting for {} to deregister and drain instance {instance}.", by.path())
             }
             Wait::Held { message } => {
                 write!(f, "Waiting for the flavor to allow the rollout{}.", because(message))

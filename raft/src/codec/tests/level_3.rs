@@ -4,6 +4,8 @@ use model::access::{LoginRules, Secret};
 use model::answer::{Admission, Denial};
 use model::event::Kind;
 use model::intent::Placement;
+use model::objects::change::{ObjectDeclaration, ObjectReport, ReportedChanges};
+use model::objects::{ObjectSpec, Relations, Target};
 use model::report::Creation;
 use model::secret::SecretName;
 use model::spec::SizeLimits;
@@ -137,12 +139,69 @@ pub(super) fn changes_of_level_3() -> Vec<Change> {
             order: model::command::Order::Interrupt,
         }),
     ]
+    .into_iter()
+    .chain(changes_of_objects())
+    .collect()
+}
+
+/// Entries 34 to 39.
+fn changes_of_objects() -> Vec<Change> {
+    let key = |name: &str| model::objects::key(name).expect("a key");
+    let object = |name: &str, relations| ObjectDeclaration {
+        spec: ObjectSpec { key: key(name), document: Opaque::from_json(r#"{"properties":{}}"#), relations },
+        if_revision: Some(Revision(0)),
+        allow_data_loss: true,
+    };
+    let base = Relations { provides: ["net".to_owned()].into(), ..Relations::default() };
+    let uses = [key("group/spot").into(), Target { key: key("resource/base"), part: Some("net".into()) }];
+    let front =
+        Relations { uses: uses.into(), claims: ["port 80".to_owned()].into(), ..Relations::default() };
+    let changes = ReportedChanges {
+        declare: vec![spec("own", "v1", Allocation::Size(1)), spec("old", "v1", Allocation::Size(0))],
+        destroy: vec!["old".into()],
+        hold: vec![("spot".into(), of_compute("s0"))],
+        release: vec![of_compute("s1")],
+        records: vec![("a".into(), Some("b".into())), ("c".into(), None)],
+        events: vec!["registered".into()],
+        settled: true,
+        deleted: true,
+    };
+    vec![
+        Change::DeclareObjects {
+            objects: vec![
+                object("resource/base", base),
+                object("ingress/front", front),
+                object("pool/p", Relations::default()),
+            ],
+            groups: vec![Declaration::of(spec("with", "v1", Allocation::Size(0)))],
+            origin: model::command::Origin { note: "why".into(), apply_set: "ci".into() },
+        },
+        Change::ReportObject(ObjectReport {
+            key: key("ingress/front"),
+            revision: Revision(1),
+            term: Term(1),
+            changes,
+        }),
+        Change::DeleteObjects { keys: vec![key("resource/base")], orphan: true },
+        Change::DeleteObjects { keys: vec![key("pool/p"), key("group/with")], orphan: false },
+        Change::Object { key: key("pool/p"), verb: Verb::Destroy },
+        Change::Object { key: key("pool/p"), verb: Verb::Accept(Revision(1)) },
+    ]
 }
 
 /// The snapshot tests cover a field only if the samples set it.
 #[test]
 fn the_samples_set_every_state_field_of_level_3() {
     let state = replay(State::default(), &log_of_level_3());
+
+    let [front, pool, base] = Vec::from_iter(state.objects.values())[..] else {
+        panic!("{:?}", state.objects)
+    };
+    assert_eq!(
+        (front.owned.len(), front.holds.len(), front.records.len(), front.apply_set.as_str()),
+        (2, 1, 1, "ci")
+    );
+    assert!(pool.deleting && base.allows_data_loss);
 
     let noted = state.group(&"noted".into()).expect("the log declares it");
     assert_eq!((noted.apply_set.as_str(), noted.revisions[&Revision(1)].note.as_str()), ("ci", "why"));

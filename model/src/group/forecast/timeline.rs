@@ -1,4 +1,4 @@
-//! What was told of a rehearsal so far: each thing once, in the order in which it begins.
+//! The steps of a forecast so far: each step once, in the order in which it begins.
 
 use std::collections::BTreeSet;
 
@@ -8,10 +8,10 @@ use crate::time::Millis;
 use crate::took::Took;
 
 #[derive(Default)]
-pub(super) struct Told {
+pub(super) struct Timeline {
     pub(super) steps: Vec<Step>,
     known: BTreeSet<(Verb, Option<Slot>, Option<InstanceRef>)>,
-    /// Slots whose instance is foretold to be replaced.
+    /// Slots whose instance is expected to be replaced.
     pub(super) replaced: BTreeSet<Slot>,
     /// How many have gone for the update, and have no successor yet.
     pub(super) to_fill: usize,
@@ -24,8 +24,8 @@ pub(super) struct Told {
     pub(super) promoted_after: Option<u32>,
 }
 
-impl Told {
-    /// What was told since there were so many steps is one batch, if it is anything. It ends when its slowest does.
+impl Timeline {
+    /// Closes the batch of the steps from index `before` on. It lasts as long as its slowest step.
     pub(super) fn end_batch(&mut self, before: usize, took: &Took) {
         let slowest = self.steps[before..].iter().filter_map(|step| match step.verb {
             Verb::Create => took.a_new_one(),

@@ -1,0 +1,86 @@
+//! Objects other than groups: their kinds, and the form in which the replicated state handles all of them alike.
+//!
+//! A kind reads its spec in its own file. The state machine never does: it sees only the [`Relations`] that the leader stored with
+//! the spec. A later release can therefore accept more specs without making replicas diverge.
+
+pub mod change;
+pub mod enrollment;
+mod field;
+pub mod gc;
+pub mod ingress;
+pub mod inventory;
+pub mod owned;
+pub mod pool;
+pub mod reference;
+pub mod resource;
+mod source;
+mod spec;
+#[cfg(test)]
+mod tests;
+
+use serde_json::Value;
+
+use crate::ids::{GroupId, ObjectKey, ObjectKind};
+use crate::part::Opaque;
+use crate::problem::{Problem, bounded};
+use crate::spec::GroupSpec;
+
+pub use field::Field;
+pub use source::{GroupSource, Observer};
+pub use spec::{Kind, ObjectSpec, Relations, Target};
+
+/// Every kind but `group`.
+pub const KINDS: &[&Kind] =
+    &[&enrollment::KIND, &gc::KIND, &ingress::KIND, &inventory::KIND, &pool::KIND, &resource::KIND];
+
+/// The kind of this name, in any case.
+pub fn kind(name: &str) -> Option<ObjectKind> {
+    let other = KINDS.iter().find(|it| it.name.eq_ignore_ascii_case(name));
+    other
+        .map(|it| ObjectKind::Other(it.name))
+        .or(name.eq_ignore_ascii_case("group").then_some(ObjectKind::Group))
+}
+
+/// The names of all kinds, for messages.
+pub fn kind_names() -> String {
+    KINDS.iter().fold("group".to_owned(), |names, it| format!("{names}, {}", it.name))
+}
+
+/// Reads `KIND/NAME`.
+pub fn key(text: &str) -> Result<ObjectKey, String> {
+    let shown = crate::problem::excerpt(text);
+    let (word, name) =
+        text.split_once('/').ok_or_else(|| format!("`{shown}` is not KIND/NAME, such as ingress/web"))?;
+    let kind =
+        kind(word).ok_or_else(|| format!("`{shown}` has an unknown kind; the kinds are {}", kind_names()))?;
+    GroupId::check(name).map_err(|why| why.to_string().replace("group name", "valid name"))?;
+    Ok(ObjectKey { kind, name: name.into() })
+}
+
+/// Checks the `properties` and `options` of an object. Returns its spec and the warnings, or all problems. Their paths start at
+/// the top of the document.
+pub fn check(
+    key: ObjectKey,
+    properties: Value,
+    options: Value,
+) -> Result<(ObjectSpec, Vec<Problem>), Vec<Problem>> {
+    let document = serde_json::json!({"properties": properties, "options": options});
+    let (text, notes) = (document.to_string(), field::Notes::default());
+    let (root, mut relations) = (Field::root(&document, &notes), Relations::default());
+    match KINDS.iter().find(|it| it.name == key.kind.as_str()) {
+        None => root.wrong("a group is not declared like this", "send it as a group"),
+        Some(_) if text.len() > GroupSpec::LARGEST => root.wrong(
+            format!("the spec has {} bytes, and the limit is {}", text.len(), GroupSpec::LARGEST),
+            "split it into several objects",
+        ),
+        Some(kind) => {
+            relations = (kind.check)(&root);
+            reference::check(&root, &key, &mut relations);
+        }
+    }
+    let (problems, warnings) = notes.into_lists();
+    if !problems.is_empty() {
+        return Err(bounded(problems));
+    }
+    Ok((ObjectSpec { key, document: Opaque::from_json(text), relations }, bounded(warnings)))
+}

@@ -1,0 +1,195 @@
+//! Reads the values of a spec, and collects all its problems with their paths.
+//!
+//! A wrong value is reported and then read as absent, so that reading continues. Keys match in any case, as in Docker's InfraKit.
+
+use std::cell::RefCell;
+
+use serde_json::Value;
+
+use crate::ids::PluginName;
+use crate::problem::{MAX_PROBLEMS, Problem, excerpt, nearest};
+use crate::tags::Tags;
+use crate::time::Millis;
+
+#[derive(Default)]
+pub(super) struct Notes {
+    problems: RefCell<Vec<Problem>>,
+    warnings: RefCell<Vec<Problem>>,
+}
+
+impl Notes {
+    /// The problems and the warnings.
+    pub(super) fn into_lists(self) -> (Vec<Problem>, Vec<Problem>) {
+        (self.problems.into_inner(), self.warnings.into_inner())
+    }
+}
+
+/// A value of a spec, which may be absent.
+#[derive(Clone)]
+pub struct Field<'a> {
+    pub(super) value: &'a Value,
+    path: String,
+    notes: &'a Notes,
+}
+
+impl<'a> Field<'a> {
+    pub(super) fn root(value: &'a Value, notes: &'a Notes) -> Self {
+        Self { value, path: String::new(), notes }
+    }
+
+    fn note(&self, list: &RefCell<Vec<Problem>>, what: String, remedy: String) {
+        let problem = Problem { place: None, path: self.path.clone(), what: excerpt(&what), remedy };
+        let mut list = list.borrow_mut();
+        if list.len() <= MAX_PROBLEMS && !list.contains(&problem) {
+            list.push(problem);
+        }
+    }
+
+    pub(super) fn wrong(&self, what: impl Into<String>, remedy: impl Into<String>) {
+        self.note(&self.notes.problems, what.into(), remedy.into());
+    }
+
+    pub(super) fn warn(&self, what: impl Into<String>, remedy: impl Into<String>) {
+        self.note(&self.notes.warnings, what.into(), remedy.into());
+    }
+
+    fn child(&self, key: &str, value: &'a Value) -> Self {
+        let dot = if self.path.is_empty() { "" } else { "." };
+        Self { value, path: excerpt(&format!("{}{dot}{}", self.path, excerpt(key))), notes: self.notes }
+    }
+
+    pub(super) fn get(&self, name: &str) -> Self {
+        let found =
+            self.value.as_object().and_then(|it| it.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)));
+        found.map_or_else(|| self.child(name, &Value::Null), |(key, value)| self.child(key, value))
+    }
+
+    pub(super) fn is_absent(&self) -> bool {
+        self.value.is_null()
+    }
+
+    pub(super) fn required(self) -> Self {
+        if self.is_absent() {
+            self.wrong("this field is required", "add it");
+        }
+        self
+    }
+
+    /// This field, or the default if it is absent.
+    pub(super) fn or(self, default: Self) -> Self {
+        if self.is_absent() && !default.is_absent() { default } else { self }
+    }
+
+    /// Checks the keys of a map. Docker's InfraKit ignored unknown keys, so only a likely typo is refused.
+    pub(super) fn with_keys(self, known: &[&[&str]]) -> Self {
+        let (known, mut seen) = (known.concat(), Vec::new());
+        for (key, field) in self.entries() {
+            match known.iter().find(|it| it.eq_ignore_ascii_case(key)) {
+                Some(name) if seen.contains(name) => {
+                    field.wrong(format!("`{name}` is repeated"), "remove one")
+                }
+                Some(name) => seen.push(*name),
+                None => match nearest(key, &known) {
+                    Some(meant) => {
+                        field.wrong(format!("unknown field `{key}`"), format!("did you mean `{meant}`?"))
+                    }
+                    None => field.warn(format!("the unknown field `{key}` is ignored"), "remove it"),
+                },
+            }
+        }
+        self
+    }
+
+    fn typed<T>(&self, expected: &str, read: impl FnOnce(&'a Value) -> Option<T>) -> Option<T> {
+        let value = read(self.value);
+        if value.is_none() && !self.is_absent() {
+            let found = match self.value {
+                Value::Array(_) => "a list".to_owned(),
+                Value::Object(_) => "a map".to_owned(),
+                other => format!("`{other}`"),
+            };
+            self.wrong(format!("expected {expected}, found {found}"), "");
+        }
+        value
+    }
+
+    pub(super) fn entries(&self) -> Vec<(&'a str, Self)> {
+        let map = self.typed("a map", Value::as_object);
+        map.into_iter().flatten().map(|(key, value)| (key.as_str(), self.child(key, value))).collect()
+    }
+
+    pub(super) fn items(&self) -> Vec<Self> {
+        let item = |(at, value)| Self { value, path: format!("{}[{at}]", self.path), notes: self.notes };
+        self.typed("a list", Value::as_array).into_iter().flatten().enumerate().map(item).collect()
+    }
+
+    /// An empty string counts as absent.
+    pub(super) fn text(&self) -> Option<String> {
+        self.typed("a string", Value::as_str).filter(|it| !it.is_empty()).map(str::to_owned)
+    }
+
+    pub(super) fn flag(&self) -> Option<bool> {
+        self.typed("true or false", Value::as_bool)
+    }
+
+    pub(super) fn number(&self, min: u32, max: u32) -> Option<u32> {
+        let in_range = |it: &Value| u32::try_from(it.as_u64()?).ok().filter(|it| (min..=max).contains(it));
+        self.typed(&format!("a whole number from {min} to {max}"), in_range)
+    }
+
+    /// A text such as `5s`, or a number of nanoseconds. Zero counts as absent.
+    pub(super) fn duration(&self) -> Option<Millis> {
+        let read = |it: &Value| match it {
+            Value::String(text) => Millis::parse_go(text).ok(),
+            other => {
+                other.as_u64().filter(|it| *it == 0 || *it >= 1_000_000).map(|it| Millis(it / 1_000_000))
+            }
+        };
+        let up_to_a_day = |it: &Value| read(it).filter(|it| *it <= Millis::seconds(24 * 3600));
+        self.typed("a duration from 1ms to 24h, such as `5s`", up_to_a_day).filter(|it| it.0 > 0)
+    }
+
+    /// One of these words, in any case.
+    pub(super) fn choice(&self, words: &[&'static str]) -> Option<&'static str> {
+        let read = |it: &Value| {
+            words.iter().copied().find(|word| it.as_str().is_some_and(|it| it.eq_ignore_ascii_case(word)))
+        };
+        self.typed(&format!("one of {}", words.join(", ")), read)
+    }
+
+    pub(super) fn tags(&self) -> Tags {
+        let scalar = |it: &Value| match it {
+            Value::String(text) => Some(text.clone()),
+            Value::Number(_) | Value::Bool(_) => Some(it.to_string()),
+            _ => None,
+        };
+        let tag =
+            |(key, it): (&str, Self)| (key.to_owned(), it.typed("a string", scalar).unwrap_or_default());
+        self.entries().into_iter().map(tag).collect()
+    }
+
+    /// The name of a plugin, which is required.
+    pub(super) fn plugin(self) -> PluginName {
+        let field = self.required();
+        let name = field.typed("the name of a plugin", Value::as_str);
+        if let Some(Err(why)) = name.map(PluginName::check) {
+            field.wrong(why.to_string(), "");
+        }
+        PluginName::new(name.unwrap_or_default())
+    }
+
+    /// Calls `visit` with every string at any depth.
+    pub(super) fn each_text(&self, visit: &mut impl FnMut(&Self, &str)) {
+        match self.value {
+            Value::String(text) => visit(self, text),
+            Value::Array(_) => self.items().iter().for_each(|it| it.each_text(visit)),
+            Value::Object(_) => {
+                for (key, field) in self.entries() {
+                    visit(&field, key);
+                    field.each_text(visit);
+                }
+            }
+            _ => {}
+        }
+    }
+}

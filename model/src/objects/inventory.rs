@@ -1,0 +1,33 @@
+//! `kind: inventory`: a read-only view of instances.
+
+use super::field::Field;
+use super::source::Observer;
+use super::spec::{Kind, Relations};
+
+pub(super) const KIND: Kind = Kind {
+    name: "inventory",
+    check: |root| {
+        Inventory::read(root);
+        Relations::default()
+    },
+};
+
+/// Each observer with its category.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Inventory(pub Vec<(String, Observer)>);
+
+impl Inventory {
+    pub fn read(root: &Field<'_>) -> Self {
+        let options = root.get("options").with_keys(&[Observer::KEYS, Observer::TUNING]);
+        let mut observers = Vec::new();
+        for (category, list) in root.get("properties").required().entries() {
+            for field in list.items() {
+                observers.push((
+                    category.to_owned(),
+                    Observer::read(&field.with_keys(&[Observer::KEYS]), &options),
+                ));
+            }
+        }
+        Self(observers)
+    }
+}

@@ -1,0 +1,76 @@
+//! The groups through which objects create instances. Intents, evidence and healing then apply to those instances too.
+
+use data_encoding::HEXLOWER;
+use serde_json::{Value, json};
+use sha1::{Digest, Sha1};
+
+use super::field::Field;
+use crate::ids::{GroupId, ObjectKey, PluginName};
+use crate::part::{Opaque, Part};
+use crate::spec::{Allocation, GroupSpec, Healing, Template, Updating};
+use crate::tags::Tags;
+
+/// The flavor of an owned group, which the managers implement themselves. No plugin can have this name.
+pub const NO_FLAVOR: &str = "no flavor";
+
+/// The tags with which Docker's InfraKit named the object and the entry of an instance.
+pub const COLLECTION_TAG: &str = "infrakit_collection";
+pub const ENTRY_TAG: &str = "infrakit_instance";
+
+/// `KIND.NAME.PART`, or `KIND.NAME` without a part. A name that is too long, invalid or ambiguous ends in a digest.
+pub fn group_id(owner: &ObjectKey, part: &str) -> GroupId {
+    let name =
+        format!("{}.{}{}{part}", owner.kind.as_str(), owner.name, if part.is_empty() { "" } else { "." });
+    GroupId::check(&name).ok().filter(|_| !owner.name.contains('.')).unwrap_or_else(|| {
+        let digest = HEXLOWER.encode(&Sha1::digest(format!("{}/{part}", owner.path())));
+        let start: String =
+            name.chars().filter(|it| it.is_ascii_alphanumeric() || ".-_".contains(*it)).take(46).collect();
+        GroupId::new(format!("{start}-{}", &digest[..16]))
+    })
+}
+
+/// Reads the instance spec of a resource or a pool as `{Properties, Tags, Init, LogicalID, Attachments}`. Its instances also get
+/// the tags `selected`.
+pub(super) fn read_instance(field: &Field<'_>, selected: &Tags) -> Value {
+    let attachment = |it: Field<'_>| {
+        let it = it.with_keys(&[&["ID", "Type"]]);
+        json!({"ID": it.get("ID").required().text(), "Type": it.get("Type").text().unwrap_or_default()})
+    };
+    let mut tags = field.get("tags").tags();
+    tags.extend(selected.clone());
+    json!({
+        "Properties": field.get("properties").value,
+        "Tags": tags,
+        "Init": field.get("init").text(),
+        "LogicalID": field.get("LogicalID").text(),
+        "Attachments": field.get("Attachments").items().into_iter().map(attachment).collect::<Vec<_>>(),
+    })
+}
+
+pub(super) const INSTANCE_KEYS: &[&str] = &["properties", "tags", "init", "LogicalID", "Attachments"];
+
+/// A group of `size` instances. `extras` has what a flavor would add: `Tags`, `Init`, `LogicalID` and `Attachments`.
+pub fn group(id: GroupId, size: u32, plugin: &PluginName, properties: Opaque, extras: Opaque) -> GroupSpec {
+    let parsed: Value = serde_json::from_str(extras.as_json()).unwrap_or_default();
+    GroupSpec {
+        id,
+        allocation: match parsed["LogicalID"].as_str() {
+            Some(id) => Allocation::LogicalIds(vec![id.into()]),
+            None => Allocation::Size(size),
+        },
+        template: Template {
+            instance: Part { plugin: plugin.clone(), properties },
+            flavor: Part { plugin: NO_FLAVOR.into(), properties: extras },
+        },
+        updating: Updating::default(),
+        // An instance that is listed as failed may still hold data. Only a lost one is created again.
+        healing: Healing { replace: Some(false), ..Healing::default() },
+        size_limits: Default::default(),
+        majors: Default::default(),
+    }
+}
+
+/// Whether the group stands for a resource or an entry, which only its owner may replace.
+pub(crate) fn is_irreplaceable(spec: &GroupSpec) -> bool {
+    spec.template.flavor.plugin.as_str() == NO_FLAVOR && spec.healing.replace == Some(false)
+}

@@ -1,0 +1,153 @@
+//! References to resources: `@depend('NAME/ID')@` within a `resource` object, and `@depend('OBJECT/NAME/ID')@` from anywhere.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::Range;
+
+use serde_json::Value;
+
+use super::field::Field;
+use super::spec::{Relations, Target};
+use crate::ids::{ObjectKey, ObjectKind};
+use crate::problem::excerpt;
+use crate::secret;
+use crate::spec::Template;
+
+/// How every reference begins.
+pub const START: &str = "@depend('";
+const END: &str = "')@";
+const FIELDS: [&str; 4] = ["ID", "LogicalID", "Tags", "Properties"];
+const MAX_LENGTH: usize = 512;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reference {
+    /// `None` for the object in which the reference stands.
+    pub object: Option<ObjectKey>,
+    pub name: String,
+    /// The path in the resource's description, such as `Properties/CidrBlock`.
+    path: String,
+}
+
+impl fmt::Display for Reference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.object.iter().try_for_each(|it| write!(f, "{}/", it.name))?;
+        write!(f, "{}/{}", self.name, self.path)
+    }
+}
+
+impl Reference {
+    fn parse(text: &str) -> Option<Self> {
+        let is_path = |path: &str| match path.split_once('/') {
+            Some((field, rest)) => FIELDS[2..].contains(&field) && !rest.is_empty(),
+            None => FIELDS.contains(&path),
+        };
+        let (first, rest) = text.split_once('/')?;
+        let (object, name, path) = match rest.split_once('/') {
+            _ if is_path(rest) => (None, first, rest),
+            Some((name, path)) if is_path(path) => (Some(first), name, path),
+            _ => return None,
+        };
+        let object = object.map(|it| ObjectKey { kind: ObjectKind::Other("resource"), name: it.into() });
+        Some(Self { object, name: name.to_owned(), path: path.to_owned() })
+    }
+
+    /// The resource, if it belongs to another object.
+    pub fn target(&self) -> Option<Target> {
+        Some(Target { key: self.object.clone()?, part: Some(self.name.clone()) })
+    }
+
+    /// The value in a resource's description.
+    pub fn select(&self, description: &Value) -> Result<Value, String> {
+        let value = match self.path.strip_prefix("Tags/") {
+            Some(tag) => &description["Tags"][tag],
+            None => self.path.split('/').fold(description, |value, step| {
+                match (value, step.trim_matches(['[', ']']).parse::<usize>()) {
+                    (Value::Array(_), Ok(at)) => &value[at],
+                    _ => &value[step],
+                }
+            }),
+        };
+        let missing = || format!("`{self}` has no value: the plugin does not report `{}`", self.path);
+        Some(value.clone()).filter(|it| !is_missing(it)).ok_or_else(missing)
+    }
+}
+
+/// Providers report an empty value for what they have not assigned yet.
+pub fn is_missing(value: &Value) -> bool {
+    value.is_null() || value == "" || value.as_array().is_some_and(Vec::is_empty)
+}
+
+/// Everything that starts like a reference. `None` is a malformed one.
+fn scan(text: &str) -> impl Iterator<Item = (Range<usize>, Option<Reference>)> {
+    text.match_indices(START).map(|(at, _)| {
+        let rest = &text[at + START.len()..];
+        let length = rest.bytes().take(MAX_LENGTH).position(|it| b"'\"\\".contains(&it));
+        match length.filter(|it| rest[*it..].starts_with(END)) {
+            Some(length) => (at..at + START.len() + length + END.len(), Reference::parse(&rest[..length])),
+            None => (at..at + START.len(), None),
+        }
+    })
+}
+
+pub fn all_in(text: &str) -> impl Iterator<Item = Reference> {
+    scan(text).filter_map(|(_, reference)| reference)
+}
+
+/// The resources that the template of a group uses.
+pub fn targets_of(template: &Template) -> BTreeSet<Target> {
+    let parts = [&template.instance, &template.flavor];
+    parts.iter().flat_map(|it| all_in(it.properties.as_json())).filter_map(|it| it.target()).collect()
+}
+
+/// Replaces the references in a JSON text. A reference that is a whole string keeps the type of its value. Where `value` returns
+/// `None`, the reference stays.
+pub fn fill(
+    json: &str,
+    value: impl Fn(&Reference) -> Result<Option<Value>, String>,
+) -> Result<String, String> {
+    let (mut filled, mut from) = (String::new(), 0);
+    for (range, reference) in scan(json) {
+        let Some(reference) = reference.filter(|_| range.start >= from) else { continue };
+        let Some(value) = value(&reference)? else { continue };
+        let (before, after) = (&json[from..range.start], &json[range.end..]);
+        let opens = before.strip_suffix('"').is_some_and(|it| !it.ends_with('\\'));
+        let is_whole = opens && after.starts_with('"') && !after.starts_with("\":");
+        let text = match &value {
+            _ if is_whole => value.to_string(),
+            Value::String(text) => secret::escaped(text),
+            other => secret::escaped(&other.to_string()),
+        };
+        filled.push_str(&before[..before.len() - usize::from(is_whole)]);
+        filled.push_str(&inert(&text));
+        from = range.end + usize::from(is_whole);
+    }
+    Ok(filled + &json[from..])
+}
+
+/// The same JSON, written so that a provider's text is not taken for a reference to a secret or a resource.
+pub fn inert(json: &str) -> String {
+    json.replace(secret::SCHEME, r"secret:\/\/").replace(START, r"@depend(\u0027")
+}
+
+/// Checks the references of a document, and adds those to other objects to `relations`.
+pub(super) fn check(root: &Field<'_>, own: &ObjectKey, relations: &mut Relations) {
+    root.each_text(&mut |field, text| {
+        for (range, reference) in scan(text) {
+            match reference.map(|it| (it.target(), it.name)) {
+                None => field.wrong(
+                    format!("`{}` is not a valid reference", excerpt(&text[range.start..])),
+                    "write @depend('NAME/ID')@, or use Tags/KEY or Properties/PATH in place of ID",
+                ),
+                Some((Some(target), name)) if target.key == *own => {
+                    field.wrong("the reference names its own object", format!("start it with `{name}/`"));
+                }
+                Some((Some(target), _)) => drop(relations.uses.insert(target)),
+                Some((None, name)) if relations.provides.contains(&name) => {}
+                Some((None, name)) => field.wrong(
+                    format!("this object has no resource named `{name}`"),
+                    format!("declare it, or name its object too: @depend('OBJECT/{name}/ID')@"),
+                ),
+            }
+        }
+    });
+}

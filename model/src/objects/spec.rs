@@ -1,0 +1,74 @@
+//! What all kinds have in common.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde_json::Value;
+
+use super::field::{Field, Notes};
+use crate::ids::ObjectKey;
+use crate::part::Opaque;
+
+/// An entry of the registry.
+pub struct Kind {
+    pub name: &'static str,
+    /// Reads a document, and reports its problems through the field.
+    pub(super) check: fn(&Field<'_>) -> Relations,
+}
+
+/// An object as it was declared.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ObjectSpec {
+    pub key: ObjectKey,
+    /// `{"properties": …, "options": …}`.
+    pub document: Opaque,
+    pub relations: Relations,
+}
+
+/// What the state machine checks across objects.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Relations {
+    /// These must exist, and cannot be deleted while this object uses them.
+    pub uses: BTreeSet<Target>,
+    /// The parts of this object that others can use.
+    pub provides: BTreeSet<String>,
+    /// What no other object may claim too, in words, such as `port 80 of haproxy`.
+    pub claims: BTreeSet<String>,
+}
+
+/// An object, or a part of one.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Target {
+    pub key: ObjectKey,
+    pub part: Option<String>,
+}
+
+impl From<ObjectKey> for Target {
+    fn from(key: ObjectKey) -> Self {
+        Self { key, part: None }
+    }
+}
+
+impl Target {
+    /// Whether `other` is this target or a part of it.
+    pub fn contains(&self, other: &Target) -> bool {
+        self.key == other.key && (self.part.is_none() || self.part == other.part)
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.part {
+            Some(part) => write!(f, "`{part}` of {}", self.key.path()),
+            None => f.write_str(&self.key.path()),
+        }
+    }
+}
+
+impl ObjectSpec {
+    /// The spec as the type of its kind, such as `spec.read(Ingress::read)`. It was checked when it was declared.
+    pub fn read<T>(&self, read: fn(&Field<'_>) -> T) -> T {
+        let document: Value = serde_json::from_str(self.document.as_json()).unwrap_or_default();
+        read(&Field::root(&document, &Notes::default()))
+    }
+}

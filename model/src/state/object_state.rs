@@ -1,0 +1,41 @@
+//! The replicated state of an object other than a group. Since feature level 3.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+
+use crate::command::Actor;
+use crate::ids::{GroupId, InstanceRef, Revision};
+use crate::objects::{ObjectSpec, Target};
+use crate::time::Timestamp;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ObjectState {
+    pub spec: Arc<ObjectSpec>,
+    pub revision: Revision,
+    pub committed_at: Timestamp,
+    pub committed_by: Actor,
+    /// The apply set that may prune the object; empty for none.
+    pub apply_set: String,
+    /// Its controller is cleaning up, and removes it afterwards.
+    pub deleting: bool,
+    /// An operator has confirmed that this revision may destroy resources with data.
+    pub allows_data_loss: bool,
+    /// What earlier revisions used. It is not destroyed until this object has converged.
+    pub formerly_used: BTreeSet<Target>,
+    /// The groups that only this object may change. One that was destroyed stays here until the next report.
+    pub owned: OrdSet<GroupId>,
+    /// The members of groups that are not destroyed until this object releases them.
+    pub holds: OrdSet<InstanceRef>,
+    /// What the controller must remember across leaders. Only the controller knows the format, with one exception: a record with
+    /// the name of a part that the object provides is JSON, and references resolve to its field `Output`.
+    pub records: OrdMap<String, Arc<str>>,
+}
+
+impl ObjectState {
+    /// Whether the controller must report that the object has converged.
+    pub fn is_unsettled(&self) -> bool {
+        self.allows_data_loss || !self.formerly_used.is_empty()
+    }
+}

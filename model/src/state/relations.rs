@@ -1,0 +1,200 @@
+//! The rules between objects: what is used exists, references form no cycle, and a claim has one holder.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::State;
+use super::group::{GroupState, Lifecycle};
+use super::object_state::ObjectState;
+use crate::answer::{ObjectRefusal, Refusal};
+use crate::command::{Change, Order, Steer, Verb};
+use crate::ids::{GroupId, InstanceRef, ObjectKey};
+use crate::objects::reference::{self, Reference};
+use crate::objects::{ObjectSpec, Target};
+use crate::spec::{Spec, Template};
+
+impl State {
+    /// Why objects forbid a change to groups, if they do.
+    pub(super) fn check_against_objects(&self, change: &Change) -> Result<(), Refusal> {
+        match change {
+            // Below level 3, a reference is text like any other.
+            Change::Declare { items } if self.level >= 3 => {
+                items.iter().try_for_each(|it| self.check_group_relations(&it.spec))
+            }
+            Change::Resize { group, .. } => self.check_not_owned(group),
+            Change::Member(it) if matches!(it.order, Order::Shrink | Order::Preserve) => {
+                self.check_not_owned(&it.group)
+            }
+            Change::Object { key, verb } => match (key.as_group(), verb) {
+                (Some(group), Verb::Destroy | Verb::Release) => {
+                    self.check_not_owned(&group)?;
+                    self.check_unused(&key.clone().into())
+                }
+                (Some(group), Verb::Rollout(Steer::Abort | Steer::Restart)) => self.check_not_owned(&group),
+                _ => Ok(()),
+            },
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn check_not_owned(&self, group: &GroupId) -> Result<(), Refusal> {
+        let owned = |owner: &ObjectKey| {
+            ObjectRefusal::Owned.because(format!("group `{group}` belongs to {}", owner.path()))
+        };
+        self.owners.get(group).map(owned).map_or(Ok(()), Err)
+    }
+
+    pub(super) fn check_group_relations(&self, Spec::Group(spec): &Spec) -> Result<(), Refusal> {
+        self.check_not_owned(&spec.id)?;
+        reference::targets_of(&spec.template)
+            .iter()
+            .try_for_each(|it| self.check_exists(it, &ObjectKey::group(&spec.id)))
+    }
+
+    fn check_exists(&self, target: &Target, user: &ObjectKey) -> Result<(), Refusal> {
+        let has_part = |it: &ObjectState| {
+            target.part.as_ref().is_none_or(|part| it.spec.relations.provides.contains(part))
+        };
+        let stays = match target.key.as_group() {
+            Some(group) => self.groups.get(&group).map(|it| !is_leaving(it)),
+            None => self.objects.get(&target.key).filter(|it| has_part(it)).map(|it| !it.deleting),
+        };
+        let why = match stays {
+            Some(true) => return target.key.as_group().map_or(Ok(()), |it| self.check_not_owned(&it)),
+            Some(false) => "is being deleted",
+            None => "does not exist",
+        };
+        Err(ObjectRefusal::Invalid.because(format!("{} refers to {target}, which {why}", user.path())))
+    }
+
+    /// Checks specs that have just been stored.
+    pub(super) fn check_relations<'a>(
+        &self,
+        specs: impl Iterator<Item = &'a ObjectSpec>,
+    ) -> Result<(), Refusal> {
+        let mut claimants: BTreeMap<&str, Vec<&ObjectKey>> = BTreeMap::new();
+        for (key, object) in &self.objects {
+            object.spec.relations.claims.iter().for_each(|it| claimants.entry(it).or_default().push(key));
+        }
+        for ObjectSpec { key, relations, .. } in specs {
+            relations.uses.iter().try_for_each(|it| self.check_exists(it, key))?;
+            for claim in &relations.claims {
+                if let Some(other) =
+                    claimants.get(claim.as_str()).into_iter().flatten().find(|it| **it != key)
+                {
+                    return Err(ObjectRefusal::Invalid.because(format!(
+                        "{} and {} both claim {claim}",
+                        key.path(),
+                        other.path()
+                    )));
+                }
+            }
+            if let Some(last) = self.last_in_cycle(key) {
+                return Err(ObjectRefusal::Invalid.because(format!(
+                    "the references form a cycle: {} depends on {}, which refers back to it",
+                    key.path(),
+                    last.path()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn last_in_cycle<'a>(&'a self, start: &'a ObjectKey) -> Option<&'a ObjectKey> {
+        let (mut seen, mut pending) = (BTreeSet::new(), vec![start]);
+        while let Some(key) = pending.pop() {
+            for used in self.objects.get(key).into_iter().flat_map(|it| &it.spec.relations.uses) {
+                if used.key == *start {
+                    return Some(key);
+                }
+                pending.extend(seen.insert(&used.key).then_some(&used.key));
+            }
+        }
+        None
+    }
+
+    pub(super) fn parts_removed_by(&self, new: &ObjectSpec) -> Vec<Target> {
+        let old = self
+            .objects
+            .get(&new.key)
+            .into_iter()
+            .flat_map(|it| it.spec.relations.provides.difference(&new.relations.provides));
+        old.map(|part| Target { key: new.key.clone(), part: Some(part.clone()) }).collect()
+    }
+
+    pub(super) fn check_unused(&self, target: &Target) -> Result<(), Refusal> {
+        let users: Vec<String> = self.declared_users(target).take(10).map(|it| it.path()).collect();
+        if users.is_empty() {
+            return Ok(());
+        }
+        Err(ObjectRefusal::InUse.because(format!("{target} is used by {}", users.join(", "))))
+    }
+
+    /// The objects whose specs use the target, and that are not being deleted.
+    pub fn declared_users<'a>(&'a self, target: &'a Target) -> impl Iterator<Item = ObjectKey> {
+        // The spec of an owned group lags behind that of its owner.
+        let is_user = move |it: &GroupState| {
+            !is_leaving(it) && !self.owners.contains_key(&it.spec.id) && uses(&it.spec.template, target)
+        };
+        self.users(target, |it| !it.deleting, is_user)
+    }
+
+    /// The objects that may still have something that depends on the target. That includes the old members of a rollout.
+    pub fn remaining_users<'a>(&'a self, target: &'a Target) -> impl Iterator<Item = ObjectKey> {
+        let former = self.objects.values().filter(|it| it.formerly_used.iter().any(|it| target.contains(it)));
+        self.users(
+            target,
+            |_| true,
+            move |group| group.templates.values().any(|it| uses(&it.template, target)),
+        )
+        .chain(former.map(|it| it.spec.key.clone()))
+    }
+
+    fn users<'a>(
+        &'a self,
+        target: &'a Target,
+        counts: fn(&ObjectState) -> bool,
+        is_user: impl Fn(&GroupState) -> bool,
+    ) -> impl Iterator<Item = ObjectKey> {
+        let objects = self
+            .objects
+            .values()
+            .filter(move |it| counts(it) && it.spec.relations.uses.iter().any(|it| target.contains(it)));
+        // No group uses another group.
+        let groups = target.key.as_group().is_none().then(|| self.groups.values()).into_iter().flatten();
+        objects
+            .map(|it| it.spec.key.clone())
+            .chain(groups.filter(move |it| is_user(it)).map(|it| ObjectKey::group(&it.spec.id)))
+    }
+
+    /// The objects that keep a member from being destroyed.
+    pub fn holders<'a>(&'a self, member: &'a InstanceRef) -> impl Iterator<Item = &'a ObjectKey> {
+        self.objects.iter().filter(|(_, it)| it.holds.contains(member)).map(|(key, _)| key)
+    }
+
+    /// The value of a reference that stands in a spec of `within`. `None` if the object that it names does not exist.
+    pub fn resolve(
+        &self,
+        reference: &Reference,
+        within: Option<&ObjectKey>,
+    ) -> Result<Option<Value>, String> {
+        let Some(object) = reference.object.as_ref().or(within).and_then(|it| self.objects.get(it)) else {
+            return Ok(None);
+        };
+        let record =
+            object.records.get(&reference.name).and_then(|it| serde_json::from_str::<Value>(it).ok());
+        match record.as_ref().map(|it| &it["Output"]).filter(|it| !it.is_null()) {
+            Some(output) => reference.select(output).map(Some),
+            None => Err(format!("waiting for `{}` of {}", reference.name, object.spec.key.path())),
+        }
+    }
+}
+
+fn is_leaving(group: &GroupState) -> bool {
+    matches!(group.lifecycle, Lifecycle::Destroying | Lifecycle::Releasing)
+}
+
+fn uses(template: &Template, target: &Target) -> bool {
+    reference::targets_of(template).iter().any(|it| target.contains(it))
+}

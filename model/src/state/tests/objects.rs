@@ -1,0 +1,120 @@
+//! Objects other than groups in the state machine.
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::answer::ObjectRefusal;
+use crate::objects::change::{ObjectReport, ReportedChanges};
+use crate::objects::{self, ObjectSpec};
+use crate::secret::SecretName;
+
+fn key(name: &str) -> ObjectKey {
+    objects::key(name).expect("a key")
+}
+
+fn object(name: &str, properties: Value) -> ObjectSpec {
+    objects::check(key(name), properties, Value::Null).expect("a valid spec").0
+}
+
+fn declare(specs: impl IntoIterator<Item = ObjectSpec>) -> Change {
+    Change::DeclareObjects {
+        objects: specs.into_iter().map(Into::into).collect(),
+        groups: Vec::new(),
+        origin: Default::default(),
+    }
+}
+
+fn report(name: &str, revision: u64, changes: ReportedChanges) -> Change {
+    Change::ReportObject(ObjectReport {
+        key: key(name),
+        revision: Revision(revision),
+        term: Term(1),
+        changes,
+    })
+}
+
+fn why(answer: Answer) -> Option<ObjectRefusal> {
+    match answer {
+        Answer::Refused(Refusal::Object { why, .. }) => Some(why),
+        _ => None,
+    }
+}
+
+fn with_web() -> Machine {
+    let mut machine = Machine::new();
+    machine.state.level = 3;
+    machine.commit(spec("web", Allocation::Size(1)));
+    machine.apply(declare([object(
+        "ingress/web",
+        json!([{"L4Plugin": "lb", "Backends": {"Groups": ["web"]}}]),
+    )]));
+    machine
+}
+
+#[test]
+fn no_verb_on_an_ingress_touches_the_group_of_its_name() {
+    let verbs = [
+        Verb::Destroy,
+        Verb::Release,
+        Verb::Pause,
+        Verb::Accept(Revision(1)),
+        Verb::Rollout(crate::command::Steer::Restart),
+    ];
+    for verb in verbs {
+        let mut machine = with_web();
+        let groups = machine.state.groups.clone();
+        machine.apply(Change::Object { key: key("ingress/web"), verb });
+        assert_eq!(machine.state.groups, groups, "{verb:?}");
+        let stays = machine.state.objects.get(&key("ingress/web")).is_some_and(|it| !it.deleting);
+        assert_eq!(stays, !matches!(verb, Verb::Destroy | Verb::Release), "{verb:?}");
+    }
+}
+
+#[test]
+fn a_refused_change_leaves_nothing_behind() {
+    let refers = |to: &str| json!({"a": {"plugin": "p", "init": format!("@depend('{to}/a/ID')@")}});
+    let mut machine = with_web();
+    let taken = ReportedChanges {
+        declare: vec![spec("own", Allocation::Size(1)), spec("web", Allocation::Size(2))],
+        ..Default::default()
+    };
+    let absent = crate::InstanceRef { plugin: "p".into(), id: "i".into() };
+    for (change, reason) in [
+        (
+            declare([object("resource/x", refers("y")), object("resource/y", refers("x"))]),
+            ObjectRefusal::Invalid,
+        ),
+        (Change::DeleteObjects { keys: vec![key("group/web")], orphan: false }, ObjectRefusal::InUse),
+        (
+            Change::DeleteObjects { keys: vec![key("ingress/web"), key("pool/none")], orphan: false },
+            ObjectRefusal::NotFound,
+        ),
+        (report("ingress/web", 1, taken), ObjectRefusal::Conflict),
+        (report("ingress/web", 2, ReportedChanges::default()), ObjectRefusal::Conflict),
+        (
+            report(
+                "ingress/web",
+                1,
+                ReportedChanges { hold: vec![("web".into(), absent)], ..Default::default() },
+            ),
+            ObjectRefusal::Conflict,
+        ),
+    ] {
+        let before = machine.state.clone();
+        assert_eq!(why(machine.apply(change.clone())), Some(reason), "{change:?}");
+        assert_eq!(
+            State { time: before.time, answers: before.answers.clone(), ..machine.state.clone() },
+            before
+        );
+    }
+}
+
+#[test]
+fn a_secret_that_an_object_refers_to_must_exist_and_cannot_be_removed() {
+    let (mut machine, name) = (with_web(), SecretName::new("db"));
+    let pool = declare([object("pool/a", json!({"plugin": "p", "init": "secret://db"}))]);
+    assert_eq!(machine.apply(pool.clone()), Answer::Refused(Refusal::NoSecret { name: name.clone() }));
+    machine.apply(Change::SetSecret { name: name.clone(), value: Secret::new(&b"x"[..]) });
+    machine.apply(pool);
+    assert_eq!(why(machine.apply(Change::RemoveSecret { name })), Some(ObjectRefusal::InUse));
+}

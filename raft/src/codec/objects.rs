@@ -1,0 +1,165 @@
+//! Objects other than groups, to protobuf and back.
+
+use std::sync::Arc;
+
+use model::answer::ObjectRefusal;
+use model::objects::change::{ObjectDeclaration, ObjectReport, ReportedChanges};
+use model::objects::{ObjectSpec, Relations, Target};
+use model::state::ObjectState;
+use model::{Actor, GroupId, InstanceRef, Opaque, Refusal, Revision, Term, Timestamp};
+
+use super::Corrupt;
+use super::spec::{self, from_key, key};
+use crate::proto as pb;
+
+fn target(it: &Target) -> pb::object_spec::Target {
+    pb::object_spec::Target { key: Some(key(&it.key)), part: it.part.clone() }
+}
+
+fn from_target(it: pb::object_spec::Target) -> Result<Target, Corrupt> {
+    Ok(Target { key: from_key(it.key)?, part: it.part })
+}
+
+fn object_spec(it: &ObjectSpec) -> pb::ObjectSpec {
+    pb::ObjectSpec {
+        key: Some(key(&it.key)),
+        document: it.document.as_json().to_owned(),
+        uses: it.relations.uses.iter().map(target).collect(),
+        provides: it.relations.provides.iter().cloned().collect(),
+        claims: it.relations.claims.iter().cloned().collect(),
+    }
+}
+
+fn from_object_spec(it: Option<pb::ObjectSpec>) -> Result<ObjectSpec, Corrupt> {
+    let it = it.ok_or_else(|| Corrupt::missing("spec"))?;
+    let relations = Relations {
+        uses: it.uses.into_iter().map(from_target).collect::<Result<_, _>>()?,
+        provides: it.provides.into_iter().collect(),
+        claims: it.claims.into_iter().collect(),
+    };
+    Ok(ObjectSpec { key: from_key(it.key)?, document: Opaque::from_json(it.document), relations })
+}
+
+pub(super) fn declaration(it: &ObjectDeclaration) -> pb::declare_objects::Item {
+    pb::declare_objects::Item {
+        spec: Some(object_spec(&it.spec)),
+        if_revision: it.if_revision.map(|it| it.0),
+        allow_data_loss: it.allow_data_loss,
+    }
+}
+
+pub(super) fn from_declaration(it: pb::declare_objects::Item) -> Result<ObjectDeclaration, Corrupt> {
+    Ok(ObjectDeclaration {
+        spec: from_object_spec(it.spec)?,
+        if_revision: it.if_revision.map(Revision),
+        allow_data_loss: it.allow_data_loss,
+    })
+}
+
+fn member(it: &InstanceRef) -> pb::HeldMember {
+    pb::HeldMember { plugin: it.plugin.to_string(), instance: it.id.to_string(), group: String::new() }
+}
+
+fn from_member(it: pb::HeldMember) -> InstanceRef {
+    InstanceRef { plugin: it.plugin.into(), id: it.instance.into() }
+}
+
+pub(super) fn report(
+    ObjectReport { key: of, revision, term, changes: it }: &ObjectReport,
+) -> pb::ObjectReport {
+    pb::ObjectReport {
+        key: Some(key(of)),
+        revision: revision.0,
+        term: term.0,
+        declare: it.declare.iter().map(spec::spec).collect(),
+        destroy: it.destroy.iter().map(GroupId::to_string).collect(),
+        hold: it
+            .hold
+            .iter()
+            .map(|(group, it)| pb::HeldMember { group: group.to_string(), ..member(it) })
+            .collect(),
+        release: it.release.iter().map(member).collect(),
+        records: it.records.iter().cloned().map(|(name, value)| pb::ObjectRecord { name, value }).collect(),
+        events: it.events.clone(),
+        settled: it.settled,
+        deleted: it.deleted,
+    }
+}
+
+pub(super) fn from_report(it: pb::ObjectReport) -> Result<ObjectReport, Corrupt> {
+    let changes = ReportedChanges {
+        declare: it.declare.into_iter().map(|it| spec::from_spec(Some(it))).collect::<Result<_, _>>()?,
+        destroy: it.destroy.into_iter().map(GroupId::from).collect(),
+        hold: it.hold.into_iter().map(|it| (GroupId::new(&it.group), from_member(it))).collect(),
+        release: it.release.into_iter().map(from_member).collect(),
+        records: it.records.into_iter().map(|it| (it.name, it.value)).collect(),
+        events: it.events,
+        settled: it.settled,
+        deleted: it.deleted,
+    };
+    Ok(ObjectReport { key: from_key(it.key)?, revision: Revision(it.revision), term: Term(it.term), changes })
+}
+
+pub(super) fn state(it: &ObjectState) -> pb::ObjectState {
+    let record = |(name, value): (&String, &Arc<str>)| pb::ObjectRecord {
+        name: name.clone(),
+        value: Some(value.to_string()),
+    };
+    pb::ObjectState {
+        spec: Some(object_spec(&it.spec)),
+        revision: it.revision.0,
+        committed_at: it.committed_at.0,
+        committed_by: it.committed_by.0.clone(),
+        apply_set: it.apply_set.clone(),
+        deleting: it.deleting,
+        allows_data_loss: it.allows_data_loss,
+        formerly_used: it.formerly_used.iter().map(target).collect(),
+        owned: it.owned.iter().map(GroupId::to_string).collect(),
+        holds: it.holds.iter().map(member).collect(),
+        records: it.records.iter().map(record).collect(),
+    }
+}
+
+pub(super) fn from_state(it: pb::ObjectState) -> Result<ObjectState, Corrupt> {
+    Ok(ObjectState {
+        spec: Arc::new(from_object_spec(it.spec)?),
+        revision: Revision(it.revision),
+        committed_at: Timestamp(it.committed_at),
+        committed_by: Actor(it.committed_by),
+        apply_set: it.apply_set,
+        deleting: it.deleting,
+        allows_data_loss: it.allows_data_loss,
+        formerly_used: it.formerly_used.into_iter().map(from_target).collect::<Result<_, _>>()?,
+        owned: it.owned.into_iter().map(GroupId::from).collect(),
+        holds: it.holds.into_iter().map(from_member).collect(),
+        records: it
+            .records
+            .into_iter()
+            .map(|it| (it.name, Arc::<str>::from(it.value.unwrap_or_default())))
+            .collect(),
+    })
+}
+
+pub(super) fn refusal(why: ObjectRefusal, message: &str) -> pb::ObjectRefusal {
+    use pb::object_refusal::Why;
+    let why = match why {
+        ObjectRefusal::NotFound => Why::NotFound,
+        ObjectRefusal::Conflict => Why::Conflict,
+        ObjectRefusal::Invalid => Why::Invalid,
+        ObjectRefusal::InUse => Why::InUse,
+        ObjectRefusal::Owned => Why::Owned,
+    };
+    pb::ObjectRefusal { why: why.into(), message: message.to_owned() }
+}
+
+pub(super) fn from_refusal(it: pb::ObjectRefusal) -> Result<Refusal, Corrupt> {
+    use pb::object_refusal::Why;
+    let why = match Why::try_from(it.why).map_err(|unknown| Corrupt(unknown.to_string()))? {
+        Why::NotFound => ObjectRefusal::NotFound,
+        Why::Conflict => ObjectRefusal::Conflict,
+        Why::Invalid => ObjectRefusal::Invalid,
+        Why::InUse => ObjectRefusal::InUse,
+        Why::Owned => ObjectRefusal::Owned,
+    };
+    Ok(why.because(it.message))
+}
