@@ -6,8 +6,19 @@ use std::fmt::Write;
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor, Value};
 
 /// One file and one service for each.
-const NOUNS: [&str; 10] =
-    ["access", "cluster", "flavor", "group", "member", "node", "rollout", "secret", "terraform", "variable"];
+const NOUNS: [&str; 11] = [
+    "access",
+    "cluster",
+    "flavor",
+    "group",
+    "member",
+    "node",
+    "object",
+    "rollout",
+    "secret",
+    "terraform",
+    "variable",
+];
 
 type Failed = Box<dyn std::error::Error>;
 

@@ -32,6 +32,7 @@ mod error;
 mod join_token;
 pub mod legacy;
 pub mod local;
+mod objects;
 mod plan_file;
 pub mod proto;
 mod services;
@@ -59,6 +60,7 @@ pub use credentials::{
 };
 pub use error::{Code, Error, LOG_IN, goes_on_elsewhere, is_unauthenticated};
 pub use join_token::{FIRST, Fingerprint, JoinToken, TokenFrom, token_id};
+pub use objects::{object_document, object_spec, object_spec_from};
 pub use plan_file::PlanFile;
 pub use services::{LARGEST_MESSAGE, Services};
 pub use written::written_spec;

@@ -8,6 +8,7 @@ use crate::proto::flavors_client::FlavorsClient;
 use crate::proto::groups_client::GroupsClient;
 use crate::proto::members_client::MembersClient;
 use crate::proto::nodes_client::NodesClient;
+use crate::proto::objects_client::ObjectsClient;
 use crate::proto::rollouts_client::RolloutsClient;
 use crate::proto::secrets_client::SecretsClient;
 use crate::proto::terraform_states_client::TerraformStatesClient;
@@ -57,6 +58,8 @@ clients! {
     secrets: SecretsClient,
     /// The systems that flavors run on groups.
     flavors: FlavorsClient,
+    /// Objects other than groups.
+    objects: ObjectsClient,
     /// Rollouts.
     rollouts: RolloutsClient,
     /// Variables and cluster settings.

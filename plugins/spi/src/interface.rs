@@ -1,5 +1,6 @@
 //! The interfaces of the protocol, a file each: contract, messages, server and client. And their names and versions.
 
+pub(crate) mod balancer;
 pub(crate) mod controller;
 pub(crate) mod event;
 pub(crate) mod flavor;
@@ -10,10 +11,12 @@ pub(crate) mod l4;
 pub(crate) mod metadata;
 pub(crate) mod preflight;
 pub(crate) mod resource;
+pub(crate) mod route_source;
 pub(crate) mod schema;
 pub(crate) mod stack;
 pub(crate) mod updatable;
 
+pub use balancer::ID as BALANCER;
 pub use controller::ID as CONTROLLER;
 pub use event::ID as EVENT;
 pub use flavor::ID as FLAVOR;
@@ -23,6 +26,7 @@ pub use l4::ID as L4;
 pub use metadata::ID as METADATA;
 pub use preflight::ID as PREFLIGHT;
 pub use resource::ID as RESOURCE;
+pub use route_source::ID as ROUTE_SOURCE;
 pub use schema::ID as SCHEMA;
 pub use stack::ID as STACK;
 pub use updatable::ID as UPDATABLE;

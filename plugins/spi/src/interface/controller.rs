@@ -73,7 +73,15 @@ impl Served {
     pub(super) async fn change(&self, it: Change, pretend: bool) -> rpc::Result {
         let Change { name, operation, spec } = it;
         if !matches!(spec.kind.as_str(), KIND | "") {
-            return Err(Fault::new(format!("this plugin has no controller for the kind `{}`", spec.kind)));
+            if !matches!(operation, 0 | 1) {
+                return Err(unknown_operation(operation));
+            }
+            let plan = self.0.change_object(&shown(&spec)?, operation == 1, pretend).await?;
+            return rpc::done(&Changed {
+                name,
+                object: spec,
+                plan: Steps { message: pretend.then_some(plan) },
+            });
         }
         let id = spec.metadata.name.rsplit('/').next().unwrap_or_default();
         let id = GroupId::check(id).map_err(|why| Fault::new(why.to_string()))?;
@@ -86,9 +94,7 @@ impl Served {
             1 if there.is_none() => return Err(group::not_watched(&id).into()),
             1 if pretend => "Destroying the group and its instances".to_owned(),
             1 => self.0.destroy(&id).await.map(|()| String::new())?,
-            other => {
-                return Err(Fault::new(format!("unknown operation {other}; use 0 (enforce) or 1 (destroy)")));
-            }
+            other => return Err(unknown_operation(other)),
         };
         let object = match there {
             Some(there) => there,
@@ -121,6 +127,10 @@ impl Served {
     }
 }
 
+fn unknown_operation(operation: i64) -> Fault {
+    Fault::new(format!("unknown operation {operation}; use 0 (enforce) or 1 (destroy)"))
+}
+
 #[async_trait]
 impl Object for Served {
     fn names(&self) -> Vec<String> {
@@ -128,6 +138,16 @@ impl Object for Served {
     }
 
     async fn answer(&self, method: &'static str, request: &Request, _: &Call) -> rpc::Result {
+        if let ("Describe" | "Free", Ok(Asked { name, metadata: Some(metadata) })) =
+            (method, request.params())
+            && let Some(object) = self.0.describe_object(&metadata.name).await?
+        {
+            if method == "Free" {
+                self.0.free_object(&metadata.name).await?;
+            }
+            let objects = Some(vec![read_spec(&Opaque::from_json(object.to_string()))?]);
+            return rpc::done(&Objects { name, objects });
+        }
         match method {
             "Plan" | "Commit" => self.change(request.params()?, method == "Plan").await,
             "Describe" => {

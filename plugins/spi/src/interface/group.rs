@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use model::{Description, GroupId, InstanceId, Opaque};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::instance::{self, Shown};
@@ -85,6 +86,29 @@ pub trait Groups: Send + Sync + 'static {
 
     /// Destroys all members, and then the group.
     async fn destroy(&self, id: &GroupId) -> Result<(), Error>;
+
+    /// Applies or deletes an object of another kind, given as a whole spec. Returns what that does. `pretend`: only says it.
+    async fn change_object(
+        &self,
+        spec: &Value,
+        _destroy: bool,
+        _pretend: bool,
+    ) -> Result<Vec<String>, Error> {
+        Err(Error::invalid(format!(
+            "this plugin has no controller for the kind `{}`",
+            spec["kind"].as_str().unwrap_or_default()
+        )))
+    }
+
+    /// The object `KIND/NAME` of another kind, as a whole spec with its `state`.
+    async fn describe_object(&self, _name: &str) -> Result<Option<Value>, Error> {
+        Ok(None)
+    }
+
+    /// Forgets the object `KIND/NAME`, and leaves in place what it has created.
+    async fn free_object(&self, name: &str) -> Result<(), Error> {
+        Err(Error::not_found(format!("{name} not found")))
+    }
 
     /// The properties of all groups.
     async fn inspect(&self) -> Result<Vec<(GroupId, Opaque)>, Error>;

@@ -212,7 +212,7 @@ struct Unpublish {
 /// A [`HealthCheck`], whose times are in nanoseconds.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default, rename_all = "PascalCase")]
-struct Check {
+pub(super) struct Check {
     r#type: String,
     backend_port: u32,
     healthy: u32,
@@ -222,7 +222,7 @@ struct Check {
 }
 
 impl Check {
-    fn of(r#type: String, check: &HealthCheck) -> Self {
+    pub(super) fn of(r#type: String, check: &HealthCheck) -> Self {
         let HealthCheck { port: backend_port, healthy, unhealthy, interval, timeout } = *check;
         let [interval, timeout] =
             [interval, timeout].map(|it| i64::try_from(it.as_nanos()).unwrap_or(i64::MAX));

@@ -7,6 +7,7 @@ use model::Millis;
 
 use crate::call::Call;
 use crate::fence::Fence;
+use crate::interface::balancer::{self, Balancers};
 use crate::interface::controller;
 use crate::interface::event::{self, Events};
 use crate::interface::flavor::{self, Flavors};
@@ -15,6 +16,7 @@ use crate::interface::instance::{self, Instances};
 use crate::interface::l4::{self, LoadBalancer};
 use crate::interface::metadata::{self, Metadata};
 use crate::interface::preflight::{self, Preflight};
+use crate::interface::route_source::{self, RouteSource};
 use crate::interface::schema::{self, Schema};
 use crate::interface::stack::{self, Leadership};
 use crate::interface::updatable::{self, Updatable};
@@ -68,6 +70,18 @@ impl Plugin {
     #[must_use]
     pub fn with_load_balancer(self, subtype: &str, balancer: Arc<dyn LoadBalancer>) -> Self {
         self.with(&l4::INTERFACE, subtype, Arc::new(l4::Served(balancer)))
+    }
+
+    /// Serves load balancers for `ingress` objects (`Balancer/0.1.0`).
+    #[must_use]
+    pub fn with_balancers(self, balancers: Arc<dyn Balancers>) -> Self {
+        self.with_named("Balancer", &balancer::INTERFACE, Arc::new(balancer::Served(balancers)))
+    }
+
+    /// Supplies routes to `ingress` objects (`RouteSource/0.1.0`).
+    #[must_use]
+    pub fn with_route_source(self, source: Arc<dyn RouteSource>) -> Self {
+        self.with_named("RouteSource", &route_source::INTERFACE, Arc::new(route_source::Served(source)))
     }
 
     /// Tells that it is of this kind, with the version and the properties of its schema.

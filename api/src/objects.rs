@@ -1,0 +1,48 @@
+//! The specs of objects other than groups, to messages and back.
+
+use model::objects::{self, ObjectSpec};
+use model::{Problems, problem};
+use serde_json::{Value, json};
+
+use crate::error::{Code, Error};
+use crate::proto as pb;
+
+/// The message for a spec.
+pub fn object_spec(spec: &ObjectSpec) -> pb::ObjectSpec {
+    let document: Value = serde_json::from_str(spec.document.as_json()).unwrap_or_default();
+    pb::ObjectSpec {
+        name: spec.key.path(),
+        properties: document["properties"].to_string(),
+        options: document["options"].to_string(),
+    }
+}
+
+/// The spec in a message, if it is valid.
+pub fn object_spec_from(spec: &pb::ObjectSpec) -> Result<ObjectSpec, Error> {
+    let key = objects::key(&spec.name).map_err(|why| Error::new(Code::Invalid, why))?;
+    let invalid = |why: String| {
+        Error::new(Code::Invalid, format!("the spec of {} is not valid", spec.name))
+            .cause(problem::excerpt(&why))
+    };
+    let parsed = |text: &str| {
+        if text.is_empty() {
+            Ok(Value::Null)
+        } else {
+            serde_json::from_str(text).map_err(|it| invalid(it.to_string()))
+        }
+    };
+    let checked = objects::check(key, parsed(&spec.properties)?, parsed(&spec.options)?);
+    checked.map(|(spec, _)| spec).map_err(|list| invalid(Problems { file: String::new(), list }.to_string()))
+}
+
+/// A spec as a spec file has it.
+pub fn object_document(spec: &pb::ObjectSpec) -> Value {
+    let (kind, name) = spec.name.split_once('/').unwrap_or_default();
+    let mut document = json!({"kind": kind, "metadata": {"name": name}});
+    for (field, text) in [("options", &spec.options), ("properties", &spec.properties)] {
+        if let Some(value) = serde_json::from_str::<Value>(text).ok().filter(|it| !it.is_null()) {
+            document[field] = value;
+        }
+    }
+    document
+}
