@@ -175,6 +175,8 @@ async fn every_kind_accepts_and_refuses_what_its_schema_does() {
         ("file", "dir", path("files")),
         ("forward", "from", "time/streams/hr/1".to_owned()),
         ("forward", "to", "http://127.0.0.1:9/".to_owned()),
+        ("haproxy", "config", path("haproxy.cfg")),
+        ("traefik", "config", path("traefik.yaml")),
         ("tailer", "path", path("lines")),
         ("exec", "program", path("program")),
         ("selector", "spread", "file".to_owned()),

@@ -14,7 +14,7 @@ import botocore.session  # type: ignore[import-not-found, import-untyped, unused
 
 SOURCES = Path(__file__).parent / "src"
 # By the prefix of their permissions.
-SERVICES = {name: name for name in ("autoscaling", "dynamodb", "ec2", "iam", "logs", "sqs", "ssm", "sts")}
+SERVICES = {name: name for name in ("autoscaling", "dynamodb", "ec2", "elbv2", "iam", "logs", "sqs", "ssm", "sts")}
 SERVICES["elasticloadbalancing"] = "elb"
 SCALARS = {"integer": "integer", "long": "integer", "float": "number", "double": "number", "boolean": "boolean"}
 

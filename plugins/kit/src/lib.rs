@@ -13,6 +13,7 @@ pub mod memo;
 pub mod operations;
 pub mod process;
 pub mod rate_limit;
+pub mod route_table;
 pub mod state;
 pub mod tags;
 

@@ -11,7 +11,8 @@ use bollard::Docker;
 use bollard::errors::Error as Fault;
 use bollard::models::Task;
 use bollard::query_parameters::{
-    DeleteNodeOptionsBuilder, ListTasksOptionsBuilder, UpdateNodeOptionsBuilder, UpdateSwarmOptionsBuilder,
+    DeleteNodeOptionsBuilder, ListServicesOptions, ListTasksOptionsBuilder, UpdateNodeOptionsBuilder,
+    UpdateSwarmOptionsBuilder,
 };
 
 use crate::address::Address;
@@ -82,6 +83,13 @@ impl Remote {
             *self.connected.lock().expect("nobody panics while holding this") = None;
         }
         answer
+    }
+
+    /// All services, as the API has them.
+    pub(crate) async fn services(&self) -> Result<Vec<serde_json::Value>, Trouble> {
+        let services =
+            self.ask(|docker| async move { docker.list_services(None::<ListServicesOptions>).await }).await?;
+        Ok(services.iter().filter_map(|it| serde_json::to_value(it).ok()).collect())
     }
 
     async fn list_tasks(&self, filters: HashMap<&str, Vec<&str>>) -> Result<Vec<Task>, Trouble> {

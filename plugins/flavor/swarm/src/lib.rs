@@ -25,10 +25,12 @@ mod engine;
 mod fake;
 mod flavor;
 mod link;
+mod node_list;
 mod nodes;
 mod properties;
 mod quorum;
 mod rotation;
+mod routes;
 mod script;
 mod scripts;
 mod tls;
@@ -37,7 +39,7 @@ mod verdict;
 
 use std::sync::Arc;
 
-use spi::{Kind, KindOption, NotMade, Plugin, Schema};
+use spi::{Kind, KindOption, NotMade, Plugin, Schema, Setup};
 
 pub use config::{Config, configure};
 use engine::Role;
@@ -78,11 +80,29 @@ pub const KIND: Kind = Kind {
                       [default: false]",
             variable: None,
         },
+        KindOption {
+            key: "nodes",
+            summary: "set to true to serve the nodes of the Swarm at `host` as the instance type `node`, \
+                      for gc objects [default: false]",
+            variable: None,
+        },
     ],
     schema: Schema::of::<properties::Written>("1.0.0")
         .with_check(|it, _| properties::Properties::read(it).map(|_| Vec::new())),
-    make: |setup| Box::pin(async move { configure(&setup.options).map(plugin).map_err(NotMade::Options) }),
+    make: |setup| Box::pin(async move { make(&setup).map_err(NotMade::Options) }),
 };
+
+fn make(setup: &Setup) -> Result<Plugin, String> {
+    let config = configure(&setup.options)?;
+    match setup.options.get("nodes").map(String::as_str) {
+        None | Some("false") => Ok(plugin(config)),
+        Some("true") => {
+            let nodes = Arc::new(node_list::NodeList(docker::Remote::at(&config.engine)?));
+            Ok(plugin(config).with_instances("node", nodes))
+        }
+        Some(other) => Err(format!("nodes: `{other}` is neither true nor false")),
+    }
+}
 
 /// The plugin. The engine need not be there yet.
 pub fn plugin(config: Config) -> Plugin {
@@ -91,6 +111,7 @@ pub fn plugin(config: Config) -> Plugin {
     Plugin::default()
         .with_flavor(Role::Manager.as_str(), of(Role::Manager))
         .with_flavor(Role::Worker.as_str(), of(Role::Worker))
+        .with_route_source(Arc::new(routes::Services(engines.config.engine.clone())))
         .updating()
         .maintaining()
         .handling_lost_instances()

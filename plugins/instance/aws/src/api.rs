@@ -1,4 +1,5 @@
-//! Calls AWS. An operation is named like its IAM permission, such as `ec2:RunInstances`.
+//! Calls AWS. An operation is named like its IAM permission, such as `ec2:RunInstances`. Two APIs share the
+//! permissions `elasticloadbalancing`, so the newer one is called `elbv2` here.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -36,6 +37,7 @@ fn protocol(service: &str) -> Protocol {
     match service {
         "autoscaling" => Protocol::Query("2011-01-01", ".member"),
         "elasticloadbalancing" => Protocol::Query("2012-06-01", ".member"),
+        "elbv2" => Protocol::Query("2015-12-01", ".member"),
         "iam" => Protocol::Query("2010-05-08", ".member"),
         "sts" => Protocol::Query("2011-06-15", ".member"),
         "dynamodb" => Protocol::Json("DynamoDB_20120810", "1.0"),
@@ -44,6 +46,11 @@ fn protocol(service: &str) -> Protocol {
         "ssm" => Protocol::Json("AmazonSSM", "1.1"),
         _ => Protocol::Query("2016-11-15", ""),
     }
+}
+
+/// The name of a service in permissions, host names and signatures.
+fn public_name(service: &str) -> &str {
+    if service == "elbv2" { "elasticloadbalancing" } else { service }
 }
 
 fn is_read(action: &str) -> bool {
@@ -157,6 +164,7 @@ impl Api {
         until: Instant,
     ) -> Result<Value, Failure> {
         let (service, action) = operation.split_once(':').unwrap_or_default();
+        let operation = &format!("{}:{action}", public_name(service));
         let changes = !is_read(action) && input["DryRun"] != true;
         let no_answer = |why: String| {
             Error::new(
@@ -164,7 +172,7 @@ impl Api {
                 format!("{operation} failed: {why}"),
             )
         };
-        let (url, region) = self.endpoint_of(service, session);
+        let (url, region) = self.endpoint_of(public_name(service), session);
         let request = signed(&url, (service, action), input, session, region)
             .map_err(|why| Error::internal(format!("cannot sign a request to {url}: {why}")))?;
         let response = self.http.send(request, MAX_RESPONSE, until).await.map_err(|error| match error {
@@ -234,8 +242,11 @@ fn signed(
         }
     };
     let identity = session.credentials.clone().into();
-    let params =
-        SigningParams::builder().identity(&identity).region(region).name(service).time(SystemTime::now());
+    let params = SigningParams::builder()
+        .identity(&identity)
+        .region(region)
+        .name(public_name(service))
+        .time(SystemTime::now());
     let params = params.settings(SigningSettings::default()).build()?.into();
     let pairs = || headers.iter().map(|(name, value)| (*name, value.as_str()));
     let signable = SignableRequest::new("POST", url, pairs(), SignableBody::Bytes(body.as_bytes()))?;

@@ -2,6 +2,7 @@
 
 mod account;
 mod api;
+mod balancers;
 mod credentials;
 mod errors;
 mod instances;
@@ -86,6 +87,7 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         .restarting()
         .with_logs()
         .with_zones()
+        .with_balancers(Arc::new(balancers::LoadBalancers(account.clone())))
         .with_events(events);
     for kind in InstanceType::ALL.into_iter().filter(|it| types.contains(&it.name())) {
         plugin = plugin.with_instances(kind.name(), Arc::new(instances::Typed { ec2: ec2.clone(), kind }));

@@ -26,6 +26,7 @@ mod network;
 mod properties;
 mod pull;
 mod reflect;
+mod resources;
 mod state;
 mod stop;
 
@@ -50,6 +51,7 @@ use listing::{Found, Listing};
 use make::Maker;
 use properties::PullPolicy;
 use pull::Pulls;
+use resources::Resources;
 use state::States;
 use stop::Stops;
 
@@ -87,7 +89,16 @@ pub async fn plugin(config: &Config) -> Result<Plugin, String> {
     let containers = Containers { events: events.clone(), ..Containers::new(config) };
     let (engine, states) = (Arc::clone(&containers.engine), Arc::clone(&containers.states));
     tokio::spawn(follow::follow(engine, states, events.clone()));
+    let of = |of| {
+        Arc::new(Resources {
+            of,
+            engine: Arc::clone(&containers.engine),
+            namespace: config.namespace.clone(),
+        })
+    };
     Ok(Plugin::default()
+        .with_instances("network", of(resources::Type::Network))
+        .with_instances("volume", of(resources::Type::Volume))
         .with_instances("", Arc::new(containers))
         .with_events(events)
         .knowing_tokens()

@@ -1,0 +1,175 @@
+//! Traefik as the load balancer of `ingress` objects. The plugin writes a file for Traefik's file provider, and reads from
+//! Traefik's API what has taken effect.
+
+mod api;
+mod config;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use kit::route_table::{self, RouteTable};
+use spi::{
+    Backend, BackendState, BalancerState, Balancers, Error, HealthCheck, Kind, KindOption, NotMade, Plugin,
+    Route, Schema, Setup,
+};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
+
+use api::Api;
+use config::{server_of, service_name};
+
+/// The kind of this plugin.
+pub const KIND: Kind = Kind {
+    name: "traefik",
+    summary: "is a load balancer for ingress objects, using Traefik's file provider",
+    options: &[
+        KindOption {
+            key: "config",
+            summary: "YAML file that the plugin writes, in the directory of Traefik's file provider (required)",
+            variable: None,
+        },
+        KindOption {
+            key: "api",
+            summary: "URL of Traefik's API [default: http://127.0.0.1:8080]",
+            variable: None,
+        },
+        KindOption {
+            key: "certificates",
+            summary: "directory of the PEM files, each with a certificate and its key, that routes can name",
+            variable: None,
+        },
+    ],
+    schema: Schema::of::<()>("1.0.0"),
+    make: |setup| Box::pin(async move { make(&setup) }),
+};
+
+/// How long Traefik may take to apply the file. By default it applies one change in two seconds.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(8);
+
+fn make(setup: &Setup) -> Result<Plugin, NotMade> {
+    let path = |key: &str| setup.options.get(key).and_then(|it| std::path::absolute(it).ok());
+    let file = path("config").filter(|it| it.extension().is_some_and(|it| it == "yml" || it == "yaml"));
+    let file = file.ok_or_else(|| {
+        NotMade::Options("traefik needs --set config=FILE, with a name that ends in .yaml".to_owned())
+    })?;
+    route_table::load(&file).map_err(|it| NotMade::Failed(it.message))?;
+    let api = Api::at(setup.options.get("api").map_or("http://127.0.0.1:8080", String::as_str))
+        .map_err(NotMade::Options)?;
+    Ok(Plugin::default().with_balancers(Arc::new(Traefik {
+        file,
+        certificates: path("certificates"),
+        api,
+        turn: Mutex::new(()),
+    })))
+}
+
+struct Traefik {
+    file: PathBuf,
+    certificates: Option<PathBuf>,
+    api: Api,
+    /// Held from reading the file until it is written.
+    turn: Mutex<()>,
+}
+
+impl Traefik {
+    async fn change<T>(&self, change: impl FnOnce(&mut RouteTable) -> T) -> Result<(RouteTable, T), Error> {
+        let entry_points = self.api.entry_points().await?;
+        let _turn = self.turn.lock().await;
+        let mut table = route_table::load(&self.file)?;
+        let result = change(&mut table);
+        route_table::save(
+            &self.file,
+            &table,
+            &config::render(&table, &entry_points, self.certificates.as_deref()),
+        )?;
+        Ok((table, result))
+    }
+
+    /// Waits until Traefik sends requests on this port to no server that the table lacks.
+    async fn until_applied(&self, table: &RouteTable, port: u32) -> Result<(), Error> {
+        let until = Instant::now() + APPLY_TIMEOUT;
+        let wanted: Vec<String> = table
+            .get(&port)
+            .iter()
+            .flat_map(|entry| entry.backends.values().map(|it| server_of(entry, *it)))
+            .collect();
+        loop {
+            let servers = self.api.services().await?.remove(&service_name(port)).unwrap_or_default();
+            if servers.keys().all(|it| wanted.contains(it)) {
+                return Ok(());
+            }
+            if Instant::now() > until {
+                return Err(Error::unsure(format!(
+                    "Traefik has not applied {}; check that its file provider watches the file",
+                    self.file.display()
+                )));
+            }
+            sleep(Duration::from_millis(25)).await;
+        }
+    }
+}
+
+#[async_trait]
+impl Balancers for Traefik {
+    async fn validate(&self, name: &str, route: &Route) -> Result<(), Error> {
+        route_table::check(name, route, self.certificates.as_deref())?;
+        let port = route.load_balancer_port;
+        match self.api.entry_points().await?.contains_key(&port) {
+            true => Ok(()),
+            false => Err(Error::invalid(format!(
+                "Traefik has no entry point on this port; start it with --entryPoints.NAME.address=:{port}"
+            ))),
+        }
+    }
+
+    async fn describe(&self, name: &str) -> Result<BalancerState, Error> {
+        route_table::check_name(name)?;
+        let (table, services) = (route_table::load(&self.file)?, self.api.services().await?);
+        // Traefik does not report open connections.
+        let mut state = BalancerState { reports_draining: false, ..BalancerState::default() };
+        for (port, entry) in table {
+            let backend = |(id, address): (&String, &std::net::IpAddr)| {
+                let state = match services
+                    .get(&service_name(port))
+                    .and_then(|it| it.get(&server_of(&entry, *address)))
+                {
+                    Some(true) => BackendState::Serving,
+                    Some(false) => BackendState::Unhealthy,
+                    None => BackendState::Starting,
+                };
+                Backend { id: id.clone(), address: address.to_string(), state }
+            };
+            state.backends.insert(port, entry.backends.iter().map(backend).collect());
+            state.routes.push(entry.route);
+        }
+        Ok(state)
+    }
+
+    async fn put_route(&self, name: &str, route: &Route, check: Option<&HealthCheck>) -> Result<(), Error> {
+        self.validate(name, route).await?;
+        let put = |table: &mut RouteTable| {
+            let entry = table.entry(route.load_balancer_port).or_default();
+            (entry.route, entry.check) = (route.clone(), check.map(Into::into));
+        };
+        self.change(put).await.map(drop)
+    }
+
+    async fn remove_route(&self, _: &str, port: u32) -> Result<(), Error> {
+        self.change(|table| table.remove(&port)).await.map(drop)
+    }
+
+    async fn register(&self, _: &str, port: u32, backends: &[Backend]) -> Result<(), Error> {
+        let (_, added) = self.change(|table| table.get_mut(&port).map(|it| it.add(backends))).await?;
+        added.unwrap_or_else(|| Err(Error::not_found(format!("port {port} has no route"))))
+    }
+
+    async fn deregister(&self, _: &str, port: u32, ids: &[String]) -> Result<(), Error> {
+        let remove = |table: &mut RouteTable| {
+            table.get_mut(&port).map(|it| it.backends.retain(|id, _| !ids.contains(id)))
+        };
+        // The managers count the drain from the return of this call.
+        self.until_applied(&self.change(remove).await?.0, port).await
+    }
+}
