@@ -1,16 +1,30 @@
-//! The leader's loop: one reconciler for each group, and one listing for all groups of a plugin.
+//! The leader's loop: one task for each group and each other object, and one listing for all that use a plugin.
 
+mod absence;
 mod caught;
+mod context;
+pub(crate) mod controller;
+mod enrollment;
+mod gc;
 mod group;
+mod ingress;
+mod inventory;
 mod observer;
+mod pool;
+pub(crate) mod registry;
+mod resource;
+mod runner;
+mod selector;
 mod shared;
+pub(crate) mod status;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use imbl::ordmap::DiffItem;
 use model::failpoints::{Protection, is_left_out};
-use model::{GroupId, State, Term};
+use model::{ObjectKey, State, Term};
 use raft::Replica;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -26,7 +40,7 @@ use shared::Shared;
 
 pub(crate) use shared::Assessments;
 
-/// Reconciles every group for as long as this manager leads in `term`; dropping it stops all of it.
+/// Reconciles every group and object for as long as this manager leads in `term`; dropping it stops all of it.
 pub(crate) async fn run<W: World>(
     term: Term,
     replica: Replica,
@@ -50,23 +64,25 @@ pub(crate) async fn run<W: World>(
     let lease = Lease::new(replica.clone(), term);
     let observers = Arc::new(Observers::new(replica.clone(), world.clone(), clock.clone(), lease.clone()));
     let shared = Arc::new(Shared { term, replica, world, observers, assessments, clock, lease, gate });
-    // Each is woken by the changes of its own group: of thousands, few concern it.
-    let mut running: BTreeMap<GroupId, Arc<Notify>> = BTreeMap::new();
-    let start = |tasks: &mut JoinSet<GroupId>, id: &GroupId| {
-        let changed = Arc::new(Notify::new());
-        let reconciler = Reconciler::new(id.clone(), shared.clone(), changed.clone());
-        tasks.spawn(contained(id.clone(), reconciler.run()));
+    // Each is woken only by the changes that concern it.
+    let mut running: BTreeMap<ObjectKey, Arc<Notify>> = BTreeMap::new();
+    let start = |tasks: &mut JoinSet<ObjectKey>, key: &ObjectKey| {
+        let (shared, changed) = (shared.clone(), Arc::new(Notify::new()));
+        match key.as_group() {
+            Some(id) => {
+                tasks.spawn(contained(key.clone(), Reconciler::new(id, shared, changed.clone()).run()))
+            }
+            None => tasks.spawn(contained(key.clone(), runner::run(key.clone(), shared, changed.clone()))),
+        };
         changed
     };
     let mut known = Arc::new(State::default());
     loop {
         let latest = states.borrow_and_update().state.clone();
-        for id in latest.groups.changed_since(&known.groups) {
-            match running.get(id) {
+        for key in concerned(&known, &latest) {
+            match running.get(&key) {
                 Some(changed) => changed.notify_one(),
-                None if latest.groups.contains_key(id) => {
-                    drop(running.insert(id.clone(), start(&mut tasks, id)))
-                }
+                None if exists(&latest, &key) => drop(running.insert(key.clone(), start(&mut tasks, &key))),
                 None => {}
             }
         }
@@ -78,25 +94,55 @@ pub(crate) async fn run<W: World>(
                     return;
                 }
             }
-            Some(Ok(id)) = tasks.join_next() => {
-                shared.assessments.drop_group(&id);
-                running.remove(&id);
-                // It panicked, or its group was declared again meanwhile.
-                if known.groups.contains_key(&id) {
-                    running.insert(id.clone(), start(&mut tasks, &id));
+            Some(Ok(key)) = tasks.join_next() => {
+                match key.as_group() {
+                    Some(id) => shared.assessments.drop_group(&id),
+                    None => shared.assessments.drop_status(&key),
+                }
+                running.remove(&key);
+                // It panicked, or it was declared again meanwhile.
+                if exists(&known, &key) {
+                    running.insert(key.clone(), start(&mut tasks, &key));
                 }
             }
         }
     }
 }
 
-/// A panic in one group must not stop the others: its reconciler is started again after a pause.
-async fn contained(id: GroupId, reconciler: impl Future<Output = ()>) -> GroupId {
-    if caught(reconciler).await.is_none() {
-        tracing::error!(group = %id, "the group's reconciler panicked (a bug); restarting it in 1 s");
+fn exists(state: &State, key: &ObjectKey) -> bool {
+    key.as_group().map_or_else(|| state.objects.contains_key(key), |id| state.groups.contains_key(&id))
+}
+
+/// The groups and objects that have changed, and the objects that refer to a changed resource.
+fn concerned(before: &State, after: &State) -> BTreeSet<ObjectKey> {
+    let mut changed = BTreeSet::new();
+    let mut has_outputs = false;
+    for change in before.objects.diff(&after.objects) {
+        let (DiffItem::Add(key, object)
+        | DiffItem::Remove(key, object)
+        | DiffItem::Update { new: (key, object), .. }) = change;
+        has_outputs |= !object.spec.relations.provides.is_empty();
+        changed.insert(key.clone());
+    }
+    if has_outputs {
+        let users = after
+            .objects
+            .iter()
+            .filter(|(_, it)| it.spec.relations.uses.iter().any(|it| changed.contains(&it.key)));
+        let users: Vec<ObjectKey> = users.map(|(key, _)| key.clone()).collect();
+        changed.extend(users);
+    }
+    changed.extend(after.groups.changed_since(&before.groups).map(ObjectKey::group));
+    changed
+}
+
+/// A panic in one task must not stop the others: it is started again after a pause.
+async fn contained(key: ObjectKey, task: impl Future<Output = ()>) -> ObjectKey {
+    if caught(task).await.is_none() {
+        tracing::error!(object = key.path(), "the reconciler panicked (a bug); restarting it in 1 s");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    id
+    key
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ mod plugins;
 pub mod private_file;
 mod replica_thread;
 mod service;
+mod spec_template;
 mod world;
 
 use std::sync::Arc;
@@ -39,8 +40,11 @@ use observability::{http, metrics, monitor, telemetry};
 pub use pki::keyfile;
 use pki::{ca, keys};
 pub use raft::Profile;
+pub use spi::{Backend, BackendState, BalancerState, Balancers, Error as PluginError, HealthCheck, Route};
 pub use telemetry::Telemetry;
-pub use world::{Listed, ListingError, Rejection, Told, Upkeep, Verdict, Work, World};
+/// The name in 0.3.0.
+pub use world::InstanceEvent as Told;
+pub use world::{InstanceEvent, Listed, ListingError, Rejection, Upkeep, Verdict, Work, World};
 
 use call_gate::CallGate;
 use controllers::Assessments;

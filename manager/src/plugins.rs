@@ -4,6 +4,8 @@ mod call;
 mod inspect;
 mod joining;
 mod listing;
+mod no_flavor;
+mod objects;
 mod pace;
 mod preflight;
 mod redact;
@@ -38,7 +40,7 @@ use tokio::sync::watch;
 use crate::lease::Lease;
 use crate::metrics::{self, Metrics};
 use crate::telemetry;
-use crate::world::{Listed, ListingError, Rejection, Told, Upkeep, Work, World};
+use crate::world::{InstanceEvent, Listed, ListingError, Rejection, Upkeep, Work, World};
 use listing::Lister;
 use pace::Pace;
 use redacted_listing::RedactedListing;
@@ -164,6 +166,9 @@ impl Plugins {
     /// What the scripts of a group are made from, as its flavor says.
     pub(crate) async fn sources(&self, spec: &GroupSpec) -> Result<Vec<spi::Source>, spi::Error> {
         let flavor = &spec.template.flavor;
+        if no_flavor::is_none(flavor) {
+            return Ok(Vec::new());
+        }
         let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
         let plugin = known.client.flavors(flavor.plugin.subtype());
         let sources = plugin.sources(&self.encoded_properties(flavor)?, &spec.allocation).await;
@@ -218,16 +223,16 @@ fn group_of(instance: &Description) -> &str {
 }
 
 /// Reads an event by its kind or the last part of its topic.
-fn told(event: &spi::Event) -> Told {
+fn instance_event(event: &spi::Event) -> InstanceEvent {
     let topic = event.topic.rsplit('/').next().unwrap_or_default();
     let is =
         |word| !event.id.is_empty() && [topic, &event.kind].iter().any(|it| it.eq_ignore_ascii_case(word));
     if is("lost") {
-        Told::Gone(InstanceId::new(&event.id))
+        InstanceEvent::Gone(InstanceId::new(&event.id))
     } else if is("interrupted") {
-        Told::Interrupted(InstanceId::new(&event.id))
+        InstanceEvent::Interrupted(InstanceId::new(&event.id))
     } else {
-        Told::Changed
+        InstanceEvent::Changed
     }
 }
 
@@ -243,7 +248,7 @@ impl World for Plugins {
         self.streams.lock().expect("the lock is not poisoned").remove(plugin);
     }
 
-    async fn next_event(&self, plugin: &PluginName) -> Result<Told, String> {
+    async fn next_event(&self, plugin: &PluginName) -> Result<InstanceEvent, String> {
         let events = {
             let mut streams = self.streams.lock().expect("the lock is not poisoned");
             streams.entry(plugin.clone()).or_default().clone()
@@ -259,14 +264,14 @@ impl World for Plugins {
             let stream = known.client.events(&topic).await.map_err(|error| self.redact(&error.message))?;
             *events = Some(Box::pin(stream));
             // Events before the subscription are covered by another listing.
-            return Ok(Told::Changed);
+            return Ok(InstanceEvent::Changed);
         }
         let next = match events.as_mut() {
             Some(stream) => stream.next().await,
             None => None,
         };
         match next {
-            Some(event) => Ok(told(&event)),
+            Some(event) => Ok(instance_event(&event)),
             None => {
                 *events = None;
                 Err("the event stream ended".into())
@@ -319,6 +324,9 @@ impl World for Plugins {
     }
 
     async fn can_update(&self, from: &Part, to: &Part) -> Result<bool, String> {
+        if no_flavor::is_none(to) {
+            return Ok(false);
+        }
         let ask = async {
             let known = self.plugin(&to.plugin, interface::FLAVOR).await?;
             let plugin = known.client.flavors(to.plugin.subtype());
@@ -332,6 +340,9 @@ impl World for Plugins {
     }
 
     async fn health(&self, flavor: &Part, instance: &Description) -> spi::Verdict {
+        if no_flavor::is_none(flavor) {
+            return spi::Verdict::healthy();
+        }
         let ask = async {
             let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
             let _turn = known.checks.turn().await;
@@ -346,7 +357,10 @@ impl World for Plugins {
 
     fn may_serve(&self, flavor: &Part, extension: &str) -> bool {
         let known = self.known();
-        known.get(flavor.plugin.lookup()).is_none_or(|it| it.hello.serves(extension, flavor.plugin.subtype()))
+        !no_flavor::is_none(flavor)
+            && known
+                .get(flavor.plugin.lookup())
+                .is_none_or(|it| it.hello.serves(extension, flavor.plugin.subtype()))
     }
 
     async fn review(&self, spec: &GroupSpec, lease: &Lease) -> Result<Option<spi::Review>, String> {
@@ -356,6 +370,18 @@ impl World for Plugins {
 
     async fn lost(&self, flavor: &Part, instance: &Description, lease: &Lease) -> Result<(), String> {
         self.report_lost(flavor, group_of(instance), instance, lease).await.map_err(|error| error.message)
+    }
+
+    async fn balancer(&self, name: &PluginName) -> Result<Arc<dyn spi::Balancers>, spi::Error> {
+        self.find_balancer(name).await
+    }
+
+    async fn routes(&self, source: &Part) -> Result<Vec<spi::Route>, String> {
+        self.source_routes(source).await.map_err(|error| self.redact(&error.message))
+    }
+
+    async fn remove(&self, instance: &model::InstanceRef, lease: &Lease) -> Result<(), String> {
+        self.remove_instance(instance, lease).await.map_err(|error| self.redact(&error.message))
     }
 
     async fn validate(&self, spec: &GroupSpec) -> Vec<Rejection> {

@@ -2,6 +2,7 @@
 
 mod access;
 mod answers;
+mod apply_objects;
 mod cluster;
 mod commit;
 mod flavor;
@@ -15,6 +16,7 @@ mod logs;
 mod member;
 mod mux;
 mod node;
+mod object;
 mod pages;
 mod resolved;
 mod rollout;
@@ -36,6 +38,7 @@ use api::proto::flavors_server::FlavorsServer;
 use api::proto::groups_server::GroupsServer;
 use api::proto::members_server::MembersServer;
 use api::proto::nodes_server::NodesServer;
+use api::proto::objects_server::ObjectsServer;
 use api::proto::rollouts_server::RolloutsServer;
 use api::proto::secrets_server::SecretsServer;
 use api::proto::terraform_states_server::TerraformStatesServer;
@@ -133,6 +136,7 @@ impl Service {
             .add_service(served!(AccessServer))
             .add_service(served!(SecretsServer))
             .add_service(served!(FlavorsServer))
+            .add_service(served!(ObjectsServer))
             .add_service(served!(RolloutsServer))
             .add_service(served!(VariablesServer))
             .add_service(served!(TerraformStatesServer))

@@ -16,7 +16,9 @@ use model::observed::Items;
 use model::plugin::Guarantees;
 use model::state::TemplateRecord;
 use model::tags::Tags;
-use model::{Description, GroupId, GroupSpec, InstanceId, Outcome, Part, PluginName, Problem, Revision};
+use model::{
+    Description, GroupId, GroupSpec, InstanceId, InstanceRef, Outcome, Part, PluginName, Problem, Revision,
+};
 pub use spi::Verdict;
 
 use crate::lease::Lease;
@@ -155,12 +157,12 @@ pub enum Upkeep {
     Update,
 }
 
-/// What an event of a plugin says.
+/// An event of an instance plugin.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Told {
-    /// Something changed: a listing tells what.
+pub enum InstanceEvent {
+    /// Something changed; the next listing shows what.
     Changed,
-    /// This instance is gone, says the plugin itself.
+    /// The plugin reports that this instance is gone.
     Gone(InstanceId),
     /// The provider is about to take this instance away.
     Interrupted(InstanceId),
@@ -177,7 +179,7 @@ pub trait World: Send + Sync + 'static {
 
     /// Waits for the plugin's next event, which means "look again". Ends with an error when there is
     /// no stream of events.
-    fn next_event(&self, plugin: &PluginName) -> impl Future<Output = Result<Told, String>> + Send;
+    fn next_event(&self, plugin: &PluginName) -> impl Future<Output = Result<InstanceEvent, String>> + Send;
 
     /// No group uses the plugin any more: what is kept of its listings and events may go.
     fn forget(&self, _plugin: &PluginName) {}
@@ -223,6 +225,28 @@ pub trait World: Send + Sync + 'static {
         _lease: &Lease,
     ) -> impl Future<Output = Result<(), String>> + Send {
         async { Ok(()) }
+    }
+
+    /// The plugin that serves this load balancer. Its errors are not redacted.
+    fn balancer(
+        &self,
+        name: &PluginName,
+    ) -> impl Future<Output = Result<Arc<dyn spi::Balancers>, spi::Error>> + Send {
+        async move { Err(spi::Error::new(spi::Class::Unavailable, format!("there is no load balancer `{name}`"))) }
+    }
+
+    /// The routes that a plugin supplies to an ingress.
+    fn routes(&self, source: &Part) -> impl Future<Output = Result<Vec<spi::Route>, String>> + Send {
+        async move { Err(format!("there is no route source `{}`", source.plugin)) }
+    }
+
+    /// Destroys an instance that belongs to no group, such as the node of a lost machine.
+    fn remove(
+        &self,
+        instance: &InstanceRef,
+        _lease: &Lease,
+    ) -> impl Future<Output = Result<(), String>> + Send {
+        async move { Err(format!("plugin `{}` removes nothing", instance.plugin)) }
     }
 
     /// Asks both plugins of a spec whether they accept it, and gives whatever speaks against it.

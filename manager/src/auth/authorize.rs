@@ -274,6 +274,7 @@ mod tests {
             include_str!("../../../api/proto/infrakit/v1/group.proto"),
             include_str!("../../../api/proto/infrakit/v1/member.proto"),
             include_str!("../../../api/proto/infrakit/v1/node.proto"),
+            include_str!("../../../api/proto/infrakit/v1/object.proto"),
             include_str!("../../../api/proto/infrakit/v1/rollout.proto"),
             include_str!("../../../api/proto/infrakit/v1/secret.proto"),
             include_str!("../../../api/proto/infrakit/v1/terraform.proto"),

@@ -3,6 +3,8 @@
 //! A wake-up only means "reconcile again". Decisions use the current state and observations, never the cause
 //! of the wake-up. An empty report is not proposed.
 
+mod balancers;
+mod holds;
 mod interruptions;
 mod lost;
 mod outcomes;
@@ -274,6 +276,7 @@ impl<W: World> Reconciler<W> {
         self.observed.restarting.take_if(|it| {
             !self.tending.contains(it) && !self.remarks.contains(&Fact::Restarted { instance: it.clone() })
         });
+        self.refresh_traffic(&published.state, group);
         // Until its report is written, the state may call it ready.
         if self.remarks.is_empty() {
             self.failed.retain(|it| group.occupied(it).is_some_and(|it| !it.is_ready()));
@@ -539,9 +542,19 @@ impl<W: World> Reconciler<W> {
         };
         let (world, completion, gate) =
             (self.shared.world.clone(), self.completion.clone(), self.shared.gate.clone());
+        let replica = self.shared.replica.clone();
         self.tasks.spawn(async move {
+            let has_waited = match &work.intent.task {
+                Task::Destroy { instance, .. } => holds::until_released(&replica, instance).await,
+                Task::Provision { .. } | Task::Label { .. } => false,
+            };
             let _passage = gate.enter().await;
-            let ended = caught(world.perform(&work)).await;
+            let ended = match replica.published().state.group(&work.group) {
+                Some(group) if has_waited && group.paused.is_some() => {
+                    Some(Outcome::Refused { message: "the group was paused".into(), retryable: true })
+                }
+                _ => caught(world.perform(&work)).await,
+            };
             // How far a call came that panicked is unknown.
             let outcome = ended.unwrap_or_else(|| Outcome::Unsure { message: DEFECT.into() });
             let _ = completion.send(Completion::Performed(work.intent.id, outcome, work.notes));

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use super::caught::{DEFECT, caught};
 use crate::clock::Clock;
 use crate::lease::Lease;
-use crate::world::{ListingError, Told, World};
+use crate::world::{InstanceEvent, ListingError, World};
 
 /// The time between two listings while any group is in motion: a lost instance is noticed within a second, and then
 /// confirmed.
@@ -189,12 +189,12 @@ async fn follow_events<W: World>(
         match caught(world.next_event(plugin)).await {
             Some(Ok(told)) => {
                 match told {
-                    Told::Gone(instance) => demand.said(instance),
+                    InstanceEvent::Gone(instance) => demand.said(instance),
                     // The groups act on it without waiting for a listing.
-                    Told::Interrupted(instance) if latest.borrow().interrupted.len() < MOST_SAID => {
+                    InstanceEvent::Interrupted(instance) if latest.borrow().interrupted.len() < MOST_SAID => {
                         latest.send_modify(|it| _ = it.interrupted.insert(instance, Instant::now()));
                     }
-                    Told::Interrupted(_) | Told::Changed => {}
+                    InstanceEvent::Interrupted(_) | InstanceEvent::Changed => {}
                 }
                 // An engine may send an event before its listings show what happened: one listing is not the last.
                 demand.moved.store(true, Ordering::Relaxed);
@@ -303,7 +303,7 @@ mod tests {
     use model::{Description, GroupSpec, Health, LogIndex, Outcome, Part};
 
     use super::*;
-    use crate::world::{Listed, Rejection, Told, Upkeep, Work};
+    use crate::world::{InstanceEvent, Listed, Rejection, Upkeep, Work};
 
     /// Has so many events waiting, and then none.
     struct Burst(AtomicU32);
@@ -313,12 +313,12 @@ mod tests {
             Err("not asked here".into())
         }
 
-        async fn next_event(&self, _: &PluginName) -> Result<Told, String> {
+        async fn next_event(&self, _: &PluginName) -> Result<InstanceEvent, String> {
             if self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_err() {
                 std::future::pending::<()>().await;
             }
             tokio::task::yield_now().await;
-            Ok(Told::Changed)
+            Ok(InstanceEvent::Changed)
         }
 
         async fn perform(&self, _: &Work) -> Outcome {

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use model::{GroupId, InstanceRef, Observed, Plan, Term};
+use model::{GroupId, InstanceRef, ObjectKey, Observed, Plan, Revision, Term};
 use raft::Replica;
 use tokio::sync::watch;
 
 use super::observer::Observers;
+use super::status::Status;
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
 use crate::lease::Lease;
@@ -23,6 +24,17 @@ pub(crate) struct Assessments {
 struct Latest {
     by_group: BTreeMap<GroupId, Arc<Assessment>>,
     retiring: BTreeMap<GroupId, BTreeSet<InstanceRef>>,
+    /// For the controllers that read a group.
+    watchers: BTreeMap<GroupId, watch::Sender<()>>,
+    statuses: BTreeMap<ObjectKey, (Revision, Arc<Status>)>,
+}
+
+impl Latest {
+    fn wake_watchers(&mut self, group: &GroupId) {
+        if self.watchers.get(group).is_some_and(|it| it.send(()).is_err()) {
+            self.watchers.remove(group);
+        }
+    }
 }
 
 /// What one reconciler last saw and planned.
@@ -54,6 +66,7 @@ impl Assessments {
         };
         // It is freed when the lock is.
         let _before = all.by_group.insert(group.clone(), Arc::new(assessment));
+        all.wake_watchers(group);
         drop(all);
         self.changed.send_replace(());
     }
@@ -61,7 +74,30 @@ impl Assessments {
     pub(super) fn drop_group(&self, group: &GroupId) {
         self.all().by_group.remove(group);
         self.all().retiring.remove(group);
+        self.all().wake_watchers(group);
         self.changed.send_replace(());
+    }
+
+    /// Fires after each pass of the group's reconciler, and when the group is gone.
+    pub(super) fn watch_group(&self, group: &GroupId) -> watch::Receiver<()> {
+        let mut all = self.all();
+        if all.watchers.len().is_power_of_two() {
+            all.watchers.retain(|_, it| !it.is_closed());
+        }
+        all.watchers.entry(group.clone()).or_default().subscribe()
+    }
+
+    /// The latest status of an object, with the revision that it is about.
+    pub(crate) fn status(&self, key: &ObjectKey) -> Option<(Revision, Arc<Status>)> {
+        self.all().statuses.get(key).cloned()
+    }
+
+    pub(super) fn put_status(&self, key: &ObjectKey, revision: Revision, status: Status) {
+        self.all().statuses.insert(key.clone(), (revision, Arc::new(status)));
+    }
+
+    pub(super) fn drop_status(&self, key: &ObjectKey) {
+        self.all().statuses.remove(key);
     }
 
     pub(crate) fn clear(&self) {

@@ -190,6 +190,12 @@ impl Cluster {
         ask!(self.groups.describe(asked)).map_err(about(id))
     }
 
+    async fn delete_object(&self, name: &str, orphan: bool) -> Result<(), Error> {
+        let asked =
+            pb::DeleteObjectsRequest { request_id: request_id(), names: vec![name.to_owned()], orphan };
+        ask!(self.objects.delete(asked)).map(drop).map_err(told)
+    }
+
     async fn variables(&self) -> Result<Vec<pb::Variable>, Error> {
         ask!(self.variables.list(pb::ListVariablesRequest {})).map(|it| it.variables).map_err(told)
     }
@@ -211,6 +217,56 @@ impl spi::Groups for Cluster {
         }
         let reply = ask!(self.groups.commit(asked)).map_err(told)?;
         Ok(reply.committed.into_iter().next().unwrap_or_default().plan)
+    }
+
+    async fn change_object(&self, spec: &Value, destroy: bool, pretend: bool) -> Result<Vec<String>, Error> {
+        let (kind, name) = (
+            spec["kind"].as_str().unwrap_or_default(),
+            spec["metadata"]["name"].as_str().unwrap_or_default(),
+        );
+        if model::objects::kind(kind).is_none() {
+            return Err(Error::invalid(format!("this plugin has no controller for the kind `{kind}`")));
+        }
+        let name = format!("{kind}/{}", name.rsplit('/').next().unwrap_or(name));
+        if destroy {
+            if !pretend {
+                self.delete_object(&name, false).await?;
+            }
+            return Ok(vec![format!("delete {name}")]);
+        }
+        let asked = pb::ApplyObjectsRequest {
+            commit: Some(pb::CommitRequest { request_id: request_id(), ..Default::default() }),
+            objects: vec![pb::ObjectSpec {
+                name,
+                properties: spec["properties"].to_string(),
+                options: spec["options"].to_string(),
+            }],
+            ..Default::default()
+        };
+        let changes = match pretend {
+            true => ask!(self.objects.plan(asked)).map_err(told)?.objects,
+            false => ask!(self.objects.apply(asked)).map_err(told)?.objects,
+        };
+        Ok(changes.into_iter().flat_map(|it| it.actions).collect())
+    }
+
+    async fn describe_object(&self, name: &str) -> Result<Option<Value>, Error> {
+        if !model::objects::key(name).is_ok_and(|it| it.as_group().is_none()) {
+            return Ok(None);
+        }
+        let object =
+            match ask!(self.objects.get(pb::GetObjectRequest { name: name.to_owned(), brief: false })) {
+                Err(error) if error.code == Code::NotFound => return Ok(None),
+                other => other.map_err(told)?,
+            };
+        let mut document = api::object_document(&object.spec.unwrap_or_default());
+        let item = |it: pb::ObjectItem| serde_json::json!({"Key": it.name, "State": it.state, "Data": json(&Opaque::from_json(it.instance))});
+        document["state"] = object.items.into_iter().map(item).collect();
+        Ok(Some(document))
+    }
+
+    async fn free_object(&self, name: &str) -> Result<(), Error> {
+        self.delete_object(name, true).await
     }
 
     async fn free(&self, id: &GroupId) -> Result<(), Error> {

@@ -10,7 +10,7 @@ use model::{Allocation, Description, InstanceId, Outcome, Part, Slot, tags};
 use opentelemetry::Context;
 use spi::{Call, Class, Flavors, Index, InstanceSpec, Instances, Placement, Shortage, interface};
 
-use super::{PluginSession, Plugins};
+use super::{PluginSession, Plugins, no_flavor};
 use crate::telemetry;
 use crate::world::Work;
 
@@ -46,8 +46,6 @@ impl Plugins {
         let template = &work.known.template;
         let by_flavor = |error: spi::Error| refused(&template.flavor, &error);
         self.have_majors(work).await?;
-        let flavor = self.plugin(&template.flavor.plugin, interface::FLAVOR).await.map_err(by_flavor)?;
-        let for_flavor = self.encoded_properties(&template.flavor).map_err(by_flavor)?;
         let base = InstanceSpec {
             // Secrets of the instance plugin are filled in after the flavor has prepared the spec.
             properties: template.instance.properties.clone(),
@@ -56,23 +54,9 @@ impl Plugins {
             logical_id: slot.logical_id().cloned(),
             attachments: Vec::new(),
         };
-        let index = Index { group: work.group.clone(), sequence: work.spec.allocation.count() as u32 };
-        let needs_own_id_only =
-            flavor.hello.serves(interface::OWN_LOGICAL_ID, template.flavor.plugin.subtype());
-        let own_id = slot
-            .logical_id()
-            .filter(|_| needs_own_id_only)
-            .map(|id| Allocation::LogicalIds(vec![id.clone()]));
-        let allocation = own_id.as_ref().unwrap_or(&work.spec.allocation);
-        let prepared = {
-            let _turn = flavor.pace.turn().await;
-            let (client, for_flavor, base, index) = (&flavor.client, &for_flavor, &base, &index);
-            let call = |context| async move {
-                let flavor = client.clone().with_context(context).flavors(template.flavor.plugin.subtype());
-                flavor.prepare(for_flavor, base.clone(), allocation, index).await
-            };
-            let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Prepare");
-            span.ended(self.storing(&template.flavor, &work.group, &work.lease, call).await)
+        let prepared = match no_flavor::is_none(&template.flavor) {
+            true => no_flavor::prepare(|it| self.properties(it), template, slot, base),
+            false => self.prepare_by_flavor(work, slot, base, attempt).await,
         };
         let mut spec = prepared.map_err(by_flavor)?;
         // A flavor may change the properties of the instance: the references in them are the same.
@@ -88,6 +72,34 @@ impl Plugins {
         }
         let _ = work.notes.prepared.set(spec.tags.clone());
         Ok(spec)
+    }
+
+    async fn prepare_by_flavor(
+        &self,
+        work: &Work,
+        slot: &Slot,
+        base: InstanceSpec,
+        attempt: &Context,
+    ) -> Result<InstanceSpec, spi::Error> {
+        let template = &work.known.template;
+        let flavor = self.plugin(&template.flavor.plugin, interface::FLAVOR).await?;
+        let for_flavor = self.encoded_properties(&template.flavor)?;
+        let index = Index { group: work.group.clone(), sequence: work.spec.allocation.count() as u32 };
+        let needs_own_id_only =
+            flavor.hello.serves(interface::OWN_LOGICAL_ID, template.flavor.plugin.subtype());
+        let own_id = slot
+            .logical_id()
+            .filter(|_| needs_own_id_only)
+            .map(|id| Allocation::LogicalIds(vec![id.clone()]));
+        let allocation = own_id.as_ref().unwrap_or(&work.spec.allocation);
+        let _turn = flavor.pace.turn().await;
+        let (client, for_flavor, base, index) = (&flavor.client, &for_flavor, &base, &index);
+        let call = |context| async move {
+            let flavor = client.clone().with_context(context).flavors(template.flavor.plugin.subtype());
+            flavor.prepare(for_flavor, base.clone(), allocation, index).await
+        };
+        let span = telemetry::calls(attempt, &template.flavor.plugin, "Flavor.Prepare");
+        span.ended(self.storing(&template.flavor, &work.group, &work.lease, call).await)
     }
 
     /// Refuses the work while a plugin has another major version than the spec requires.

@@ -24,7 +24,7 @@ impl Plugins {
         cached.1.clone()
     }
 
-    pub(super) fn redact(&self, text: &str) -> String {
+    pub(crate) fn redact(&self, text: &str) -> String {
         if text.is_empty() { String::new() } else { self.redactor().redacted(text) }
     }
 

@@ -1,5 +1,6 @@
-//! Fills in the secrets that the properties of a spec reference.
+//! Fills in the secrets and the resources that the properties of a spec reference.
 
+use model::objects::reference;
 use model::secret::{self, Missing, SecretName};
 use model::{Opaque, Part};
 use spi::Class;
@@ -19,6 +20,11 @@ impl Plugins {
 
     fn filled(&self, part: &Part, encode: fn(&str) -> String) -> Result<Opaque, spi::Error> {
         let state = self.secrets.borrow().state.clone();
+        // Resources first: the value of a secret must not be searched for references.
+        let properties = reference::fill(part.properties.as_json(), |it| state.resolve(it, None));
+        let properties =
+            Opaque::from_json(properties.map_err(|why| spi::Error::new(Class::Unavailable, why))?);
+        let part = &Part { plugin: part.plugin.clone(), properties };
         let value = |name: &SecretName| state.secrets.get(name).map(|it| &it.value);
         let (part, _) = secret::filled_as(part, value, encode).map_err(|Missing(name)| {
             // Only a state that lags lacks a secret that a spec references.

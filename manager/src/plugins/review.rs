@@ -65,6 +65,9 @@ impl Plugins {
         instance: &Description,
         lease: &Lease,
     ) -> Result<(), Error> {
+        if super::no_flavor::is_none(part) {
+            return Ok(());
+        }
         let report = async {
             let session = self.plugin(&part.plugin, interface::FLAVOR).await?;
             if !session.hello.serves(interface::LOST, part.plugin.subtype()) {

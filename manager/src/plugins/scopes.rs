@@ -37,6 +37,9 @@ impl Plugins {
     }
 
     pub(super) async fn scopes(&self, flavor: &Part) -> Result<Vec<Scope>, Error> {
+        if super::no_flavor::is_none(flavor) {
+            return Ok(Vec::new());
+        }
         let session = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
         if !session.hello.serves(interface::SCOPES, flavor.plugin.subtype()) {
             return Ok(Vec::new());

@@ -45,6 +45,9 @@ impl Plugins {
         seen: &Description,
         lease: &Lease,
     ) -> Result<(), spi::Error> {
+        if super::no_flavor::is_none(flavor) {
+            return Ok(());
+        }
         let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
         let _turn = known.pace.turn().await;
         let plugin = self.flavor(&known, flavor, Purpose::acting(group_of(seen))).await;

@@ -1,10 +1,10 @@
 //! Asks the plugins of a spec whether they accept it.
 
-use model::{GroupSpec, Part};
+use model::{GroupSpec, Part, Slot};
 use spi::{Class, Flavors, Instances, interface};
 
-use super::Plugins;
 use super::scope_types::Purpose;
+use super::{Plugins, no_flavor};
 use crate::world::Rejection;
 
 impl Plugins {
@@ -23,6 +23,7 @@ impl Plugins {
                 self.plugin(&instance.plugin, interface::INSTANCE).await?
             };
             self.has_major(&instance.plugin, spec.majors.instance).await?;
+            let instance = &no_flavor::for_slot(&spec.template, &Slot::Ordinal(0))?.instance;
             known
                 .client
                 .instances(instance.plugin.subtype())
@@ -45,6 +46,13 @@ impl Plugins {
         submitted: &[GroupSpec],
     ) -> Option<Rejection> {
         let flavor = &spec.template.flavor;
+        if no_flavor::is_none(flavor) {
+            // Its references may have no values yet.
+            return self
+                .properties(flavor)
+                .err()
+                .map(|error| rejection(&spec.template.instance, false, error));
+        }
         let validate = async {
             let known = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
             self.has_major(&flavor.plugin, spec.majors.flavor).await?;

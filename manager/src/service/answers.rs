@@ -1,7 +1,7 @@
 //! Refusals of the state and errors of the replica, as API errors.
 
 use api::{Code, Error};
-use model::answer::Refusal;
+use model::answer::{ObjectRefusal, Refusal};
 use model::{Answer, RequestId, State};
 
 pub(super) fn refused(refusal: &Refusal) -> Error {
@@ -86,6 +86,23 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
         Refusal::IsRotating => error(Code::Conflict, "`infrakit ca show` shows the rotation's progress"),
         Refusal::NoManager { .. } => error(Code::NotFound, "`infrakit node ls` lists the managers"),
         Refusal::LastVoter => error(Code::Guarded, "join another manager first; nothing was changed"),
+        Refusal::Object { why, .. } => match why {
+            ObjectRefusal::NotFound => error(Code::NotFound, "`infrakit get` lists the objects"),
+            ObjectRefusal::Conflict => {
+                error(Code::Conflict, "check it with `infrakit describe`; nothing was changed")
+            }
+            ObjectRefusal::Invalid => error(
+                Code::Invalid,
+                "fix the specs, or apply them together with what they refer to; nothing was changed",
+            ),
+            ObjectRefusal::InUse => error(
+                Code::Guarded,
+                "change or delete the user first, or delete both together; nothing was changed",
+            ),
+            ObjectRefusal::Owned => {
+                error(Code::Guarded, "change or delete that object instead; nothing was changed")
+            }
+        },
         Refusal::BadSetting { .. } => error(Code::Invalid, "nothing was changed"),
         Refusal::NameTaken { .. }
         | Refusal::AddressTaken { .. }
@@ -169,6 +186,7 @@ mod tests {
             Refusal::TerraformUnlocked { name: SecretName::new("web"), id: "1".into() },
             Refusal::TooManyTerraformStates { most: 100 },
             Refusal::SizeOutOfRange { group: "web".into(), size: 9, limits: Default::default() },
+            ObjectRefusal::InUse.because("group/web is used by ingress/web".into()),
         ]
     }
 
@@ -207,6 +225,7 @@ mod tests {
             Refusal::TerraformUnlocked { .. } => 29,
             Refusal::TooManyTerraformStates { .. } => 30,
             Refusal::SizeOutOfRange { .. } => 31,
+            Refusal::Object { .. } => 32,
         }
     }
 

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use model::answer::Committed;
 use model::command::{Declaration, Origin};
 use model::limits::MAX_NOTE;
+use model::objects::reference;
 use model::problem::MAX_PROBLEMS;
 use model::{Actor, Answer, Change, GroupSpec, GroupState, PluginName, Problem, RequestId, Revision, Spec};
 
@@ -15,7 +16,7 @@ use crate::telemetry;
 use crate::world::Rejection;
 
 /// Each validation under way takes a connection to its plugins, and thousands at a time cost more than linear processor time.
-const MAX_CONCURRENT_VALIDATIONS: usize = 128;
+pub(super) const MAX_CONCURRENT_VALIDATIONS: usize = 128;
 
 impl Service {
     /// Validates the specs with their plugins: for each, why it waits for a missing plugin, if that is
@@ -118,7 +119,40 @@ impl Service {
         }
         let specs: Vec<&GroupSpec> = items.iter().filter_map(|item| item.spec.as_group()).collect();
         let waits = Self::verdict_of_plugins(&specs, rejections, allow_missing)?;
+        let waits = waits
+            .into_iter()
+            .zip(&specs)
+            .map(|(why, spec)| why.or_else(|| self.missing_resource(spec)))
+            .collect();
         Ok((items, waits))
+    }
+
+    /// Like [`commits`](Self::commits), but unless it `asks_plugins`, the specs reach no plugin.
+    pub(super) async fn check_groups(
+        &self,
+        request: pb::CommitRequest,
+        asks_plugins: bool,
+    ) -> Result<(Vec<Declaration>, Vec<Option<String>>), Error> {
+        if asks_plugins {
+            return self.commits(request.items, request.allow_missing_plugins).await;
+        }
+        let items = self.declarations(request.items)?;
+        let why = vec![Some("validation by plugins requires the role operator".to_owned()); items.len()];
+        Ok((items, why))
+    }
+
+    /// Why a reference of a group to a resource has no value yet. The plugins validate such a group later.
+    fn missing_resource(&self, spec: &GroupSpec) -> Option<String> {
+        let (state, parts) =
+            (self.replica.published().state, [&spec.template.instance, &spec.template.flavor]);
+        let mut references = parts
+            .iter()
+            .flat_map(|it| reference::all_in(it.properties.as_json()))
+            .filter(|_| state.level >= 3);
+        references.find_map(|it| match state.resolve(&it, None) {
+            Ok(None) => it.target().map(|target| format!("waiting for {target}")),
+            other => other.err(),
+        })
     }
 
     /// Resolves the references of a new spec, and returns what its plugins object to.
@@ -126,6 +160,9 @@ impl Service {
         let Spec::Group(spec) = &mut item.spec;
         if let Some(unresolved) = self.world.resolve_references(spec).await {
             return vec![unresolved];
+        }
+        if self.missing_resource(spec).is_some() {
+            return Vec::new();
         }
         let rejections = self.world.validate_among(spec, submitted).await;
         if rejections.is_empty() {

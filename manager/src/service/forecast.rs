@@ -19,6 +19,30 @@ use crate::lease::Lease;
 use crate::world::World;
 
 impl Service {
+    /// The plans of groups that `check_groups` has accepted. `written` has their specs as they were sent.
+    pub(super) async fn plan_groups(
+        &self,
+        published: &Published,
+        (items, not_validated): (Vec<Declaration>, Vec<Option<String>>),
+        written: Vec<Option<pb::Spec>>,
+        asks_plugins: bool,
+    ) -> Result<pb::PlanReply, Error> {
+        let mut planned = Vec::new();
+        for ((item, why), written) in items.iter().zip(not_validated).zip(written) {
+            let observed = self.seen(published, item).await?;
+            let warnings = match why {
+                None => self.changed_scripts(&published.state, item, &observed).await,
+                Some(_) => Vec::new(),
+            };
+            let forecast = self.forecast(published, item, observed, asks_plugins).await;
+            let mut plan = pb::Planned { not_validated: why.unwrap_or_default(), warnings, ..forecast };
+            super::resolved::add_to(&mut plan, written.unwrap_or_default(), item, &published.state);
+            planned.push(plan);
+        }
+        let of = self.replica.identity();
+        Ok(pb::PlanReply { planned, cluster: of.cluster.to_string(), lineage: of.lineage })
+    }
+
     /// The instances of a group at its provider: as they were last observed, or by a new listing when there is no
     /// reconciler for the group yet. So instances of an earlier cluster are shown before anything is done with them.
     ///

@@ -23,6 +23,7 @@ use tonic::{Request, Response, Status};
 
 use super::answers::{is_done, no_group};
 use super::commit::checked_origin;
+use super::object::shown_spec;
 use super::pages::{self, Pages};
 use super::{Answered, Service, principal, role};
 use crate::leadership::leads;
@@ -52,29 +53,8 @@ impl Groups for Service {
         let request = request.into_inner();
         let published = self.read().await?;
         let written: Vec<_> = request.items.iter().map(|it| it.spec.clone()).collect();
-        let (items, not_validated) = match asks_plugins {
-            true => self.commits(request.items, request.allow_missing_plugins).await?,
-            false => {
-                let items = self.declarations(request.items)?;
-                let why =
-                    vec![Some("validation by plugins requires the role operator".to_owned()); items.len()];
-                (items, why)
-            }
-        };
-        let mut planned = Vec::new();
-        for ((item, why), written) in items.iter().zip(not_validated).zip(written) {
-            let observed = self.seen(&published, item).await?;
-            let warnings = match why {
-                None => self.changed_scripts(&published.state, item, &observed).await,
-                Some(_) => Vec::new(),
-            };
-            let forecast = self.forecast(&published, item, observed, asks_plugins).await;
-            let mut plan = pb::Planned { not_validated: why.unwrap_or_default(), warnings, ..forecast };
-            super::resolved::add_to(&mut plan, written.unwrap_or_default(), item, &published.state);
-            planned.push(plan);
-        }
-        let of = self.replica.identity();
-        Ok(Response::new(pb::PlanReply { planned, cluster: of.cluster.to_string(), lineage: of.lineage }))
+        let checked = self.check_groups(request, asks_plugins).await?;
+        Ok(Response::new(self.plan_groups(&published, checked, written, asks_plugins).await?))
     }
 
     async fn commit_plan(&self, request: Request<pb::CommitPlanRequest>) -> Answered<pb::CommitReply> {
@@ -177,7 +157,7 @@ impl Groups for Service {
         let request = request.into_inner();
         let state = self.read().await?.state;
         let group = state.group(&request.group.as_str().into()).ok_or_else(|| no_group(&request.group))?;
-        Ok(Response::new(api::spec(&group.spec, group.revision)))
+        Ok(Response::new(shown_spec(&state, &group.spec, group.revision)))
     }
 
     async fn sources(&self, request: Request<pb::GroupRequest>) -> Answered<pb::SourceList> {

@@ -9,6 +9,7 @@ use model::{Answer, Change, GroupState, ObjectKey, Revision, Timestamp};
 use tonic::{Request, Response};
 
 use super::answers::{is_done, no_group};
+use super::object::shown_spec;
 use super::{Answered, Service, principal};
 
 #[tonic::async_trait]
@@ -101,7 +102,7 @@ impl Rollouts for Service {
             None => group.revisions.iter().map(|(at, it)| accepted(group, *at, it)).collect(),
             Some(revision) => {
                 let it = kept(group, revision)?;
-                let spec = api::spec(&it.spec, Revision(revision));
+                let spec = shown_spec(&state, &it.spec, Revision(revision));
                 vec![pb::Accepted { spec: Some(spec), ..accepted(group, Revision(revision), it) }]
             }
         };

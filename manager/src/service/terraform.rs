@@ -11,7 +11,7 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use http_body_util::Full;
 use model::access::Secret;
-use model::terraform::{Kept, LARGEST, Lock, StateName, Step, Version};
+use model::terraform::{LARGEST, Lock, StateName, Step, StoredState, Version};
 use model::{Actor, Change, RequestId};
 use tonic::body::Body;
 use tonic::codegen::http::{self, StatusCode, header};
@@ -219,7 +219,8 @@ impl Service {
         match self.propose(RequestId(raft::unique()), &Actor(by.to_owned()), change).await {
             Ok(_) => Ok(said(StatusCode::OK, "")),
             Err(error) if error.code == Code::Conflict => {
-                let about = |kept: &std::sync::Arc<Kept>| kept.lock.as_ref().map(|it| it.about.clone());
+                let about =
+                    |kept: &std::sync::Arc<StoredState>| kept.lock.as_ref().map(|it| it.about.clone());
                 let about = self.replica.published().state.terraform.get(&name).and_then(about);
                 Ok(match (head.method.as_str(), about) {
                     (_, Some(about)) => said(StatusCode::LOCKED, about),

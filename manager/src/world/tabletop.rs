@@ -20,7 +20,7 @@ use model::{
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{Listed, ListingError, Rejection, Told, Upkeep, Work, World};
+use super::{InstanceEvent, Listed, ListingError, Rejection, Upkeep, Work, World};
 use crate::lease::Lease;
 use script::Script;
 pub(crate) use script::{CallKind, Fate};
@@ -429,9 +429,9 @@ impl World for Tabletop {
         }
     }
 
-    async fn next_event(&self, _: &PluginName) -> Result<Told, String> {
+    async fn next_event(&self, _: &PluginName) -> Result<InstanceEvent, String> {
         self.take_event().await;
-        Ok(Told::Changed)
+        Ok(InstanceEvent::Changed)
     }
 
     async fn perform(&self, work: &Work) -> Outcome {

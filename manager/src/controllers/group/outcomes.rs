@@ -51,6 +51,7 @@ impl<W: World> Reconciler<W> {
                     self.observed.leading_member = (leads && health == Health::Healthy).then(|| id.clone());
                 }
                 let (health, message) = self.with_its_manager(group, &id, health, message);
+                let (health, message) = self.with_its_balancers(group, &id, health, message);
                 if health == Health::Healthy && self.is_brought(&id, group) {
                     let template = self.brought.remove(&id).unwrap_or(group.target);
                     self.remarks.push(Fact::Updated { instance: id.clone(), template });

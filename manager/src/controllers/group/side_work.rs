@@ -148,6 +148,11 @@ impl<W: World> Reconciler<W> {
         {
             return;
         }
+        let disrupts = matches!(what, Upkeep::Restart | Upkeep::Drain | Upkeep::Update);
+        if disrupts {
+            self.observed.in_maintenance.insert(instance.clone());
+            self.observed.awaiting_balancer.remove(instance);
+        }
         if what == Upkeep::Restart {
             self.observed.restarting = Some(instance.clone());
         }
@@ -162,6 +167,9 @@ impl<W: World> Reconciler<W> {
         let (lease, gate) = (self.shared.lease.clone(), self.shared.gate.clone());
         let (replica, id) = (self.shared.replica.clone(), self.id.clone());
         self.tasks.spawn(async move {
+            if disrupts {
+                super::holds::until_released(&replica, &instance).await;
+            }
             let _passage = gate.enter().await;
             // It may have been paused while this waited.
             let paused = replica.published().state.group(&id).is_none_or(|group| group.paused.is_some());

@@ -1,0 +1,208 @@
+//! What a controller reads and writes. Reading a group or a listing also subscribes to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::select_all;
+use model::objects::change::{ObjectReport, ReportedChanges};
+use model::observed::Item as Instance;
+use model::state::{ObjectState, Occupied};
+use model::status::GroupProgress;
+use model::{
+    Actor, Answer, Change, Command, GroupId, GroupState, InstanceRef, Listing, ObjectKey, PluginName,
+    RequestId, State, Timestamp,
+};
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use super::observer::Latest;
+use super::shared::{Assessment, Shared};
+use super::status::{Item, Progress};
+use crate::world::World;
+
+pub(crate) struct Context<W: World> {
+    /// As of the start of this pass, or of its latest write.
+    pub(super) state: Arc<State>,
+    pub(super) object: Arc<ObjectState>,
+    shared: Arc<Shared<W>>,
+    groups: BTreeMap<GroupId, watch::Receiver<()>>,
+    /// The groups that this pass has read.
+    read: BTreeSet<GroupId>,
+    listings: BTreeMap<PluginName, watch::Receiver<Latest>>,
+    wake_at: Option<Instant>,
+}
+
+/// A group, and what its reconciler has observed.
+pub(super) struct GroupView {
+    pub(super) state: Arc<GroupState>,
+    pub(super) assessment: Option<Arc<Assessment>>,
+    now: Timestamp,
+}
+
+impl GroupView {
+    /// The members that are not being destroyed.
+    pub(super) fn members(&self) -> impl Iterator<Item = &Occupied> {
+        self.state.roster.values().flat_map(|it| it.instances()).filter(|it| it.terminating.is_none())
+    }
+
+    /// `None` until a listing of this leader shows the member.
+    pub(super) fn listed(&self, member: &InstanceRef) -> Option<&Arc<Instance>> {
+        Some(&self.assessment.as_ref()?.observed.seen(member)?.description)
+    }
+
+    /// An owned group as an item of its object's status.
+    pub(super) fn item(&self, name: &str) -> Item {
+        let (id, seen) = (&self.state.spec.id, self.assessment.as_ref().map(|it| (&it.observed, &it.plan)));
+        let status = model::status::status(id, &self.state, seen, self.now);
+        let is_rejected = seen.is_some_and(|(observed, _)| observed.unaccepted.contains("rejects"));
+        let progress = match status.state {
+            GroupProgress::Converged => Progress::Converged,
+            GroupProgress::Stalled | GroupProgress::Paused => Progress::Stalled,
+            _ if is_rejected => Progress::Stalled,
+            _ => Progress::Converging,
+        };
+        let only = self.members().next().filter(|_| self.state.desired() == 1);
+        let message = match (status.waits.first(), only) {
+            (Some(wait), _) => wait.to_string(),
+            (None, Some(only)) if progress == Progress::Converged => only.instance.id.to_string(),
+            _ => status.summary,
+        };
+        let instance = only.and_then(|it| self.listed(&it.instance)).cloned();
+        Item { group: Some(id.clone()), instance, ..progress.of(name, message) }
+    }
+}
+
+impl<W: World> Context<W> {
+    pub(super) fn new(key: &ObjectKey, shared: Arc<Shared<W>>) -> Option<Self> {
+        let state = shared.replica.published().state;
+        let object = state.objects.get(key)?.clone();
+        Some(Self {
+            state,
+            object,
+            shared,
+            groups: BTreeMap::new(),
+            read: BTreeSet::new(),
+            listings: BTreeMap::new(),
+            wake_at: None,
+        })
+    }
+
+    /// Starts a pass. False if the controller's revision is no longer the current one.
+    pub(super) fn begin(&mut self) -> bool {
+        // Before the state is read, so that no later change is missed.
+        self.groups.values_mut().for_each(watch::Receiver::mark_unchanged);
+        self.listings.values_mut().for_each(watch::Receiver::mark_unchanged);
+        self.read.clear();
+        self.wake_at = None;
+        self.refresh()
+    }
+
+    fn refresh(&mut self) -> bool {
+        let state = self.shared.replica.published().state;
+        let same = state.objects.get(self.key()).filter(|it| it.revision == self.object.revision).cloned();
+        same.map(|object| (self.state, self.object) = (state, object)).is_some()
+    }
+
+    pub(super) fn key(&self) -> &ObjectKey {
+        &self.object.spec.key
+    }
+
+    pub(super) fn world(&self) -> &W {
+        &self.shared.world
+    }
+
+    /// Wait for it before every call that changes something.
+    pub(super) fn lease(&self) -> &crate::lease::Lease {
+        &self.shared.lease
+    }
+
+    pub(super) fn group(&mut self, id: &GroupId) -> Option<GroupView> {
+        self.read.insert(id.clone());
+        self.groups.entry(id.clone()).or_insert_with(|| {
+            let mut changes = self.shared.assessments.watch_group(id);
+            // The group may have changed since the state was read.
+            changes.mark_changed();
+            changes
+        });
+        let state = self.state.group(id)?.clone();
+        Some(GroupView { state, assessment: self.shared.assessments.of(id), now: self.shared.clock.now() })
+    }
+
+    /// The same for a group that belongs to this object.
+    pub(super) fn owned(&mut self, id: &GroupId) -> Option<GroupView> {
+        if self.object.owned.contains(id) { self.group(id) } else { None }
+    }
+
+    /// The latest listing of a plugin. If the latest attempt failed, the error is an item for the status.
+    pub(super) fn listing(&mut self, plugin: &PluginName) -> Result<Arc<Listing>, Item> {
+        let listings =
+            self.listings.entry(plugin.clone()).or_insert_with(|| self.shared.observers.watch(plugin));
+        match &*listings.borrow() {
+            Latest { trouble: Some(trouble), .. } => {
+                Err(Progress::Stalled.of(plugin.as_str(), format!("cannot be listed: {}", trouble.message)))
+            }
+            Latest { listing, .. } => listing
+                .clone()
+                .ok_or_else(|| Progress::Converging.of(plugin.as_str(), "waiting for a listing")),
+        }
+    }
+
+    /// Asks for a listing as soon as the plugin's pace allows.
+    pub(super) fn request_listing(&self, plugin: &PluginName) {
+        self.shared.observers.poke(plugin);
+    }
+
+    pub(super) fn wake_in(&mut self, delay: Duration) {
+        let at = Instant::now() + delay;
+        self.wake_at = Some(self.wake_at.map_or(at, |it| it.min(at)));
+    }
+
+    /// Writes to the Raft log, unless nothing changes.
+    pub(super) async fn write(&mut self, changes: ReportedChanges) -> Result<(), String> {
+        if changes == ReportedChanges::default() {
+            return Ok(());
+        }
+        let report = ObjectReport {
+            key: self.key().clone(),
+            revision: self.object.revision,
+            term: self.shared.term,
+            changes,
+        };
+        let (id, by, at) = (RequestId(raft::unique()), Actor("leader".into()), self.shared.clock.now());
+        match self.shared.lease.propose(&Command { id, by, at, change: Change::ReportObject(report) }).await {
+            Ok(Answer::Refused(refusal)) => Err(refusal.to_string()),
+            Ok(_) => {
+                self.refresh();
+                Ok(())
+            }
+            Err(error) => Err(format!("cannot write to the Raft log: {error}")),
+        }
+    }
+
+    /// Completes the deletion of the object.
+    pub(super) async fn finish_deletion(&mut self) -> Result<(), String> {
+        self.write(ReportedChanges { deleted: true, ..ReportedChanges::default() }).await
+    }
+
+    /// Waits for a reason for the next pass.
+    pub(super) async fn wait(&mut self, changed: &Notify) {
+        self.groups.retain(|id, _| self.read.contains(id));
+        // A pass looks at every group, and every group causes passes. This pause keeps the total work linear.
+        tokio::time::sleep(Duration::from_millis(self.groups.len() as u64)).await;
+        let groups = self.groups.values_mut().map(|it| it.changed().map(drop).boxed());
+        let listings = self.listings.values_mut().map(|it| it.changed().map(drop).boxed());
+        let alarm = self.wake_at.map(|at| tokio::time::sleep_until(at).boxed());
+        select_all([changed.notified().boxed()].into_iter().chain(alarm).chain(groups).chain(listings)).await;
+    }
+}
+
+impl<W: World> Drop for Context<W> {
+    fn drop(&mut self) {
+        let name = GroupId::new(self.key().path());
+        for (plugin, listings) in std::mem::take(&mut self.listings) {
+            self.shared.observers.leave(&plugin, &name, listings);
+        }
+    }
+}

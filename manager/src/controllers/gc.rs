@@ -1,0 +1,161 @@
+//! The controller of `gc`: removes the nodes of this cluster's lost machines. It never destroys a machine.
+//!
+//! Once a machine is gone, nothing shows whose it was. So a record is written while both exist: its name is the node's ID, and its
+//! value is the machine's ID. Only a recorded node is ever removed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use model::limits::LARGEST_BATCH;
+use model::objects::ObjectSpec;
+use model::objects::change::ReportedChanges;
+use model::objects::gc::Gc;
+use model::observed::Item as Instance;
+use model::spec::Healing;
+use model::{InstanceId, InstanceRef, Millis, tags};
+use tokio::time::Instant;
+
+use super::absence::Absences;
+use super::context::Context;
+use super::controller::{Controller, Preview, Proposal};
+use super::selector::KeySelector;
+use super::status::{Progress, Status, counted};
+use crate::spec_template::describe;
+use crate::world::World;
+
+pub(super) struct GcController {
+    spec: Gc,
+    machine_keys: KeySelector,
+    node_keys: KeySelector,
+    missing_machines: Absences,
+    missing_nodes: Absences,
+    /// The machines without a node, and since when.
+    unjoined: BTreeMap<InstanceId, Instant>,
+}
+
+impl GcController {
+    pub(super) fn new(spec: &ObjectSpec) -> Self {
+        let spec = spec.read(Gc::read);
+        Self {
+            machine_keys: KeySelector::new(spec.machines.key_selector.clone()),
+            node_keys: KeySelector::new(spec.nodes.key_selector.clone()),
+            missing_machines: Absences::default(),
+            missing_nodes: Absences::default(),
+            unjoined: BTreeMap::new(),
+            spec,
+        }
+    }
+}
+
+/// A node that the orchestrator still hears from has a machine, whatever the listings say.
+fn is_up(node: &Instance) -> bool {
+    describe(&node.unpack())["Properties"]["Status"]["State"] == "ready"
+}
+
+#[async_trait]
+impl<W: World> Controller<W> for GcController {
+    async fn preview(&self, proposal: &Proposal<'_, W>) -> Preview {
+        let (mut preview, Gc { machines, nodes, .. }) = (Preview::default(), &self.spec);
+        preview.actions.push(format!(
+            "remove the nodes of {} whose machines in {} are lost",
+            nodes.plugin, machines.plugin
+        ));
+        for (name, observer, keys) in
+            [("InstanceObserver", machines, &self.machine_keys), ("NodeObserver", nodes, &self.node_keys)]
+        {
+            preview.problems.extend(keys.problem().map(|it| format!("{name}: {it}")));
+            proposal.find_plugin(name, &observer.plugin, &mut preview).await;
+        }
+        preview
+    }
+
+    async fn reconcile(&mut self, context: &mut Context<W>) -> Result<Status, String> {
+        let (object, spec) = (context.object.clone(), &self.spec);
+        if object.deleting {
+            return context.finish_deletion().await.map(|()| Status::default());
+        }
+        let (machines, nodes) =
+            match (context.listing(&spec.machines.plugin), context.listing(&spec.nodes.plugin)) {
+                (Ok(machines), Ok(nodes)) => (machines, nodes),
+                (Err(item), _) | (_, Err(item)) => return Ok(Status::new(String::new(), vec![item])),
+            };
+        let selected = machines.items.values().filter(|it| spec.machines.selects(it));
+        let by_key: BTreeMap<_, _> =
+            selected.filter_map(|it| Some((self.machine_keys.key(it).ok()?, it))).collect();
+        let cluster = context.state.cluster.as_ref().map(|it| it.to_string());
+        let (mut changes, mut items, mut joined, mut orphans) =
+            (ReportedChanges::default(), Vec::new(), BTreeSet::new(), Vec::new());
+        for node in nodes.items.values().filter(|it| spec.nodes.selects(it)) {
+            let recorded = object.records.get(node.id.as_str()).map(InstanceId::new);
+            match (self.node_keys.key(node).ok().and_then(|key| by_key.get(&key)), recorded) {
+                (Some(machine), recorded) => {
+                    joined.insert(&machine.id);
+                    let ours =
+                        (machine.tags.get(tags::OWNER) == cluster.as_deref()).then(|| machine.id.clone());
+                    if ours != recorded {
+                        changes.records.push((node.id.to_string(), ours.map(|it| it.to_string())));
+                    }
+                }
+                (None, Some(machine)) if !machines.items.contains_key(&machine) => {
+                    orphans.push((node, machine))
+                }
+                (None, Some(_)) => {}
+                (None, None) => items.push(Progress::Converged.of(
+                    format!("node {}", node.id),
+                    "has no machine, and is left alone: it never had one of this cluster",
+                )),
+            }
+        }
+
+        let before = std::mem::take(&mut self.unjoined);
+        for machine in by_key.values().filter(|it| !joined.contains(&it.id)) {
+            let since = before.get(&machine.id).copied().unwrap_or_else(Instant::now);
+            self.unjoined.insert(machine.id.clone(), since);
+            let progress = if since.elapsed().as_millis() < spec.join_timeout.0.into() {
+                Progress::Converging
+            } else {
+                Progress::Stalled
+            };
+            items.push(progress.of(format!("machine {}", machine.id), "has no node"));
+        }
+
+        let unlisted =
+            || object.records.keys().map(InstanceId::new).filter(|it| !nodes.items.contains_key(it));
+        self.missing_nodes.observe(&nodes, unlisted());
+        changes.records.extend(
+            unlisted()
+                .filter(|it| self.missing_nodes.is_gone(it, Millis(0)))
+                .map(|it| (it.to_string(), None)),
+        );
+
+        self.missing_machines.observe(&machines, orphans.iter().map(|(_, machine)| machine.clone()));
+        let (count, most) = (orphans.len(), Healing::default().most_ill(object.records.len()));
+        for (node, machine) in orphans {
+            let (name, node_ref) =
+                (format!("node {}", node.id), InstanceRef::new(&spec.nodes.plugin, &node.id));
+            let is_member = context.state.groups.values().any(|it| it.has(&spec.machines.plugin, &machine));
+            if count > most {
+                let why = format!(
+                    "the machines of {count} nodes are missing, and the limit is {most}; check the provider, then remove the nodes by hand"
+                );
+                items.push(Progress::Stalled.of(name, why));
+            } else if is_member || is_up(node) || !self.missing_machines.is_gone(&machine, spec.absent_for) {
+                items.push(Progress::Converging.of(
+                    name,
+                    format!("its machine {machine} is missing; waiting for proof that it is gone"),
+                ));
+            } else if let Err(why) = context.world().remove(&node_ref, context.lease()).await {
+                items.push(Progress::Stalled.of(name, format!("cannot be removed: {why}")));
+                context.wake_in(Duration::from_secs(10));
+            } else {
+                changes.records.insert(0, (node.id.to_string(), None));
+                changes.events.push(format!("removed {name}, whose machine {machine} is gone"));
+                context.request_listing(&spec.nodes.plugin);
+            }
+        }
+        changes.records.truncate(LARGEST_BATCH);
+        context.write(changes).await?;
+        Ok(Status::new(format!("{} with a node", counted(joined.len(), "machine")), items))
+    }
+}

@@ -1,0 +1,80 @@
+//! What the controller of an object reports to users. It is not replicated: a new leader computes it again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use model::observed::Item as Instance;
+use model::{GroupId, InstanceRef};
+
+/// Ordered from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) enum Progress {
+    #[default]
+    Converged,
+    Converging,
+    /// It probably needs an operator.
+    Stalled,
+}
+
+impl Progress {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Progress::Converged => "Converged",
+            Progress::Converging => "Converging",
+            Progress::Stalled => "Stalled",
+        }
+    }
+
+    pub(super) fn of(self, name: impl Into<String>, message: impl Into<String>) -> Item {
+        Item { name: name.into(), progress: self, message: message.into(), group: None, instance: None }
+    }
+}
+
+/// A part of an object, such as a route or a resource.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Item {
+    pub(crate) name: String,
+    pub(crate) progress: Progress,
+    pub(crate) message: String,
+    /// The owned group that manages its instance.
+    pub(crate) group: Option<GroupId>,
+    pub(crate) instance: Option<Arc<Instance>>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Status {
+    /// The summary while all items have converged.
+    pub(crate) totals: String,
+    pub(crate) items: Vec<Item>,
+    /// The members that get requests on all their routes.
+    pub(crate) serving: BTreeSet<InstanceRef>,
+}
+
+impl Status {
+    pub(super) fn new(totals: String, items: Vec<Item>) -> Self {
+        Self { totals, items, serving: BTreeSet::new() }
+    }
+
+    /// That of the worst item.
+    pub(crate) fn progress(&self) -> Progress {
+        self.items.iter().map(|it| it.progress).max().unwrap_or_default()
+    }
+
+    pub(crate) fn summary(&self) -> String {
+        let worst = self.progress();
+        let mut open = self.items.iter().filter(|it| it.progress == worst && worst != Progress::Converged);
+        let Some(first) = open.next() else { return self.totals.clone() };
+        let more = open.count();
+        format!(
+            "{}: {}{}",
+            first.name,
+            first.message,
+            if more > 0 { format!(" (and {more} more)") } else { String::new() }
+        )
+    }
+}
+
+/// Such as `1 route` or `2 routes`.
+pub(super) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

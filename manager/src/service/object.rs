@@ -1,0 +1,135 @@
+//! The `Objects` service: reads and deletes objects. `apply_objects.rs` plans and applies them.
+
+use api::proto::objects_server::Objects;
+use api::{Code, Error, proto as pb};
+use model::objects::{self, Target};
+use model::state::ObjectState;
+use model::{Change, ObjectKey, Role, State};
+use serde_json::Value;
+use tonic::{Request, Response};
+
+use super::{Answered, Service, principal, role};
+use crate::controllers::status::Item;
+use crate::spec_template::describe;
+
+pub(super) fn key(name: &str) -> Result<ObjectKey, Error> {
+    objects::key(name).map_err(|why| Error::new(Code::Invalid, why))
+}
+
+#[tonic::async_trait]
+impl Objects for Service {
+    async fn plan(&self, request: Request<pb::ApplyObjectsRequest>) -> Answered<pb::ObjectsPlan> {
+        let asks_plugins = role(&request) >= Role::Operator;
+        Ok(Response::new(self.plan_objects(request.into_inner(), asks_plugins).await?))
+    }
+
+    async fn apply(&self, request: Request<pb::ApplyObjectsRequest>) -> Answered<pb::ObjectsApplied> {
+        let by = principal(&request);
+        Ok(Response::new(self.apply_objects(request.into_inner(), &by).await?))
+    }
+
+    async fn list(&self, request: Request<pb::ListObjectsRequest>) -> Answered<pb::ObjectList> {
+        let (state, kind) = (self.read().await?.state, request.into_inner().kind);
+        let kind = (!kind.is_empty()).then(|| key(&format!("{kind}/name"))).transpose()?.map(|it| it.kind);
+        let selected = state.objects.values().filter(|it| kind.is_none_or(|kind| it.spec.key.kind == kind));
+        Ok(Response::new(pb::ObjectList { objects: selected.map(|it| self.brief_object(it)).collect() }))
+    }
+
+    async fn get(&self, request: Request<pb::GetObjectRequest>) -> Answered<pb::Object> {
+        let (role, pb::GetObjectRequest { name, brief }) = (role(&request), request.into_inner());
+        let (key, state) = (key(&name)?, self.read().await?.state);
+        let missing = || {
+            Error::new(Code::NotFound, format!("{} not found", key.path()))
+                .remedy("`infrakit get` lists the objects")
+        };
+        let object = state.objects.get(&key).ok_or_else(missing)?;
+        Ok(Response::new(if brief {
+            self.brief_object(object)
+        } else {
+            self.whole_object(&state, object, role)
+        }))
+    }
+
+    async fn delete(&self, request: Request<pb::DeleteObjectsRequest>) -> Answered<pb::ObjectsDeleted> {
+        let by = principal(&request);
+        let pb::DeleteObjectsRequest { request_id, names, orphan } = request.into_inner();
+        let keys = names.iter().map(|it| key(it)).collect::<Result<_, _>>()?;
+        self.propose(api::request_id(&request_id)?, &by, Change::DeleteObjects { keys, orphan }).await?;
+        Ok(Response::new(pb::ObjectsDeleted {}))
+    }
+}
+
+impl Service {
+    fn brief_object(&self, object: &ObjectState) -> pb::Object {
+        let status =
+            self.assessments.status(&object.spec.key).filter(|(revision, _)| *revision == object.revision);
+        let (state, summary) = match status {
+            Some((_, status)) => (status.progress().as_str(), self.world.redact(&status.summary())),
+            None => ("Converging", "waiting for its controller".to_owned()),
+        };
+        pb::Object {
+            name: object.spec.key.path(),
+            revision: object.revision.0,
+            committed_at_ms: object.committed_at.0,
+            committed_by: object.committed_by.to_string(),
+            apply_set: object.apply_set.clone(),
+            state: if object.deleting { "Deleting" } else { state }.to_owned(),
+            summary,
+            ..pb::Object::default()
+        }
+    }
+
+    fn whole_object(&self, state: &State, object: &ObjectState, role: Role) -> pb::Object {
+        let (key, status) = (&object.spec.key, self.assessments.status(&object.spec.key));
+        let mut uses: Vec<String> = object.spec.relations.uses.iter().map(|it| it.key.path()).collect();
+        uses.dedup();
+        pb::Object {
+            spec: Some(api::object_spec(&object.spec)),
+            items: status.iter().flat_map(|(_, it)| &it.items).map(|it| self.object_item(it, role)).collect(),
+            uses,
+            used_by: state.declared_users(&Target::from(key.clone())).map(|it| it.path()).collect(),
+            ..self.brief_object(object)
+        }
+    }
+
+    fn object_item(&self, item: &Item, role: Role) -> pb::ObjectItem {
+        let instance = item.instance.as_ref().map(|it| {
+            let mut instance = describe(&it.unpack());
+            if role < Role::Operator {
+                instance["Properties"] = Value::Null;
+            }
+            self.redact_strings(&mut instance);
+            instance.to_string()
+        });
+        pb::ObjectItem {
+            name: self.world.redact(&item.name),
+            state: item.progress.as_str().to_owned(),
+            message: self.world.redact(&item.message),
+            group: item.group.as_ref().map(ToString::to_string).unwrap_or_default(),
+            instance: instance.unwrap_or_default(),
+        }
+    }
+
+    fn redact_strings(&self, value: &mut Value) {
+        match value {
+            Value::String(text) => *text = self.world.redact(text),
+            Value::Array(items) => items.iter_mut().for_each(|it| self.redact_strings(it)),
+            Value::Object(fields) => fields.values_mut().for_each(|it| self.redact_strings(it)),
+            _ => {}
+        }
+    }
+}
+
+/// The spec of a group for a viewer. That of an owned group can have values from plugins' listings, which may contain secrets.
+pub(super) fn shown_spec(
+    state: &model::State,
+    spec: &model::GroupSpec,
+    revision: model::Revision,
+) -> pb::Spec {
+    let mut spec = spec.clone();
+    if state.owners.contains_key(&spec.id) {
+        spec.template.instance.properties = model::Opaque::from_json("{}");
+        spec.template.flavor.properties = model::Opaque::from_json("{}");
+    }
+    api::spec(&spec, revision)
+}
