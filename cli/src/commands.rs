@@ -17,6 +17,7 @@ pub(crate) mod kubeconfig;
 pub(crate) mod login;
 pub(crate) mod manager;
 pub(crate) mod node;
+pub(crate) mod objects;
 pub(crate) mod operator;
 pub(crate) mod outage;
 pub(crate) mod playbook;

@@ -36,8 +36,9 @@ use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use commands::{
     backup, bootstrap, ca, context, dev, doctor, events, explain, flavor, group, init, instance,
-    interruptible, inventory, kubeconfig, login, manager, node, operator, playbook, plugin, recover, restore,
-    rollout, schema, secret, status, template, tfstate, token, up, validate, var, version, watch, why,
+    interruptible, inventory, kubeconfig, login, manager, node, objects, operator, playbook, plugin, recover,
+    restore, rollout, schema, secret, status, template, tfstate, token, up, validate, var, version, watch,
+    why,
 };
 use global::{Format, Global, PluginsFlag};
 use legacy::{local, util, x};
@@ -128,10 +129,20 @@ pub(crate) enum Verb {
     Explain(explain::ExplainArgs),
     /// Preview what applying spec files would do (same as `group plan`)
     Plan(group::PlanArgs),
-    /// Create or update groups from spec files (same as `group commit`)
+    /// Create or update groups and other objects from spec files (same as `group commit`)
     ///
-    /// If any group is invalid, no group is changed.
+    /// A file may mix the kinds group, ingress, resource, pool, enrollment, inventory and gc. If any spec is
+    /// invalid, nothing is changed.
     Apply(group::CommitArgs),
+    /// List objects of any kind with their state
+    Get(objects::show::GetArgs),
+    /// Show an object with its parts, such as routes, backends or resources
+    Describe(objects::show::DescribeArgs),
+    /// Delete objects of any kind, and what they have created
+    ///
+    /// The command is refused if an object that stays uses one of them. Objects that are deleted together are
+    /// taken down in the order of their references.
+    Delete(objects::delete::DeleteArgs),
     /// Print the addresses of group members for Ansible, Prometheus, SSH or a hosts file
     Inventory(inventory::InventoryArgs),
     /// Run a temporary single-manager cluster for experiments
@@ -216,7 +227,7 @@ pub(crate) enum Verb {
     /// prints one line whenever a group changes. With `-o json`, it prints an object that contains all groups
     /// instead.
     Top,
-    /// Explain the current state of a group, slot or instance
+    /// Explain the current state of a group, slot, instance or other object
     ///
     /// Prints a timeline: the latest revision and what it changed, the rollout, related events, and what the
     /// group is waiting for. Also shows whether you need to act, and which command to run next.
@@ -334,6 +345,9 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::Explain(args) => explain::run(&args, &global),
         Verb::Plan(args) => interruptible(group::run(group::GroupVerb::Plan(args), &global)).await,
         Verb::Apply(args) => interruptible(group::run(group::GroupVerb::Commit(args), &global)).await,
+        Verb::Get(args) => interruptible(objects::show::run_get(args, &global)).await,
+        Verb::Describe(args) => interruptible(objects::show::run_describe(args, &global)).await,
+        Verb::Delete(args) => interruptible(objects::delete::run(args, &global)).await,
         Verb::Inventory(args) => interruptible(inventory::run(args, &global)).await,
         Verb::Dev(args) => dev::run(args, &global).await,
         Verb::Up(args) => up::run(args, &global).await,

@@ -23,7 +23,11 @@ pub(crate) fn group(spec: &GroupSpec, file: &str, spots: &[Spot; 2]) -> Findings
     for (part, spot) in [&spec.template.instance, &spec.template.flavor].into_iter().zip(spots) {
         let properties: Value = serde_json::from_str(part.properties.as_json()).unwrap_or_default();
         let mut checker = Checker { file, spot, findings: &mut findings };
-        checker.plugin(&part.plugin, &properties, &spec.allocation, "");
+        // The value of a reference to a resource is not known yet.
+        match model::objects::reference::all_in(part.properties.as_json()).next() {
+            Some(_) => checker.findings.unchecked.push(part.plugin.to_string()),
+            None => checker.plugin(&part.plugin, &properties, &spec.allocation, ""),
+        }
         checker.placeholders(&properties, "");
     }
     findings
@@ -51,6 +55,10 @@ impl Checker<'_> {
         let kind = builtin::kind(name.lookup().split('@').next().unwrap_or_default());
         let checked = match kind.map(|it| (it.name, it.schema.check())) {
             Some(("combo", _)) => return self.combo(properties, allocation, path),
+            // The check is that of containers.
+            Some(("docker", _)) if !name.subtype().is_empty() => {
+                return self.findings.unchecked.push(name.to_string());
+            }
             Some((_, Some(check))) => check(&opaque, allocation),
             Some(("file", None)) => return,
             Some((_, None)) => return self.findings.unchecked.push(name.to_string()),

@@ -83,6 +83,7 @@ pub(crate) struct BootstrapArgs {
 pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Failure> {
     let until = Instant::now() + duration(&args.timeout)?;
     let declared = args.named.read(&args.reading).await?;
+    declared.refuse_objects("infrakit bootstrap")?;
     let mut secrets = secrets::read(&args.secrets)?;
     if args.outside {
         let BootstrapArgs { state_dir, peers, options, advertise, .. } = args;

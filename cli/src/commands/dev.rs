@@ -10,6 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::group::{Declared, Named, Wait, about, commit_declared, wait_until_destroyed};
 use super::manager::configured;
+use super::objects;
 use super::served::{self, Served};
 use super::{client, start_logging, up};
 use crate::files::Reading;
@@ -146,7 +147,24 @@ async fn commit(
 
 async fn destroy_groups(global: &Global) -> Result<(), Failure> {
     let client = client(global).await?;
-    let groups = client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?.groups;
+    let list = async || client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await;
+    let mut keys: Vec<_> = objects::list(&client, "")
+        .await?
+        .iter()
+        .filter_map(|it| model::objects::key(&it.name).ok())
+        .collect();
+    if !keys.is_empty() {
+        // They may use each other, so they are deleted together.
+        let own = list()
+            .await?
+            .groups
+            .into_iter()
+            .filter(|it| it.flavor_plugin != model::objects::owned::NO_FLAVOR);
+        keys.extend(own.map(|it| model::ObjectKey::group(&it.id.into())));
+        objects::delete::start(&client, &keys, false).await?;
+        return objects::delete::until_gone(&client, &keys, CLEANUP_TIMEOUT).await;
+    }
+    let groups = list().await?.groups;
     let mut destroying = Vec::new();
     for group in &groups {
         let request = about(&group.id);

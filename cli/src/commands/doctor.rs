@@ -26,6 +26,7 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
             if status.outage.is_none() {
                 groups(&status, &mut findings);
                 findings.extend(flavors(&client).await);
+                findings.extend(stalled_objects(&client).await);
             }
             each_manager::check(&client, &status, is_remote, &mut findings).await;
         }
@@ -199,6 +200,19 @@ fn groups(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
             ));
         }
     }
+}
+
+async fn stalled_objects(client: &api::Client) -> Vec<Finding> {
+    let finding = |it: &pb::Object| {
+        Finding::reported(&format!("{}: {}", it.name, it.summary), &format!("run `infrakit why {}`", it.name))
+    };
+    super::objects::list(client, "")
+        .await
+        .unwrap_or_default()
+        .iter()
+        .filter(|it| it.state == "Stalled")
+        .map(finding)
+        .collect()
 }
 
 /// What the flavors report about the systems that they run. The managers of earlier releases have no such check.

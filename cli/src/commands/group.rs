@@ -16,9 +16,10 @@ use std::time::{Duration, Instant};
 
 use api::{Client, Code, proto as pb};
 use clap::{Args, Subcommand};
-use declare::{Files, commit, plan, print_committed};
+use declare::{Consent, Files, commit, plan, print_committed};
 use kept::Out;
 use model::command::Origin;
+use prune::Pruned;
 use show::{inspect, list};
 
 pub(crate) use declare::{Declared, Named, commit_declared, commit_text};
@@ -63,6 +64,9 @@ pub(crate) struct CommitArgs {
     /// Reason for the change; shown by `rollout history` and in events
     #[arg(long, short = 'm', value_name = "TEXT")]
     note: Option<String>,
+    /// Confirm that resources which hold data, such as volumes, may be replaced or removed
+    #[arg(long)]
+    allow_data_loss: bool,
     /// Do not ask for confirmation before pruning
     #[arg(short, long)]
     yes: bool,
@@ -211,14 +215,14 @@ pub(crate) async fn run(verb: GroupVerb, global: &Global) -> Result<u8, Failure>
         GroupVerb::Commit(CommitArgs { files, pretend: true, .. }) => {
             plan(&files, false, &Out::default(), global).await
         }
-        GroupVerb::Commit(CommitArgs { files, plan, note, yes, wait, .. }) => {
+        GroupVerb::Commit(CommitArgs { files, plan, note, allow_data_loss, yes, wait, .. }) => {
             let origin = Origin { note: note.unwrap_or_default(), apply_set: files.set.name() };
             match plan {
                 Some(plan) => {
                     let (client, reply) = kept::commit(&plan, &origin, global).await?;
                     finish_commit(&client, reply, &wait, global).await
                 }
-                None => commit(&files, &origin, yes, &wait, global).await,
+                None => commit(&files, &origin, Consent { yes, allow_data_loss }, &wait, global).await,
             }
         }
         GroupVerb::Ls => list(global).await,
@@ -254,7 +258,7 @@ pub(super) async fn finish_commit(
     global: &Global,
 ) -> Result<u8, Failure> {
     let deadline = duration(&wait.timeout)?;
-    print_committed(&reply, &[], global)?;
+    print_committed(&reply, &[], &Pruned::default(), global)?;
     if wait.wait {
         for committed in &reply.committed {
             wait_for(client, &committed.group, committed.revision, deadline).await?;

@@ -15,7 +15,7 @@ use spi::{Directory, Scripts};
 use template::Host;
 
 use self::books::Book;
-use self::options::Told;
+use self::options::Invocation;
 use self::person::Person;
 use crate::commands::{other_host, plugins_dir};
 use crate::global::Global;
@@ -196,11 +196,11 @@ pub(crate) async fn run_script(args: RunArgs, mut global: Global) -> Result<u8, 
 async fn fill(
     path: &str,
     script: Script,
-    told: Told,
+    told: Invocation,
     scripts: &Scripts,
     global: &Global,
 ) -> Result<u8, Failure> {
-    let Told { given, arguments, is_dry, accepts_defaults, allow, wait } = told;
+    let Invocation { given, arguments, is_dry, accepts_defaults, allow, wait } = told;
     let sees_all = allow.iter().any(|it| it == books::ENVIRONMENT);
     let remote_cluster = other_host(global).map(str::to_owned);
     let person = Arc::new(Person::new(accepts_defaults, sees_all, is_dry, remote_cluster));

@@ -32,6 +32,7 @@ pub(crate) struct UpArgs {
 
 pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
     let declared = args.named.read(&args.reading).await?;
+    declared.refuse_objects("infrakit up")?;
     if let Some(group) = declared.specs.iter().find(|it| it.template.makes_managers()) {
         return Err(Failure::usage(format!(
             "group `{}` runs managers, which `infrakit up` does not support",

@@ -37,12 +37,22 @@ pub(crate) async fn run(args: ValidateArgs, global: &Global) -> Result<u8, Failu
         });
         items.push(json!({"group": spec.id.as_str(), "file": file, "warnings": findings.warnings, "uncheckedPlugins": unchecked}));
     }
+    let mut objects = Vec::new();
+    for name in declared.objects.iter().map(|it| it.key.path()) {
+        if objects.contains(&name) {
+            errors.push(format!("{name} is declared twice"));
+        }
+        lines.push(format!(
+            "{name}: valid; `infrakit plan` checks its plugins, templates and references to other objects"
+        ));
+        objects.push(name);
+    }
     if !errors.is_empty() {
         let count = if errors.len() > 1 { format!("{} problems\n", errors.len()) } else { String::new() };
         let failure = Failure::new(count + &errors.join("\n")).exit(report::INVALID_FILE);
         return Err(Failure { number: Some(api::Code::Invalid.number()), ..failure });
     }
-    if !output::object(global.output, "Validation", json!({ "items": items }))? {
+    if !output::object(global.output, "Validation", json!({ "items": items, "objects": objects }))? {
         lines.iter().try_for_each(|it| output::line(it))?;
     }
     Ok(0)

@@ -10,8 +10,8 @@ use clap::Args;
 use serde_json::{Value, json};
 use tokio_stream::StreamExt;
 
-use super::client;
 use super::group::about;
+use super::{client, objects};
 use crate::global::Global;
 use crate::output::{self, rfc3339};
 use crate::report::{self, Failure};
@@ -20,25 +20,31 @@ use find::{Found, find};
 
 #[derive(Args)]
 pub(crate) struct WhyArgs {
-    /// What to explain: a group (web), a slot, which is one member's position in a group (web/3), or an
-    /// instance ID
-    #[arg(value_name = "GROUP|GROUP/SLOT|INSTANCE")]
+    /// What to explain: a group (web), a slot, which is one member's position in a group (web/3), an
+    /// instance ID, or another object (ingress/web)
+    #[arg(value_name = "GROUP|GROUP/SLOT|INSTANCE|KIND/NAME")]
     what: String,
 }
 
 pub(crate) async fn run(args: WhyArgs, global: &Global) -> Result<u8, Failure> {
     let (client, what) = (client(global).await?, args.what);
     if let Some(group) = described(&client, &what).await? {
-        let summary = format!("{}: {}", group.id, group.summary);
-        let known = known(&client, group).await?;
-        let log = last_output(&client, &known.group, None).await;
-        return print(&what, &summary, &[], &chain(&known, None), log, global);
+        return whole_group(&client, &what, group, global).await;
     }
     if let Some((group, slot)) = what.split_once('/')
         && let Some(group) = described(&client, group).await?
         && group.slots.iter().any(|it| it.slot == slot)
     {
         return member(&client, &what, group, slot, global).await;
+    }
+    if let Ok(key) = model::objects::key(&what) {
+        if key.as_group().is_none() {
+            if let Ok(object) = objects::get(&client, &what, false).await {
+                return objects::show::explain(&object, &events(&client, "").await?, global);
+            }
+        } else if let Some(group) = described(&client, &key.name).await? {
+            return whole_group(&client, &what, group, global).await;
+        }
     }
     let groups = client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?.groups;
     let mut whole = Vec::new();
@@ -67,6 +73,13 @@ pub(crate) async fn run(args: WhyArgs, global: &Global) -> Result<u8, Failure> {
             print(&what, &find::summary(&what, found), found, &links, None, global)
         }
     }
+}
+
+async fn whole_group(client: &Client, what: &str, group: pb::Group, global: &Global) -> Result<u8, Failure> {
+    let summary = format!("{}: {}", group.id, group.summary);
+    let known = known(client, group).await?;
+    let log = last_output(client, &known.group, None).await;
+    print(what, &summary, &[], &chain(&known, None), log, global)
 }
 
 async fn member(

@@ -31,8 +31,8 @@ const ANYBODY: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 /// How long the manager may take to end after it has left.
 const ENDS_WITHIN: Duration = Duration::from_secs(15);
 
-/// What is kept here.
-struct Kept {
+/// The files of the temporary manager on this machine.
+struct LocalFiles {
     /// The log and the state of the manager, until it has left.
     data: PathBuf,
     /// The file with the [`Login`].
@@ -70,7 +70,8 @@ impl Outside {
         let mut steps = Steps::new();
         // Another call may be at work.
         let _held = Boot::open(&self.state_dir, &mut steps).await?;
-        let kept = Kept { data: self.state_dir.join("manager"), login: self.state_dir.join("login.json") };
+        let kept =
+            LocalFiles { data: self.state_dir.join("manager"), login: self.state_dir.join("login.json") };
         // A manager that is still here says itself whether it has left.
         let before = if kept.data.exists() { None } else { kept.without_us(&seat).await };
         let (client, context) = match before {
@@ -97,7 +98,7 @@ impl Outside {
     }
 }
 
-impl Kept {
+impl LocalFiles {
     fn read(&self) -> Option<Login> {
         serde_json::from_slice(&std::fs::read(&self.login).ok()?).ok()
     }
@@ -157,7 +158,7 @@ async fn made(
     of: &Outside,
     declared: &Declared,
     seat: &Seat<'_>,
-    kept: &Kept,
+    kept: &LocalFiles,
     until: Instant,
     steps: &mut Steps,
     global: &Global,

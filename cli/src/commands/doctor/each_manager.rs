@@ -22,7 +22,10 @@ pub(super) async fn check(
         return;
     }
     let used = status.groups.iter().flat_map(|it| [&it.instance_plugin, &it.flavor_plugin]);
-    let used: BTreeSet<&str> = used.filter_map(|it| it.split('/').next()).collect();
+    let used: BTreeSet<&str> = used
+        .filter(|it| *it != model::objects::owned::NO_FLAVOR)
+        .filter_map(|it| it.split('/').next())
+        .collect();
     for (manager, listed) in of_each_manager(client, &reachable).await {
         match listed {
             Ok(listed) => findings.extend(plugins(&manager, &listed, &used)),

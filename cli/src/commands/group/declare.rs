@@ -2,21 +2,24 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use api::proto::apply_request::What;
 use api::{Client, PlanFile, proto as pb};
 use clap::Args;
 use model::command::Origin;
 use model::draft::{self, Draft, Spot};
+use model::objects::ObjectSpec;
 use model::{GroupSpec, Revision};
 use serde_json::{Value, json};
 
 use super::kept::Out;
 use super::planned;
 use super::progress::wait_for;
-use super::prune::{self, ApplySet};
+use super::prune::{self, ApplySet, Pruned};
 use super::request::{Wait, apply};
 use super::validation::validated;
+use crate::commands::objects::{self, changes};
 use crate::commands::request_id;
 use crate::commands::{client, duration};
 use crate::files::{self, Reading};
@@ -72,10 +75,11 @@ impl Files {
     }
 }
 
-/// The groups of files.
+/// The groups and other objects of files.
 pub(crate) struct Declared {
     pub(crate) specs: Vec<GroupSpec>,
     parts: Parts,
+    pub(crate) objects: Vec<ObjectSpec>,
 }
 
 /// Where the instance and the flavor of each group are: the file, and the spot in it.
@@ -112,7 +116,7 @@ pub(crate) type Text = (String, Vec<u8>);
 impl Declared {
     /// The groups of all files, whose problems are reported together.
     pub(crate) fn in_texts(texts: &[Text], reading: &Reading) -> Result<Self, Failure> {
-        let mut declared = Self { specs: Vec::new(), parts: Parts::new() };
+        let mut declared = Self { specs: Vec::new(), parts: Parts::new(), objects: Vec::new() };
         let mut problems: Option<Failure> = None;
         for (name, bytes) in texts {
             if PlanFile::is_meant(bytes) {
@@ -123,9 +127,10 @@ impl Declared {
                     .exit(report::INVALID_FILE));
             }
             match draft::read(name, bytes, reading.version()) {
-                Ok(Draft { specs, parts, warnings }) => {
+                Ok(Draft { specs, parts, objects, warnings }) => {
                     files::warn(&warnings);
                     declared.specs.extend(specs);
+                    declared.objects.extend(objects);
                     declared.parts.extend(parts.into_iter().map(|parts| (name.clone(), parts)));
                 }
                 Err(wrong) => {
@@ -158,11 +163,30 @@ impl Declared {
         pb::CommitRequest { request_id: request_id(), items, allow_missing_plugins }
     }
 
+    fn objects_request(
+        &self,
+        commit: pb::CommitRequest,
+        if_revision: Option<u64>,
+    ) -> pb::ApplyObjectsRequest {
+        let objects = self.objects.iter().map(api::object_spec).collect();
+        pb::ApplyObjectsRequest { commit: Some(commit), objects, if_revision, ..Default::default() }
+    }
+
+    /// For a command that handles only groups.
+    pub(crate) fn refuse_objects(&self, command: &str) -> Result<(), Failure> {
+        let Some(first) = self.objects.first() else { return Ok(()) };
+        Err(Failure::usage(format!(
+            "`{command}` handles only groups, but the files declare {}",
+            first.key.path()
+        ))
+        .remedy("pass those specs to `infrakit apply`; nothing was changed"))
+    }
+
     /// The same without the groups of these names.
     pub(crate) fn without(&self, names: &BTreeSet<&str>) -> Self {
         let all = self.specs.iter().cloned().zip(self.parts.iter().cloned());
         let (specs, parts) = all.filter(|(spec, _)| !names.contains(spec.id.as_str())).unzip();
-        Self { specs, parts }
+        Self { specs, parts, objects: self.objects.clone() }
     }
 
     /// Declares these groups; with `if_revision` 0, none of them may be there yet.
@@ -204,10 +228,23 @@ fn placed(error: api::Error, parts: &Parts) -> Failure {
 pub(super) async fn plan(files: &Files, detailed: bool, out: &Out, global: &Global) -> Result<u8, Failure> {
     out.check(&files.set)?;
     let declared = files.read().await?;
+    if out.is_wanted() {
+        declared.refuse_objects("infrakit plan --out")?;
+    }
     let request = declared.request(files.allow_missing_plugins, files.if_revision);
     let client = client(global).await?;
-    let reply = validated(async || client.call(async |c| c.groups().plan(request.clone()).await).await).await;
-    let mut reply = reply.map_err(|error| placed(error, &declared.parts))?;
+    let ask = async || {
+        if declared.objects.is_empty() {
+            return client
+                .call(async |c| c.groups().plan(request.clone()).await)
+                .await
+                .map(|it| (it, Vec::new()));
+        }
+        let request = declared.objects_request(request.clone(), files.if_revision);
+        let plan = client.call(async |c| c.objects().plan(request.clone()).await).await?;
+        Ok((plan.groups.unwrap_or_default(), plan.objects))
+    };
+    let (mut reply, objects) = validated(ask).await.map_err(|error| placed(error, &declared.parts))?;
     for (planned, findings) in reply.planned.iter_mut().zip(declared.findings()) {
         planned.warnings = planned.warnings.iter().map(|it| format!("{}: {it}", planned.group)).collect();
         planned.warnings.extend(findings.warnings);
@@ -216,41 +253,52 @@ pub(super) async fn plan(files: &Files, detailed: bool, out: &Out, global: &Glob
         }
         planned.warnings.iter().for_each(|it| report::warn(it));
     }
-    let pruned = files.set.groups_to_prune(&client, &declared.specs).await?;
+    let pruned = files.set.to_prune(&client, &declared.specs, &declared.objects).await?;
     let is_refused = reply.planned.iter().any(|planned| planned.refused);
     if !out.is_all() || is_refused {
-        planned::print(&reply.planned, &pruned, global)?;
+        planned::print(&reply.planned, &objects, &pruned, global)?;
     }
     if is_refused {
         return Ok(report::CONFLICT);
     }
-    let changes = reply.planned.iter().any(planned::has_changes) || !pruned.is_empty();
+    let changes = reply.planned.iter().any(planned::has_changes)
+        || objects.iter().any(|it| !it.unchanged)
+        || !pruned.is_empty();
     out.write(request, reply, global)?;
     Ok(if detailed && changes { report::CHANGES } else { 0 })
+}
+
+/// What the user has agreed to in advance.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Consent {
+    pub(super) yes: bool,
+    pub(super) allow_data_loss: bool,
 }
 
 pub(super) async fn commit(
     files: &Files,
     origin: &Origin,
-    yes: bool,
+    consent: Consent,
     wait: &Wait,
     global: &Global,
 ) -> Result<u8, Failure> {
     let deadline = duration(&wait.timeout)?;
     let declared = files.read().await?;
     let client = client(global).await?;
-    let pruned = files.set.groups_to_prune(&client, &declared.specs).await?;
-    prune::confirm(&pruned, origin, yes).await?;
-    let request = declared.request(files.allow_missing_plugins, files.if_revision);
-    let reply = send(&client, &declared, request, origin).await?;
-    let wait_until_ready = async || {
-        for committed in reply.committed.iter().filter(|_| wait.wait) {
-            wait_for(&client, &committed.group, committed.revision, deadline).await?;
-        }
-        Ok::<_, Failure>(())
-    };
+    let pruned = files.set.to_prune(&client, &declared.specs, &declared.objects).await?;
+    if !consent.allow_data_loss {
+        prune::check_data_loss(&client, &pruned).await?;
+    }
+    prune::confirm(&pruned, origin, consent.yes).await?;
+    let request = declared
+        .objects_request(declared.request(files.allow_missing_plugins, files.if_revision), files.if_revision);
+    let request = pb::ApplyObjectsRequest { allow_data_loss: consent.allow_data_loss, ..request };
+    let (reply, objects) = send(&client, &declared, request, origin).await?;
+    let wait_until_ready =
+        async || if wait.wait { wait_for_all(&client, &reply, &objects, deadline).await } else { Ok(()) };
+    let nothing = Pruned::default();
     if pruned.is_empty() {
-        print_committed(&reply, &[], global)?;
+        print_committed(&reply, &objects, &nothing, global)?;
         return wait_until_ready().await.map(|()| 0);
     }
     // An applied group may replace a pruned one, as after a rename, so it must be ready first.
@@ -259,12 +307,33 @@ pub(super) async fn commit(
         Err(failure) => Err(Failure { what: format!("{}; nothing was pruned", failure.what), ..failure }),
     };
     // The commit is printed even if waiting or pruning fails.
-    print_committed(&reply, if destroyed.is_ok() { &pruned } else { &[] }, global)?;
+    print_committed(&reply, &objects, if destroyed.is_ok() { &pruned } else { &nothing }, global)?;
     destroyed?;
-    for group in pruned.iter().filter(|_| wait.wait) {
-        super::progress::wait_until_destroyed(&client, &group.id, deadline).await?;
+    if wait.wait {
+        objects::deletion::until_gone(&client, &pruned.keys(), deadline).await?;
     }
     Ok(0)
+}
+
+/// Resources come first, because groups wait for them. The other objects follow the groups.
+async fn wait_for_all(
+    client: &Client,
+    groups: &pb::CommitReply,
+    objects: &[pb::ObjectChange],
+    deadline: Duration,
+) -> Result<(), Failure> {
+    let (resources, others): (Vec<_>, Vec<_>) =
+        objects.iter().partition(|it| it.name.starts_with("resource/"));
+    for it in resources {
+        objects::wait::until_converged(client, &it.name, it.revision, deadline).await?;
+    }
+    for it in &groups.committed {
+        wait_for(client, &it.group, it.revision, deadline).await?;
+    }
+    for it in others {
+        objects::wait::until_converged(client, &it.name, it.revision, deadline).await?;
+    }
+    Ok(())
 }
 
 /// Commits the groups of one text.
@@ -279,32 +348,49 @@ pub(crate) async fn commit_declared(
 ) -> Result<u8, Failure> {
     let deadline = duration(&wait.timeout)?;
     let client = client(global).await?;
-    let reply = send(&client, declared, declared.request(false, None), &Origin::default()).await?;
-    print_committed(&reply, &[], global)?;
-    for committed in reply.committed.iter().filter(|_| wait.wait) {
-        wait_for(&client, &committed.group, committed.revision, deadline).await?;
+    let request = declared.objects_request(declared.request(false, None), None);
+    let (reply, objects) = send(&client, declared, request, &Origin::default()).await?;
+    print_committed(&reply, &objects, &Pruned::default(), global)?;
+    if wait.wait {
+        wait_for_all(&client, &reply, &objects, deadline).await?;
     }
     Ok(0)
 }
 
+/// Groups alone are sent with the calls that the managers of earlier releases know too.
 async fn send(
     client: &Client,
     declared: &Declared,
-    request: pb::CommitRequest,
+    request: pb::ApplyObjectsRequest,
     origin: &Origin,
-) -> Result<pb::CommitReply, Failure> {
-    let reply =
-        apply(client, What::Specs(request), origin).await.map_err(|error| placed(error, &declared.parts))?;
+) -> Result<(pb::CommitReply, Vec<pb::ObjectChange>), Failure> {
+    let reply = if request.objects.is_empty() {
+        apply(client, What::Specs(request.commit.unwrap_or_default()), origin)
+            .await
+            .map(|it| (it, Vec::new()))
+    } else {
+        let request = pb::ApplyObjectsRequest {
+            note: origin.note.clone(),
+            apply_set: origin.apply_set.clone(),
+            ..request
+        };
+        let reply =
+            validated(async || client.call(async |c| c.objects().apply(request.clone()).await).await).await;
+        reply.map(|it| (it.groups.unwrap_or_default(), it.objects))
+    };
+    let reply = reply.map_err(|error| placed(error, &declared.parts))?;
     declared.findings().flat_map(|it| it.warnings).for_each(|it| report::warn(&it));
     Ok(reply)
 }
 
 pub(super) fn print_committed(
     reply: &pb::CommitReply,
-    pruned: &[pb::Group],
+    objects: &[pb::ObjectChange],
+    pruned: &Pruned,
     global: &Global,
 ) -> Result<(), Failure> {
-    let pruned: Vec<&str> = pruned.iter().map(|it| it.id.as_str()).collect();
+    let pruned_objects = pruned.object_names();
+    let pruned: Vec<&str> = pruned.groups.iter().map(|it| it.id.as_str()).collect();
     let items: Vec<Value> = reply
         .committed
         .iter()
@@ -319,9 +405,14 @@ pub(super) fn print_committed(
             })
         })
         .collect();
-    if output::object(global.output, "Committed", json!({ "items": items, "pruned": pruned }))? {
+    let all = json!({ "items": items, "pruned": pruned, "objects": changes::as_json(objects), "prunedObjects": pruned_objects });
+    if output::object(global.output, "Committed", all)? {
         return Ok(());
     }
+    changes::print(objects)?;
+    pruned_objects
+        .iter()
+        .try_for_each(|name| output::line(&format!("{name}: pruned; it is being deleted")))?;
     for it in &reply.committed {
         let replaced = match it.replaced {
             _ if it.unchanged => "unchanged".to_owned(),

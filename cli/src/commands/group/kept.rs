@@ -34,6 +34,10 @@ impl Out {
         self.out.as_deref() == Some(Path::new("-"))
     }
 
+    pub(super) fn is_wanted(&self) -> bool {
+        self.out.is_some()
+    }
+
     /// Whether the file may be written, before anything is asked.
     pub(super) fn check(&self, set: &ApplySet) -> Result<(), Failure> {
         if set.prune && self.out.is_some() {

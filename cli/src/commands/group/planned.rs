@@ -4,6 +4,8 @@ use api::proto as pb;
 use kit::escape;
 use serde_json::{Value, json};
 
+use super::prune::Pruned;
+use crate::commands::objects::changes;
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::Failure;
@@ -19,17 +21,28 @@ pub(super) fn has_changes(planned: &pb::Planned) -> bool {
     planned.summary != "Noop" || !planned.actions.is_empty()
 }
 
-pub(super) fn print(all: &[pb::Planned], pruned: &[pb::Group], global: &Global) -> Result<(), Failure> {
+pub(super) fn print(
+    all: &[pb::Planned],
+    objects: &[pb::ObjectChange],
+    pruned: &Pruned,
+    global: &Global,
+) -> Result<(), Failure> {
     let items: Vec<Value> = all.iter().map(as_json).collect();
     let prune: Vec<Value> =
-        pruned.iter().map(|it| json!({"group": it.id, "instances": it.running})).collect();
-    if output::object(global.output, "Plan", json!({ "items": items, "prune": prune }))? {
+        pruned.groups.iter().map(|it| json!({"group": it.id, "instances": it.running})).collect();
+    let plan = json!({ "items": items, "prune": prune, "objects": changes::as_json(objects), "pruneObjects": pruned.object_names() });
+    if output::object(global.output, "Plan", plan)? {
         return Ok(());
     }
+    changes::print(objects)?;
+    pruned
+        .object_names()
+        .iter()
+        .try_for_each(|it| output::line(&format!("{it}: Prune: delete it, and what it has created")))?;
     for planned in all {
         output::block(&text(planned, global.output))?;
     }
-    for it in pruned {
+    for it in &pruned.groups {
         output::line(&format!(
             "{} (at revision {}): Prune: destroy the group and its {} instances",
             it.id, it.revision, it.running

@@ -12,8 +12,8 @@ use crate::commands::wrong;
 use crate::global::Global;
 use crate::report::Failure;
 
-/// What is said to a script.
-pub(super) struct Told {
+/// The command line of a script.
+pub(super) struct Invocation {
     /// The texts of its options, by their names.
     pub(super) given: BTreeMap<String, String>,
     pub(super) arguments: Vec<String>,
@@ -46,7 +46,7 @@ pub(super) fn read(
     script: &Script,
     words: Vec<String>,
     global: &mut Global,
-) -> Result<Option<Told>, Failure> {
+) -> Result<Option<Invocation>, Failure> {
     let words = std::iter::once(String::new()).chain(words);
     let matches = match command(path, script).try_get_matches_from(words) {
         Ok(matches) => matches,
@@ -64,7 +64,7 @@ pub(super) fn read(
         return Err(Failure::usage("--wait applies only to scripts that commit groups"));
     }
     let given = |flag: &Flag| Some((flag.name.clone(), matches.get_one::<String>(&id(flag))?.clone()));
-    Ok(Some(Told {
+    Ok(Some(Invocation {
         given: script.flags.iter().filter_map(given).collect(),
         arguments: common.arguments,
         is_dry: common.dry_run,

@@ -97,7 +97,11 @@ fn declared(file: &str, bytes: &[u8]) -> Result<Vec<Declared>, Failure> {
     }
     let draft = draft::read(file, bytes, Yaml::V1_1)?;
     files::warn(&draft.warnings);
-    Ok(draft.specs.iter().map(|spec| named(api::written_spec(api::spec(spec, Revision(0))))).collect())
+    let groups = draft.specs.iter().map(|spec| api::written_spec(api::spec(spec, Revision(0))));
+    let objects = draft.objects.iter().map(|spec| api::object_document(&api::object_spec(spec)));
+    // Groups may use resources, and the other objects may use groups.
+    let (resources, others): (Vec<_>, Vec<_>) = objects.partition(|it| it["kind"] == "resource");
+    Ok(resources.into_iter().chain(groups).chain(others).map(named).collect())
 }
 
 #[cfg(test)]

@@ -1,0 +1,34 @@
+//! Starts the deletion of objects of any kind, and waits for its end.
+
+use std::time::Duration;
+
+use api::{Client, proto as pb};
+use model::ObjectKey;
+
+use super::wait;
+use crate::commands::group::wait_until_destroyed;
+use crate::commands::request_id;
+use crate::report::Failure;
+
+pub(crate) async fn start(client: &Client, keys: &[ObjectKey], orphan: bool) -> Result<(), api::Error> {
+    let request = pb::DeleteObjectsRequest {
+        request_id: request_id(),
+        names: keys.iter().map(ObjectKey::path).collect(),
+        orphan,
+    };
+    client.call(async |c| c.objects().delete(request.clone()).await).await.map(drop)
+}
+
+pub(crate) async fn until_gone(
+    client: &Client,
+    keys: &[ObjectKey],
+    timeout: Duration,
+) -> Result<(), Failure> {
+    for key in keys {
+        match key.as_group() {
+            Some(id) => wait_until_destroyed(client, id.as_str(), timeout).await?,
+            None => wait::until_deleted(client, &key.path(), timeout).await?,
+        }
+    }
+    Ok(())
+}
