@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use manager::Work;
@@ -11,6 +12,8 @@ use model::plugin::PluginClass;
 use model::tags::Tags;
 use model::{GroupId, InstanceId, InstanceRef, Millis, PluginName, Task};
 use tokio::time::Instant;
+
+use crate::balancer::Balancer;
 
 /// How far the listings of one plugin lag behind, as it says of itself.
 const LAG: Millis = Millis::seconds(20);
@@ -104,6 +107,8 @@ pub(crate) struct Cloud {
     /// Whether flavors refuse to drain anybody; who has been drained, and since when whose drain is refused.
     pub(crate) drains_refused: bool,
     pub(crate) drained: BTreeSet<InstanceRef>,
+    /// The first claim under which each member was to be drained. After a refusal, its destruction is claimed again.
+    pub(crate) drain_claims: BTreeMap<InstanceRef, IntentId>,
     pub(crate) undrained_since: BTreeMap<InstanceRef, (Instant, Option<Instant>)>,
     /// Instances that were not listed for a while, and until when.
     pub(crate) hidden: BTreeMap<InstanceRef, Instant>,
@@ -116,6 +121,7 @@ pub(crate) struct Cloud {
     pub(crate) broken: BTreeSet<String>,
     /// Managers that are frozen: their calls go on when they wake.
     pub(crate) frozen: Vec<usize>,
+    pub(crate) balancer: Arc<Mutex<Balancer>>,
 }
 
 /// What happens to one call.
@@ -221,6 +227,12 @@ impl Cloud {
                 let living = self.running().any(|it| it.at == *instance);
                 let missed = self.missed_drain(instance, *reason).filter(|_| living);
                 self.broken.extend(missed);
+                let reached = self.balancer.lock().expect("the balancer").state_of(instance.id.as_str());
+                self.broken.extend(
+                    reached.map(|it| {
+                        format!("{instance} was destroyed while it was {it:?} in the load balancer")
+                    }),
+                );
                 self.destroy(instance, &work.token);
                 instance.id.clone()
             }

@@ -8,6 +8,7 @@
 //! instances really serve and which disk holds which data, so the checks do not depend on what the managers
 //! believe.
 
+mod balancer;
 mod cloud;
 mod cluster;
 mod damage;
@@ -16,6 +17,7 @@ mod healing;
 mod judge;
 mod moment;
 mod net;
+mod objects;
 mod operator;
 mod panics;
 mod register;

@@ -65,6 +65,9 @@ struct Args {
     /// Random operator actions, broken versions and zone outages, checked against what really serves
     #[arg(long, conflicts_with_all = ["sweep", "without", "rollouts", "healing"])]
     ground_truth: bool,
+    /// Resources, a group, an enrollment and an ingress are applied, changed and deleted while leaders die
+    #[arg(long, conflicts_with_all = ["sweep", "without", "rollouts", "healing", "ground_truth"])]
+    objects: bool,
     /// Faults in one run
     #[arg(long, default_value_t = 10)]
     faults: u32,
@@ -90,6 +93,7 @@ fn main() -> ExitCode {
         (true, _, _) => Kind::Rollouts,
         (_, true, _) => Kind::Healing,
         (_, _, true) => Kind::GroundTruth,
+        _ if args.objects => Kind::Objects,
         _ => Kind::Everything,
     };
     let plan = Plan { faults: args.faults, story, size, ..Plan::default() };
@@ -171,6 +175,7 @@ fn tell_violations(seed: u64, plan: &Plan, violations: &[String]) {
     let story = match plan.story {
         Kind::Everything => "",
         Kind::Rollouts => " --rollouts",
+        Kind::Objects => " --objects",
         Kind::Healing => " --healing",
         Kind::GroundTruth => " --ground-truth",
     };

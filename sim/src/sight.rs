@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use manager::{Listed, ListingError, Rejection, Told, Verdict, Work, World};
+use manager::{InstanceEvent, Listed, ListingError, Rejection, Verdict, Work, World};
 use model::plugin::{Guarantees, PluginClass};
 use model::state::TemplateRecord;
 use model::tags;
@@ -225,7 +225,7 @@ impl World for Sight {
         Ok(Listed { items, guarantees, unreachable: Default::default(), min_interval: Duration::ZERO })
     }
 
-    async fn next_event(&self, _: &PluginName) -> Result<Told, String> {
+    async fn next_event(&self, _: &PluginName) -> Result<InstanceEvent, String> {
         std::future::pending().await
     }
 
@@ -235,6 +235,7 @@ impl World for Sight {
         let _turn = self.turns.acquire().await;
         self.awake().await;
         if let model::Task::Destroy { instance, .. } = &work.intent.task {
+            self.cloud().drain_claims.entry(instance.clone()).or_insert(work.intent.id);
             tokio::time::sleep(Duration::from_millis(raft::between(1, 500))).await;
             if !self.cloud().drain(instance) && work.stays_undrained(false) {
                 return Outcome::Refused { message: "simulated: not drained".into(), retryable: true };
@@ -274,6 +275,9 @@ impl World for Sight {
     async fn health(&self, flavor: &Part, instance: &Description) -> Verdict {
         self.awake().await;
         tokio::time::sleep(Duration::from_millis(raft::between(1, 20))).await;
+        if flavor.plugin.as_str() == model::objects::owned::NO_FLAVOR {
+            return Verdict::healthy();
+        }
         let mut cloud = self.cloud();
         // The flavor's properties name the instances' plugin.
         let plugin = flavor.properties.as_json().trim_matches('"').into();
@@ -286,6 +290,10 @@ impl World for Sight {
         };
         let healthy = cloud.is_healthy(it, Instant::now());
         Verdict::new(if healthy { Health::Healthy } else { Health::Unhealthy }, String::new())
+    }
+
+    async fn balancer(&self, _: &PluginName) -> Result<Arc<dyn manager::Balancers>, manager::PluginError> {
+        Ok(Arc::new(crate::balancer::Remote(self.cloud().balancer.clone())))
     }
 
     async fn validate(&self, _: &GroupSpec) -> Vec<Rejection> {

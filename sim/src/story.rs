@@ -37,6 +37,8 @@ pub enum Kind {
     Healing,
     /// One group, checked against a provider that knows which members really serve.
     GroundTruth,
+    /// Resources, a group, an enrollment and an ingress.
+    Objects,
 }
 
 /// How a run is made.
@@ -117,6 +119,7 @@ pub fn run(seed: u64, plan: &Plan) -> Run {
     let ended = catch_unwind(AssertUnwindSafe(|| match plan.story {
         Kind::Everything => runtime.block_on(story.run()),
         Kind::Rollouts => runtime.block_on(story.roll()),
+        Kind::Objects => runtime.block_on(story.run_objects()),
         Kind::Healing => runtime.block_on(story.heal()),
         Kind::GroundTruth => runtime.block_on(story.check_ground_truth()),
     }));

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use manager::{Lease, Listed, ListingError, Rejection, Told, Upkeep, Verdict, Work, World};
+use manager::{InstanceEvent, Lease, Listed, ListingError, Rejection, Upkeep, Verdict, Work, World};
 use model::plugin::{Guarantees, PluginClass};
 use model::state::TemplateRecord;
 use model::{
@@ -117,7 +117,7 @@ impl World for Plugins {
         Ok(listed)
     }
 
-    async fn next_event(&self, _: &PluginName) -> Result<Told, String> {
+    async fn next_event(&self, _: &PluginName) -> Result<InstanceEvent, String> {
         std::future::pending().await
     }
 
