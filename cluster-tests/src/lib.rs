@@ -11,6 +11,7 @@ mod machines;
 mod network;
 mod ports;
 mod process;
+mod proxy;
 mod relay;
 mod remote;
 
@@ -24,4 +25,5 @@ pub use machines::Machines;
 pub use network::Network;
 pub use ports::free_ports;
 pub use process::{Process, Surroundings, program, until, within};
+pub use proxy::{Proxy, slow_page};
 pub use remote::over_the_network;

@@ -4,7 +4,7 @@
 # To add one: list it in PROVIDERS, write suite_NAME, and mark its tests `#[ignore]`. See ignored_tests_of in cargo.sh.
 
 # shellcheck disable=SC2034 # deploy/test reads it.
-PROVIDERS=(docker aws terraform qemu libvirt swarm zookeeper incus vagrant aws-swarm kubernetes)
+PROVIDERS=(docker haproxy traefik aws terraform qemu libvirt swarm zookeeper incus vagrant aws-swarm kubernetes)
 
 need_docker() {
     if [ ! -S /var/run/docker.sock ] || ! docker version >/dev/null 2>&1; then skip "no Docker engine answers"; fi
@@ -31,8 +31,7 @@ need_qemu() { # further programs
     type "${programs[@]}" >/dev/null 2>&1 || skip "needs ${programs[*]}"
 }
 
-suite_docker() {
-    need_docker
+need_busybox_image() {
     install_packages busybox-static
     local root tool
     root=$(mktemp -d)
@@ -42,7 +41,31 @@ suite_docker() {
     tar -C "$root" -c . \
         | docker import --change 'CMD ["/bin/sh","-c","trap exit TERM; sleep 86400 & wait"]' - infrakit-test:busybox >/dev/null
     rm -rf "$root"
+}
+
+suite_docker() {
+    need_docker
+    need_busybox_image
     run_ignored_tests docker
+}
+
+suite_haproxy() {
+    need_docker
+    need_busybox_image
+    install_packages haproxy openssl
+    run_ignored_tests haproxy
+}
+
+suite_traefik() {
+    need_docker
+    need_busybox_image
+    install_packages openssl
+    if ! command -v traefik >/dev/null; then
+        command -v micromamba >/dev/null || skip "needs traefik, or micromamba to install it from conda-forge"
+        export INFRAKIT_TEST_TRAEFIK=${cache:?}/conda-traefik/bin/traefik
+        [ -x "$INFRAKIT_TEST_TRAEFIK" ] || micromamba create --quiet --yes --prefix "$cache/conda-traefik" --channel conda-forge traefik >/dev/null
+    fi
+    run_ignored_tests traefik
 }
 
 suite_terraform() {
@@ -71,7 +94,8 @@ suite_zookeeper() {
     deploy/machine-image infrakit-test:zookeeper zookeeperd
     run_ignored_tests zookeeper
     trap 'deploy/zookeeper-demo --stop' EXIT
-    deploy/zookeeper-demo >/dev/null
+    # It takes a minute. A hang must not use up the time of the other suites.
+    timeout 400 deploy/zookeeper-demo >/dev/null
 }
 
 suite_incus() {

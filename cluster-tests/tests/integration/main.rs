@@ -15,6 +15,7 @@ mod inspection;
 mod members;
 mod mux;
 mod networks;
+mod objects;
 mod operations;
 mod plans;
 mod playbooks;

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use api::proto as pb;
 use cluster_tests::{Cluster, Options, group, until};
@@ -18,6 +18,7 @@ mod health;
 mod linear;
 mod load;
 mod machines;
+mod objects;
 mod retry;
 mod rollout;
 mod soak;
@@ -28,7 +29,7 @@ mod wait;
 mod writes;
 
 use load::{cpu_seconds, resident_mib};
-use table::{Row, median, quantile, row};
+use table::{Row, median, now_ms, quantile, row};
 use wait::{converged, scale_to, until_looked_at_rest};
 
 #[tokio::main]
@@ -91,6 +92,13 @@ async fn main() {
         rows.push(soak::run().await);
     }
     rows.extend(cloud::run(&desired).await);
+    // They need Docker and HAProxy, so they run only when they are named.
+    if !all && (wants("objects") || wants("objects-deregister")) {
+        rows.push(objects::deregistration().await);
+    }
+    if !all && (wants("objects") || wants("objects-idle")) {
+        rows.push(objects::idle().await);
+    }
     if wants("socket") {
         rows.extend(socket::run().await);
     }
@@ -104,10 +112,6 @@ async fn main() {
     for (what, bar, measured) in rows {
         println!("| {what} | {bar} | {measured} |");
     }
-}
-
-fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as u64
 }
 
 /// An instance of a group of 100 is destroyed behind the managers' backs.

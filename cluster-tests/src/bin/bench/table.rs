@@ -1,5 +1,7 @@
 //! The rows that are printed, and the numbers in them.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 /// What is measured, what it must reach, and what it reached.
 pub(crate) type Row = (String, String, String);
 
@@ -17,4 +19,8 @@ pub(crate) fn quantile(values: &mut [f64], share: f64) -> f64 {
 
 pub(crate) fn median(values: &mut [f64]) -> f64 {
     quantile(values, 0.5)
+}
+
+pub(crate) fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as u64
 }

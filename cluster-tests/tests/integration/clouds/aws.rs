@@ -2,6 +2,7 @@
 
 mod access;
 mod resources;
+mod stack;
 
 use cluster_tests::{EC2, Process, Vpc, cloud_group, until};
 use serde_json::json;

@@ -17,7 +17,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     (PLUGIN, &["infrakit-model", "infrakit-template", "infrakit-spi", "infrakit-kit"]),
     ("infrakit-builtin", &["infrakit-spi", PLUGIN]),
     ("infrakit-api", &["infrakit-model"]),
-    ("infrakit-manager", &["infrakit-model", "infrakit-raft", "infrakit-spi", "infrakit-api"]),
+    (
+        "infrakit-manager",
+        &["infrakit-model", "infrakit-template", "infrakit-raft", "infrakit-spi", "infrakit-api"],
+    ),
     (
         "infrakit-cli",
         &[
@@ -37,11 +40,11 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// Every plugin.
-const PLUGIN: &str = "infrakit-{instance,flavor,data}-*";
+const PLUGIN: &str = "infrakit-{instance,flavor,data,balancer}-*";
 
 /// The row of a crate.
 fn row(name: &str) -> &str {
-    let plugins = ["infrakit-instance-", "infrakit-flavor-", "infrakit-data-"];
+    let plugins = ["infrakit-instance-", "infrakit-flavor-", "infrakit-data-", "infrakit-balancer-"];
     if plugins.iter().any(|it| name.starts_with(it)) { PLUGIN } else { name }
 }
 

@@ -1,0 +1,175 @@
+//! A whole stack in one file, from the VPC to the group and its load balancer.
+#![allow(clippy::print_stderr, reason = "the counts are for whoever runs this by hand")]
+
+use std::time::Duration;
+
+use cluster_tests::within;
+use rand::{RngExt, SeedableRng};
+
+use super::*;
+use crate::objects::{apply, describe, run};
+
+fn stack(image: &str) -> String {
+    format!(
+        r#"kind: resource
+metadata: {{name: base}}
+properties:
+  vpc:
+    plugin: aws/ec2-vpc
+    properties: {{CreateVpcInput: {{CidrBlock: 10.9.0.0/16}}}}
+  gateway:
+    plugin: aws/ec2-internetgateway
+    properties: {{AttachInternetGatewayInput: {{VpcId: "@depend('vpc/ID')@"}}}}
+  subnet:
+    plugin: aws/ec2-subnet
+    properties: {{CreateSubnetInput: {{VpcId: "@depend('vpc/ID')@", CidrBlock: 10.9.1.0/24}}}}
+  firewall:
+    plugin: aws/ec2-securitygroup
+    properties: {{CreateSecurityGroupInput: {{VpcId: "@depend('vpc/ID')@", Description: web}}}}
+  volume:
+    plugin: aws/ec2-volume
+    properties: {{CreateVolumeInput: {{AvailabilityZone: "@depend('subnet/Properties/AvailabilityZone')@", Size: 7}}}}
+  balancer:
+    plugin: aws/elb-loadbalancer
+    properties:
+      CreateLoadBalancerInput:
+        Subnets: ["@depend('subnet/ID')@"]
+        SecurityGroups: ["@depend('firewall/ID')@"]
+        Listeners: [{{Protocol: TCP, LoadBalancerPort: 22, InstancePort: 22}}]
+---
+kind: group
+metadata: {{name: web}}
+properties:
+  Allocation: {{Size: 2}}
+  Flavor: {{Plugin: vanilla}}
+  Instance:
+    Plugin: aws/ec2-instance
+    Properties:
+      RunInstancesInput:
+        ImageId: {image}
+        InstanceType: t3.small
+        SubnetId: "@depend('base/subnet/ID')@"
+        SecurityGroupIds: ["@depend('base/firewall/ID')@"]
+---
+{}"#,
+        ingress("@depend('base/balancer/ID')@", 8080)
+    )
+}
+
+fn ingress(balancer: &str, port: u32) -> String {
+    format!(
+        r#"kind: ingress
+metadata: {{name: web}}
+options: {{DrainTimeout: 1s}}
+properties:
+  - L4Plugin: "aws/{balancer}"
+    Routes: [{{LoadBalancerPort: 80, LoadBalancerProtocol: http, Port: {port}, Protocol: http, HealthMonitorPath: /up}}]
+    Backends: {{Groups: [web]}}
+"#
+    )
+}
+
+/// How many there are of each type of resource, as the vendor's SDK sees them.
+async fn census(cloud: &Cloud) -> Vec<usize> {
+    let mut counts = vec![cloud.living().await.len()];
+    for (call, list) in [
+        ("ec2.describe_vpcs", "Vpcs"),
+        ("ec2.describe_internet_gateways", "InternetGateways"),
+        ("ec2.describe_subnets", "Subnets"),
+        ("ec2.describe_security_groups", "SecurityGroups"),
+        ("ec2.describe_volumes", "Volumes"),
+        ("elb.describe_load_balancers", "LoadBalancerDescriptions"),
+    ] {
+        let all = cloud.aws(call, json!({})).await;
+        // AWS adds a security group to each VPC, and a root volume to each instance.
+        let is_declared =
+            |it: &&Value| it["GroupName"] != "default" && (it["Size"].is_null() || it["Size"] == 7);
+        counts.push(all[list].as_array().expect("a list").iter().filter(is_declared).count());
+    }
+    counts
+}
+
+/// `INFRAKIT_TEST_KILLS=50` repeats the cycle until the leader or the plugin has been killed that often.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto: ./deploy/test aws"]
+async fn each_resource_exists_once_and_none_is_left_despite_kills() {
+    let (mut cloud, mut cluster) = (Cloud::start("aws"), Cluster::of(3).await);
+    let stack = stack(&cloud.vpc("10.0").await.image);
+    cloud.use_policies(&["instances", "resources"], &[]).await;
+    let options = ["listing-lag=1s", "listing-interval=500ms"];
+    let (mut plugin, empty) = (cloud.plugin(&cluster.plugins_dir(), &options).await, census(&cloud).await);
+    let full: Vec<usize> =
+        empty.iter().zip([2, 1, 1, 1, 1, 1, 1]).map(|(before, added)| before + added).collect();
+    let (mut random, mut kills) = (rand::rngs::StdRng::seed_from_u64(45), 0);
+    while kills < std::env::var("INFRAKIT_TEST_KILLS").map_or(1, |it| it.parse().expect("a number")) {
+        for (command, expected, done) in [("apply -", &full, 3), ("delete -f - --yes", &empty, 0)] {
+            run(&cluster, 0, command, &stack);
+            let is_done = |cluster: &Cluster| {
+                let all = run(cluster, 0, "get", "");
+                all.matches(" Converged ").count() == done
+                    && all.matches("/web ").count() + all.matches("/base ").count() == done
+            };
+            for _ in 0..5 {
+                tokio::time::sleep(Duration::from_millis(random.random_range(0..900))).await;
+                if is_done(&cluster) {
+                    break;
+                }
+                kills += 1;
+                if random.random_bool(0.5) {
+                    let leader = cluster.leader().await;
+                    cluster.kill(leader);
+                    cluster.start(leader);
+                } else {
+                    plugin.kill();
+                    plugin = cloud.plugin(&cluster.plugins_dir(), &options).await;
+                }
+            }
+            within(Duration::from_secs(240), command, async || {
+                tokio::time::sleep(Duration::from_millis(300)).await;
+                is_done(&cluster).then_some(())
+            })
+            .await;
+            assert_eq!(census(&cloud).await, *expected, "after `{command}`");
+            eprintln!("`{command}` is complete after {kills} kills");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto: ./deploy/test aws"]
+async fn an_application_load_balancer_gets_a_listener_and_a_target_group_and_loses_both() {
+    let mut account = Account::with(&[]).await;
+    let input = json!({"Name": "front", "Subnets": account.vpc.subnets});
+    let arn =
+        account.cloud.aws("elbv2.create_load_balancer", input).await["LoadBalancers"][0]["LoadBalancerArn"]
+            .clone();
+    account.cloud.use_policies(&["instances", "resources"], &[]).await;
+    account.restart_plugin(&[]).await;
+    let Account { cluster, cloud, .. } = &account;
+    apply(cluster, &account.group(2).to_string());
+    assert!(
+        run(cluster, 65, "plan -", &ingress("front", 1).replace("http", "tcp"))
+            .contains("supports only HTTP, HTTPS")
+    );
+    for port in [8080, 9090] {
+        apply(cluster, &ingress("front", port));
+        let groups = cloud.aws("elbv2.describe_target_groups", json!({})).await["TargetGroups"].clone();
+        let [group] = &groups.as_array().expect("a list")[..] else { panic!("{groups}") };
+        assert_eq!((&group["Port"], &group["HealthCheckPath"]), (&json!(port), &json!("/up")));
+        let targets = cloud
+            .aws("elbv2.describe_target_health", json!({"TargetGroupArn": group["TargetGroupArn"]}))
+            .await;
+        assert_eq!(
+            targets["TargetHealthDescriptions"].as_array().map(Vec::len),
+            Some(2),
+            "{}",
+            describe(cluster, "ingress/web")
+        );
+    }
+    run(cluster, 0, "delete ingress/web --yes --wait --timeout 60s", "");
+    assert_eq!(cloud.aws("elbv2.describe_target_groups", json!({})).await["TargetGroups"], json!([]));
+    assert_eq!(
+        cloud.aws("elbv2.describe_listeners", json!({"LoadBalancerArn": arn})).await["Listeners"],
+        json!([])
+    );
+}
