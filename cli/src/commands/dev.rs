@@ -161,8 +161,8 @@ async fn destroy_groups(global: &Global) -> Result<(), Failure> {
             .into_iter()
             .filter(|it| it.flavor_plugin != model::objects::owned::NO_FLAVOR);
         keys.extend(own.map(|it| model::ObjectKey::group(&it.id.into())));
-        objects::delete::start(&client, &keys, false).await?;
-        return objects::delete::until_gone(&client, &keys, CLEANUP_TIMEOUT).await;
+        objects::deletion::start(&client, &keys, false).await?;
+        return objects::deletion::until_gone(&client, &keys, CLEANUP_TIMEOUT).await;
     }
     let groups = list().await?.groups;
     let mut destroying = Vec::new();

@@ -450,8 +450,8 @@ async fn what_is_wrong_is_said_in_the_words_of_the_protocol_and_changes_nothing(
         ("Group.SetSize", json!({"Name": "group", "ID": "web", "Size": -1}), "size cannot be negative"),
         (
             "Controller.Commit",
-            json!({"Name": "group/groups", "Spec": {"kind": "pool"}}),
-            "for the kind `pool`",
+            json!({"Name": "group/groups", "Spec": {"kind": "widget"}}),
+            "for the kind `widget`",
         ),
         (
             "Controller.Describe",

@@ -67,11 +67,19 @@ pub struct BalancerState {
     /// All routes.
     pub routes: Vec<Route>,
     /// By the port of their route on the load balancer.
+    #[serde(deserialize_with = "by_port")]
     pub backends: BTreeMap<u32, Vec<Backend>>,
     /// All routes lead to the same backends, which then have the port 0 here and in all calls.
     pub shared_backends: bool,
     /// A deregistered backend stays listed until its connections have ended. Otherwise the managers wait for a fixed time.
     pub reports_draining: bool,
+}
+
+/// The keys of a JSON object are strings, and the reader of replies does not convert them.
+fn by_port<'de, D: serde::Deserializer<'de>>(from: D) -> Result<BTreeMap<u32, Vec<Backend>>, D::Error> {
+    let parsed =
+        |(port, backends): (String, _)| Ok((port.parse().map_err(serde::de::Error::custom)?, backends));
+    BTreeMap::<String, Vec<Backend>>::deserialize(from)?.into_iter().map(parsed).collect()
 }
 
 /// The load balancers of a plugin. `name` is what follows the slash in `L4Plugin`, and may be empty.
