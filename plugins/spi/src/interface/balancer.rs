@@ -252,3 +252,16 @@ impl<B: LoadBalancer> Balancers for L4<B> {
         if registered.is_empty() { Ok(()) } else { self.0.deregister(&registered).await.map(drop) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_description_is_read_as_it_was_written() {
+        let backend = Backend { id: "i-1".into(), address: "10.0.0.1".into(), state: BackendState::Draining };
+        let state = BalancerState { backends: [(80, vec![backend])].into(), ..BalancerState::default() };
+        let text = serde_json::to_string(&state).expect("JSON");
+        assert_eq!(crate::json::read::<BalancerState>(&text).expect("it is read"), state);
+    }
+}
