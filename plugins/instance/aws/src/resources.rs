@@ -1,6 +1,6 @@
 //! The resource types other than instances. Each is one creating request, which sets the tags, and optional requests that follow it.
 //!
-//! A resource with follow-up requests has the tag [`SETUP_TAG`], and is listed as starting until all have succeeded. If one is
+//! A resource with follow-up requests has the tag [`SETUP_TAG`], and is not listed until all have succeeded. If one is
 //! refused, the resource is deleted. The managers therefore never take a half-configured resource for a ready one.
 
 mod data;
@@ -17,7 +17,7 @@ use kit::listing::{SharedListing, state};
 use kit::memo::Memo;
 use kit::operations::{self, CALL_TIMEOUT, Operations};
 use model::tags::{self as names, Tags};
-use model::{Description, InstanceId, Opaque, RunStatus};
+use model::{Description, InstanceId, Opaque};
 use serde_json::json;
 use spi::{Call, Class, Error, InstanceSpec, Instances, Location, Placement};
 use tokio::time::Instant;
@@ -117,7 +117,8 @@ impl Instances for Resources {
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
         let Shared { account, definition, listing, .. } = &*self.shared;
         let fetch = async {
-            let all = definition.service.list(account).await?.into_iter();
+            // The managers stop repeating a creation once they see its resource, and only the repeated call completes the setup.
+            let all = definition.service.list(account).await?.into_iter().filter(|it| !is_pending(&it.tags));
             Ok(all.filter(|it| kit::tags::has_all(&it.tags, &account.namespace)).map(described).collect())
         };
         listing.describe(tags, properties, fetch).await
@@ -125,10 +126,7 @@ impl Instances for Resources {
 }
 
 fn described(Resource { id, tags, mut properties, status }: Resource) -> Description {
-    let state = match is_pending(&tags) {
-        true => state(RunStatus::Starting, "it exists, but is not completely configured yet"),
-        false => state(status, ""),
-    };
+    let state = state(status, "");
     if !properties.is_object() {
         properties = json!({});
     }
@@ -154,7 +152,9 @@ impl Shared {
         if let Some(id) = self.completed.get(token).filter(|_| deduplicates) {
             return Ok(id);
         }
-        let earlier = if deduplicates { self.find(token, requests).await? } else { None };
+        let may_exist = deduplicates || !requests.steps.is_empty();
+        let earlier = if may_exist { self.find(token, requests).await? } else { None };
+        let earlier = earlier.filter(|it| deduplicates || is_pending(&it.tags));
         let is_resumed = earlier.is_some();
         let (id, needs_setup) = match earlier {
             Some(found) => (found.id, is_pending(&found.tags)),
