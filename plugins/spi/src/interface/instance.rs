@@ -1,40 +1,35 @@
-//! `Instance/0.6.1`: creates, lists and destroys instances. The contract, its messages, and both
-//! ends of the wire.
+//! `Instance/0.6.1`: the interface of plugins that create, list and destroy instances.
 
+mod client;
 mod described;
 mod follow;
 mod listing;
 mod location;
 mod logs;
+mod messages;
+pub(crate) mod server;
 mod splitter;
 mod state;
 mod zones;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use async_trait::async_trait;
 use model::tags::{self, Tags};
 use model::{Allocation, Description, InstanceId, LogicalId, Opaque};
-use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 pub(crate) use described::{Described, Shown};
 pub use follow::Follower;
 pub use location::Location;
 pub use logs::LogChunk;
-use logs::LogsRequest;
+pub(crate) use messages::Spec;
 pub use zones::{PartialListing, Placement};
 
-use crate::bounds;
 use crate::call::Call;
-use crate::client::{Client, Remote};
 use crate::error::{Class, Error};
 use crate::journal::Changes;
-use crate::json::{self, Any, any, opaque};
-use crate::object::{Interface, Method, Object};
+use crate::json;
+use crate::object::{Interface, Method};
 use crate::powers::{CHANGES, LOGS, RESTART, START};
-use crate::rpc::{self, Request, Typed};
 
 /// Its name and version.
 pub const ID: &str = "Instance/0.6.1";
@@ -209,378 +204,6 @@ pub trait Instances: Send + Sync + 'static {
             Class::InvalidSpec,
             "this plugin does not support incremental listings (DescribeChanges)",
         ))
-    }
-}
-
-/// An instance plugin, as it is served.
-pub(crate) struct Served(pub(crate) Arc<dyn Instances>);
-
-#[async_trait]
-impl Object for Served {
-    async fn answer(&self, method: &'static str, request: &Request, call: &Call) -> rpc::Result {
-        match method {
-            "Validate" => {
-                let it: ValidateInstance = request.params()?;
-                self.0.validate(&opaque(it.properties)).await?;
-                rpc::done(&Typed { r#type: it.r#type, ok: true })
-            }
-            "Provision" => {
-                let it: Provision = request.params()?;
-                let id = self.0.provision(&it.spec.into(), call).await?;
-                rpc::done(&Provisioned { r#type: it.r#type, id: Some(id.to_string()) })
-            }
-            "Label" => {
-                let it: Label = request.params()?;
-                let labels = it.labels.unwrap_or_default();
-                self.0.label(&it.instance.into(), &labels, call).await?;
-                rpc::done(&Typed { r#type: it.r#type, ok: true })
-            }
-            "Destroy" => {
-                let it: Destroy = request.params()?;
-                self.0.destroy(&it.instance.into(), &it.context.reason, call).await?;
-                rpc::done(&Typed { r#type: it.r#type, ok: true })
-            }
-            "Start" => {
-                let it: Start = request.params()?;
-                self.0.start(&it.instance.into()).await?;
-                rpc::done(&Typed { r#type: it.r#type, ok: true })
-            }
-            "Restart" => {
-                let it: Start = request.params()?;
-                self.0.restart(&it.instance.into()).await?;
-                rpc::done(&Typed { r#type: it.r#type, ok: true })
-            }
-            "DescribeInstances" => {
-                let it: DescribeInstances = request.params()?;
-                let tags = it.tags.unwrap_or_default();
-                let PartialListing { instances, unreachable } = match it.partial {
-                    true => self.0.describe_reachable(&tags, it.properties).await?,
-                    false => PartialListing {
-                        instances: self.0.describe(&tags, it.properties).await?,
-                        ..Default::default()
-                    },
-                };
-                let descriptions: Option<Vec<_>> = Some(instances.iter().map(Shown::of).collect());
-                let unreachable =
-                    unreachable.into_iter().map(|(zone, why)| (zone.to_string(), why)).collect();
-                rpc::done(&Descriptions { r#type: it.r#type, descriptions, unreachable })
-            }
-            "Logs" => {
-                let it: LogsRequest = request.params()?;
-                rpc::done(&self.0.logs(&it.instance.into(), &it.cursor).await?)
-            }
-            "DescribeChanges" => {
-                let it: DescribeChanges = request.params()?;
-                rpc::done(&Changed::of(&self.0.changes(&it.since).await?))
-            }
-            _ => Err(request.no_method()),
-        }
-    }
-}
-
-impl Client {
-    /// The instance plugin at `subtype` (empty for the base object).
-    pub fn instances(&self, subtype: &str) -> impl Instances + use<> {
-        Remote { client: self.clone(), subtype: subtype.to_owned() }
-    }
-
-    /// A listing, as its items come.
-    pub(crate) async fn listed(
-        &self,
-        subtype: &str,
-        tags: &Tags,
-        properties: bool,
-    ) -> Result<Vec<Box<RawValue>>, Error> {
-        let params = DescribeInstances {
-            r#type: subtype.to_owned(),
-            tags: Some(tags.clone()),
-            properties,
-            partial: false,
-        };
-        let reply: ReadDescriptions = self
-            .call("Instance.DescribeInstances", &params, &Call::default())
-            .await
-            .map_err(|fault| fault.into_error(Class::Internal))?;
-        reply.items()
-    }
-}
-
-#[async_trait]
-impl Instances for Remote {
-    async fn validate(&self, properties: &Opaque) -> Result<(), Error> {
-        let properties = &self.with_secrets(properties).await?;
-        let params = ValidateInstance { r#type: self.subtype.clone(), properties: any(properties) };
-        let reply: Result<Typed, _> = self.client.call("Instance.Validate", &params, &Call::default()).await;
-        // `OK: false` counts as success, as in every client of InfraKit.
-        reply.map(|_| ()).map_err(|fault| fault.into_error(Class::InvalidSpec))
-    }
-
-    async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
-        let spec = &InstanceSpec { properties: self.with_secrets(&spec.properties).await?, ..spec.clone() };
-        let params = Provision { r#type: self.subtype.clone(), spec: spec.into() };
-        let reply: Provisioned = self
-            .client
-            .call("Instance.Provision", &params, call)
-            .await
-            // Many plugins create before they fail.
-            .map_err(|fault| fault.into_error(Class::Unsure))?;
-        bounds::id(reply.id.unwrap_or_default())
-            .map_err(|why| Error::unsure(format!("invalid Provision reply: {why}")))
-    }
-
-    async fn label(&self, instance: &InstanceId, labels: &Tags, call: &Call) -> Result<(), Error> {
-        let params = Label {
-            r#type: self.subtype.clone(),
-            instance: instance.to_string(),
-            labels: Some(labels.clone()),
-        };
-        let reply: Result<Typed, _> = self.client.call("Instance.Label", &params, call).await;
-        reply.map(|_| ()).map_err(|fault| fault.into_error(Class::Unsure))
-    }
-
-    async fn destroy(&self, instance: &InstanceId, reason: &str, call: &Call) -> Result<(), Error> {
-        let params = Destroy {
-            r#type: self.subtype.clone(),
-            instance: instance.to_string(),
-            context: Context { reason: reason.to_owned() },
-        };
-        let reply: Result<Typed, _> = self.client.call("Instance.Destroy", &params, call).await;
-        match reply.map_err(|fault| fault.into_error(Class::Unsure)) {
-            Ok(_) | Err(Error { class: Class::NotFound, .. }) => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-
-    async fn start(&self, instance: &InstanceId) -> Result<(), Error> {
-        let params = Start { r#type: self.subtype.clone(), instance: instance.to_string() };
-        let reply: Result<Typed, _> = self.client.call("Instance.Start", &params, &Call::default()).await;
-        reply.map(|_| ()).map_err(|fault| fault.into_error(Class::Unsure))
-    }
-
-    async fn restart(&self, instance: &InstanceId) -> Result<(), Error> {
-        let params = Start { r#type: self.subtype.clone(), instance: instance.to_string() };
-        let reply: Result<Typed, _> = self.client.call("Instance.Restart", &params, &Call::default()).await;
-        reply.map(|_| ()).map_err(|fault| fault.into_error(Class::Unsure))
-    }
-
-    async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<LogChunk, Error> {
-        let (r#type, instance) = (self.subtype.clone(), instance.to_string());
-        let params = LogsRequest { r#type, instance, cursor: cursor.to_owned() };
-        let reply: Result<LogChunk, _> = self.client.call("Instance.Logs", &params, &Call::default()).await;
-        let chunk = reply.map_err(|fault| fault.into_error(Class::Internal))?;
-        // Invalid UTF-8 triples in size when it is replaced.
-        if chunk.text.len() > 3 * LogChunk::MAX_BYTES || chunk.cursor.len() > bounds::LONGEST_ID {
-            let limits =
-                format!("{} bytes of text or {} bytes of cursor", LogChunk::MAX_BYTES, bounds::LONGEST_ID);
-            return Err(Error::internal(format!("the reply to Instance.Logs has more than {limits}")));
-        }
-        Ok(chunk)
-    }
-
-    async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
-        let items = self.client.listed(&self.subtype, tags, properties).await?;
-        let listing::Instances { known, without_id } = listing::read(&items);
-        self.client.warn_without_id(&self.subtype, &without_id);
-        Ok(known)
-    }
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct ValidateInstance {
-    r#type: String,
-    properties: Any,
-}
-
-#[derive(Serialize, Deserialize, Default, Debug, Clone)]
-#[serde(default)]
-pub(crate) struct Spec {
-    #[serde(rename = "Properties")]
-    pub(crate) properties: Any,
-    #[serde(rename = "Tags")]
-    pub(crate) tags: Option<BTreeMap<String, String>>,
-    #[serde(rename = "Init", deserialize_with = "null_as_default")]
-    pub(crate) init: String,
-    #[serde(rename = "LogicalID")]
-    pub(crate) logical_id: Option<String>,
-    #[serde(rename = "Attachments")]
-    pub(crate) attachments: Option<Vec<Attached>>,
-}
-
-#[derive(Serialize, Deserialize, Default, Debug, Clone)]
-#[serde(default)]
-pub(crate) struct Attached {
-    #[serde(rename = "ID")]
-    pub(crate) id: String,
-    #[serde(rename = "Type")]
-    pub(crate) kind: String,
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct Provision {
-    r#type: String,
-    spec: Spec,
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct Provisioned {
-    r#type: String,
-    #[serde(rename = "ID")]
-    id: Option<String>,
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct Label {
-    r#type: String,
-    instance: String,
-    labels: Option<BTreeMap<String, String>>,
-}
-
-/// Parameters of the extensions `Instance.Start` and `Instance.Restart`.
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct Start {
-    r#type: String,
-    instance: String,
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct Destroy {
-    r#type: String,
-    instance: String,
-    context: Context,
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct Context {
-    reason: String,
-}
-
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct DescribeInstances {
-    r#type: String,
-    tags: Option<BTreeMap<String, String>>,
-    properties: bool,
-    /// Of the extension `Zones/0.1.0`: the caller accepts a listing without the unreachable zones.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    partial: bool,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Descriptions<D> {
-    r#type: String,
-    descriptions: Option<Vec<D>>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    unreachable: BTreeMap<String, String>,
-}
-
-/// A listing as it is read: null is an empty one, and none at all is not a listing.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct ReadDescriptions {
-    #[serde(default, deserialize_with = "if_present")]
-    descriptions: Option<Vec<Box<RawValue>>>,
-    #[serde(default, deserialize_with = "null_as_default")]
-    unreachable: BTreeMap<String, String>,
-}
-
-impl ReadDescriptions {
-    /// An empty listing proves something, and a reply to another question does not.
-    fn items(self) -> Result<Vec<Box<RawValue>>, Error> {
-        self.descriptions
-            .ok_or_else(|| Error::unsure("invalid instance list: the reply has no Descriptions field"))
-    }
-}
-
-/// Parameters of the extension `Instance.DescribeChanges`.
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct DescribeChanges {
-    r#type: String,
-    since: String,
-}
-
-/// Its reply: see [`Changes`].
-#[derive(Serialize, Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct Changed<D> {
-    reset: bool,
-    descriptions: Vec<D>,
-    gone: Vec<String>,
-    cursor: String,
-    more: bool,
-    total: Option<usize>,
-}
-
-impl<'a> Changed<Shown<'a>> {
-    fn of(changes: &'a Changes) -> Self {
-        Self {
-            reset: changes.reset,
-            descriptions: changes.changed.iter().map(Shown::of).collect(),
-            gone: changes.gone.iter().map(InstanceId::to_string).collect(),
-            cursor: changes.cursor.clone(),
-            more: changes.more,
-            total: Some(changes.total),
-        }
-    }
-}
-
-/// The zero value is one that was sent.
-fn if_present<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
-where
-    D: serde::Deserializer<'de>,
-    T: Deserialize<'de>,
-{
-    T::deserialize(deserializer).map(Some)
-}
-
-/// In Go, an explicit null leaves a plain value unchanged.
-fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
-where
-    D: serde::Deserializer<'de>,
-    T: Default + Deserialize<'de>,
-{
-    Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
-}
-
-impl From<&InstanceSpec> for Spec {
-    fn from(spec: &InstanceSpec) -> Self {
-        Spec {
-            properties: any(&spec.properties),
-            tags: Some(spec.tags.clone()),
-            init: spec.init.clone(),
-            logical_id: spec.logical_id.as_ref().map(LogicalId::to_string),
-            attachments: (!spec.attachments.is_empty()).then(|| {
-                spec.attachments
-                    .iter()
-                    .map(|it| Attached { id: it.id.clone(), kind: it.kind.clone() })
-                    .collect()
-            }),
-        }
-    }
-}
-
-impl From<Spec> for InstanceSpec {
-    fn from(spec: Spec) -> Self {
-        InstanceSpec {
-            properties: opaque(spec.properties),
-            tags: spec.tags.unwrap_or_default(),
-            init: spec.init,
-            logical_id: spec.logical_id.map(LogicalId::from),
-            attachments: spec
-                .attachments
-                .unwrap_or_default()
-                .into_iter()
-                .map(|it| Attachment { id: it.id, kind: it.kind })
-                .collect(),
-        }
     }
 }
 

@@ -57,7 +57,7 @@ impl Plugin {
     /// Serves an instance plugin at this subtype.
     #[must_use]
     pub fn with_instances(self, subtype: &str, instances: Arc<dyn Instances>) -> Self {
-        self.with(&instance::INTERFACE, subtype, Arc::new(instance::Served(instances)))
+        self.with(&instance::INTERFACE, subtype, Arc::new(instance::server::Served(instances)))
     }
 
     /// Serves a flavor plugin at this subtype.

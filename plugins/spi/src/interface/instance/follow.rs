@@ -10,8 +10,9 @@ use model::{InstanceId, PluginName};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
+use super::listing;
+use super::messages::{Changed, DescribeChanges, DescribeInstances, ReadDescriptions};
 use super::splitter::Splitter;
-use super::{Changed, DescribeChanges, DescribeInstances, ReadDescriptions, listing};
 use crate::bounds;
 use crate::call::Call;
 use crate::client::Client;
