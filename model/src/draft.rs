@@ -7,8 +7,10 @@ mod diagnose;
 mod encoding;
 mod group;
 mod json;
+mod notes;
 mod object;
 mod options;
+mod reader;
 mod rules;
 mod scalar;
 mod spot;
@@ -168,12 +170,12 @@ fn load<T>(
     file: &str,
     bytes: &[u8],
     template_remedy: &str,
-    decode: impl Fn(Source<'_>, &mut group::Notes) -> Result<T, Problem>,
+    decode: impl Fn(Source<'_>, &mut notes::Notes) -> Result<T, Problem>,
 ) -> Result<(T, Problems), Problems> {
     let named = |list| Problems { file: file.to_owned(), list: bounded(list) };
     let text = text_of(bytes).map_err(|problem| named(vec![problem]))?;
     let attempt = |text: &str, limits| {
-        let mut notes = group::Notes::default();
+        let mut notes = notes::Notes::default();
         let value = decode(Source { text, limits }, &mut notes).map_err(Refusal::Syntax)?;
         if notes.problems.is_empty() {
             return Ok((value, notes.warnings));

@@ -1,140 +1,16 @@
 //! The three forms of a group, decoded from a tree.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::notes::{Notes, join};
+use super::reader::{Fields, Reader};
 use super::spot::Spot;
 use super::tree::{Key, Node, Tree, Value};
 use crate::ids::{GroupId, LogicalId, ObjectKey, ObjectKind, PluginName};
-use crate::joining;
-use crate::objects::{self, ObjectSpec};
+use crate::objects;
 use crate::part::{Opaque, Part};
-use crate::problem::{MAX_PROBLEMS, Place, Problem, excerpt, nearest};
+use crate::problem::Place;
 use crate::spec::{Allocation, GroupSpec, Healing, Majors, SizeLimits, SpecError, Template, Updating};
-use crate::time::Millis;
-
-/// What to do about a value that YAML 1.1 and YAML 1.2 read differently.
-const AMBIGUOUS_YAML: &str = "use a form that both versions read alike (a quoted string, `true`, `false`, a decimal number), \
-                              or pass `--yaml 1.1` or `--yaml 1.2`";
-
-/// The problems, warnings and spots that were found.
-#[derive(Default)]
-pub(super) struct Notes {
-    pub(super) problems: Vec<Problem>,
-    pub(super) warnings: Vec<Problem>,
-    /// The instances and flavors, in the order in which they are read.
-    pub(super) parts: Vec<Spot>,
-    /// The valid objects other than groups.
-    pub(super) objects: Vec<ObjectSpec>,
-    /// What the file has declared so far.
-    names: BTreeSet<ObjectKey>,
-}
-
-impl Notes {
-    pub(super) fn wrong(
-        &mut self,
-        place: Place,
-        path: &str,
-        what: impl Into<String>,
-        remedy: impl Into<String>,
-    ) {
-        if self.problems.len() <= MAX_PROBLEMS {
-            self.problems.push(note(place, path, what, remedy));
-        }
-    }
-
-    fn warn(&mut self, place: Place, path: &str, what: impl Into<String>, remedy: impl Into<String>) {
-        if self.warnings.len() <= MAX_PROBLEMS {
-            self.warnings.push(note(place, path, what, remedy));
-        }
-    }
-
-    /// Tells what readers do not agree on within properties: they are taken as InfraKit took them. What would be filled in
-    /// when an instance is made, and means nothing, is refused.
-    pub(super) fn opaque(&mut self, node: &Node, path: &str) {
-        let mut told = BTreeSet::new();
-        self.opaque_within(node, path, &mut told);
-    }
-
-    /// A value that stands behind an alias is told once; `told` has the places, and what is told of them.
-    fn opaque_within(&mut self, node: &Node, path: &str, told: &mut BTreeSet<(Place, &'static str)>) {
-        if let Some(remark) = &node.remark
-            && told.insert((remark.place, "value"))
-        {
-            let what = format!("{}: {}", remark.what, remark.taken);
-            self.warn(remark.place, path, what, AMBIGUOUS_YAML);
-        }
-        match node.taken() {
-            Value::String(text) => {
-                let unknown = joining::unknown_in(text).filter(|_| told.insert((node.place, "reference")));
-                if let Some(word) = unknown {
-                    let known = [joining::MANAGERS, joining::JOIN_TOKEN];
-                    let meant =
-                        nearest(word, &known).unwrap_or("infrakit://managers or infrakit://join-token");
-                    self.wrong(
-                        node.place,
-                        path,
-                        format!("`{word}` is not a known placeholder"),
-                        format!("write {meant}"),
-                    );
-                }
-            }
-            Value::Null | Value::Bool(_) | Value::Number(_) => {}
-            Value::Sequence(items) => {
-                for (i, item) in items.iter().enumerate() {
-                    self.opaque_within(item, &format!("{path}[{i}]"), told);
-                }
-            }
-            Value::Mapping(entries) => {
-                let mut before: BTreeMap<String, &Key> = BTreeMap::new();
-                for (key, item) in entries {
-                    let name = key.taken();
-                    let path = join(path, name);
-                    if key.older.is_some() && told.insert((key.place, "key")) {
-                        let what = format!(
-                            "the key `{}` is `{name}` in YAML 1.1 and `{0}` in YAML 1.2: read as `{name}`",
-                            key.name
-                        );
-                        self.warn(
-                            key.place,
-                            &path,
-                            what,
-                            "quote the key, or pass `--yaml 1.1` or `--yaml 1.2`",
-                        );
-                    }
-                    let Some(other) = before.insert(name.to_lowercase(), key) else {
-                        self.opaque_within(item, &path, told);
-                        continue;
-                    };
-                    if told.insert((key.place, "twice")) {
-                        let same = if other.taken() == name {
-                            "twice"
-                        } else {
-                            "twice with different capitalization"
-                        };
-                        let what = format!("the key `{name}` appears {same}, first at {}", other.place);
-                        self.warn(
-                            key.place,
-                            &path,
-                            what,
-                            "remove one, because plugins differ in which value they use",
-                        );
-                    }
-                    self.opaque_within(item, &path, told);
-                }
-            }
-        }
-    }
-}
-
-fn note(place: Place, path: &str, what: impl Into<String>, remedy: impl Into<String>) -> Problem {
-    Problem {
-        place: Some(place),
-        path: excerpt(path),
-        what: excerpt(&what.into()),
-        remedy: excerpt(&remedy.into()),
-    }
-}
 
 /// Adds the groups of one document to `specs`.
 pub(super) fn decode(tree: &Tree, notes: &mut Notes, specs: &mut Vec<GroupSpec>) {
@@ -162,26 +38,6 @@ pub(super) fn decode_map(tree: &Tree, known: &[&'static str], notes: &mut Notes)
     format!("{{{}}}", fields.join(","))
 }
 
-/// Fields whose values only plugins read.
-const OPAQUE: [&str; 3] = ["Properties", "Options", "Tags"];
-
-/// Field names of Kubernetes, and the fields that have the same purpose here.
-const KUBERNETES_NAMES: [(&str, &str); 3] =
-    [("spec", "properties"), ("apiVersion", "version"), ("replicas", "Size")];
-
-pub(super) struct Reader<'a> {
-    tree: &'a Tree,
-    pub(super) notes: &'a mut Notes,
-}
-
-/// The values of a map by the names that are known.
-pub(super) struct Fields<'a> {
-    pub(super) place: Place,
-    found: Vec<(&'static str, &'a Node)>,
-    /// Fields that were written under their Kubernetes name. That is already reported, so they are not reported as missing too.
-    misnamed: Vec<&'static str>,
-}
-
 /// The properties of a group.
 struct Body {
     allocation: Allocation,
@@ -192,25 +48,7 @@ struct Body {
     healing: Healing,
 }
 
-impl<'a> Fields<'a> {
-    /// The value of a field; a `null` counts as absent, as InfraKit's decoder has it.
-    pub(super) fn get(&self, name: &str) -> Option<&'a Node> {
-        let (_, node) = self.found.iter().find(|(known, _)| *known == name)?;
-        (!matches!(node.value, Value::Null)).then_some(*node)
-    }
-}
-
 impl<'a> Reader<'a> {
-    /// Refuses what readers of YAML do not agree on in a field of ours; a merge is only told.
-    fn agrees(&mut self, node: &Node, path: &str) {
-        let Some(remark) = &node.remark else { return };
-        if remark.is_refused {
-            self.notes.wrong(remark.place, path, remark.what.clone(), AMBIGUOUS_YAML);
-        } else {
-            self.notes.warn(remark.place, path, format!("{}: {}", remark.what, remark.taken), AMBIGUOUS_YAML);
-        }
-    }
-
     fn any_form(&mut self, node: &'a Node, path: &str, specs: &mut Vec<GroupSpec>) {
         let Value::Mapping(entries) = &node.value else {
             self.notes.wrong(
@@ -522,139 +360,4 @@ impl<'a> Reader<'a> {
             }
         }
     }
-
-    pub(super) fn duration(&mut self, node: &'a Node, path: &str) -> Option<Millis> {
-        let Value::String(text) = &node.value else {
-            self.mistyped(node, path, "a duration such as `10s`");
-            return None;
-        };
-        match Millis::parse_go(text) {
-            Ok(span) => Some(span),
-            Err(why) => {
-                self.notes.wrong(node.place, path, why, "");
-                None
-            }
-        }
-    }
-
-    pub(super) fn whole_number(&mut self, node: &'a Node, path: &str) -> Option<u32> {
-        if matches!(&node.value, Value::String(text) if text.parse::<u32>().is_ok()) {
-            self.notes.wrong(
-                node.place,
-                path,
-                "expected a whole number, found a string",
-                "remove the quotes",
-            );
-            return None;
-        }
-        let Value::Number(text) = &node.value else {
-            self.mistyped(node, path, "a whole number");
-            return None;
-        };
-        // Programs that have only floating-point numbers write 3 as `3.0`.
-        let whole = text.split_once('.').filter(|(_, fraction)| fraction.bytes().all(|digit| digit == b'0'));
-        match whole.map_or(text.as_str(), |(whole, _)| whole).parse::<u32>() {
-            Ok(number) => Some(number),
-            Err(_) => {
-                self.notes.wrong(
-                    node.place,
-                    path,
-                    format!("`{text}` is not a whole number from 0 to {}", u32::MAX),
-                    "",
-                );
-                None
-            }
-        }
-    }
-
-    fn text(&mut self, fields: &Fields<'a>, path: &str, field: &'static str) -> Option<&'a str> {
-        let node = self.required(fields, path, field)?;
-        match &node.value {
-            Value::String(text) => Some(text),
-            _ => {
-                self.mistyped(node, &join(path, field), "a string");
-                None
-            }
-        }
-    }
-
-    fn required(&mut self, fields: &Fields<'a>, path: &str, field: &'static str) -> Option<&'a Node> {
-        let found = fields.get(field);
-        if found.is_none() && !fields.misnamed.contains(&field) {
-            self.notes.wrong(fields.place, path, format!("`{field}` is missing"), format!("add `{field}`"));
-        }
-        found
-    }
-
-    pub(super) fn mistyped(&mut self, node: &Node, path: &str, desired: &str) {
-        self.notes.wrong(node.place, path, format!("expected {desired}, found {}", node.value.kind()), "");
-    }
-
-    /// Sorts a map's entries by the names that are known. Names match exactly, or apart from case
-    /// with a warning; anything else is a problem with the nearest name as its remedy.
-    pub(super) fn fields(
-        &mut self,
-        node: &'a Node,
-        path: &str,
-        known: &[&'static str],
-    ) -> Option<Fields<'a>> {
-        let Value::Mapping(entries) = &node.value else {
-            self.mistyped(node, path, "a map");
-            return None;
-        };
-        if path.is_empty() || path.ends_with(']') {
-            self.agrees(node, path);
-        }
-        let mut found: Vec<(&'static str, &'a Node)> = Vec::new();
-        let mut misnamed = Vec::new();
-        for (key, value) in entries {
-            let here = join(path, &key.name);
-            let name = match known.iter().find(|name| **name == key.name) {
-                Some(name) => *name,
-                None => match known.iter().find(|name| name.eq_ignore_ascii_case(&key.name)) {
-                    Some(name) => {
-                        let what = format!("`{}` is read as `{name}`", key.name);
-                        self.notes.warn(key.place, &here, what, format!("write `{name}`"));
-                        *name
-                    }
-                    None => {
-                        if self.notes.problems.len() > MAX_PROBLEMS {
-                            continue;
-                        }
-                        let is_absent =
-                            |name: &&str| !entries.iter().any(|(key, _)| key.name.eq_ignore_ascii_case(name));
-                        let ours = from_kubernetes(&key.name, known).filter(is_absent);
-                        misnamed.extend(ours);
-                        let remedy = match (ours, nearest(&key.name, known)) {
-                            (Some(name), _) => format!("rename it to `{name}`"),
-                            (None, Some(name)) => format!("did you mean `{name}`?"),
-                            (None, None) => format!("known fields: {}", known.join(", ")),
-                        };
-                        self.notes.wrong(key.place, &here, format!("unknown field `{}`", key.name), remedy);
-                        continue;
-                    }
-                },
-            };
-            if found.iter().any(|(other, _)| *other == name) {
-                self.notes.wrong(key.place, &here, format!("`{name}` is repeated"), "remove the duplicate");
-                continue;
-            }
-            if !OPAQUE.contains(&name) {
-                self.agrees(value, &here);
-            }
-            found.push((name, value));
-        }
-        Some(Fields { place: node.place, found, misnamed })
-    }
-}
-
-/// The known field that Kubernetes calls `word`.
-fn from_kubernetes(word: &str, known: &[&'static str]) -> Option<&'static str> {
-    let (_, ours) = KUBERNETES_NAMES.iter().find(|(theirs, _)| theirs.eq_ignore_ascii_case(word))?;
-    known.iter().copied().find(|name| name.eq_ignore_ascii_case(ours))
-}
-
-pub(super) fn join(path: &str, field: &str) -> String {
-    // The path of every value below is built from this one, so a long key must not be repeated in full.
-    if path.is_empty() { excerpt(field) } else { excerpt(&format!("{path}.{}", excerpt(field))) }
 }

@@ -1,6 +1,7 @@
 //! How a group is updated and healed, decoded from a tree.
 
-use super::group::{Fields, Reader, join};
+use super::notes::join;
+use super::reader::{Fields, Reader};
 use super::tree::{Node, Value};
 use crate::spec::{Allocation, Amount, Canary, Healing, HealthGate, OnFailure, Updating, Window, Windows};
 

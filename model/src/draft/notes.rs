@@ -1,0 +1,145 @@
+//! Collects the problems and warnings of a spec file.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::spot::Spot;
+use super::tree::{Key, Node, Value};
+use crate::ids::ObjectKey;
+use crate::joining;
+use crate::objects::ObjectSpec;
+use crate::problem::{MAX_PROBLEMS, Place, Problem, excerpt, nearest};
+
+/// What to do about a value that YAML 1.1 and YAML 1.2 read differently.
+pub(super) const AMBIGUOUS_YAML: &str = "use a form that both versions read alike (a quoted string, `true`, `false`, a decimal number), \
+                              or pass `--yaml 1.1` or `--yaml 1.2`";
+
+/// The problems, warnings and spots that were found.
+#[derive(Default)]
+pub(super) struct Notes {
+    pub(super) problems: Vec<Problem>,
+    pub(super) warnings: Vec<Problem>,
+    /// The instances and flavors, in the order in which they are read.
+    pub(super) parts: Vec<Spot>,
+    /// The valid objects other than groups.
+    pub(super) objects: Vec<ObjectSpec>,
+    /// What the file has declared so far.
+    pub(super) names: BTreeSet<ObjectKey>,
+}
+
+impl Notes {
+    pub(super) fn wrong(
+        &mut self,
+        place: Place,
+        path: &str,
+        what: impl Into<String>,
+        remedy: impl Into<String>,
+    ) {
+        if self.problems.len() <= MAX_PROBLEMS {
+            self.problems.push(note(place, path, what, remedy));
+        }
+    }
+
+    pub(super) fn warn(
+        &mut self,
+        place: Place,
+        path: &str,
+        what: impl Into<String>,
+        remedy: impl Into<String>,
+    ) {
+        if self.warnings.len() <= MAX_PROBLEMS {
+            self.warnings.push(note(place, path, what, remedy));
+        }
+    }
+
+    /// Warns about ambiguous YAML in a plugin's properties, which is read as Docker's InfraKit read it. Refuses an unknown
+    /// placeholder.
+    pub(super) fn opaque(&mut self, node: &Node, path: &str) {
+        let mut reported = BTreeSet::new();
+        self.opaque_within(node, path, &mut reported);
+    }
+
+    /// `reported` keeps a value behind several aliases from being reported more than once.
+    fn opaque_within(&mut self, node: &Node, path: &str, reported: &mut BTreeSet<(Place, &'static str)>) {
+        if let Some(remark) = &node.remark
+            && reported.insert((remark.place, "value"))
+        {
+            let what = format!("{}: {}", remark.what, remark.taken);
+            self.warn(remark.place, path, what, AMBIGUOUS_YAML);
+        }
+        match node.taken() {
+            Value::String(text) => {
+                let unknown =
+                    joining::unknown_in(text).filter(|_| reported.insert((node.place, "reference")));
+                if let Some(word) = unknown {
+                    let known = [joining::MANAGERS, joining::JOIN_TOKEN];
+                    let meant =
+                        nearest(word, &known).unwrap_or("infrakit://managers or infrakit://join-token");
+                    self.wrong(
+                        node.place,
+                        path,
+                        format!("`{word}` is not a known placeholder"),
+                        format!("write {meant}"),
+                    );
+                }
+            }
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+            Value::Sequence(items) => {
+                for (i, item) in items.iter().enumerate() {
+                    self.opaque_within(item, &format!("{path}[{i}]"), reported);
+                }
+            }
+            Value::Mapping(entries) => {
+                let mut before: BTreeMap<String, &Key> = BTreeMap::new();
+                for (key, item) in entries {
+                    let name = key.taken();
+                    let path = join(path, name);
+                    if key.older.is_some() && reported.insert((key.place, "key")) {
+                        let what = format!(
+                            "the key `{}` is `{name}` in YAML 1.1 and `{0}` in YAML 1.2: read as `{name}`",
+                            key.name
+                        );
+                        self.warn(
+                            key.place,
+                            &path,
+                            what,
+                            "quote the key, or pass `--yaml 1.1` or `--yaml 1.2`",
+                        );
+                    }
+                    let Some(other) = before.insert(name.to_lowercase(), key) else {
+                        self.opaque_within(item, &path, reported);
+                        continue;
+                    };
+                    if reported.insert((key.place, "twice")) {
+                        let same = if other.taken() == name {
+                            "twice"
+                        } else {
+                            "twice with different capitalization"
+                        };
+                        let what = format!("the key `{name}` appears {same}, first at {}", other.place);
+                        self.warn(
+                            key.place,
+                            &path,
+                            what,
+                            "remove one, because plugins differ in which value they use",
+                        );
+                    }
+                    self.opaque_within(item, &path, reported);
+                }
+            }
+        }
+    }
+}
+
+fn note(place: Place, path: &str, what: impl Into<String>, remedy: impl Into<String>) -> Problem {
+    Problem {
+        place: Some(place),
+        path: excerpt(path),
+        what: excerpt(&what.into()),
+        remedy: excerpt(&remedy.into()),
+    }
+}
+
+pub(super) fn join(path: &str, field: &str) -> String {
+    // The path of every value below is built from this one, so a long key must not be repeated in full.
+    if path.is_empty() { excerpt(field) } else { excerpt(&format!("{path}.{}", excerpt(field))) }
+}
