@@ -18,8 +18,8 @@ pub(crate) const STARS: &str = "********";
 /// The key of the map by which `cond` tells `prompt` to ask nothing, and what to give instead.
 const NOT_ASKED: &str = "not asked";
 
-/// What a script is told while it is rendered.
-pub(crate) struct Told {
+/// The inputs of a script, and what it records while it is rendered.
+pub(crate) struct RenderContext {
     pub(crate) flags: Vec<Flag>,
     pub(crate) given: BTreeMap<String, String>,
     pub(crate) caller: Arc<dyn Caller>,
@@ -37,14 +37,14 @@ pub(crate) struct Notes {
 }
 
 /// A scope with these functions.
-pub(crate) fn scope(told: &Arc<Told>) -> Scope {
+pub(crate) fn scope(told: &Arc<RenderContext>) -> Scope {
     NAMES.into_iter().fold(Scope::default(), |scope, name| {
         let told = Arc::clone(told);
         scope.stage(name, move |own, piped| told.call(name, own, piped))
     })
 }
 
-impl Told {
+impl RenderContext {
     fn call(&self, name: &str, own: &[Value], piped: Option<&Value>) -> Result<Value, String> {
         let is_list = name.starts_with("list");
         match name {

@@ -8,7 +8,7 @@ use template::{Call, Error, Host, Pass, Template, Value};
 use crate::backend::{self, Backend, Called};
 use crate::caller::Caller;
 use crate::declared::{Declared, Flag};
-use crate::functions::{self, Notes, STARS, Told};
+use crate::functions::{self, Notes, RenderContext, STARS};
 use crate::metadata::{MetadataGuard, Writes};
 
 /// A script that was read without an error.
@@ -95,7 +95,7 @@ impl Script {
         };
         let host = MetadataGuard::new(host, writes);
         let flags = self.flags.clone();
-        let told = Arc::new(Told { flags, given, caller, notes: Mutex::default() });
+        let told = Arc::new(RenderContext { flags, given, caller, notes: Mutex::default() });
         let filled = self.render(&told, &host);
         let Notes { secrets, files, .. } = notes(&told);
         match filled {
@@ -121,7 +121,11 @@ impl Script {
         }
     }
 
-    fn render(&self, told: &Arc<Told>, host: &dyn Host) -> Result<(String, Backend, Vec<String>), Error> {
+    fn render(
+        &self,
+        told: &Arc<RenderContext>,
+        host: &dyn Host,
+    ) -> Result<(String, Backend, Vec<String>), Error> {
         let scope = functions::scope(told).pass(Pass::Final);
         let rendered = self.body.render(&scope, host)?;
         if let Some(at) = rendered.text.find(NO_VALUE) {
@@ -164,7 +168,7 @@ impl Filled {
     }
 }
 
-fn notes(told: &Told) -> Notes {
+fn notes(told: &RenderContext) -> Notes {
     told.notes.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 

@@ -123,8 +123,8 @@ impl State {
         }
         let done = match verb {
             Verb::Accept(revision) => accept(group, context, revision),
-            // What the open calls make would be lost, or made a second time for who declares it again.
-            // Whoever says it twice does not wait for that.
+            // A release waits for open calls: their instances would otherwise be lost, or created again when the group is declared
+            // again. A second release does not wait.
             Verb::Release
                 if self.level >= 2
                     && !group.intents.is_empty()

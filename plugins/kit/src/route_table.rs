@@ -137,7 +137,7 @@ pub fn certificate(route: &Route, directory: Option<&Path>) -> Result<Option<Pat
     }
 }
 
-/// The table in a file. A file that somebody else wrote is an error, so it is never overwritten.
+/// Reads the table from a file. A file without our table is an error, so that a foreign file is never overwritten.
 pub fn load(path: &Path) -> Result<RouteTable, Error> {
     let text = state::read(path)?.unwrap_or_default();
     if text.trim().is_empty() {

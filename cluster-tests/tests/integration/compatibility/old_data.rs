@@ -50,7 +50,7 @@ impl Expected {
 /// What an instance says of itself.
 #[derive(serde::Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Kept {
+struct InstanceFile {
     tags: Tags,
 }
 
@@ -63,7 +63,7 @@ fn instances(dir: &Path) -> Kind {
     let paths = paths.filter(|path| path.extension().is_some_and(|it| it == "json"));
     let read = |path: PathBuf| {
         let text = std::fs::read_to_string(&path).expect("an instance");
-        let kept: Kept = serde_json::from_str(&text).expect("a spec");
+        let kept: InstanceFile = serde_json::from_str(&text).expect("a spec");
         (path.file_stem().expect("a name").to_string_lossy().into_owned(), kept.tags)
     };
     paths.map(read).collect()

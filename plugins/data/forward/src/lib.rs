@@ -66,7 +66,7 @@ fn make(setup: &Setup) -> Result<Plugin, String> {
         tokio::spawn(source.follow(setup.directory.clone(), found.clone(), progress.clone()));
     }
     tokio::spawn(deliver(to, events, progress.clone()));
-    Ok(Plugin::default().with_metadata(Arc::new(Told(progress))))
+    Ok(Plugin::default().with_metadata(Arc::new(ProgressMetadata(progress))))
 }
 
 /// The outcome of all events so far.
@@ -157,10 +157,10 @@ async fn deliver(to: String, mut events: mpsc::Receiver<Value>, progress: Shared
     }
 }
 
-struct Told(Shared);
+struct ProgressMetadata(Shared);
 
 #[async_trait]
-impl Metadata for Told {
+impl Metadata for ProgressMetadata {
     fn names(&self) -> Vec<String> {
         vec![".".to_owned()]
     }

@@ -33,7 +33,7 @@ pub const KIND: Kind = Kind {
     name: "zookeeper",
     summary: "runs a ZooKeeper ensemble: adds members, checks their health and removes them one at a time",
     options: &[],
-    schema: Schema::of::<properties::Written>("1.0.0").with_check(|it, allocation| {
+    schema: Schema::of::<properties::RawProperties>("1.0.0").with_check(|it, allocation| {
         properties::Properties::read(it).and(properties::members(allocation)).map(|_| Vec::new())
     }),
     make: |_| Box::pin(async { Ok(plugin()) }),

@@ -11,7 +11,7 @@ use spi::Error;
 /// The settings for a ZooKeeper ensemble. The group's `LogicalIDs` must be an odd number of IP addresses.
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase")]
-pub(crate) struct Written {
+pub(crate) struct RawProperties {
     /// The role of the servers. Only `member`, a voting member, is supported.
     #[schemars(extend("enum" = ["member", null], "default" = "member"))]
     r#type: Option<String>,
@@ -37,8 +37,8 @@ pub(crate) struct Properties {
 impl Properties {
     pub(crate) fn read(properties: &Opaque) -> Result<Self, Error> {
         let written = match properties.is_null() {
-            true => Written::default(),
-            false => spi::properties::read_opaque::<Written>("zookeeper properties", properties)?,
+            true => RawProperties::default(),
+            false => spi::properties::read_opaque::<RawProperties>("zookeeper properties", properties)?,
         };
         match written.r#type.as_deref() {
             None | Some("member") => {}

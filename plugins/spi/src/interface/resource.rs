@@ -45,7 +45,7 @@ impl Resources {
         pretend: Option<bool>,
     ) -> Result<String, Error> {
         let asked = Asked { spec: Spec { id, properties: any(properties) }, pretend };
-        let reply: Told = self.0.ask(method, &asked).await?;
+        let reply: ResourceReply = self.0.ask(method, &asked).await?;
         Ok(reply.details)
     }
 }
@@ -68,6 +68,6 @@ struct Spec<'a> {
 
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "PascalCase")]
-struct Told {
+struct ResourceReply {
     details: String,
 }
