@@ -29,6 +29,10 @@ pub const GENERATION: &str = "infrakit.generation";
 /// destroys a member before it creates the successor.
 pub const EXCLUSIVE: &str = "infrakit.exclusive";
 
+/// `true` on an instance that is hard to get again, such as a machine with GPUs. Healing then waits for its successor even when the
+/// provider has no capacity, unless `Updating.MaxSurge` is 0.
+pub const SCARCE: &str = "infrakit.scarce";
+
 /// Set by a plugin on an instance that its provider is about to take away. The managers drain and replace the instance.
 pub const INTERRUPTED: &str = "infrakit.interrupted";
 

@@ -306,18 +306,22 @@ impl<'a> Planner<'a> {
         let serves = (member.is_ready() || self.may_serve(member)) && !self.is_to_be_drained(member.instance);
         let going = self.plan.actions.iter().filter_map(Action::destroys_in).count();
         let may_stop_first = !serves || self.serving() + may.unavailable > self.group.desired() + going;
-        if self.group.spec.allocation.logical_ids().is_none() && may.surge > 0 && self.ceiling > 0 {
+        let is_scarce =
+            self.observed.seen(member.instance).is_some_and(|it| it.tag(tags::SCARCE) == Some("true"));
+        if self.group.spec.allocation.logical_ids().is_none()
+            && may.surge > 0
+            && (self.ceiling > 0 || is_scarce)
+        {
             let begun = self.plan.actions.iter().filter(|it| matches!(it, Action::Replace { .. })).count();
             let above = self.surge_in_use() + begun;
             // A rollout can hold the surge for hours. A member that does not serve need not wait for that.
             let is_blocked = above >= may.surge && !serves && !self.group.remedies_now();
-            let stops_first = is_blocked
-                || self.has_crashed(member)
-                || may_stop_first && self.cannot_surge(member, template);
+            let stops_first = self.has_crashed(member)
+                || !is_scarce && (is_blocked || may_stop_first && self.cannot_surge(member, template));
             if !stops_first {
                 if above >= may.surge {
                     self.wait_once(Wait::Surge { above });
-                } else if self.rate_allows() && self.can_replace(template) {
+                } else if self.ceiling_allows() && self.rate_allows() && self.can_replace(template) {
                     self.create_successor(member.slot, template);
                 }
                 return;

@@ -189,3 +189,24 @@ fn a_member_misses_its_boot_deadline_only_by_evidence_from_after_it() {
     story.look();
     assert!(is_given_up(&story.plan()));
 }
+
+#[test]
+fn a_scarce_member_is_not_destroyed_while_the_provider_has_no_successor() {
+    for is_scarce in [false, true] {
+        let mut story = Story::of(2).settles();
+        story.provider[0].1.insert(tags::SCARCE.into(), is_scarce.to_string());
+        make_due(&mut story, 0);
+        let refused = crate::observed::Backoff {
+            since: story.now,
+            failures: 9,
+            capacity_refusals: 9,
+            template: story.group().target,
+            until: story.now,
+            message: "no capacity".into(),
+        };
+        story.observed.backoff.insert(Slot::Ordinal(0), refused);
+        let actions = story.plan().actions;
+        assert_eq!(matches!(actions[..], [Action::Replace { .. }]), is_scarce, "{actions:?}");
+        assert_eq!(matches!(actions[..], [Action::Destroy { .. }]), !is_scarce, "{actions:?}");
+    }
+}
