@@ -120,6 +120,7 @@ mod socket;
 mod transport;
 mod turns;
 mod wire;
+pub mod workloads;
 
 pub use bounds::{LONGEST_ID, LONGEST_TEXT};
 pub use call::{Call, Epoch, since_boot};

@@ -16,6 +16,9 @@ pub const START: &str = "Start/0.1.0";
 /// An extension: the plugin can restart an instance that runs (`Instance.Restart`).
 pub const RESTART: &str = "Restart/0.1.0";
 
+/// An extension: the plugin can stop an instance so that it can be started again (`Instance.Stop`).
+pub const STOP: &str = "Stop/0.1.0";
+
 /// An extension: the plugin can tell what changed since an earlier listing (`Instance.DescribeChanges`).
 pub const CHANGES: &str = "Changes/0.1.0";
 
@@ -56,6 +59,9 @@ pub const LOST: &str = "Lost/0.1.0";
 /// An extension of flavor plugins: their calls carry a [`Context`](crate::Context) (`Flavor.Scopes`, `Flavor.Review` and
 /// `Flavor.Credentials`).
 pub const SCOPES: &str = "Scopes/0.1.0";
+
+/// An extension of flavor plugins: they describe the nodes and workloads of their orchestrator (`Flavor.Workloads`).
+pub const WORKLOADS: &str = "Workloads/0.1.0";
 
 /// Prefixes of the objects of `Listing/0.1.0`.
 pub(crate) const LAG: &str = "lag=";
@@ -101,6 +107,8 @@ pub(crate) struct Powers {
     pub(crate) proves_nothing: bool,
     pub(crate) starts: bool,
     pub(crate) restarts: bool,
+    pub(crate) stops: bool,
+    pub(crate) has_workloads: bool,
     pub(crate) tells_changes: bool,
     pub(crate) has_logs: bool,
     pub(crate) updates: bool,
@@ -118,6 +126,8 @@ impl Powers {
             FENCE => self.knows_tokens || self.proves_nothing,
             START => self.starts,
             RESTART => self.restarts,
+            STOP => self.stops,
+            WORKLOADS => self.has_workloads,
             CHANGES => self.tells_changes,
             LOGS => self.has_logs,
             UPDATE => self.updates,
@@ -151,6 +161,8 @@ impl Powers {
         let all = [
             (START, instances),
             (RESTART, instances),
+            (STOP, instances),
+            (WORKLOADS, flavors),
             (CHANGES, instances),
             (LOGS, instances),
             (UPDATE, flavors),

@@ -14,7 +14,8 @@ use super::instance::InstanceSpec;
 use crate::context::{Context, CredentialsRequest, Review, Scope};
 use crate::error::{Class, Error};
 use crate::object::{Interface, Method};
-use crate::powers::{LOST, MAINTENANCE, SCOPES, SOURCES, UPDATE};
+use crate::powers::{LOST, MAINTENANCE, SCOPES, SOURCES, UPDATE, WORKLOADS};
+use crate::workloads::Snapshot;
 
 /// Its name and version.
 pub const ID: &str = "Flavor/0.1.1";
@@ -36,6 +37,7 @@ pub(crate) static INTERFACE: Interface = Interface {
         Method::extension("Scopes", SCOPES),
         Method::extension("Review", SCOPES),
         Method::extension("Credentials", SCOPES),
+        Method::extension("Workloads", WORKLOADS),
     ],
 };
 
@@ -160,6 +162,13 @@ pub trait Flavors: Send + Sync + 'static {
     async fn lost(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
         let _ = (properties, instance);
         Ok(())
+    }
+
+    /// Describes the orchestrator that `members` are nodes of. An autoscaler calls it about once a second. A partial answer must
+    /// be an error, because a node without workloads may be removed. Only for plugins that list `Workloads/0.1.0`.
+    async fn workloads(&self, properties: &Opaque, members: &[Description]) -> Result<Snapshot, Error> {
+        let _ = (properties, members);
+        Err(Error::new(Class::InvalidSpec, "this flavor does not report workloads"))
     }
 
     /// The scopes of these properties. The result must depend on nothing else. This method and the following ones are only for

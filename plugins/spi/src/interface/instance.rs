@@ -29,7 +29,7 @@ use crate::error::{Class, Error};
 use crate::journal::Changes;
 use crate::json;
 use crate::object::{Interface, Method};
-use crate::powers::{CHANGES, LOGS, RESTART, START};
+use crate::powers::{CHANGES, LOGS, RESTART, START, STOP};
 
 /// Its name and version.
 pub const ID: &str = "Instance/0.6.1";
@@ -44,6 +44,7 @@ pub(crate) static INTERFACE: Interface = Interface {
         Method::fenced("Destroy"),
         Method::extension("Start", START),
         Method::extension("Restart", RESTART),
+        Method::extension("Stop", STOP),
         Method::plain("DescribeInstances"),
         Method::extension("DescribeChanges", CHANGES),
         Method::extension("Logs", LOGS),
@@ -130,6 +131,12 @@ pub trait Instances: Send + Sync + 'static {
     /// again. Only for plugins that list `Restart/0.1.0`.
     async fn restart(&self, instance: &InstanceId) -> Result<(), Error> {
         Err(Error::new(Class::InvalidSpec, format!("this plugin cannot restart `{instance}`")))
+    }
+
+    /// Stops an instance and keeps its disks. It succeeds once the instance has stopped, so that [`start`](Self::start) works
+    /// afterwards. Idempotent: it is repeated until it succeeds. Only for plugins that list `Stop/0.1.0`.
+    async fn stop(&self, instance: &InstanceId) -> Result<(), Error> {
+        Err(Error::new(Class::InvalidSpec, format!("this plugin cannot stop `{instance}`")))
     }
 
     /// Lists every instance that has all these tags with exactly these values. A partial list must be an

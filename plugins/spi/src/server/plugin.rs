@@ -175,6 +175,20 @@ impl Plugin {
         self
     }
 
+    /// The plugin can stop instances, for a warm pool (`Stop/0.1.0`).
+    #[must_use]
+    pub fn stopping(mut self) -> Self {
+        self.powers.stops = true;
+        self
+    }
+
+    /// The flavor describes the nodes and workloads of its orchestrator (`Workloads/0.1.0`).
+    #[must_use]
+    pub fn with_workloads(mut self) -> Self {
+        self.powers.has_workloads = true;
+        self
+    }
+
     /// The plugin can tell what changed since an earlier listing (`Changes/0.1.0`).
     #[must_use]
     pub fn telling_changes(mut self) -> Self {

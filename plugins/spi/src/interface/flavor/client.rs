@@ -7,8 +7,8 @@ use model::{Allocation, Description, Opaque};
 use serde_json::value::to_raw_value;
 
 use super::messages::{
-    AboutInstance, CanUpdate, Credentials, GroupIndex, Healthy, IssueCredentials, Prepare, Prepared,
-    Reviewed, Scopes, Sources, ValidateFlavor, health_of,
+    AboutInstance, AboutMembers, CanUpdate, Credentials, GroupIndex, Healthy, IssueCredentials, Prepare,
+    Prepared, Reviewed, Scopes, Sources, ValidateFlavor, health_of,
 };
 use super::{Flavors, Index, Source, Verdict, no_maintenance};
 use crate::bounds;
@@ -21,6 +21,7 @@ use crate::interface::instance::{InstanceSpec, Spec};
 use crate::json::{Any, any};
 use crate::powers::{LOST, MAINTENANCE, SCOPES, SOURCES, UPDATE};
 use crate::rpc::Typed;
+use crate::workloads::Snapshot;
 
 /// Further sources of one plugin are dropped.
 const MAX_SOURCES: usize = 1000;
@@ -142,6 +143,16 @@ impl Flavors for Remote {
             return Ok(());
         }
         self.ask::<_, Typed>("Flavor.Lost", &self.about(properties, instance).await?).await.map(drop)
+    }
+
+    async fn workloads(&self, properties: &Opaque, members: &[Description]) -> Result<Snapshot, Error> {
+        let params = AboutMembers {
+            r#type: self.subtype.clone(),
+            properties: any(properties),
+            instances: members.iter().map(Into::into).collect(),
+            context: self.context().await?,
+        };
+        self.ask("Flavor.Workloads", &params).await
     }
 
     async fn scopes(&self, properties: &Opaque) -> Result<Vec<Scope>, Error> {

@@ -75,6 +75,16 @@ pub(super) struct AboutInstance {
 
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default, rename_all = "PascalCase")]
+pub(super) struct AboutMembers {
+    pub(super) r#type: String,
+    pub(super) properties: Any,
+    pub(super) instances: Vec<Described>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) context: Any,
+}
+
+#[derive(Serialize, Deserialize, Default)]
+#[serde(default, rename_all = "PascalCase")]
 pub(super) struct Healthy {
     pub(super) r#type: String,
     pub(super) health: i64,

@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use serde::Deserialize;
 
 use super::messages::{
-    AboutInstance, CanUpdate, Credentials, Healthy, IssueCredentials, Prepare, Prepared, Reviewed, Scopes,
-    Sources, ValidateFlavor, number_of,
+    AboutInstance, AboutMembers, CanUpdate, Credentials, Healthy, IssueCredentials, Prepare, Prepared,
+    Reviewed, Scopes, Sources, ValidateFlavor, number_of,
 };
 use super::{Flavors, Index};
 use crate::call::Call;
@@ -93,6 +93,11 @@ impl Object for Served {
                 let it: AboutInstance = request.params()?;
                 flavor.lost(&opaque(it.properties), &it.instance.into()).await?;
                 rpc::done(&Typed { r#type: it.r#type, ok: true })
+            }
+            "Workloads" => {
+                let it: AboutMembers = request.params()?;
+                let members: Vec<_> = it.instances.into_iter().map(Into::into).collect();
+                rpc::done(&flavor.workloads(&opaque(it.properties), &members).await?)
             }
             "Scopes" => {
                 let it: ValidateFlavor = request.params()?;

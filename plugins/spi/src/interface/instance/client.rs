@@ -103,6 +103,12 @@ impl Instances for Remote {
         reply.map(|_| ()).map_err(|fault| fault.into_error(Class::Unsure))
     }
 
+    async fn stop(&self, instance: &InstanceId) -> Result<(), Error> {
+        let params = Start { r#type: self.subtype.clone(), instance: instance.to_string() };
+        let reply: Result<Typed, _> = self.client.call("Instance.Stop", &params, &Call::default()).await;
+        reply.map(|_| ()).map_err(|fault| fault.into_error(Class::Unsure))
+    }
+
     async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<LogChunk, Error> {
         let (r#type, instance) = (self.subtype.clone(), instance.to_string());
         let params = LogsRequest { r#type, instance, cursor: cursor.to_owned() };

@@ -66,7 +66,7 @@ pub(super) struct Label {
     pub(super) labels: Option<BTreeMap<String, String>>,
 }
 
-/// Parameters of the extensions `Instance.Start` and `Instance.Restart`.
+/// Parameters of the extensions `Instance.Start`, `Instance.Restart` and `Instance.Stop`.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Start {

@@ -55,6 +55,11 @@ impl Object for Served {
                 self.0.restart(&it.instance.into()).await?;
                 rpc::done(&Typed { r#type: it.r#type, ok: true })
             }
+            "Stop" => {
+                let it: Start = request.params()?;
+                self.0.stop(&it.instance.into()).await?;
+                rpc::done(&Typed { r#type: it.r#type, ok: true })
+            }
             "DescribeInstances" => {
                 let it: DescribeInstances = request.params()?;
                 let tags = it.tags.unwrap_or_default();
