@@ -193,6 +193,8 @@ pub struct LoginRules {
     pub name: Option<String>,
     /// How long a login is valid, if that is less than [`LONGEST_LOGIN`].
     pub lifetime: Option<Millis>,
+    /// The logins may call only the service for Kubernetes' cluster-autoscaler. Users know this as the role `resizer`.
+    pub only_resizes: bool,
 }
 
 /// One login with a token.

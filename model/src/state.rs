@@ -14,6 +14,7 @@ mod in_place;
 mod invariants;
 mod lifecycle;
 mod members;
+mod object_resize;
 mod object_state;
 mod objects;
 mod order;

@@ -239,6 +239,7 @@ fn new_token(state: &State, request: pb::CreateTokenRequest) -> Result<NewToken,
         ));
     }
     let login_rules = LoginRules {
+        only_resizes: false,
         name: Some(request.name).filter(|it| !it.is_empty()).map(checked_name).transpose()?,
         lifetime: request.login_lifetime_ms.map(Millis),
     };

@@ -35,6 +35,8 @@ pub struct ReportedChanges {
     /// Groups that the object owns from now on.
     pub declare: Vec<GroupSpec>,
     pub destroy: Vec<GroupId>,
+    /// For groups whose size the object has claimed.
+    pub resize: Vec<GroupResize>,
     /// Members that must not be destroyed until the object releases them. A member that is already being destroyed cannot be held.
     pub hold: Vec<(GroupId, InstanceRef)>,
     pub release: Vec<InstanceRef>,
@@ -46,4 +48,40 @@ pub struct ReportedChanges {
     pub settled: bool,
     /// The deletion is complete. The instances of groups that the object still owns are left running.
     pub deleted: bool,
+}
+
+/// A new size together with the members that it affects. The group never has to choose which members go.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupResize {
+    pub group: GroupId,
+    /// The report is refused if the group has another size.
+    pub from: u32,
+    pub to: u32,
+    /// Members to drain and destroy.
+    pub remove: Vec<InstanceRef>,
+    /// Members that leave their slots and are preserved.
+    pub park: Vec<InstanceRef>,
+    /// Preserved instances of the target template that become members again.
+    pub unpark: Vec<InstanceRef>,
+    /// Members or preserved instances to destroy without a change of the size.
+    pub discard: Vec<InstanceRef>,
+}
+
+impl GroupResize {
+    pub fn new(group: GroupId, from: u32, to: u32) -> Self {
+        Self {
+            group,
+            from,
+            to,
+            remove: Vec::new(),
+            park: Vec::new(),
+            unpark: Vec::new(),
+            discard: Vec::new(),
+        }
+    }
+
+    /// The claim that allows an object to resize the group.
+    pub fn claim(group: &GroupId) -> String {
+        format!("the size of group/{group}")
+    }
 }

@@ -103,7 +103,8 @@ impl GroupState {
         if taken && guarded {
             return Err(Denial::SlotTaken);
         }
-        if (self.has_enough() || !self.wants(slot)) && guarded {
+        let has_enough = self.has_enough() && (context.level < 3 || self.staying() >= self.desired());
+        if (has_enough || !self.wants(slot)) && guarded {
             return Err(Denial::EnoughMembers);
         }
         let template = self.admit_template(creation, bounds)?;

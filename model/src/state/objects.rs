@@ -12,7 +12,7 @@ use crate::command::{Declaration, Origin, Verb};
 use crate::event::Kind;
 use crate::ids::{GroupId, ObjectKey, Revision};
 use crate::limits::MAX_OBJECTS;
-use crate::objects::change::{ObjectDeclaration, ObjectReport};
+use crate::objects::change::{GroupResize, ObjectDeclaration, ObjectReport};
 use crate::secret;
 
 impl State {
@@ -199,6 +199,12 @@ impl State {
         for group in changes.destroy.iter().filter(|it| object.owned.contains(*it)) {
             accepted(self.steer_group(context, &ObjectKey::group(group), Verb::Destroy))?;
         }
+        for resize in &changes.resize {
+            if !object.spec.relations.claims.contains(&GroupResize::claim(&resize.group)) {
+                return Err(conflict(format!("it does not control the size of group `{}`", resize.group)));
+            }
+            self.resize_for_object(context, resize)?;
+        }
         for (group, member) in &changes.hold {
             if self
                 .groups
@@ -233,7 +239,7 @@ impl State {
     }
 }
 
-fn accepted(answer: Answer) -> Result<Answer, Refusal> {
+pub(super) fn accepted(answer: Answer) -> Result<Answer, Refusal> {
     match answer {
         Answer::Refused(refusal) => Err(refusal),
         other => Ok(other),

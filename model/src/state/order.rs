@@ -20,6 +20,9 @@ impl State {
     pub(super) fn order(&mut self, context: &mut Context<'_>, it: &MemberOrder) -> Answer {
         let (id, instance) = (&it.group, &it.instance);
         let is_kept = self.keeps(id, instance);
+        let is_scaled_away =
+            self.group(id).is_some_and(|it| it.care.mark(instance).asked == Some(Asked::Shrink))
+                && self.size_controller(id).is_some();
         let Some(group) = self.groups.get_mut(id) else {
             return Answer::Refused(Refusal::NotFound { group: id.clone() });
         };
@@ -75,7 +78,18 @@ impl State {
         if let Some(refusal) = group.refuse_shrink(it.order, &slot) {
             return Answer::Refused(refusal);
         }
+        // If the order to shrink were overwritten, the group would choose another member, whatever runs on it.
+        if is_scaled_away
+            && matches!(it.order, Order::Replace | Order::Restart | Order::Destroy | Order::Drain)
+        {
+            return Answer::Refused(Refusal::NotAMember { group: id.clone(), instance: instance.id.clone() });
+        }
+        let restored = (is_scaled_away && it.order == Order::Protect).then(|| group.desired() as u32 + 1);
+        if let Some(refusal) = restored.and_then(|it| group.refuse_size(it)) {
+            return Answer::Refused(refusal);
+        }
         let group = Arc::make_mut(group);
+        restored.into_iter().for_each(|size| group.resize(context, size));
         // The slot goes, and with it whoever is to take it over.
         let holder = group.roster.get(&slot).and_then(|it| it.occupied()).map(|it| it.instance.clone());
         let holder = holder.filter(|_| it.order == Order::Shrink);
@@ -163,7 +177,7 @@ impl Order {
             Order::Unprotect => "no longer protected",
             Order::Ignore => "health checks are ignored",
             Order::Heed => "health checks are no longer ignored",
-            Order::Preserve => "removed from its slot and preserved for inspection",
+            Order::Preserve => "removed from its slot and preserved",
             Order::Drain => "drain requested",
             Order::Activate => "activation requested",
             Order::Interrupt => "the provider is about to take it away; draining and replacing it",

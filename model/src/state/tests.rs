@@ -1,3 +1,4 @@
+mod object_resize;
 mod objects;
 mod seats;
 mod terraform;

@@ -94,6 +94,7 @@ pub(super) fn new_token(it: &NewToken) -> pb::CreateToken {
         seat: it.seat.as_ref().map(seat),
         login_name: it.login_rules.name.clone(),
         login_lifetime_ms: it.login_rules.lifetime.map(|span| span.0),
+        only_resizes: it.login_rules.only_resizes,
     }
 }
 
@@ -106,7 +107,11 @@ pub(super) fn from_new_token(it: pb::CreateToken) -> Result<NewToken, Corrupt> {
         instance: it.instance.map(InstanceId::from),
         replaces: it.replaces.map(TokenId::new),
         seat: it.seat.map(from_seat).transpose()?,
-        login_rules: LoginRules { name: it.login_name, lifetime: it.login_lifetime_ms.map(Millis) },
+        login_rules: LoginRules {
+            name: it.login_name,
+            lifetime: it.login_lifetime_ms.map(Millis),
+            only_resizes: it.only_resizes,
+        },
     })
 }
 
@@ -140,6 +145,7 @@ pub(super) fn token(id: &TokenId, it: &Token) -> pb::Token {
         seat: it.seat.as_ref().map(seat),
         login_name: it.login_rules.name.clone(),
         login_lifetime_ms: it.login_rules.lifetime.map(|span| span.0),
+        only_resizes: it.login_rules.only_resizes,
     }
 }
 
@@ -158,7 +164,11 @@ pub(super) fn from_token(it: pb::Token) -> Result<(TokenId, Token), Corrupt> {
             .collect(),
         instance: it.instance.map(InstanceId::from),
         seat: it.seat.map(from_seat).transpose()?,
-        login_rules: LoginRules { name: it.login_name, lifetime: it.login_lifetime_ms.map(Millis) },
+        login_rules: LoginRules {
+            name: it.login_name,
+            lifetime: it.login_lifetime_ms.map(Millis),
+            only_resizes: it.only_resizes,
+        },
     };
     Ok((TokenId::new(it.id), token))
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::answer::ObjectRefusal;
-use model::objects::change::{ObjectDeclaration, ObjectReport, ReportedChanges};
+use model::objects::change::{GroupResize, ObjectDeclaration, ObjectReport, ReportedChanges};
 use model::objects::{ObjectSpec, Relations, Target};
 use model::state::ObjectState;
 use model::{Actor, GroupId, InstanceRef, Opaque, Refusal, Revision, Term, Timestamp};
@@ -64,6 +64,18 @@ fn from_member(it: pb::HeldMember) -> InstanceRef {
     InstanceRef { plugin: it.plugin.into(), id: it.instance.into() }
 }
 
+fn resize(it: &GroupResize) -> pb::GroupResize {
+    let [remove, park, unpark, discard] =
+        [&it.remove, &it.park, &it.unpark, &it.discard].map(|it| it.iter().map(member).collect());
+    pb::GroupResize { group: it.group.to_string(), from: it.from, to: it.to, remove, park, unpark, discard }
+}
+
+fn from_resize(it: pb::GroupResize) -> GroupResize {
+    let [remove, park, unpark, discard] =
+        [it.remove, it.park, it.unpark, it.discard].map(|it| it.into_iter().map(from_member).collect());
+    GroupResize { group: it.group.into(), from: it.from, to: it.to, remove, park, unpark, discard }
+}
+
 pub(super) fn report(
     ObjectReport { key: of, revision, term, changes: it }: &ObjectReport,
 ) -> pb::ObjectReport {
@@ -78,6 +90,7 @@ pub(super) fn report(
             .iter()
             .map(|(group, it)| pb::HeldMember { group: group.to_string(), ..member(it) })
             .collect(),
+        resize: it.resize.iter().map(resize).collect(),
         release: it.release.iter().map(member).collect(),
         records: it.records.iter().cloned().map(|(name, value)| pb::ObjectRecord { name, value }).collect(),
         events: it.events.clone(),
@@ -91,6 +104,7 @@ pub(super) fn from_report(it: pb::ObjectReport) -> Result<ObjectReport, Corrupt>
         declare: it.declare.into_iter().map(|it| spec::from_spec(Some(it))).collect::<Result<_, _>>()?,
         destroy: it.destroy.into_iter().map(GroupId::from).collect(),
         hold: it.hold.into_iter().map(|it| (GroupId::new(&it.group), from_member(it))).collect(),
+        resize: it.resize.into_iter().map(from_resize).collect(),
         release: it.release.into_iter().map(from_member).collect(),
         records: it.records.into_iter().map(|it| (it.name, it.value)).collect(),
         events: it.events,

@@ -43,7 +43,7 @@ pub(crate) fn write_events<'a>(
     if state.level < 2 {
         return;
     }
-    let events = events.into_iter().map(|it| pb::Told {
+    let events = events.into_iter().map(|it| pb::StoredEvent {
         index: it.index.0,
         at: it.at.0,
         group: it.group.as_ref().map(GroupId::to_string),
@@ -60,7 +60,7 @@ pub(crate) fn write_events<'a>(
 /// The events beside a state. Those of a kind that only newer programs know are passed over.
 pub(crate) fn decode_events(bytes: &[u8]) -> Result<Vec<Event>, Corrupt> {
     let read = pb::State::decode(bytes)?;
-    let event = |it: pb::Told| {
+    let event = |it: pb::StoredEvent| {
         Some(Event {
             index: LogIndex(it.index),
             at: Timestamp(it.at),
@@ -127,7 +127,7 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
         answers: state
             .answers
             .iter()
-            .map(|(id, it)| pb::Kept { id: id.0.to_be_bytes().to_vec().into(), answer: answer(it) })
+            .map(|(id, it)| pb::StoredAnswer { id: id.0.to_be_bytes().to_vec().into(), answer: answer(it) })
             .collect(),
         answers_dropped: state.answers.dropped(),
         learners: state.learners.iter().map(|id| id.0).collect(),

@@ -15,9 +15,16 @@ impl<'a> Planner<'a> {
     /// Fills the lowest free slots, or destroys the surplus.
     pub(super) fn converge_size(&mut self, size: usize) {
         if self.present >= size {
-            return self.scale_in(size);
+            self.scale_in(size);
         }
-        let missing = size - self.present;
+        // The drain of a removed member may be waiting for room on a new one.
+        let is_removed = |it: &&RunningMember<'_>| {
+            self.observed.bounds.level >= 3 && self.mark_of(it).asked == Some(Asked::Shrink)
+        };
+        let missing = (size + self.running.iter().filter(is_removed).count()).saturating_sub(self.present);
+        if missing == 0 {
+            return;
+        }
         // A slot whose disk waits for it comes before the lowest free one.
         let released = self.taken.released().filter(|_| self.group.stop_first);
         let mut first: Vec<Slot> = self.group.vacated.keys().chain(released).cloned().collect();

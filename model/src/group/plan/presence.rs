@@ -14,6 +14,7 @@ use crate::ids::{InstanceRef, IntentId, PluginName, Revision, Slot};
 use crate::intent::Task;
 use crate::limits::{HEALTH_EVERY, MANY_GONE};
 use crate::observed::View;
+use crate::remediation::Asked;
 use crate::spec::Healing;
 use crate::state::{Incarnation, Lifecycle, Verdict};
 
@@ -50,7 +51,9 @@ impl<'a> Planner<'a> {
                     let over = settled.contains(&intent);
                     taken |= !over;
                     // The slot stays reserved for its replacement.
-                    replaced |= !over && self.is_replaced_by(intent);
+                    let is_removed = self.observed.bounds.level >= 3
+                        && self.group.care.mark(&occupied.instance).asked == Some(Asked::Shrink);
+                    replaced |= !over && !is_removed && self.is_replaced_by(intent);
                     continue;
                 }
                 let presence = match noted {

@@ -4,7 +4,7 @@ use model::access::{LoginRules, Secret};
 use model::answer::{Admission, Denial};
 use model::event::Kind;
 use model::intent::Placement;
-use model::objects::change::{ObjectDeclaration, ObjectReport, ReportedChanges};
+use model::objects::change::{GroupResize, ObjectDeclaration, ObjectReport, ReportedChanges};
 use model::objects::{ObjectSpec, Relations, Target};
 use model::report::Creation;
 use model::secret::SecretName;
@@ -107,7 +107,11 @@ pub(super) fn changes_of_level_3() -> Vec<Change> {
         Change::Report(report("temp", 1, 1).with_facts([done(19, 0, "t0"), Fact::Emptied])),
         // Entries 21 and 22: a token with login rules, and a login with it.
         Change::CreateToken(NewToken {
-            login_rules: LoginRules { name: Some("ann".into()), lifetime: Some(Millis(9)) },
+            login_rules: LoginRules {
+                name: Some("ann".into()),
+                lifetime: Some(Millis(9)),
+                only_resizes: true,
+            },
             ..new_token("aa", Role::Viewer)
         }),
         Change::Login { token: TokenId::new("aa"), name: "ann".into(), key: "k".into() },
@@ -159,6 +163,7 @@ fn changes_of_objects() -> Vec<Change> {
     let changes = ReportedChanges {
         declare: vec![spec("own", "v1", Allocation::Size(1)), spec("old", "v1", Allocation::Size(0))],
         destroy: vec!["old".into()],
+        resize: Vec::new(),
         hold: vec![("spot".into(), of_compute("s0"))],
         release: vec![of_compute("s1")],
         records: vec![("a".into(), Some("b".into())), ("c".into(), None)],
@@ -186,6 +191,21 @@ fn changes_of_objects() -> Vec<Change> {
         Change::DeleteObjects { keys: vec![key("pool/p"), key("group/with")], orphan: false },
         Change::Object { key: key("pool/p"), verb: Verb::Destroy },
         Change::Object { key: key("pool/p"), verb: Verb::Accept(Revision(1)) },
+        Change::ReportObject(ObjectReport {
+            key: key("ingress/front"),
+            revision: Revision(1),
+            term: Term(1),
+            changes: ReportedChanges {
+                resize: vec![GroupResize {
+                    remove: vec![of_compute("s0")],
+                    park: vec![of_compute("s1")],
+                    unpark: vec![of_compute("s2")],
+                    discard: vec![of_compute("s3")],
+                    ..GroupResize::new("spot".into(), 2, 1)
+                }],
+                ..ReportedChanges::default()
+            },
+        }),
     ]
 }
 

@@ -43,3 +43,19 @@ fn a_group_with_logical_ids_cannot_be_resized() {
     let mut story = Story::new(spec("v1", ids(&["a"])));
     assert_eq!(story.resize(2), Answer::Refused(Refusal::OtherAllocation { group: web() }));
 }
+
+#[test]
+fn a_member_whose_drain_is_refused_does_not_keep_its_group_from_growing() {
+    let mut story = Story::of(2).settles();
+    let instance = story.held_by(&Slot::Ordinal(0)).expect("it is held").instance.clone();
+    story.apply(Change::Member(crate::command::MemberOrder {
+        group: web(),
+        instance,
+        order: crate::command::Order::Shrink,
+    }));
+    story.resize(2);
+    story.look();
+    assert!(story.told().contains(&"create slot 2".to_owned()), "{:?}", story.told());
+    story.apply(Change::Report(story.report()));
+    assert!(story.group().intents.values().any(|it| matches!(it.task, Task::Provision { .. })));
+}
