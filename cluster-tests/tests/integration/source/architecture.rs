@@ -19,8 +19,16 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("infrakit-api", &["infrakit-model"]),
     (
         "infrakit-manager",
-        &["infrakit-model", "infrakit-template", "infrakit-raft", "infrakit-spi", "infrakit-api"],
+        &[
+            "infrakit-model",
+            "infrakit-template",
+            "infrakit-raft",
+            "infrakit-spi",
+            "infrakit-api",
+            "infrakit-autoscale",
+        ],
     ),
+    ("infrakit-autoscale", &["infrakit-model", "infrakit-spi"]),
     (
         "infrakit-cli",
         &[
@@ -35,7 +43,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-builtin",
         ],
     ),
-    ("infrakit-cluster-tests", &["infrakit-model", "infrakit-api", "infrakit-spi"]),
+    ("infrakit-cluster-tests", &["infrakit-model", "infrakit-api", "infrakit-spi", "infrakit-autoscale"]),
     ("infrakit-sim", &["infrakit-model", "infrakit-raft", "infrakit-manager"]),
 ];
 

@@ -1,0 +1,154 @@
+//! What a decision is made from.
+
+use std::collections::BTreeSet;
+
+use model::spec::SizeLimits;
+use model::{GroupId, InstanceRef, Millis, Timestamp};
+use spi::workloads::{Node, Workload};
+
+/// The settings of an autoscaler. `docs/autoscaling.md` describes each.
+#[derive(Debug, Clone, Default)]
+pub struct Policy {
+    pub min: u32,
+    pub max: u32,
+    pub follows_workloads: bool,
+    pub spare: u32,
+    pub warm_pool: u32,
+    pub scale_up_delay: Millis,
+    pub scale_down_delay: Millis,
+    pub capacity_backoff: Millis,
+    pub returns_to_preferred: bool,
+    pub all_or_nothing: Option<Millis>,
+    pub dry_run: bool,
+}
+
+pub struct Inputs<'a> {
+    pub now: Timestamp,
+    /// In the order of preference.
+    pub groups: &'a [Group],
+    pub signals: &'a [Signal],
+    /// `None` if the groups have no orchestrator.
+    pub cluster: Option<Reading<Cluster<'a>>>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Reading<T> {
+    /// This leader has no answer yet. The timers keep running.
+    Awaited,
+    /// The reason why there is no value. The timers start again.
+    Missing(String),
+    Value(T),
+}
+
+#[derive(Debug, Clone)]
+pub struct Signal {
+    pub name: String,
+    pub reading: Reading<Measure>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Measure {
+    /// A load, of which one member should get `target`.
+    Total { value: f64, target: f64 },
+    /// An average over the ready members. It takes `warmup` to reflect new members.
+    Average { value: f64, target: f64, warmup: Millis },
+    /// The size that a schedule asks for, if it is active.
+    Scheduled(Option<u32>),
+}
+
+/// The orchestrator that the groups' members are nodes of.
+pub struct Cluster<'a> {
+    pub nodes: Vec<&'a Node>,
+    pub pending: Vec<&'a Workload>,
+    /// The names of nodes that are being removed. Their workloads will need room elsewhere.
+    pub departing: BTreeSet<&'a str>,
+}
+
+#[derive(Debug, Clone)]
+pub struct Group {
+    pub id: GroupId,
+    pub size: u32,
+    pub limits: SizeLimits,
+    /// One for each slot that has an instance and stays.
+    pub members: Vec<Member>,
+    /// Slots with a create call under way.
+    pub creating: u32,
+    /// How many of those calls repeat one that was refused for lack of capacity.
+    pub retrying: u32,
+    /// Instances that are still being drained.
+    pub leaving: u32,
+    /// The provider's message, while it has no capacity or quota for an empty slot.
+    pub refusal: Option<String>,
+    pub is_paused: bool,
+    /// Why the group cannot grow now.
+    pub no_growth: Option<String>,
+    /// Why the group cannot lose members now.
+    pub no_shrink: Option<String>,
+    /// The node of a new member.
+    pub template: Node,
+    /// The instances in its warm pool, including those that are still stopping.
+    pub warm: u32,
+    /// Those that can be started now.
+    pub startable: Vec<InstanceRef>,
+}
+
+#[derive(Debug, Clone)]
+pub struct Member {
+    pub instance: InstanceRef,
+    pub state: MemberState,
+    pub since: Timestamp,
+    /// It is protected, or a manager runs on it.
+    pub stays: bool,
+    /// It has the group's target template, so it may go to the warm pool.
+    pub is_current: bool,
+    /// The name of its node.
+    pub node: Option<String>,
+    /// It was not ready yet when the nodes were read, so its node may be missing from them.
+    pub is_new: bool,
+}
+
+/// In the order in which members are removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MemberState {
+    /// Unhealthy, or drained by an operator.
+    Unusable,
+    Booting,
+    Ready,
+}
+
+impl Group {
+    /// A group without members or limits.
+    pub fn new(id: GroupId) -> Self {
+        Self {
+            id,
+            size: 0,
+            limits: SizeLimits::default(),
+            members: Vec::new(),
+            creating: 0,
+            retrying: 0,
+            leaving: 0,
+            refusal: None,
+            is_paused: false,
+            no_growth: None,
+            no_shrink: None,
+            template: Node::default(),
+            warm: 0,
+            startable: Vec::new(),
+        }
+    }
+
+    /// The slots that have or are getting an instance.
+    pub(crate) fn filled(&self) -> u32 {
+        self.members.len() as u32 + self.creating
+    }
+
+    pub(crate) fn count(&self, state: MemberState) -> u32 {
+        self.members.iter().filter(|it| it.state == state).count() as u32
+    }
+
+    /// Nothing is on its way in or out.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.members.len() as u32 == self.size
+            && self.creating + self.leaving + self.count(MemberState::Booting) == 0
+    }
+}

@@ -1,0 +1,93 @@
+//! Removes members that have not been needed for the whole delay.
+
+use model::Timestamp;
+
+use crate::decision::Level;
+use crate::inputs::MemberState;
+use crate::pass::Pass;
+use crate::workloads::{Removals, Unit};
+
+/// How many members are drained at the same time.
+const MAX_DRAINS: usize = 10;
+
+impl Pass<'_> {
+    pub(crate) fn shrink(&mut self, desired: u32, removals: &Removals<'_>, reason: &str) {
+        let delay = self.policy.scale_down_delay;
+        let Some(step) = self.memory.enough_for(delay, self.now, self.is_settled()) else {
+            let message = match self.memory.enough.first().map(|it| (it.size, it.since)) {
+                Some((size, Some(since))) => {
+                    format!(
+                        "shrinks to {size} in {} (ScaleDownDelay)",
+                        self.wait_until(Timestamp(since) + delay)
+                    )
+                }
+                _ => format!("shrinks to {desired} when the new members are ready"),
+            };
+            return self.note("size", Level::Steady, message);
+        };
+        let draining = self.groups.iter().map(|it| it.leaving as usize).sum::<usize>();
+        let mut obstacle = removals.obstacle.clone();
+        for unit in removals.units.iter().take((self.total() - step.size) as usize) {
+            if self.resizes.iter().map(|it| it.remove.len() + it.park.len()).sum::<usize>() + draining
+                >= MAX_DRAINS
+            {
+                obstacle = Some(format!("{draining} members are still being drained"));
+                break;
+            }
+            if let Err(why) = self.remove(unit) {
+                obstacle = Some(why);
+            }
+        }
+        if !self.is_resized() {
+            let why = obstacle.unwrap_or_default();
+            return self.note("size", Level::Steady, format!("{} would be enough, but {why}", step.size));
+        }
+        let reason = match step.since {
+            Some(_) => format!("{} have been enough for {delay}; {reason}", step.size),
+            None => "the new members are ready".to_owned(),
+        };
+        let first_shrunk = self.resizes.iter().position(|it| it.from != it.to).unwrap_or(0);
+        let was_in_vain = self.counted[first_shrunk + 1..].iter().any(|it| *it > 0)
+            || self.policy.warm_pool > 0 && first_shrunk == 0;
+        if step.since.is_none() && was_in_vain && !self.resizes[first_shrunk].remove.is_empty() {
+            // The same attempt would fail again.
+            self.memory.no_return_until = (self.now + self.policy.capacity_backoff).0;
+        }
+        for it in self.resizes.iter().filter(|it| it.from != it.to) {
+            let named = |verb: &str, list: &[model::InstanceRef]| {
+                let ids = Vec::from_iter(list.iter().map(|it| it.id.as_str())).join(", ");
+                if ids.is_empty() { ids } else { format!(", {verb} {ids}") }
+            };
+            let (removed, parked) = (named("removing", &it.remove), named("stopping", &it.park));
+            self.events.push(format!(
+                "shrinking group/{} from {} to {}{removed}{parked}: {reason}",
+                it.group, it.from, it.to
+            ));
+        }
+    }
+
+    /// A unit that cannot go now is not substituted, or a serving member would go in place of an empty slot.
+    fn remove(&mut self, unit: &Unit<'_>) -> Result<(), String> {
+        let (group, resize) = (&self.groups[unit.group], &mut self.resizes[unit.group]);
+        let staying = group.filled() - (resize.remove.len() + resize.park.len()) as u32;
+        match (unit.member, &group.no_shrink) {
+            _ if resize.to <= group.limits.nearest(0) => {
+                return Err(format!("group/{} is at its Allocation.Min", group.id));
+            }
+            (None, _) if resize.to <= staying => return Err("a create call is under way".to_owned()),
+            (None, _) => {}
+            (Some(_), Some(why)) => return Err(format!("group/{} {why}", group.id)),
+            (Some(_), None) if resize.to < staying => {
+                return Err(format!("group/{} has more members than its size", group.id));
+            }
+            (Some(member), None) => {
+                let has_room =
+                    unit.group == 0 && group.warm + (resize.park.len() as u32) < self.policy.warm_pool;
+                let parks = has_room && member.is_current && member.state == MemberState::Ready;
+                if parks { &mut resize.park } else { &mut resize.remove }.push(member.instance.clone());
+            }
+        }
+        resize.to -= 1;
+        Ok(())
+    }
+}
