@@ -1,5 +1,6 @@
 //! The world of the reconciler, through the plugins in a directory. Every text of a plugin is redacted before it leaves this module.
 
+mod autoscaling;
 mod call;
 mod inspect;
 mod joining;
@@ -8,6 +9,7 @@ mod no_flavor;
 mod objects;
 mod pace;
 mod preflight;
+mod prometheus;
 mod redact;
 mod redacted_listing;
 mod resolve;
@@ -378,6 +380,47 @@ impl World for Plugins {
 
     async fn routes(&self, source: &Part) -> Result<Vec<spi::Route>, String> {
         self.source_routes(source).await.map_err(|error| self.redact(&error.message))
+    }
+
+    async fn workloads(
+        &self,
+        group: &GroupId,
+        flavor: &Part,
+        members: &[Description],
+    ) -> Result<Option<spi::workloads::Snapshot>, String> {
+        let snapshot = self.read_workloads(group, flavor, members).await;
+        snapshot.map_err(|error| format!("{}: {}", flavor.plugin, self.redact(&error.message)))
+    }
+
+    async fn query(&self, source: &model::Opaque) -> Result<Result<f64, String>, String> {
+        let value = self.query_prometheus(source).await;
+        let shown = |why: String| model::problem::excerpt(&self.redact(&why));
+        value.map(|it| it.map_err(shown)).map_err(shown)
+    }
+
+    async fn can_suspend(&self, plugin: &PluginName) -> Result<(), spi::Error> {
+        self.able(plugin, interface::INSTANCE, interface::STOP).await?;
+        self.able(plugin, interface::INSTANCE, interface::START).await.map(drop)
+    }
+
+    async fn set_suspended(
+        &self,
+        template: &Template,
+        instance: &Description,
+        suspended: bool,
+        lease: &Lease,
+    ) -> Result<Result<(), String>, String> {
+        let redact = |error: spi::Error| self.redact(&error.message);
+        if suspended {
+            self.clear_for_stop(&template.flavor, instance, lease).await.map_err(redact)?;
+            return Ok(self.stop(&template.instance.plugin, instance, lease).await.map_err(redact));
+        }
+        match self.start(&template.instance, instance, lease).await {
+            Ok(()) => {
+                self.activate_after_start(&template.flavor, instance, lease).await.map(Ok).map_err(redact)
+            }
+            Err(error) => Ok(Err(redact(error))),
+        }
     }
 
     async fn remove(&self, instance: &model::InstanceRef, lease: &Lease) -> Result<(), String> {

@@ -14,10 +14,12 @@ use model::failpoints::{Protection, is_left_out};
 use model::intent::{Intent, Reason, Task};
 use model::observed::Items;
 use model::plugin::Guarantees;
+use model::spec::Template;
 use model::state::TemplateRecord;
 use model::tags::Tags;
 use model::{
-    Description, GroupId, GroupSpec, InstanceId, InstanceRef, Outcome, Part, PluginName, Problem, Revision,
+    Description, GroupId, GroupSpec, InstanceId, InstanceRef, Opaque, Outcome, Part, PluginName, Problem,
+    Revision,
 };
 pub use spi::Verdict;
 
@@ -70,6 +72,8 @@ pub struct Work {
     pub seen: Option<Arc<Description>>,
     /// For how long the same was refused before, as far as this leader knows.
     pub refused_for: Duration,
+    /// An autoscaler removes a healthy member, so no operator has accepted that its workloads may be killed.
+    pub must_drain: bool,
     /// The whole group is being destroyed.
     pub group_ends: bool,
     /// The instance that is destroyed gets a successor, which may need its disks.
@@ -108,6 +112,7 @@ impl Work {
         let may_vote = is_needed || self.known.template.makes_managers();
         match self.intent.task {
             Task::Destroy { reason: Reason::RollingUpdate, .. } => true,
+            Task::Destroy { .. } if self.must_drain => true,
             Task::Destroy { .. } if may_vote && self.keeps_needed_member() => true,
             Task::Destroy { .. } => self.refused_for < DRAIN_PATIENCE,
             Task::Provision { .. } | Task::Label { .. } => false,
@@ -238,6 +243,38 @@ pub trait World: Send + Sync + 'static {
     /// The routes that a plugin supplies to an ingress.
     fn routes(&self, source: &Part) -> impl Future<Output = Result<Vec<spi::Route>, String>> + Send {
         async move { Err(format!("there is no route source `{}`", source.plugin)) }
+    }
+
+    /// The nodes and workloads of the orchestrator that a group's members belong to. `None` if the flavor reports none.
+    fn workloads(
+        &self,
+        _group: &GroupId,
+        _flavor: &Part,
+        _members: &[Description],
+    ) -> impl Future<Output = Result<Option<spi::workloads::Snapshot>, String>> + Send {
+        async { Ok(None) }
+    }
+
+    /// The value of a Prometheus query. The inner error says that the server rejects the query itself.
+    fn query(&self, _source: &Opaque) -> impl Future<Output = Result<Result<f64, String>, String>> + Send {
+        async { Err("there is no Prometheus server".to_owned()) }
+    }
+
+    /// Checks that instances of this plugin can be stopped and started again.
+    fn can_suspend(&self, plugin: &PluginName) -> impl Future<Output = Result<(), spi::Error>> + Send {
+        async move { Err(spi::Error::new(spi::Class::InvalidSpec, format!("`{plugin}` cannot stop instances"))) }
+    }
+
+    /// Drains an instance and stops it, or starts it and lets it have work again. Idempotent. The outer error is the flavor's, and the
+    /// inner one is the instance plugin's.
+    fn set_suspended(
+        &self,
+        _template: &Template,
+        instance: &Description,
+        _suspended: bool,
+        _lease: &Lease,
+    ) -> impl Future<Output = Result<Result<(), String>, String>> + Send {
+        async move { Err(format!("`{}` cannot be stopped or started", instance.id)) }
     }
 
     /// Destroys an instance that belongs to no group, such as the node of a lost machine.

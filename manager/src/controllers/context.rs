@@ -17,6 +17,7 @@ use model::{
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use super::background::Background;
 use super::observer::Latest;
 use super::shared::{Assessment, Shared};
 use super::status::{Item, Progress};
@@ -32,6 +33,8 @@ pub(crate) struct Context<W: World> {
     read: BTreeSet<GroupId>,
     listings: BTreeMap<PluginName, watch::Receiver<Latest>>,
     wake_at: Option<Instant>,
+    /// Fires when a call in the background has ended.
+    waker: Arc<Notify>,
 }
 
 /// A group, and what its reconciler has observed.
@@ -86,6 +89,7 @@ impl<W: World> Context<W> {
             read: BTreeSet::new(),
             listings: BTreeMap::new(),
             wake_at: None,
+            waker: Arc::default(),
         })
     }
 
@@ -116,6 +120,18 @@ impl<W: World> Context<W> {
     /// Wait for it before every call that changes something.
     pub(super) fn lease(&self) -> &crate::lease::Lease {
         &self.shared.lease
+    }
+
+    pub(super) fn now(&self) -> Timestamp {
+        self.shared.clock.now()
+    }
+
+    /// Starts a call that must not delay the passes. Its end causes a pass.
+    pub(super) fn spawn<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &self,
+        call: impl FnOnce(Arc<W>, crate::lease::Lease) -> F,
+    ) -> Background<T> {
+        Background::spawn(call(self.shared.world.clone(), self.shared.lease.clone()), self.waker.clone())
     }
 
     pub(super) fn group(&mut self, id: &GroupId) -> Option<GroupView> {
@@ -194,7 +210,14 @@ impl<W: World> Context<W> {
         let groups = self.groups.values_mut().map(|it| it.changed().map(drop).boxed());
         let listings = self.listings.values_mut().map(|it| it.changed().map(drop).boxed());
         let alarm = self.wake_at.map(|at| tokio::time::sleep_until(at).boxed());
-        select_all([changed.notified().boxed()].into_iter().chain(alarm).chain(groups).chain(listings)).await;
+        select_all(
+            [changed.notified().boxed(), self.waker.notified().boxed()]
+                .into_iter()
+                .chain(alarm)
+                .chain(groups)
+                .chain(listings),
+        )
+        .await;
     }
 }
 

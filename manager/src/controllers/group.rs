@@ -534,6 +534,7 @@ impl<W: World> Reconciler<W> {
             tags: own,
             seen,
             refused_for: self.refused_for(&intent.task, now),
+            must_drain: is_autoscaled_away(&published.state, group, &intent.task),
             group_ends: group.lifecycle == Lifecycle::Destroying,
             is_replaced: self.is_replaced(group, &intent.task),
             previous: intent.task.slot().and_then(|slot| group.vacated.get(slot)).cloned(),
@@ -560,6 +561,14 @@ impl<W: World> Reconciler<W> {
             let _ = completion.send(Completion::Performed(work.intent.id, outcome, work.notes));
         });
     }
+}
+
+/// Whether the task removes a ready member because an object has made the group smaller.
+fn is_autoscaled_away(state: &State, group: &GroupState, task: &Task) -> bool {
+    let Task::Destroy { instance, .. } = task else { return false };
+    group.care.mark(instance).asked == Some(Asked::Shrink)
+        && group.occupied(instance).is_some_and(Occupied::is_ready)
+        && state.size_controller(&group.spec.id).is_some()
 }
 
 /// When the members of a group count as having been asked how they are, for a loop that begins now. A new leader asks a few

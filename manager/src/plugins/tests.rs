@@ -194,6 +194,7 @@ impl Stage {
             tags: Tags::from([(model::tags::GROUP.into(), "web".into())]),
             seen: None,
             refused_for: std::time::Duration::ZERO,
+            must_drain: false,
             group_ends: false,
             is_replaced,
             previous: None,
@@ -306,6 +307,7 @@ async fn a_member_that_cannot_be_drained_stays_unless_an_operator_has_waited_for
     let outcome = stage.plugins.perform(&waited_for).await;
     assert!(matches!(outcome, Outcome::Refused { retryable: true, .. }), "{outcome:?}");
     assert!(waited_for.notes.is_needed.load(Ordering::SeqCst));
+    assert!(Work { must_drain: true, ..waited_for.clone() }.stays_undrained(false));
     assert!(!Work { group_ends: true, ..waited_for.clone() }.stays_undrained(true));
     assert!(!Work { refused_for, ..terminated }.stays_undrained(true), "drains are skipped");
     stage.is_needed.store(false, Ordering::SeqCst);

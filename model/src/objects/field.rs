@@ -100,6 +100,16 @@ impl<'a> Field<'a> {
         self
     }
 
+    /// The same for a kind that Docker's InfraKit did not have: every unknown key is refused.
+    pub(super) fn with_only(self, known: &[&str]) -> Self {
+        for (key, field) in self.entries() {
+            if !known.iter().any(|it| it.eq_ignore_ascii_case(key)) && nearest(key, known).is_none() {
+                field.wrong(format!("unknown field `{key}`"), format!("known fields: {}", known.join(", ")));
+            }
+        }
+        self.with_keys(&[known])
+    }
+
     fn typed<T>(&self, expected: &str, read: impl FnOnce(&'a Value) -> Option<T>) -> Option<T> {
         let value = read(self.value);
         if value.is_none() && !self.is_absent() {
@@ -135,6 +145,15 @@ impl<'a> Field<'a> {
     pub(super) fn number(&self, min: u32, max: u32) -> Option<u32> {
         let in_range = |it: &Value| u32::try_from(it.as_u64()?).ok().filter(|it| (min..=max).contains(it));
         self.typed(&format!("a whole number from {min} to {max}"), in_range)
+    }
+
+    pub(super) fn positive(&self) -> Option<f64> {
+        self.typed("a number above 0", |it| it.as_f64().filter(|it| *it > 0.0))
+    }
+
+    /// A duration that may be zero.
+    pub(super) fn delay(&self, default: Millis) -> Millis {
+        if self.is_absent() { default } else { self.duration().unwrap_or_default() }
     }
 
     /// A text such as `5s`, or a number of nanoseconds. Zero counts as absent.
