@@ -1,6 +1,7 @@
 //! The leader's loop: one task for each group and each other object, and one listing for all that use a plugin.
 
 mod absence;
+mod autoscaler;
 mod background;
 mod caught;
 mod context;

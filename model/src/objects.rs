@@ -3,6 +3,7 @@
 //! A kind reads its spec in its own file. The state machine never does: it sees only the [`Relations`] that the leader stored with
 //! the spec. A later release can therefore accept more specs without making replicas diverge.
 
+pub mod autoscaler;
 pub mod change;
 pub mod enrollment;
 mod field;
@@ -30,8 +31,15 @@ pub use source::{GroupSource, Observer};
 pub use spec::{Kind, ObjectSpec, Relations, Target};
 
 /// Every kind but `group`.
-pub const KINDS: &[&Kind] =
-    &[&enrollment::KIND, &gc::KIND, &ingress::KIND, &inventory::KIND, &pool::KIND, &resource::KIND];
+pub const KINDS: &[&Kind] = &[
+    &autoscaler::KIND,
+    &enrollment::KIND,
+    &gc::KIND,
+    &ingress::KIND,
+    &inventory::KIND,
+    &pool::KIND,
+    &resource::KIND,
+];
 
 /// The kind of this name, in any case.
 pub fn kind(name: &str) -> Option<ObjectKind> {
