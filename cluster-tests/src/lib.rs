@@ -11,9 +11,11 @@ mod machines;
 mod network;
 mod ports;
 mod process;
+mod prometheus;
 mod proxy;
 mod relay;
 mod remote;
+pub mod week;
 
 pub use cloud::{Cloud, CloudInstance, EC2, Vpc, cloud_group};
 pub use cluster::{Cluster, Options, group};
@@ -25,5 +27,6 @@ pub use machines::Machines;
 pub use network::Network;
 pub use ports::free_ports;
 pub use process::{Process, Surroundings, program, until, within};
+pub use prometheus::Prometheus;
 pub use proxy::{Proxy, slow_page};
 pub use remote::over_the_network;

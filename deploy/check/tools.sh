@@ -25,6 +25,11 @@ suite_packaging() {
     "$cache/debian-prometheus/usr/bin/promtool" test rules deploy/monitoring/alerts_test.yaml
 }
 
+suite_prometheus() {
+    unpack_package prometheus
+    PATH=$PATH:$cache/debian-prometheus/usr/bin run_ignored_tests prometheus
+}
+
 suite_inventory() {
     unpack_package prometheus
     install_packages ansible-core openssh-client

@@ -1,5 +1,6 @@
 //! Objects other than groups, through the command line.
 
+mod autoscaler;
 mod creators;
 mod ingress;
 mod observers;

@@ -175,8 +175,15 @@ pub(crate) fn explain(object: &pb::Object, events: &[pb::Event], global: &Global
         .filter_map(|it| Some((it, it.message.strip_prefix(&prefix)?)))
         .collect();
     let recent = &own[own.len().saturating_sub(MAX_EVENTS)..];
-    let open: Vec<&pb::ObjectItem> = object.items.iter().filter(|it| it.state != "Converged").collect();
-    let next = match open.iter().filter(|it| !it.group.is_empty()).max_by_key(|it| it.state == "Stalled") {
+    // The items of an autoscaler are its reasons, also when nothing is in progress.
+    let shows_all = object.name.starts_with("autoscaler/");
+    let open: Vec<&pb::ObjectItem> =
+        object.items.iter().filter(|it| shows_all || it.state != "Converged").collect();
+    let next = match open
+        .iter()
+        .filter(|it| !it.group.is_empty() && it.state != "Converged")
+        .max_by_key(|it| it.state == "Stalled")
+    {
         Some(item) => format!("infrakit why {}", item.group),
         None => String::new(),
     };

@@ -12,6 +12,7 @@ use cluster_tests::{Cluster, Options, group, until};
 use model::tags::{self, Tags};
 use spi::{Call, Instances};
 
+mod autoscale;
 mod cloud;
 mod growth;
 mod health;
@@ -92,6 +93,7 @@ async fn main() {
         rows.push(soak::run().await);
     }
     rows.extend(cloud::run(&desired).await);
+    rows.extend(autoscale::run(&desired).await);
     // They need Docker and HAProxy, so they run only when they are named.
     if !all && (wants("objects") || wants("objects-deregister")) {
         rows.push(objects::deregistration().await);
