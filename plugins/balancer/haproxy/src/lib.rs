@@ -83,7 +83,8 @@ impl Haproxy {
         route_table::save(&self.file, table, &config::render(table, &self.settings))
     }
 
-    /// A file that HAProxy rejects is taken back, or HAProxy would not start the next time.
+    /// Writes the new configuration and reloads HAProxy. If the reload fails, the previous file is restored, because HAProxy cannot
+    /// start with an invalid one.
     async fn reload(&self, before: &RouteTable, after: &RouteTable) -> Result<(), Error> {
         self.save(after)?;
         let result = self.master.reload().await;
