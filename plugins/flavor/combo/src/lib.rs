@@ -10,6 +10,7 @@ use model::{Allocation, Description, Health, Opaque, PluginName};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use spi::workloads::Snapshot;
 use spi::{
     Class, Client, Context, CredentialsRequest, Directory, Error, Flavors, Index, InstanceSpec, Kind, Plugin,
     Review, Schema, Scope, Source, Verdict,
@@ -32,6 +33,7 @@ pub fn plugin(directory: Directory) -> Plugin {
         .with_scopes()
         .updating()
         .maintaining()
+        .with_workloads()
         .telling_sources()
         .with_dry_runs()
         .taking_encoded_secrets()
@@ -278,6 +280,21 @@ impl Flavors for Combo {
                 .and(child.flavor.lost(&child.properties, instance).await.map_err(of_child(&child.name)));
         }
         result
+    }
+
+    /// Of the first child that reports workloads.
+    async fn workloads(&self, properties: &Opaque, members: &[Description]) -> Result<Snapshot, Error> {
+        for child in self.children(properties)? {
+            let hello = child.client.hello().await.map_err(of_child(&child.name))?;
+            if hello.serves(spi::interface::WORKLOADS, child.name.subtype()) {
+                return child
+                    .flavor
+                    .workloads(&child.properties, members)
+                    .await
+                    .map_err(of_child(&child.name));
+            }
+        }
+        Err(Error::invalid("combo: none of the flavors reports workloads"))
     }
 
     async fn scopes(&self, properties: &Opaque) -> Result<Vec<Scope>, Error> {

@@ -125,6 +125,12 @@ impl Flavors for Tunable {
         Ok(to.as_json() != "0")
     }
 
+    async fn workloads(&self, properties: &Opaque, members: &[Description]) -> Result<Snapshot, Error> {
+        let mut snapshot = Snapshot::default();
+        snapshot.template.name = format!("{} with {} members", properties.as_json(), members.len());
+        Ok(snapshot)
+    }
+
     async fn update(&self, properties: &Opaque, _: &Description) -> Result<(), Error> {
         Err(Error::internal(format!("told {}", properties.as_json())))
     }
@@ -153,4 +159,21 @@ async fn members_change_while_they_run_when_each_child_that_changes_can() {
         Description { id: "i".into(), logical_id: None, tags: Tags::new(), properties: None, state: None };
     let told = combo.update(&of("1", "2"), &instance).await.expect_err("it says what it was told");
     assert!(told.message.contains("T: told 2"), "{told}");
+}
+
+#[tokio::test]
+async fn workloads_come_from_the_child_that_reports_them() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let plain = Plugin::default().with_flavor("", Arc::new(Child("A", Health::Healthy)));
+    let reporting = Plugin::default().with_flavor("", Arc::new(Tunable)).with_workloads();
+    let _running = [("A", plain), ("T", reporting)]
+        .map(|(name, plugin)| spi::serve(dir.path(), name, plugin).expect("it is served"));
+    let combo = Combo { directory: Directory::new(dir.path()), context: None };
+    let members =
+        [Description { id: "i".into(), logical_id: None, tags: Tags::new(), properties: None, state: None }];
+    let both = Opaque::from_json(r#"[{"Plugin":"A"},{"Plugin":"T","Properties":7}]"#);
+    assert_eq!(combo.workloads(&both, &members).await.expect("a snapshot").template.name, "7 with 1 members");
+    let error =
+        combo.workloads(&Opaque::from_json(r#"[{"Plugin":"A"}]"#), &members).await.expect_err("no child can");
+    assert_eq!(error.class, Class::InvalidSpec);
 }

@@ -1,6 +1,7 @@
 //! What the API of an engine says, in our words.
 
 use bollard::models;
+use spi::workloads::{Amounts, CPU, MEMORY};
 
 use crate::engine::{About, Availability, Manager, Membership, Node, NodeSpec, Role, State, Swarm};
 use crate::token::{self, JoinToken};
@@ -30,6 +31,7 @@ pub(crate) fn node(found: models::Node) -> Option<Node> {
     let status = found.status.unwrap_or_default();
     let description = found.description.unwrap_or_default();
     let engine = description.engine.unwrap_or_default();
+    let platform = description.platform.unwrap_or_default();
     let spec = found.spec.unwrap_or_default();
     Some(Node {
         id: found.id?,
@@ -38,6 +40,10 @@ pub(crate) fn node(found: models::Node) -> Option<Node> {
         hostname: description.hostname.unwrap_or_default(),
         address: status.addr.unwrap_or_default(),
         labels: engine.labels.into_iter().flatten().collect(),
+        os: platform.os.unwrap_or_default(),
+        architecture: platform.architecture.unwrap_or_default(),
+        resources: description.resources.map(|it| amounts(&it, std::ops::Div::div)).unwrap_or_default(),
+        plugins: engine.plugins.into_iter().flatten().filter_map(|it| it.typ.zip(it.name)).collect(),
         state: match status.state {
             Some(models::NodeState::READY) => State::Ready,
             Some(models::NodeState::DOWN | models::NodeState::DISCONNECTED) => State::Down,
@@ -69,6 +75,25 @@ pub(crate) fn node(found: models::Node) -> Option<Node> {
             },
         },
     })
+}
+
+/// The resources of a node, or the reservations of a task. `divide` decides how a fraction of a millicore is rounded.
+pub(crate) fn amounts(resources: &models::ResourceObject, divide: fn(u64, u64) -> u64) -> Amounts {
+    let count = |number: Option<i64>| number.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
+    let mut amounts = Amounts::from([
+        (CPU.to_owned(), divide(count(resources.nano_cpus), 1_000_000)),
+        (MEMORY.to_owned(), count(resources.memory_bytes)),
+    ]);
+    for generic in resources.generic_resources.iter().flatten() {
+        let named = generic.named_resource_spec.iter().map(|it| (&it.kind, 1));
+        let discrete = generic.discrete_resource_spec.iter().map(|it| (&it.kind, count(it.value)));
+        for (kind, amount) in named.chain(discrete) {
+            let sum = amounts.entry(kind.clone().unwrap_or_default()).or_default();
+            *sum = sum.saturating_add(amount);
+        }
+    }
+    amounts.retain(|_, amount| *amount > 0);
+    amounts
 }
 
 pub(crate) fn node_spec(spec: &NodeSpec) -> models::NodeSpec {
@@ -131,7 +156,13 @@ pub(crate) fn is_running(task: &models::Task) -> bool {
     state(task) == Some(models::TaskState::RUNNING)
 }
 
-fn state(task: &models::Task) -> Option<models::TaskState> {
+/// Whether the scheduler has accepted the node of a task. A global task names its node before that.
+pub(crate) fn is_assigned(task: &models::Task) -> bool {
+    use models::TaskState as State;
+    !matches!(state(task), Some(State::NEW | State::ALLOCATED | State::PENDING))
+}
+
+pub(crate) fn state(task: &models::Task) -> Option<models::TaskState> {
     task.status.as_ref()?.state
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bollard::Docker;
 use bollard::errors::Error as Fault;
-use bollard::models::Task;
+use bollard::models::{Service, Task};
 use bollard::query_parameters::{
     DeleteNodeOptionsBuilder, ListServicesOptions, ListTasksOptionsBuilder, UpdateNodeOptionsBuilder,
     UpdateSwarmOptionsBuilder,
@@ -17,7 +17,7 @@ use bollard::query_parameters::{
 
 use crate::address::Address;
 use crate::convert::{self, Place};
-use crate::engine::{About, Engine, Node, NodeSpec, Role, Swarm, Tasks, Trouble};
+use crate::engine::{About, Engine, Node, NodeSpec, Role, Schedule, Swarm, Tasks, Trouble};
 use crate::script::PORT;
 use crate::{tls, token};
 
@@ -87,9 +87,11 @@ impl Remote {
 
     /// All services, as the API has them.
     pub(crate) async fn services(&self) -> Result<Vec<serde_json::Value>, Trouble> {
-        let services =
-            self.ask(|docker| async move { docker.list_services(None::<ListServicesOptions>).await }).await?;
-        Ok(services.iter().filter_map(|it| serde_json::to_value(it).ok()).collect())
+        Ok(self.list_services().await?.iter().filter_map(|it| serde_json::to_value(it).ok()).collect())
+    }
+
+    async fn list_services(&self) -> Result<Vec<Service>, Trouble> {
+        self.ask(|docker| async move { docker.list_services(None::<ListServicesOptions>).await }).await
     }
 
     async fn list_tasks(&self, filters: HashMap<&str, Vec<&str>>) -> Result<Vec<Task>, Trouble> {
@@ -194,6 +196,15 @@ impl Engine for Remote {
             here: here.into_iter().map(convert::told).collect(),
             nowhere: next.iter().filter(is_due).map(convert::told).collect(),
         })
+    }
+
+    async fn schedule(&self) -> Result<Schedule, Trouble> {
+        // The filter leaves out the task history, which is five times as long by default. Jobs are meant to be `complete`.
+        let wanted = vec!["accepted", "ready", "running", "complete"];
+        let tasks = self.list_tasks([("desired-state", wanted)].into()).await?;
+        // After the tasks, so that a node or a service that a task names is missing only if it was removed.
+        let (nodes, services) = tokio::try_join!(self.nodes(), self.list_services())?;
+        Ok(Schedule { nodes, services, tasks })
     }
 
     async fn update(&self, node: &str, version: u64, spec: &NodeSpec) -> Result<(), Trouble> {

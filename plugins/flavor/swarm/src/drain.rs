@@ -26,6 +26,14 @@ const CALL: Duration = Duration::from_secs(12);
 const PAUSE: Duration = Duration::from_millis(300);
 /// The label of a node with the time since when it is drained. It outlasts this process.
 const SINCE: &str = "infrakit_drained";
+/// The label of a node that has been in maintenance. It stays afterwards: see [`may_return`].
+const MAINTAINED: &str = "infrakit_maintained";
+
+/// Whether the machine of a node that is down may still exist, although another instance has its former slot. A member of a warm
+/// pool leaves its slot, and later returns to any free slot. A manager is no such case, and would count for the quorum.
+pub(crate) fn may_return(node: &Node) -> bool {
+    node.manager.is_none() && node.spec.labels.contains_key(MAINTAINED)
+}
 
 /// A drain of one instance.
 pub(crate) struct Drain<'a> {
@@ -53,6 +61,21 @@ impl<'a> Drain<'a> {
         self.in_time(async {
             loop {
                 let node = self.node_of(who).await?;
+                let is_marked = node.spec.labels.contains_key(MAINTAINED);
+                match node.state {
+                    // The call is repeated after the machine was stopped.
+                    State::Down if is_marked && node.spec.availability == Availability::Drain => {
+                        return Ok(());
+                    }
+                    State::Down | State::Unknown => return Err(no_ready_node()),
+                    State::Ready => {}
+                }
+                if !is_marked {
+                    let mut spec = node.spec.clone();
+                    spec.labels.insert(MAINTAINED.to_owned(), "true".to_owned());
+                    self.change(&node, &spec).await?;
+                    continue;
+                }
                 let left = self.left(&node).await?;
                 let is_over = since(&node).is_some_and(|span| span >= self.patience);
                 // What fits nowhere else, such as a task that is bound to this node, comes back with it.
@@ -71,11 +94,15 @@ impl<'a> Drain<'a> {
         .await
     }
 
-    /// Ends when the node of this instance may have tasks again.
+    /// Ends when the node of this instance may have tasks again. Its machine may have been started just now.
     pub(crate) async fn resume(&self, who: &Who) -> Result<(), Error> {
         self.in_time(async {
             loop {
                 let node = self.node_of(who).await?;
+                if node.state != State::Ready {
+                    self.pause(format!("{} has not reconnected to the Swarm yet", name(&node))).await;
+                    continue;
+                }
                 if node.spec.availability == Availability::Active && since(&node).is_none() {
                     return Ok(());
                 }
@@ -88,13 +115,11 @@ impl<'a> Drain<'a> {
         .await
     }
 
-    /// The node of an instance that is part of the Swarm.
+    /// The node of an instance that is part of the Swarm; if it has several, one that is ready.
     async fn node_of(&self, who: &Who) -> Result<Node, Error> {
         let nodes = self.nodes().await?;
-        let found = who.among(&nodes).into_iter().find(|it| it.state == State::Ready).cloned();
-        found.ok_or_else(|| {
-            Error::new(Class::Conflict, "swarm: the instance has no Swarm node in the Ready state")
-        })
+        let found = who.among(&nodes).into_iter().min_by_key(|it| it.state != State::Ready).cloned();
+        found.ok_or_else(no_ready_node)
     }
 
     async fn in_time(&self, work: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
@@ -103,7 +128,7 @@ impl<'a> Drain<'a> {
             Err(_) => {
                 let waits_for = self.waits_for.lock().expect("nobody panics while holding this").clone();
                 Err(Error::unsure(format!(
-                    "swarm: {waits_for}; draining continues when the Drain call is retried"
+                    "swarm: {waits_for}; the operation continues when the call is retried"
                 )))
             }
         }
@@ -265,6 +290,10 @@ impl<'a> Drain<'a> {
         *self.waits_for.lock().expect("nobody panics while holding this") = waits_for;
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+fn no_ready_node() -> Error {
+    Error::new(Class::Conflict, "swarm: the instance has no Swarm node in the Ready state")
 }
 
 fn name(node: &Node) -> String {

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use async_trait::async_trait;
+use bollard::models::{Service, Task};
+use spi::workloads::Amounts;
 use spi::{Class, Error};
 
 use crate::token::JoinToken;
@@ -22,6 +24,9 @@ pub(crate) trait Engine: Send + Sync + 'static {
 
     /// The tasks of a node that is drained since then, and where they went.
     async fn tasks(&self, node: &str, since: Option<jiff::Timestamp>) -> Result<Tasks, Trouble>;
+
+    /// All nodes and services, and the tasks that are not meant to stop.
+    async fn schedule(&self) -> Result<Schedule, Trouble>;
 
     /// Changes the spec of a node, if this version is its newest.
     async fn update(&self, node: &str, version: u64, spec: &NodeSpec) -> Result<(), Trouble>;
@@ -92,6 +97,12 @@ pub(crate) struct Node {
     pub(crate) address: String,
     /// The labels of its engine.
     pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) os: String,
+    pub(crate) architecture: String,
+    /// What it offers to all its tasks together.
+    pub(crate) resources: Amounts,
+    /// The type and the name of each plugin of its engine.
+    pub(crate) plugins: Vec<(String, String)>,
     pub(crate) state: State,
     /// What the managers say about that state.
     pub(crate) message: String,
@@ -140,6 +151,14 @@ pub(crate) struct Tasks {
     pub(crate) here: Vec<String>,
     /// They have ended on the node, and do not run elsewhere yet.
     pub(crate) nowhere: Vec<String>,
+}
+
+/// What Swarm's scheduler works with.
+#[derive(Debug, Clone)]
+pub(crate) struct Schedule {
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) services: Vec<Service>,
+    pub(crate) tasks: Vec<Task>,
 }
 
 /// Why an engine did not do something.

@@ -9,7 +9,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::engine::{
-    About, Availability, Engine, Manager, Membership, Node, NodeSpec, Role, State, Swarm, Tasks, Trouble,
+    About, Availability, Engine, Manager, Membership, Node, NodeSpec, Role, Schedule, State, Swarm, Tasks,
+    Trouble,
 };
 use crate::link;
 use crate::token::JoinToken;
@@ -75,6 +76,10 @@ pub(crate) fn node(id: &str, link: &str) -> Node {
         hostname: "localhost".to_owned(),
         address: id.to_owned(),
         labels: [(link::KEY.to_owned(), link.to_owned())].into(),
+        os: "linux".to_owned(),
+        architecture: "x86_64".to_owned(),
+        resources: BTreeMap::new(),
+        plugins: Vec::new(),
         state: State::Ready,
         message: String::new(),
         manager: None,
@@ -204,6 +209,10 @@ impl Engine for Fake {
             Some(_) | None => {}
         }
         Ok(tasks)
+    }
+
+    async fn schedule(&self) -> Result<Schedule, Trouble> {
+        Ok(Schedule { nodes: self.nodes().await?, services: Vec::new(), tasks: Vec::new() })
     }
 
     async fn update(&self, node: &str, version: u64, spec: &NodeSpec) -> Result<(), Trouble> {

@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use model::tags;
 use model::{Allocation, Description, Health, LogicalId, Opaque};
+use spi::workloads::Snapshot;
 use spi::{Attachment, Class, Error, Flavors, Index, InstanceSpec, Source, Verdict};
 
 use tokio::time::Instant;
@@ -14,7 +16,7 @@ use tokio::time::Instant;
 use crate::address::Address;
 use crate::config::Config;
 use crate::docker::Remote;
-use crate::drain::Drain;
+use crate::drain::{self, Drain};
 use crate::engine::{Engine, Membership, Node, Role, State, Swarm, Trouble};
 use crate::link::{self, Link};
 use crate::properties::Properties;
@@ -23,6 +25,7 @@ use crate::script::{self, Entry, Machine};
 use crate::scripts::{self, Facts, Join};
 use crate::token::JoinToken;
 use crate::verdict::{Past, Who, judge};
+use crate::{hardware, workloads};
 
 /// What both flavors share.
 pub(crate) struct Engines {
@@ -137,7 +140,9 @@ impl Known {
         };
         // Its engine was ended as it joined, and has joined as another node since, or never.
         let never_came = |it: &Node| it.hostname.is_empty() && it.labels.is_empty() && it.manager.is_none();
-        let is_left = |it: &&Node| it.state == State::Down && (was_there(it) || never_came(it));
+        let is_left = |it: &&Node| {
+            it.state == State::Down && !drain::may_return(it) && (was_there(it) || never_came(it))
+        };
         for node in nodes.iter().filter(is_left) {
             let mut lost = self.lost.lock().expect("nobody panics while holding this");
             let known = lost.entry(node.id.clone()).or_insert(Lost { since: Instant::now(), tried: None });
@@ -290,7 +295,8 @@ impl Nodes {
                 Entry::Join { cluster: &swarm.id, token: swarm.token(self.role), managers }
             }
         };
-        Ok((script::built_in(&Machine { address, labels: facts.labels, link, entry }), Vec::new()))
+        let gpus = properties.gpus.as_ref().map(|it| it.count);
+        Ok((script::built_in(&Machine { address, labels: facts.labels, link, gpus, entry }), Vec::new()))
     }
 }
 
@@ -378,6 +384,9 @@ impl Flavors for Nodes {
             }
         }
         spec.tags.extend(link.pairs().map(|(key, value)| (key.to_owned(), value.to_owned())));
+        if read.gpus.is_some() {
+            spec.tags.entry(tags::SCARCE.to_owned()).or_insert_with(|| "true".to_owned());
+        }
         for it in read.attached(spec.logical_id.as_ref().map(|id| id.as_str())) {
             // Nothing can be attached twice.
             if spec.attachments.iter().all(|there| there.id != it.id) {
@@ -389,7 +398,8 @@ impl Flavors for Nodes {
     }
 
     async fn healthy(&self, properties: &Opaque, instance: &Description) -> Result<Verdict, Error> {
-        let known = self.engines.of(&Properties::read(properties)?)?;
+        let read = Properties::read(properties)?;
+        let known = self.engines.of(&read)?;
         let nodes = match known.nodes.recent(&*known.engine).await {
             Ok(nodes) => nodes,
             // That nobody can be asked says nothing about the instance.
@@ -406,7 +416,26 @@ impl Flavors for Nodes {
         if let (true, Health::Healthy, Who::Link(link)) = (self.engines.config.rotate, verdict.health, &who) {
             known.rotate(link).await;
         }
+        if verdict.health == Health::Healthy
+            && let Some(gpus) = &read.gpus
+            && let Some(node) = who.among(&nodes).into_iter().find(|it| it.state == State::Ready)
+            && let Some(fault) = hardware::gpu_fault(node, Some(gpus))
+        {
+            return Ok(Verdict::new(
+                Health::Unhealthy,
+                format!("node {} ({}) {fault}", node.id, node.hostname),
+            ));
+        }
         Ok(verdict)
+    }
+
+    async fn workloads(&self, properties: &Opaque, members: &[Description]) -> Result<Snapshot, Error> {
+        let read = Properties::read(properties)?;
+        let schedule = self.engines.of(&read)?.engine.schedule().await?;
+        if schedule.nodes.is_empty() {
+            return Err(not_yet("Docker Engine returned no nodes, not even its own"));
+        }
+        Ok(workloads::snapshot(self.role, &read, members, &schedule))
     }
 
     async fn drain(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {

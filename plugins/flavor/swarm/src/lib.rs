@@ -10,6 +10,8 @@
 //! | `Attachments` | what instances get attached, by logical id, or `*` for all |
 //! | `InitScriptTemplateURL` | a script in place of the built-in one, from a template |
 //!
+//! `Capacity` and `GPUs` are additions: see `hardware.rs`.
+//!
 //! The managers are a group with `LogicalIDs`, which are their addresses. An instance is told from others by its link, a
 //! value that is a tag of the instance and a label of its engine; host names prove nothing.
 //!
@@ -24,6 +26,7 @@ mod engine;
 #[cfg(test)]
 mod fake;
 mod flavor;
+mod hardware;
 mod link;
 mod node_list;
 mod nodes;
@@ -36,6 +39,7 @@ mod scripts;
 mod tls;
 mod token;
 mod verdict;
+mod workloads;
 
 use std::sync::Arc;
 
@@ -114,6 +118,7 @@ pub fn plugin(config: Config) -> Plugin {
         .with_route_source(Arc::new(routes::Services(engines.config.engine.clone())))
         .updating()
         .maintaining()
+        .with_workloads()
         .handling_lost_instances()
         .telling_sources()
         .with_dry_runs()

@@ -10,6 +10,7 @@ use spi::Error;
 
 use crate::address::{Address, Written as WrittenAddress};
 use crate::engine::Role;
+use crate::hardware::{Capacity, Gpus, MISSING_LABEL, MODEL_LABEL};
 use crate::link;
 
 /// The settings for a group of Docker Swarm managers (`swarm/manager`) or workers (`swarm/worker`).
@@ -36,6 +37,14 @@ pub(crate) struct Written {
     /// machine that will become the first manager. Defaults to the plugin's `host` option.
     #[serde(rename = "Docker")]
     docker: Option<WrittenAddress>,
+    /// The size of one member, for an autoscaler. It is used only while the group has no member that can
+    /// run tasks.
+    #[serde(rename = "Capacity", skip_serializing_if = "Option::is_none")]
+    capacity: Option<Capacity>,
+    /// The NVIDIA GPUs of each member. The boot script announces them to the Swarm as generic resources of
+    /// the kind `GPU`, and a member that loses one becomes unhealthy.
+    #[serde(rename = "GPUs", skip_serializing_if = "Option::is_none")]
+    gpus: Option<Gpus>,
 }
 
 /// A resource to attach to an instance.
@@ -62,7 +71,10 @@ pub(crate) struct Properties {
     pub(crate) script: Option<String>,
     /// The manager that makes the Swarm, and that others join.
     pub(crate) join: IpAddr,
+    /// `EngineLabels`, and the label with the model of the GPUs.
     pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) capacity: Capacity,
+    pub(crate) gpus: Option<Gpus>,
     /// Without it, the engine that the plugin was given.
     pub(crate) engine: Option<Address>,
 }
@@ -83,8 +95,14 @@ impl Properties {
                 .to_owned(),
             _ => format!("SwarmJoinIP: `{join}` is not an IP address; write an IP address without a port"),
         });
-        let labels = written.labels.clone().unwrap_or_default();
+        let mut labels = written.labels.clone().unwrap_or_default();
         wrong.extend(labels.iter().filter_map(|(key, value)| wrong_label(key, value)));
+        let (capacity, gpus) = (written.capacity.clone().unwrap_or_default(), written.gpus.clone());
+        wrong.extend(capacity.problems().into_iter().chain(gpus.iter().flat_map(Gpus::problems)));
+        let model = gpus.as_ref().and_then(|it| it.model.clone());
+        if model.is_some_and(|model| labels.insert(MODEL_LABEL.to_owned(), model).is_some()) {
+            wrong.push(format!("EngineLabels.{MODEL_LABEL}: GPUs.Model sets this label; remove one of them"));
+        }
         let engine =
             written.docker.as_ref().map(|it| Address::read(it).map_err(|why| format!("Docker.{why}")));
         let engine = engine.transpose();
@@ -93,7 +111,7 @@ impl Properties {
         let script = written.script.clone().filter(|url| !url.is_empty());
         match (join_ip, engine) {
             (Ok(join), Ok(engine)) if wrong.is_empty() => {
-                Ok(Self { written, attachments, script, join, labels, engine })
+                Ok(Self { written, attachments, script, join, labels, capacity, gpus, engine })
             }
             (join, engine) => {
                 wrong.splice(0..0, [join.err(), engine.err()].into_iter().flatten());
@@ -171,7 +189,7 @@ impl Properties {
 
     /// Whether instances of both are alike, once they have joined.
     pub(crate) fn makes_the_same(&self, other: &Self) -> bool {
-        let of = |it: &Self| (it.attachments.clone(), it.labels.clone(), it.script.clone());
+        let of = |it: &Self| (it.attachments.clone(), it.labels.clone(), it.script.clone(), it.gpus.clone());
         of(self) == of(other)
     }
 
@@ -199,6 +217,8 @@ fn wrong_label(key: &str, value: &str) -> Option<String> {
         "the label value contains a line break or control character".to_owned()
     } else if key.starts_with(link::KEY) {
         format!("labels that begin with `{}` are reserved for linking nodes to instances", link::KEY)
+    } else if key == MISSING_LABEL {
+        "this label is reserved for reporting failed GPUs".to_owned()
     } else {
         let reserved = RESERVED.iter().find(|reserved| key.starts_with(*reserved))?;
         format!("Docker Engine reserves labels that begin with `{reserved}`")

@@ -12,6 +12,11 @@ use crate::token::JoinToken;
 const SCRIPT: &str = include_str!("init.sh");
 /// How it puts labels into the configuration of the engine: of all tools, `awk` alone is on every machine.
 const MERGE: &str = include_str!("labels.awk");
+/// The step that a machine with GPUs runs in addition, and the script that this step installs.
+const GPU_STEP: &str = include_str!("gpus-init.sh");
+const GPU_HELPER: &str = include_str!("gpus.sh");
+/// The line of [`SCRIPT`] that follows [`GPU_STEP`]. A placeholder would change the script of machines without GPUs.
+const AFTER_GPU_STEP: &str = "new=$file.infrakit-new";
 /// Where managers listen.
 pub(crate) const PORT: u16 = 2377;
 
@@ -24,6 +29,8 @@ pub(crate) struct Machine<'a> {
     pub(crate) labels: &'a [String],
     /// The value of its link.
     pub(crate) link: &'a str,
+    /// How many GPUs it announces.
+    pub(crate) gpus: Option<u32>,
     pub(crate) entry: Entry<'a>,
 }
 
@@ -63,8 +70,19 @@ pub(crate) fn built_in(machine: &Machine<'_>) -> String {
     ];
     let values: Vec<String> =
         values.iter().map(|(name, value)| format!("{name}={}", shell_quote(value))).collect();
-    let script = SCRIPT.replace("@MERGE@", MERGE.trim_end()).replace("@VALUES@", &values.join("\n"));
+    let script = machine.gpus.map_or_else(|| SCRIPT.to_owned(), with_gpus);
+    let script = script.replace("@MERGE@", MERGE.trim_end()).replace("@VALUES@", &values.join("\n"));
     format!("#!/bin/sh\n{script}")
+}
+
+fn with_gpus(count: u32) -> String {
+    // Comments are left out, and the `awk` program is there only once, because EC2 takes only 16 KiB.
+    let code = |text: &'static str| {
+        text.lines().filter(|it| !it.trim_start().starts_with('#')).collect::<Vec<_>>().join("\n")
+    };
+    let step = code(GPU_STEP).replace("@HELPER@", &code(GPU_HELPER)).replace("@COUNT@", &count.to_string());
+    let script = SCRIPT.replace("'\n@MERGE@\n'", "-f $gpus/labels.awk");
+    script.replacen(AFTER_GPU_STEP, &format!("{step}\n{AFTER_GPU_STEP}"), 1)
 }
 
 /// The addresses to join at, in the order in which they are tried: the declared one, unless it is known to be gone or is

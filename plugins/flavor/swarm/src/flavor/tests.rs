@@ -146,6 +146,8 @@ async fn which_engine_is_asked_replaces_nobody() {
     for (to, can) in [
         (PROPERTIES.replace("10.0.0.1", "10.0.0.2"), true),
         (PROPERTIES.replacen('{', r#"{"Docker":{"Host":"tcp://a"},"#, 1), true),
+        (PROPERTIES.replacen('{', r#"{"Capacity":{"CPU":2},"#, 1), true),
+        (PROPERTIES.replacen('{', r#"{"GPUs":{"Count":2},"#, 1), false),
         (PROPERTIES.replace("\"7\"", "\"8\""), false),
     ] {
         assert_eq!(it.can_update(&from, &Opaque::from_json(&to)).await, Ok(can), "{to}");
@@ -229,4 +231,75 @@ async fn the_node_of_a_lost_machine_leaves_without_a_successor() {
         assert_eq!(managers.lost(&properties, &lost).await, Ok(()));
     }
     assert_eq!(fake.ids(), ["10.0.0.1", "10.0.0.2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_node_of_a_stopped_machine_stays_although_another_has_its_slot() {
+    let warm = described(base(None, "3").tags);
+    let mut next = warm.clone();
+    next.tags.insert(tags::GENERATION.to_owned(), "2".to_owned());
+    let node = |id, it: &Description| fake::node(id, &link::of(&it.tags).expect("it has a slot"));
+    let fake = Arc::new(Fake::of(vec![node("warm", &warm), node("next", &next)]));
+    let (workers, properties) = (flavor(Role::Worker, &fake), Opaque::from_json(PROPERTIES));
+    let stop_for_long = async || {
+        fake.world().nodes[0].state = State::Down;
+        for _ in 0..100 {
+            workers.healthy(&properties, &next).await.expect("a verdict");
+            tokio::time::sleep(Duration::from_secs(60)).await;
+        }
+        assert_eq!(fake.ids(), ["warm", "next"]);
+    };
+    assert_eq!(workers.enter_maintenance(&properties, &warm).await, Ok(()));
+    stop_for_long().await;
+    assert_eq!(workers.enter_maintenance(&properties, &warm).await, Ok(()), "the call is repeated");
+    let boot = async {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        fake.world().nodes[0].state = State::Ready;
+    };
+    assert_eq!(tokio::join!(workers.leave_maintenance(&properties, &warm), boot).0, Ok(()));
+    assert_eq!(fake.world().nodes[0].spec.availability, crate::engine::Availability::Active);
+    // It is a member again, in another slot, and may be restarted.
+    stop_for_long().await;
+    assert_eq!(workers.drain(&properties, &warm).await, Ok(()));
+    assert_eq!(fake.ids(), ["next"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_with_gpus_is_scarce_and_healthy_only_with_all_of_them() {
+    let written = r#"{"SwarmJoinIP":"10.0.0.1","GPUs":{"Count":2,"Model":"a100"}}"#;
+    let fake = Arc::new(Fake::of(vec![fake::manager("10.0.0.1", "m", true)]));
+    let workers = flavor(Role::Worker, &fake);
+    let made = prepare(&workers, written, base(None, "1")).await.expect("it is prepared");
+    assert!(made.init.contains("\"gpu.model=a100\"") && made.tags[tags::SCARCE] == "true");
+    let mut common = base(None, "1");
+    assert!(
+        !prepare(&workers, PROPERTIES, common.clone()).await.expect("a spec").tags.contains_key(tags::SCARCE)
+    );
+    common.tags.insert(tags::SCARCE.to_owned(), "false".to_owned());
+    assert_eq!(prepare(&workers, written, common).await.expect("a spec").tags[tags::SCARCE], "false");
+
+    let (properties, member) = (Opaque::from_json(written), described(made.tags));
+    for (offered, missing, why) in
+        [(2, "0", ""), (1, "0", "offers 1 GPUs"), (2, "1", "has lost 1 of its 2 GPUs")]
+    {
+        let mut node = fake::node("a", &member.tags[link::KEY]);
+        node.resources.insert(hardware::GPU.to_owned(), offered);
+        node.labels.insert(hardware::MISSING_LABEL.to_owned(), missing.to_owned());
+        fake.world().nodes = vec![node];
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let verdict = workers.healthy(&properties, &member).await.expect("a verdict");
+        assert_eq!(verdict.health, if why.is_empty() { Health::Healthy } else { Health::Unhealthy });
+        assert!(verdict.message.contains(why), "{}", verdict.message);
+    }
+}
+
+#[tokio::test]
+async fn a_swarm_that_does_not_answer_is_not_an_idle_swarm() {
+    let fake = Arc::new(Fake::default());
+    let (workers, properties) = (flavor(Role::Worker, &fake), Opaque::from_json(PROPERTIES));
+    assert!(workers.workloads(&properties, &[]).await.is_err(), "every Swarm has a node");
+    fake.world().nodes.push(fake::manager("10.0.0.1", "m", true));
+    fake.world().electing = 1;
+    assert_eq!(workers.workloads(&properties, &[]).await.expect_err("no leader").class, Class::Unavailable);
+    assert_eq!(workers.workloads(&properties, &[]).await.expect("a snapshot").nodes.len(), 1);
 }

@@ -108,3 +108,23 @@ fn an_instance_gets_its_own_attachments_and_those_of_everybody() {
     let of = |id| read.attached(id).map(|it| it.id.as_str()).collect::<String>();
     assert_eq!((of(Some("10.0.0.1")), of(Some("10.0.0.3")), of(None)), ("ac".into(), "c".into(), "c".into()));
 }
+
+#[test]
+fn hardware_that_no_machine_has_is_refused() {
+    for (fields, part) in [
+        (r#""Capacity":{"CPU":0.5,"Memory":1073741824},"GPUs":{"Count":1}"#, ""),
+        (r#""Capacity":{"CPU":-1}"#, "Capacity.CPU: "),
+        (r#""Capacity":{"Memory":16}"#, "Capacity.Memory: "),
+        (r#""Capacity":{"Memory":"much"}"#, "Capacity.Memory: "),
+        (r#""Capacity":{"Architecture":""}"#, "Capacity.Architecture: "),
+        (r#""GPUs":{"Count":0}"#, "GPUs.Count: "),
+        (r#""GPUs":{"Model":"a100"}"#, "Count"),
+        (r#""GPUs":{"Count":1,"Model":"a'; b"}"#, "GPUs.Model: "),
+        (r#""GPUs":{"Count":1,"Model":"a"},"EngineLabels":{"gpu.model":"b"}"#, "GPUs.Model sets this label"),
+        (r#""EngineLabels":{"infrakit_gpus_missing":"0"}"#, "reserved"),
+    ] {
+        let found =
+            said(Role::Worker, &format!(r#"{{"SwarmJoinIP":"10.0.0.1",{fields}}}"#), &Allocation::Size(1));
+        assert!(found.contains(part) && found.is_empty() == part.is_empty(), "{fields}: {found}");
+    }
+}

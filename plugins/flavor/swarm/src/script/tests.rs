@@ -84,7 +84,7 @@ fn the_script_begins_with_its_interpreter_and_every_shell_reads_it() {
     let labels = ["room=Ann's \"own\" \\ $HOME".to_owned(), "infrakit_link=l".to_owned()];
     let entry = Entry::Join { cluster: "c", token: &token, managers: vec!["10.0.0.1:2377".into()] };
     for entry in [Entry::First { others: vec!["10.0.0.2".parse().expect("an address")] }, entry] {
-        let machine = Machine { address: None, labels: &labels, link: "l", entry };
+        let machine = Machine { address: None, labels: &labels, link: "l", gpus: None, entry };
         assert!(!format!("{machine:?}").contains("SWMTKN-1"), "a token is never shown");
         let script = built_in(&machine);
         assert!(script.starts_with("#!/bin/sh\n"));
@@ -103,9 +103,57 @@ fn the_script_begins_with_its_interpreter_and_every_shell_reads_it() {
 }
 
 #[test]
+fn only_a_machine_with_gpus_gets_the_gpu_step() {
+    let of = |gpus| {
+        let entry = Entry::First { others: Vec::new() };
+        built_in(&Machine { address: None, labels: &[], link: "l", gpus, entry })
+    };
+    assert!(!of(None).to_lowercase().contains("gpu"));
+    let script = of(Some(2));
+    assert!(script.contains("gpus.sh announce 2 ") && script.contains("-f $gpus/labels.awk >"), "{script}");
+    assert_eq!(script.matches(MERGE.trim_end()).count(), 1);
+    assert!(!script.contains("@HELPER@") && !script.contains("@COUNT@"));
+    assert!(script.len() < 14_000, "{}", script.len());
+    for text in [script.as_str(), GPU_HELPER] {
+        assert_eq!(run(&["sh", "-n"], text), (true, String::new()));
+    }
+}
+
+#[test]
+fn gpus_replace_those_that_were_announced_and_nothing_else() {
+    let place = tempfile::tempdir().expect("a directory");
+    let file = place.path().join("daemon.json");
+    let before = serde_json::json!({"labels": ["a=b"], "node-generic-resources": ["GPU=GPU-old", "slots=4"]});
+    fs::write(&file, before.to_string()).expect("it is written");
+    fs::write(place.path().join("labels.awk"), MERGE).expect("it is written");
+    let stand_ins = format!(
+        "dirname() {{ echo {}; }}; readlink() {{ echo {}; }}
+        timeout() {{ printf '%s\\n' 'GPU 0: A100 (UUID: GPU-aa-1)' '  MIG 1g.5gb Device 0: (UUID: MIG-x)' \
+            'Unable to determine the device handle for gpu 1' 'GPU 2: A100 (UUID: GPU-bb-2)' 'GPU 3: A100 (UUID: GPU-cc-3)'; }}",
+        shell_quote(&place.path().display().to_string()),
+        shell_quote(&file.display().to_string())
+    );
+    let announce = |count| {
+        let (is_done, _) = run(&["sh", "-s", "announce", count], &format!("{stand_ins}\n{GPU_HELPER}"));
+        (
+            is_done,
+            serde_json::from_slice::<serde_json::Value>(&fs::read(&file).expect("a file")).expect("JSON"),
+        )
+    };
+    assert_eq!(announce("4"), (false, before));
+    let after = serde_json::json!({"labels": ["a=b"], "node-generic-resources": ["slots=4", "GPU=GPU-aa-1", "GPU=GPU-bb-2"]});
+    assert_eq!(announce("2"), (true, after));
+}
+
+#[test]
 fn an_engine_from_before_swarm_is_refused_before_anything_is_changed() {
-    let machine =
-        Machine { address: None, labels: &[], link: "l", entry: Entry::First { others: Vec::new() } };
+    let machine = Machine {
+        address: None,
+        labels: &[],
+        link: "l",
+        gpus: None,
+        entry: Entry::First { others: Vec::new() },
+    };
     for (version, is_refused) in [("1.9.1", true), ("1.11.2", true), ("1.12.0", false), ("20.10.24", false)] {
         let stand_ins = format!(
             "id() {{ echo 0; }}; docker() {{ echo 'Docker version {version}, build x'; }}; mkdir() {{ echo changes; exit 1; }}"

@@ -1,0 +1,150 @@
+//! Translates the nodes and tasks of a Swarm into the snapshot that an autoscaler reads.
+//!
+//! A label has the name that a placement constraint uses for it, such as `engine.labels.tier`. Swarm ignores case when it compares
+//! values, so the values of labels and of requirements are both in lower case.
+
+mod placement;
+
+use std::collections::HashMap;
+
+use bollard::models::{Service, Task, TaskState};
+use model::Description;
+use spi::workloads::{self, Labels, Snapshot, Workload};
+
+use crate::engine::{Availability, Node, Role, Schedule, State};
+use crate::hardware::{self, GPU, MISSING_LABEL};
+use crate::properties::Properties;
+use crate::verdict::Who;
+use crate::{convert, link};
+
+const ID: &str = "node.id";
+const HOSTNAME: &str = "node.hostname";
+const IP: &str = "node.ip";
+const ROLE: &str = "node.role";
+const OS: &str = "node.platform.os";
+const ARCHITECTURE: &str = "node.platform.arch";
+const NODE_LABELS: &str = "node.labels.";
+const ENGINE_LABELS: &str = "engine.labels.";
+
+pub(crate) fn snapshot(
+    role: Role,
+    properties: &Properties,
+    members: &[Description],
+    schedule: &Schedule,
+) -> Snapshot {
+    let instances = instances_by_node(members, &schedule.nodes);
+    let services: HashMap<&str, &Service> =
+        schedule.services.iter().filter_map(|it| Some((it.id.as_deref()?, it))).collect();
+    let (mut assigned, mut pending) = (HashMap::<&str, Vec<Workload>>::new(), Vec::new());
+    for task in schedule.tasks.iter().filter(|it| is_wanted(it)) {
+        let service = task.service_id.as_deref().and_then(|id| services.get(id).copied());
+        let is_pending = convert::state(task) == Some(TaskState::PENDING);
+        match task.node_id.as_deref().filter(|it| !it.is_empty()) {
+            None if is_pending => pending.push(placement::workload(task, service)),
+            Some(node) if convert::is_assigned(task) => {
+                assigned.entry(node).or_default().push(placement::assigned_workload(task, service));
+            }
+            // A new machine helps neither a task that waits for a network address, nor a global task that does not fit its node.
+            None | Some(_) => {}
+        }
+    }
+    let translate = |node: &Node| {
+        let instance = instances.get(node.id.as_str());
+        let declared = properties.gpus.as_ref().filter(|_| instance.is_some());
+        let (labels, own_labels) = labels(node);
+        workloads::Node {
+            name: format!("{} ({})", node.hostname, node.id),
+            instance: instance.map(|it| it.id.to_string()).unwrap_or_default(),
+            schedulable: node.state == State::Ready
+                && node.spec.availability == Availability::Active
+                && hardware::gpu_fault(node, declared).is_none(),
+            manager: node.manager.is_some() || node.spec.role == Role::Manager,
+            labels,
+            own_labels,
+            taints: Vec::new(),
+            capacity: node.resources.clone(),
+            workloads: assigned.remove(node.id.as_str()).unwrap_or_default(),
+        }
+    };
+    let nodes: Vec<_> = schedule.nodes.iter().map(translate).collect();
+    Snapshot { template: template(role, properties, &nodes), nodes, pending }
+}
+
+/// A task that is being stopped needs no place: its successor, if any, is listed already.
+fn is_wanted(task: &Task) -> bool {
+    !matches!(task.desired_state, Some(TaskState::SHUTDOWN | TaskState::REMOVE)) && !convert::has_ended(task)
+}
+
+/// Each member has at most one node. Of a machine that has joined twice, it is the node that is ready.
+fn instances_by_node<'a>(members: &'a [Description], nodes: &'a [Node]) -> HashMap<&'a str, &'a Description> {
+    let mut by_link: HashMap<&str, Vec<&Node>> = HashMap::new();
+    for node in nodes {
+        if let Some(link) = node.labels.get(link::KEY) {
+            by_link.entry(link).or_default().push(node);
+        }
+    }
+    let node_of = |member: &'a Description| {
+        let found = match Who::is(member) {
+            Who::Link(link) => by_link.get(link.as_str())?.clone(),
+            who @ (Who::Address(_) | Who::Node(_) | Who::Nobody) => who.among(nodes),
+        };
+        let node = found.into_iter().max_by_key(|it| (it.state == State::Ready, it.joined))?;
+        Some((node.id.as_str(), member))
+    };
+    members.iter().filter_map(node_of).collect()
+}
+
+/// The labels that the node shares with its group, and its own labels.
+fn labels(node: &Node) -> (Labels, Labels) {
+    let role = if node.manager.is_some() { Role::Manager } else { Role::Worker };
+    let mut shared = Labels::from(
+        [(ROLE, role.as_str()), (OS, &node.os), (ARCHITECTURE, &node.architecture)]
+            .map(|(key, value)| label("", key, value)),
+    );
+    let mut own = Labels::from(
+        [(ID, &node.id), (HOSTNAME, &node.hostname), (IP, &node.address)]
+            .map(|(key, value)| label("", key, value)),
+    );
+    shared.extend(node.plugins.iter().map(|(kind, name)| (plugin_label(kind, name), String::new())));
+    // They are set with `docker node update`, so a new member has none of them.
+    own.extend(node.spec.labels.iter().map(|(key, value)| label(NODE_LABELS, key, value)));
+    for (key, value) in &node.labels {
+        let is_own = key.starts_with(link::KEY) || key == MISSING_LABEL;
+        let labels = if is_own { &mut own } else { &mut shared };
+        labels.extend([label(ENGINE_LABELS, key, value)]);
+    }
+    (shared, own)
+}
+
+fn label(prefix: &str, key: &str, value: &str) -> (String, String) {
+    (format!("{prefix}{key}"), value.to_lowercase())
+}
+
+fn plugin_label(kind: &str, name: &str) -> String {
+    format!("engine.plugins.{kind}.{}", name.strip_suffix(":latest").unwrap_or(name))
+}
+
+fn template(role: Role, properties: &Properties, nodes: &[workloads::Node]) -> workloads::Node {
+    let mut template =
+        workloads::Node { schedulable: true, manager: role == Role::Manager, ..workloads::Node::default() };
+    let member = nodes.iter().find(|it| !it.instance.is_empty() && it.schedulable);
+    // Docker adds the platforms of its image to almost every service, so a template without a platform would fit no task.
+    if let Some(example) = member.or_else(|| nodes.iter().find(|it| it.manager)) {
+        let platform = [OS, ARCHITECTURE].into_iter().filter_map(|key| example.labels.get_key_value(key));
+        template.labels.extend(platform.map(|(key, value)| (key.clone(), value.clone())));
+    }
+    if member.is_none() {
+        let capacity = &properties.capacity;
+        template.capacity = capacity.amounts();
+        template.labels.extend(
+            capacity.architecture.iter().map(|it| label("", ARCHITECTURE, placement::spellings(it)[0])),
+        );
+    }
+    template.capacity.extend(properties.gpus.iter().map(|it| (GPU.to_owned(), it.count.into())));
+    template.labels.extend([label("", ROLE, role.as_str())]);
+    template.labels.extend(properties.labels.iter().map(|(key, value)| label(ENGINE_LABELS, key, value)));
+    template
+}
+
+#[cfg(test)]
+mod tests;
