@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::select_ok;
 use hyper_rustls::HttpsConnector;
@@ -40,10 +41,17 @@ pub(crate) struct ApiServer {
 }
 
 async fn timed<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
-    match tokio::time::timeout(TIMEOUT, request).await {
+    within(TIMEOUT, request).await
+}
+
+pub(crate) async fn within<T>(
+    timeout: Duration,
+    request: impl Future<Output = kube::Result<T>>,
+) -> Result<T, String> {
+    match tokio::time::timeout(timeout, request).await {
         Ok(Err(kube::Error::Api(status))) => Err(status.message),
         Ok(result) => result.map_err(|error| root_cause(&error)),
-        Err(_) => Err(format!("no response within {TIMEOUT:?}")),
+        Err(_) => Err(format!("no response within {timeout:?}")),
     }
 }
 
@@ -100,8 +108,18 @@ impl ApiServers {
 }
 
 impl ApiServer {
-    fn nodes(&self) -> Api<Node> {
+    #[cfg(test)]
+    pub(crate) fn with_client(client: kube::Client) -> Self {
+        Self { address: std::net::Ipv4Addr::LOCALHOST.into(), client }
+    }
+
+    /// The objects of one kind in all namespaces.
+    pub(crate) fn all<K: kube::Resource<DynamicType = ()>>(&self) -> Api<K> {
         Api::all(self.client.clone())
+    }
+
+    fn nodes(&self) -> Api<Node> {
+        self.all()
     }
 
     pub(crate) async fn node(&self, name: &str) -> Result<Option<Node>, String> {

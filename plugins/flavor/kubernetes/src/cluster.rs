@@ -12,6 +12,7 @@ use spi::{Class, Context, Error};
 use crate::api::{ApiServer, ApiServers};
 use crate::connect::{CLIENT_LIFETIME, client_config};
 use crate::etcd::Etcd;
+use crate::inventory::Inventories;
 use crate::keys::{Credential, KeyKind};
 use crate::machine::short_hash;
 use crate::membership::Membership;
@@ -32,16 +33,25 @@ pub(crate) struct Shared {
     pub(crate) suspects: Mutex<BTreeMap<String, BTreeMap<u64, Instant>>>,
     /// The clusters whose Nodes were tidied recently.
     pub(crate) tidied: Memo<()>,
+    pub(crate) inventories: Inventories,
 }
 
 impl Default for Shared {
     fn default() -> Self {
         let (clients, tidied) = (Memo::new(CLIENT_LIFETIME / 4), Memo::new(Duration::from_secs(15)));
-        Self { clients, changing: Default::default(), suspects: Mutex::default(), tidied }
+        Self {
+            clients,
+            changing: Default::default(),
+            suspects: Mutex::default(),
+            tidied,
+            inventories: Inventories::default(),
+        }
     }
 }
 
 pub(crate) struct Clients {
+    /// Tells this cluster from others, including an earlier one with the same name.
+    pub(crate) id: String,
     pub(crate) api: ApiServers,
     pub(crate) etcd: Etcd,
     ready: Memo<Result<ApiServer, String>>,
@@ -130,7 +140,7 @@ impl<'a> Cluster<'a> {
             |kind| client_config(&self.key(kind).map_err(|it| it.message)?).map_err(|it| it.to_string());
         let (api, etcd) =
             (ApiServers::new(config(KeyKind::Cluster)?, port), Etcd::new(config(KeyKind::Etcd)?));
-        let clients = Arc::new(Clients { api, etcd, ready: Memo::new(READY_LIFETIME) });
+        let clients = Arc::new(Clients { id: id.clone(), api, etcd, ready: Memo::new(READY_LIFETIME) });
         self.shared.clients.insert(&id, clients.clone());
         Ok(clients)
     }

@@ -23,6 +23,9 @@ pub(crate) const DRAINING: &str = "infrakit.io/draining";
 pub(crate) const DRAINED: &str = "infrakit.io/drained";
 /// The annotation of a Node that such a drain has cordoned. An abandoned drain does not undo somebody else's cordon.
 const CORDONED: &str = "infrakit.io/cordoned";
+/// The annotation of a worker that has been in maintenance. It may be stopped in a warm pool while another machine has its slot,
+/// and it may return in any slot. The annotation therefore stays for good.
+pub(crate) const MAINTAINED: &str = "infrakit.io/maintained";
 
 /// How long one call waits for pods to end.
 const EVICTION_WAIT: Duration = Duration::from_secs(6);
@@ -31,16 +34,19 @@ const MAX_CONCURRENT_EVICTIONS: usize = 16;
 /// A pod that still exists this long after its grace period is held by a finalizer, and no longer runs.
 const STUCK_AFTER: SignedDuration = SignedDuration::from_mins(5);
 
-/// Whether a drain has to wait for the pod. Static pods and those of DaemonSets belong to the machine.
+/// Whether it is a static pod or the pod of a DaemonSet.
+pub(crate) fn belongs_to_node(pod: &Pod) -> bool {
+    pod.annotations().contains_key("kubernetes.io/config.mirror")
+        || pod.owner_references().iter().any(|it| it.kind == "DaemonSet" && it.controller == Some(true))
+}
+
+/// Whether a drain has to wait for the pod.
 pub(crate) fn must_leave(pod: &Pod, now: Timestamp) -> bool {
     let has_ended =
         matches!(pod.status.as_ref().and_then(|it| it.phase.as_deref()), Some("Succeeded" | "Failed"));
     let is_stuck =
         pod.metadata.deletion_timestamp.as_ref().is_some_and(|at| now.duration_since(at.0) > STUCK_AFTER);
-    let is_static = pod.annotations().contains_key("kubernetes.io/config.mirror");
-    let is_daemon =
-        pod.owner_references().iter().any(|it| it.kind == "DaemonSet" && it.controller == Some(true));
-    !(has_ended || is_stuck || is_static || is_daemon)
+    !(has_ended || is_stuck || belongs_to_node(pod))
 }
 
 /// The patch that undoes the drain of a Node that stays after all.
@@ -144,7 +150,11 @@ impl Cluster<'_> {
 
     pub(crate) async fn enter_maintenance(&self, machine: &Machine) -> Result<(), String> {
         let api = self.api().await?;
-        api.patch_node(&machine.node, json!({"spec": {"unschedulable": true}})).await?;
+        let mut patch = json!({"spec": {"unschedulable": true}});
+        if self.role == Role::Worker {
+            patch["metadata"] = json!({"annotations": {MAINTAINED: "true"}});
+        }
+        api.patch_node(&machine.node, patch).await?;
         evict_all(&api, &machine.node).await
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jiff::Timestamp;
 use model::{Allocation, Description, Health, Opaque, Problem};
+use spi::workloads::Snapshot;
 use spi::{Class, Context, CredentialsRequest, Error, Flavors, Index, InstanceSpec, Review, Scope, Verdict};
 
 use crate::cluster::{Cluster, Shared, not_yet};
@@ -210,6 +211,19 @@ impl Flavors for Flavor {
     async fn leave_maintenance(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
         let (cluster, machine) = (self.cluster(properties)?, machine(instance)?);
         step(format!("cannot uncordon the Node {}", machine.node), cluster.leave_maintenance(&machine)).await
+    }
+
+    async fn workloads(&self, properties: &Opaque, members: &[Description]) -> Result<Snapshot, Error> {
+        let cluster = self.cluster(properties)?;
+        if !cluster.is_established() {
+            return Err(not_yet("waiting for `kubeadm init` to complete"));
+        }
+        let (group, properties) = (&cluster.context.group, &cluster.properties);
+        let read = async {
+            cluster.inventory().await?.read(|it| it.snapshot(self.role, group, properties, members)).await
+        };
+        let snapshot = tokio::time::timeout(CALL_TIMEOUT, read).await;
+        snapshot.unwrap_or_else(|_| Err("still listing the Nodes and pods".into())).map_err(not_yet)
     }
 
     async fn can_update(&self, from: &Opaque, to: &Opaque) -> Result<bool, Error> {

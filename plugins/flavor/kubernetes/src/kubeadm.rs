@@ -93,7 +93,7 @@ impl Registration<'_> {
         if let Some(taints) = &self.properties.taints {
             registration["taints"] = json!(taints);
         }
-        let labels = self.properties.fields.labels.iter().map(|(key, value)| (key.as_str(), value));
+        let labels = self.properties.labels.iter().map(|(key, value)| (key.as_str(), value));
         let labels = labels.chain(self.labels.iter().map(|(key, value)| (*key, value)));
         let own = [
             (

@@ -10,7 +10,9 @@ mod connect;
 mod drain;
 mod etcd;
 mod flavor;
+mod gpus;
 mod health;
+mod inventory;
 mod keys;
 mod kubeadm;
 mod kubeconfig;
@@ -18,6 +20,7 @@ mod machine;
 mod membership;
 mod prepare;
 mod properties;
+mod quantity;
 mod record;
 mod review;
 mod script;
@@ -25,6 +28,7 @@ mod script;
 mod tests;
 mod topology;
 mod version;
+mod workloads;
 
 use std::sync::Arc;
 
@@ -54,5 +58,6 @@ pub fn plugin() -> Plugin {
         .handling_lost_instances()
         .maintaining()
         .updating()
+        .with_workloads()
         .with_dry_runs()
 }

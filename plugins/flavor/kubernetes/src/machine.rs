@@ -24,6 +24,11 @@ pub(crate) fn short_hash(text: &str) -> String {
     HEXLOWER.encode(&Sha256::digest(text)[..5])
 }
 
+/// A label must end with a letter or a digit, which a group's name need not.
+pub(crate) fn group_label(group: &str) -> &str {
+    group.trim_end_matches(|c: char| !c.is_ascii_alphanumeric())
+}
+
 pub(crate) fn proxy_hash(addresses: &[IpAddr]) -> String {
     let mut sorted = addresses.to_vec();
     sorted.sort();

@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, not_yet};
 use crate::keys::KeyKind;
 use crate::kubeadm::{self, DIRECTORY, Registration};
 use crate::machine::{
-    self, CREATED_TAG, GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, proxy_hash, short_hash,
+    self, CREATED_TAG, GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, group_label, proxy_hash, short_hash,
 };
 use crate::membership::Admission;
 use crate::properties::{Network, Role};
@@ -25,11 +25,6 @@ const JOIN_LIFETIME: Duration = Duration::from_secs(3600);
 
 fn slot_label(spec: &InstanceSpec) -> String {
     short_hash(spec.tags.get(tags::SLOT).map_or("", String::as_str))
-}
-
-/// A label must end with a letter or a digit, which a group's name need not.
-fn group_label(group: &str) -> &str {
-    group.trim_end_matches(|c: char| !c.is_ascii_alphanumeric())
 }
 
 impl Cluster<'_> {
@@ -69,6 +64,9 @@ impl Cluster<'_> {
         spec.init = init.map_err(|why| Error::invalid(format!("kubernetes: {why}")))?;
         spec.tags.insert(NODE_TAG.to_owned(), node);
         spec.tags.insert(CREATED_TAG.to_owned(), Timestamp::now().as_second().to_string());
+        if self.properties.gpu_count().is_some() {
+            spec.tags.entry(tags::SCARCE.to_owned()).or_insert_with(|| "true".to_owned());
+        }
         let keys = [Some("*"), spec.logical_id.as_ref().map(|id| id.as_str())];
         for it in keys.into_iter().filter_map(|key| self.properties.fields.attachments.get(key?)).flatten() {
             if spec.attachments.iter().all(|there| there.id != it.id) {

@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use spi::Error;
+use spi::workloads::Amounts;
 
 use crate::version::Version;
 
@@ -51,13 +52,20 @@ pub(crate) struct Fields {
     /// For the control plane: manifests, such as a CNI plugin, that each new control-plane machine applies in this order.
     pub(crate) kube_add_ons: Vec<AddOn>,
     /// Labels of the Nodes. A kubelet may not set most labels in the namespaces `kubernetes.io` and `k8s.io`.
-    pub(crate) labels: BTreeMap<String, String>,
+    labels: BTreeMap<String, String>,
     /// Taints of the Nodes, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`. By default, control-plane Nodes get kubeadm's
     /// `NoSchedule` taint, and workers get none. With `[]`, pods can run on the control plane.
     taints: Option<Vec<String>>,
+    /// For workers: the GPUs of each machine. A member is healthy only while its Node offers exactly this many `nvidia.com/gpu`.
+    /// The Nodes get the taint `nvidia.com/gpu=present:NoSchedule`, unless `Taints` has a taint with that key.
+    #[serde(rename = "GPUs")]
+    gpus: Option<Gpus>,
+    /// What a new Node offers to pods. An autoscaler uses it while the group has no working member to measure. Changing it
+    /// replaces no machine.
+    capacity: Capacity,
     /// Additions to the configuration that kubeadm gets.
     pub(crate) kubeadm: Kubeadm,
-    /// How long a new machine may be without a Node before it counts as unhealthy.
+    /// How long a new machine may be without a Node, or without a device plugin for its `GPUs`, before it counts as unhealthy.
     #[schemars(extend("default" = "10m"))]
     node_deadline: Option<String>,
     /// Resources, such as volumes, for the instance plugin to attach. Each key is an ID from `Allocation.LogicalIDs`, or `*` for
@@ -74,6 +82,31 @@ pub(crate) struct Fields {
     /// commands with the `combo` flavor.
     #[serde(rename = "InitScriptTemplateURL")]
     script: Option<String>,
+}
+
+/// The GPUs of one machine.
+#[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase")]
+#[schemars(extend("required" = ["Count"]))]
+struct Gpus {
+    /// The number of GPUs.
+    #[schemars(range(min = 1))]
+    count: Option<u32>,
+    /// The value of the Node's label `nvidia.com/gpu.product`, such as `a100`.
+    model: Option<String>,
+}
+
+/// The allocatable resources of one Node.
+#[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase")]
+struct Capacity {
+    /// The number of cores, as a number or a Kubernetes quantity, such as `4` or `3500m`.
+    #[serde(rename = "CPU")]
+    #[schemars(extend("type" = ["number", "string", "null"]))]
+    cpu: Option<Value>,
+    /// The memory, as a number of bytes or a Kubernetes quantity, such as `16Gi`.
+    #[schemars(extend("type" = ["number", "string", "null"]))]
+    memory: Option<Value>,
 }
 
 /// Kubernetes objects to apply. Set either `Path` or `Manifest`.
@@ -143,8 +176,11 @@ pub(crate) struct Properties {
     pub(crate) cluster: String,
     pub(crate) version: Version,
     pub(crate) network: Network,
-    /// As kubeadm takes them.
+    /// `Labels`, and the labels that `GPUs` adds.
+    pub(crate) labels: BTreeMap<String, String>,
+    /// `Taints`, and the taint that `GPUs` adds, as kubeadm takes them.
     pub(crate) taints: Option<Vec<Value>>,
+    pub(crate) capacity: Amounts,
     pub(crate) node_deadline: Duration,
 }
 
@@ -174,6 +210,10 @@ impl Properties {
         }
     }
 
+    pub(crate) fn gpu_count(&self) -> Option<u64> {
+        self.fields.gpus.as_ref()?.count.map(u64::from)
+    }
+
     pub(crate) fn warnings(&self) -> Vec<Problem> {
         let unused = |_| {
             problem("KubeJoinIP", "this field has no effect", "remove it; machines join through `Endpoint`")
@@ -189,8 +229,9 @@ impl Properties {
             join_ip: None,
             control_plane: None,
             version: None,
+            capacity: Capacity::default(),
             ..self.fields
         };
-        Self { fields, node_deadline: Duration::ZERO, ..self }
+        Self { fields, node_deadline: Duration::ZERO, capacity: Amounts::new(), ..self }
     }
 }

@@ -11,7 +11,7 @@ use spi::{Finding, Review};
 
 use crate::api::ApiServer;
 use crate::cluster::Cluster;
-use crate::drain::{DRAINED, DRAINING, undo_drain};
+use crate::drain::{DRAINED, DRAINING, MAINTAINED, undo_drain};
 use crate::keys::{self, DAY, KeyKind};
 use crate::machine::{GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, proxy_hash, readiness};
 use crate::membership::{JOIN_TIMEOUT, Member, Membership};
@@ -39,6 +39,7 @@ pub(crate) fn stale_nodes(nodes: &[Node]) -> Vec<&Node> {
     let slot = |node: &Node| [GROUP_LABEL, SLOT_LABEL].map(|key| node.labels().get(key).cloned());
     let is_successor = |new: &Node, old: &Node| {
         slot(new) == slot(old)
+            && !old.annotations().contains_key(MAINTAINED)
             && readiness(new).0 == "True"
             && new.creation_timestamp() > old.creation_timestamp()
     };

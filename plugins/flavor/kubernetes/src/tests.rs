@@ -1,10 +1,13 @@
 //! Tests that need no cluster. `cluster-tests/kubernetes` has those with real kubeadm.
 
 mod founding;
+mod gpus;
+mod inventory;
 mod keys;
 mod membership;
 mod nodes;
 mod validation;
+mod workloads;
 
 use std::sync::Arc;
 

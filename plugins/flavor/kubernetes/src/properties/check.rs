@@ -1,6 +1,6 @@
 //! Finds everything that is wrong with the properties of one group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -9,15 +9,20 @@ use model::problem::excerpt;
 use model::{Allocation, Millis, Problem};
 use serde_json::{Map, Value, json};
 use spi::Error;
+use spi::workloads::{Amounts, CPU, MEMORY};
 
-use super::{Fields, Kubeadm, Network, PROXY_PORT, Properties, Role, addresses, problem, refuse};
+use super::{
+    Capacity, Fields, Gpus, Kubeadm, Network, PROXY_PORT, Properties, Role, addresses, problem, refuse,
+};
+use crate::{gpus, quantity};
 
 const MAX_CLUSTER_NAME: usize = 32;
 /// etcd's authors advise against more members.
 const MAX_CONTROL_PLANE: usize = 7;
 const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 /// The labels in Kubernetes' own namespaces that a kubelet may set, besides those below `node.` and `kubelet.`.
-const KUBELET_LABELS: [&str; 2] = ["topology.kubernetes.io/region", "topology.kubernetes.io/zone"];
+const KUBELET_LABELS: [&str; 3] =
+    ["kubernetes.io/arch", "topology.kubernetes.io/region", "topology.kubernetes.io/zone"];
 /// The fields of kubeadm's configurations that the plugin depends on, and the property to use instead.
 const RESERVED: [(&str, &str); 16] = [
     ("apiVersion", ""),
@@ -218,6 +223,55 @@ fn changes(patch: &Map<String, Value>, field: &str) -> bool {
     }
 }
 
+impl Gpus {
+    fn problems(&self, labels: &BTreeMap<String, String>) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        if self.count.unwrap_or(0) == 0 {
+            let remedy = "write the number of GPUs of each machine, or remove GPUs";
+            problems.push(problem("GPUs.Count", "the count must be at least 1", remedy));
+        }
+        let Some(model) = &self.model else { return problems };
+        if !is_name(model, 63, "-_.") {
+            let remedy = "use up to 63 letters, digits, `-`, `_` and `.`, such as NVIDIA-A100-SXM4-40GB";
+            problems.push(problem("GPUs.Model", "this is not a valid value for a Kubernetes label", remedy));
+        } else if labels.get(gpus::MODEL_LABEL).is_some_and(|it| it != model) {
+            let what = format!("Labels gives {} another value", gpus::MODEL_LABEL);
+            problems.push(problem("GPUs.Model", what, "remove that label"));
+        }
+        problems
+    }
+
+    fn mark(&self, labels: &mut BTreeMap<String, String>, taints: &mut Vec<Value>) {
+        labels.extend(self.count.map(|it| (gpus::COUNT_LABEL.to_owned(), it.to_string())));
+        labels.extend(self.model.clone().map(|it| (gpus::MODEL_LABEL.to_owned(), it)));
+        if taints.iter().all(|it| it["key"] != gpus::RESOURCE) {
+            taints.push(json!({"key": gpus::RESOURCE, "value": "present", "effect": "NoSchedule"}));
+        }
+    }
+}
+
+impl Capacity {
+    fn parse(&self, problems: &mut Vec<Problem>) -> Amounts {
+        let mut amounts = Amounts::new();
+        for (resource, value, path, remedy) in [
+            (CPU, &self.cpu, "Capacity.CPU", "write a number of cores, such as 4 or 3500m"),
+            (MEMORY, &self.memory, "Capacity.Memory", "write a Kubernetes quantity, such as 16Gi"),
+        ] {
+            let Some(value) = value else { continue };
+            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            match quantity::amount(resource, &text).filter(|it| *it > 0) {
+                Some(amount) => drop(amounts.insert(resource.to_owned(), amount)),
+                None => problems.push(problem(
+                    path,
+                    format!("`{}` is not a positive amount", excerpt(&text)),
+                    remedy,
+                )),
+            }
+        }
+        amounts
+    }
+}
+
 impl Fields {
     pub(super) fn parse(self) -> Result<Properties, Error> {
         let mut problems = Vec::new();
@@ -267,6 +321,8 @@ impl Fields {
             ));
         }
         problems.extend(self.kubeadm.problems());
+        problems.extend(self.gpus.iter().flat_map(|it| it.problems(&self.labels)));
+        let capacity = self.capacity.parse(&mut problems);
         let node_deadline =
             Millis::parse_go(self.node_deadline.as_deref().unwrap_or("10m")).unwrap_or_else(|why| {
                 problems.push(problem("NodeDeadline", why, ""));
@@ -279,13 +335,20 @@ impl Fields {
         let Some(version) = version.ok().filter(|_| problems.is_empty()) else {
             return Err(Error::in_properties("kubernetes", problems));
         };
-        let taints = self.taints.as_ref().map(|all| all.iter().filter_map(|it| taint(it)).collect());
+        let mut labels = self.labels.clone();
+        let mut taints: Option<Vec<Value>> =
+            self.taints.as_ref().map(|all| all.iter().filter_map(|it| taint(it)).collect());
+        if let Some(gpus) = &self.gpus {
+            gpus.mark(&mut labels, taints.get_or_insert_default());
+        }
         Ok(Properties {
             fields: self,
             cluster,
             version,
             network,
+            labels,
             taints,
+            capacity,
             node_deadline: Duration::from_millis(node_deadline.0),
         })
     }
@@ -321,6 +384,10 @@ impl Properties {
                 ids.len()
             );
             problems.push(problem("", what, "list 1, 3, 5 or 7 addresses in Allocation.LogicalIDs"));
+        }
+        if self.fields.gpus.is_some() {
+            let remedy = "put the machines with GPUs in a group with the flavor kubernetes/worker";
+            problems.push(problem("GPUs", "a failed GPU must not cost the control plane a machine", remedy));
         }
         let all: BTreeSet<&str> = ids.iter().copied().collect();
         if self

@@ -65,6 +65,7 @@ async fn without_an_api_server_health_is_unknown_and_nothing_may_be_replaced() {
         let (flavor, properties) = (managers.flavor(role).0, properties(json!({})));
         assert_eq!(flavor.healthy(&properties, &instance).await.unwrap().health, Health::Unknown);
         assert_eq!(flavor.drain(&properties, &instance).await.unwrap_err().class, spi::Class::Conflict);
+        assert!(flavor.workloads(&properties, &[]).await.unwrap_err().class.is_retryable());
         let review = flavor.review(&properties, &group_of(role).1).await.unwrap();
         assert!(!review.hold.is_empty());
         assert_eq!(

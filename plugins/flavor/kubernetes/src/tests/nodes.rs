@@ -3,7 +3,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt;
 
 use super::*;
-use crate::drain::{DRAINED, DRAINING, must_leave, undo_drain};
+use crate::drain::{DRAINED, DRAINING, MAINTAINED, must_leave, undo_drain};
 use crate::machine::{GROUP_LABEL, SLOT_LABEL, node_name};
 use crate::review::{is_due, stale_nodes};
 
@@ -32,6 +32,16 @@ fn a_silent_node_is_stale_only_if_it_was_drained_or_has_a_working_successor() {
         stale_nodes(&nodes).iter().map(|it| it.name_any()).collect::<Vec<_>>(),
         ["replaced", "destroyed"]
     );
+}
+
+#[test]
+fn a_node_in_a_warm_pool_stays_when_its_slot_is_taken_until_it_is_destroyed() {
+    let nodes = [
+        node("stopped", "0", 2020, "Unknown", json!({MAINTAINED: "true"})),
+        node("discarded", "0", 2020, "Unknown", json!({MAINTAINED: "true", DRAINED: "true"})),
+        node("new", "0", 2021, "True", json!({})),
+    ];
+    assert_eq!(stale_nodes(&nodes).iter().map(|it| it.name_any()).collect::<Vec<_>>(), ["discarded"]);
 }
 
 #[test]

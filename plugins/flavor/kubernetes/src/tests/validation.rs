@@ -27,6 +27,16 @@ async fn each_bad_property_is_refused_at_its_path() {
             "does not let a kubelet",
         ),
         (json!({"Taints": ["a=b:Never"]}), "Taints[0]", "not a taint"),
+        (json!({"GPUs": {"Model": "a100"}}), "GPUs.Count", "at least 1"),
+        (json!({"GPUs": {"Count": 1, "Model": "a,b=c"}}), "GPUs.Model", "not a valid value"),
+        (
+            json!({"GPUs": {"Count": 1, "Model": "a"}, "Labels": {"nvidia.com/gpu.product": "b"}}),
+            "GPUs.Model",
+            "another value",
+        ),
+        (json!({"GPUs": {"Count": 1}}), "GPUs", "the control plane"),
+        (json!({"Capacity": {"CPU": -1}}), "Capacity.CPU", "not a positive amount"),
+        (json!({"Capacity": {"Memory": "16GB"}}), "Capacity.Memory", "not a positive amount"),
         (json!({"KubeAddOns": [{"Name": "a"}]}), "KubeAddOns[0]", "exactly one source"),
         (
             json!({"Kubeadm": {"ClusterConfiguration": {"networking": null, "etcd": {"local": {}}}}}),
