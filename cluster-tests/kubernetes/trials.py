@@ -15,12 +15,16 @@ import subprocess
 import sys
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 
+from autoscaling import POOL, autoscale, warm_pool
 from demo import (
     ADDRESSES,
     CONTROL_PLANE,
     DEMO,
+    NEW,
+    OLD,
     WORKERS,
     Api,
     Failed,
@@ -36,25 +40,18 @@ from demo import (
     repeating,
     run,
     say,
+    spec,
+    stop,
     until,
     until_whole,
 )
 
-OLD, NEW = "1.33.4", "1.34.3"
 HOST_SETTINGS = ["kernel/panic", "kernel/panic_on_oops", "kernel/keys/root_maxkeys", "kernel/keys/root_maxbytes"]
 HOST_SETTINGS += ["vm/overcommit_memory", "vm/panic_on_oom", "net/netfilter/nf_conntrack_max"]
 BUDGET = "/apis/policy/v1/namespaces/default/poddisruptionbudgets"
 
 
-def spec(version):
-    return run(DEMO, "--spec", version, timeout=1800)
-
-
-def stop():
-    run(DEMO, "--stop", timeout=300)
-
-
-def create(version):
+def create(version: str) -> float:
     spec(version)
     stop()
     began = time.monotonic()
@@ -62,20 +59,24 @@ def create(version):
     return time.monotonic() - began
 
 
-def cluster():
+def cluster() -> Api:
     """The cluster of the previous trial, or a new one."""
-    if not machines(CONTROL_PLANE):
+    if not machines(WORKERS):
         create(NEW)
     api = Api()
     until_whole(api)
     return api
 
 
-def kill(group, address):
+def kill(group: str, address: str) -> None:
     run("docker", "rm", "--force", "--volumes", machines(group)[address])
 
 
-def start():
+def has_successor(address: str, machine: str) -> bool:
+    return machines(CONTROL_PLANE).get(address, machine) != machine
+
+
+def start() -> str:
     baseline = os.environ.get("INFRAKIT_BENCH_BASELINE")
     if baseline:
         stop()
@@ -89,7 +90,7 @@ def start():
     return f"3 + 2 Ready nodes after {seconds:.0f} s{comparison}"
 
 
-def interrupted():
+def interrupted() -> str:
     """The command is killed five times. Every second time, its boot script on the first machine is killed too."""
     seed = int(os.environ.get("INFRAKIT_BENCH_SEED", random.randrange(1 << 32)))
     say(f"INFRAKIT_BENCH_SEED={seed}")
@@ -109,7 +110,7 @@ def interrupted():
     return f"one cluster with 3 + 2 nodes after kills at {', '.join(f'{it:.0f}' for it in delays)} s of each run"
 
 
-def lose(api, addresses):
+def lose(api: Api, addresses: list[str]) -> str:
     writer, notes = Writer(api), []
     with repeating(writer.write, 0.5):
         for address in addresses:
@@ -117,22 +118,22 @@ def lose(api, addresses):
             before, began = machines(CONTROL_PLANE)[address], time.monotonic()
             say(f"destroying {address}{role}")
             kill(CONTROL_PLANE, address)
-            until("it has a successor", lambda at=address, old=before: machines(CONTROL_PLANE).get(at, old) != old)
+            until("it has a successor", partial(has_successor, address, before))
             until_whole(api)
             notes.append(f"{address}{role} {time.monotonic() - began:.0f} s")
     writer.check_none_lost()
     return f"whole again after {', '.join(notes)}; none of {len(writer.names)} writes lost; longest gap {writer.longest_gap():.1f} s"
 
 
-def lose_leader():
+def lose_leader() -> str:
     return lose(cluster(), [leader()])
 
 
-def lose_each():
+def lose_each() -> str:
     return lose(cluster(), ADDRESSES)
 
 
-def lose_worker():
+def lose_worker() -> str:
     api, before = cluster(), machines(WORKERS)
     nodes = set(api.nodes())
     kill(WORKERS, min(before))
@@ -145,11 +146,11 @@ def lose_worker():
     return f"the replacement existed after {replaced:.1f} s, and the old Node was gone within {deleted:.1f} s"
 
 
-def ready_pods(api):
+def ready_pods(api: Api) -> int:
     return sum(map(is_ready, api.call("/api/v1/namespaces/default/pods?labelSelector=app%3Dweb")["items"]))
 
 
-def roll_workers():
+def roll_workers() -> str:
     """The budget first allows no eviction, and `why` must name it."""
     api, labels = cluster(), {"app": "web"}
     container = {"name": "web", "image": "localhost/busybox:1", "readinessProbe": {"exec": {"command": ["true"]}, "initialDelaySeconds": 3}}
@@ -158,7 +159,8 @@ def roll_workers():
     api.call("/apis/apps/v1/namespaces/default/deployments", {"metadata": {"name": "web"}, "spec": deployment})
     api.call(BUDGET, {"metadata": {"name": "web-budget"}, "spec": {"minAvailable": 3, "selector": {"matchLabels": labels}}})
     until("three pods are ready", lambda: ready_pods(api) == 3)
-    before, counts = set(machines(WORKERS).values()), []
+    before = set(machines(WORKERS).values())
+    counts: list[int] = []
     with repeating(lambda: counts.append(ready_pods(api)), 0.2):
         infrakit("rollout", "restart", WORKERS)
         until("`why` names the budget", lambda: "web-budget" in infrakit("why", WORKERS, codes=(0, 1, 2)), timeout=300)
@@ -170,10 +172,10 @@ def roll_workers():
     return f"never fewer than {min(counts)} ready pods in {len(counts)} samples; `why` named the budget"
 
 
-def quorum():
+def quorum() -> str:
     """etcd stops on two machines. A rollout and an order to replace a machine must both wait."""
     api, before = cluster(), (machines(CONTROL_PLANE), machines(WORKERS))
-    manifest, aside = "/etc/kubernetes/manifests/etcd.yaml", "/root/etcd.yaml"
+    manifest, aside = "/etc/kubernetes/manifests/etcd.yaml", "/etc/kubernetes/etcd.yaml"
     stopped = [before[0][it] for it in ADDRESSES[1:]]
     for machine in stopped:
         run("docker", "exec", machine, "mv", manifest, aside)
@@ -192,17 +194,18 @@ def quorum():
     return "nothing was replaced, doctor gave the recovery steps, and the cluster recovered"
 
 
-def upgrade():
+def upgrade() -> str:
     new = spec(NEW)
     create(OLD)
     api = Api()
-    writer, versions = Writer(api), []
+    writer = Writer(api)
+    versions: list[dict[str, bool]] = []
 
-    def sample():
+    def sample() -> None:
         nodes = api.nodes().items()
         versions.append({name: it["status"]["nodeInfo"]["kubeletVersion"].startswith(f"v{NEW}") for name, it in nodes})
 
-    def upgraded(sample, group):
+    def upgraded(sample: dict[str, bool], group: str) -> list[bool]:
         return [is_new for name, is_new in sample.items() if name.startswith(group)]
 
     refused = infrakit("plan", "-", text=new.replace(f"Version: {NEW}", "Version: 1.35.0"), codes=(65,))
@@ -232,7 +235,7 @@ def upgrade():
     return f"{OLD} to {NEW} in {time.monotonic() - began:.0f} s; longest gap between writes {gap:.1f} s; none of {len(writer.names)} lost"
 
 
-def certificates():
+def certificates() -> str:
     """One API server gets a certificate that is near its end."""
     api, address = cluster(), ADDRESSES[1]
     old, (identity, _) = machines(CONTROL_PLANE)[address], etcd_members(address)
@@ -240,13 +243,13 @@ def certificates():
         openssl x509 -in apiserver.crt -CA ca.crt -CAkey ca.key -out apiserver.crt \\
             -not_before "$(date -ud '-300 days' +%Y%m%d%H%M%SZ)" -not_after "$(date -ud '+65 days' +%Y%m%d%H%M%SZ)" """
     run("docker", "exec", old, "sh", "-ec", renew)
-    until("the machine is replaced", lambda: machines(CONTROL_PLANE).get(address, old) != old)
+    until("the machine is replaced", partial(has_successor, address, old))
     until_whole(api)
     check(etcd_members(address)[0] == identity, "the replacement is in another etcd cluster")
     return "a machine with 65 of 365 days left was replaced"
 
 
-def failed_join():
+def failed_join() -> str:
     """A replacement is destroyed while it is a learner, and its own replacement must get past that learner."""
     api, address = cluster(), ADDRESSES[2]
     kill(CONTROL_PLANE, address)
@@ -256,7 +259,7 @@ def failed_join():
     return "the stale learner was removed, and the next machine joined"
 
 
-def resize():
+def resize() -> str:
     api, whole = cluster(), spec(NEW)
     writer = Writer(api)
     with repeating(writer.write, 0.5):
@@ -269,18 +272,21 @@ def resize():
     return f"from 3 control-plane machines to 1 and back; none of {len(writer.names)} writes lost"
 
 
-def recover():
+def recover() -> str:
     """Two control-plane machines are lost together. The steps are those of docs/kubernetes.md."""
     api, survivor = cluster(), machines(CONTROL_PLANE)[ADDRESSES[0]]
     writer, manifest = Writer(api), "/etc/kubernetes/manifests/etcd.yaml"
     writer.write()
     run("docker", "rm", "--force", "--volumes", *(machines(CONTROL_PLANE)[it] for it in ADDRESSES[1:]))
+
+    def has_forced_etcds(count: str) -> bool:
+        return run("docker", "exec", survivor, "pgrep", "--count", "--full", "^etcd .*--force-new-cluster", codes=(0, 1)).strip() == count
+
     # The kubelet would take sed's temporary file for a second manifest.
-    edit = 'sed "$0" $1 >/root/etcd.yaml && mv /root/etcd.yaml $1'
+    edit = 'sed "$0" $1 >/etc/kubernetes/etcd.yaml && mv /etc/kubernetes/etcd.yaml $1'
     for change, has_flag in ((r"s/^\( *\)- etcd$/&\n\1- --force-new-cluster/", "1"), ("/force-new-cluster/d", "0")):
         run("docker", "exec", survivor, "sh", "-c", edit, change, manifest)
-        count = ["docker", "exec", survivor, "pgrep", "--count", "--full", "^etcd .*--force-new-cluster"]
-        until("etcd restarts", lambda count=count, wanted=has_flag: run(*count, codes=(0, 1)).strip() == wanted)
+        until("etcd restarts", partial(has_forced_etcds, has_flag))
         until("the API answers", lambda: etcd_members(ADDRESSES[0]) and api.nodes())
     # The machine starts its manager again after a second.
     restart = "pkill -x infrakit; pidwait -x infrakit; infrakit recover --data-dir /var/lib/infrakit --yes"
@@ -290,7 +296,7 @@ def recover():
     return "the cluster grew back from one survivor, with its data"
 
 
-def outside():
+def outside() -> str:
     """The host bootstraps the cluster, with an RSA authority of the user's and a DNS name as the endpoint."""
     hosts = json.dumps([f"api.demo:{it}" for it in ADDRESSES])
     text = spec(NEW).replace("        Init: true", f"        ExtraHosts: {hosts}\n        Init: true")
@@ -312,12 +318,13 @@ def outside():
     return "3 + 2 Ready nodes, with the supplied authority"
 
 
-def host_settings():
+def host_settings() -> list[str]:
     return [path.read_text() for path in (Path("/proc/sys", it) for it in HOST_SETTINGS) if path.exists()]
 
 
-def main():
+def main() -> None:
     everything = [start, lose_worker, roll_workers, lose_each, failed_join, quorum, certificates, resize, recover, outside, interrupted, upgrade]
+    everything += [autoscale, warm_pool]
     trials = {it.__name__.replace("_", "-"): it for it in [*everything, lose_leader]}
     if unknown := [it for it in sys.argv[1:] if it not in trials]:
         sys.exit(f"error: there is no trial {unknown[0]}; choose from {', '.join(trials)}")
@@ -328,7 +335,7 @@ def main():
             print(f"| {trial.__name__.replace('_', '-')} | {trial()} |", flush=True)
         check(host_settings() == settings, "the machines changed settings of the host's kernel")
     except Failed as error:
-        for machine in [*machines(CONTROL_PLANE).values(), *machines(WORKERS).values()]:
+        for machine in [*machines(CONTROL_PLANE).values(), *machines(WORKERS).values(), *machines(POOL).values()]:
             logs = "tail -n 15 /var/lib/infrakit*/init.log /var/lib/infrakit-bootstrap/log /var/log/manager.log"
             say(run("docker", "exec", machine, "sh", "-c", logs, codes=(0, 1)))
         sys.exit(f"error: {error}")
