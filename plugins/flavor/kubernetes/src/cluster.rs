@@ -12,7 +12,7 @@ use spi::{Class, Context, Error};
 use crate::api::{ApiServer, ApiServers};
 use crate::connect::{CLIENT_LIFETIME, client_config};
 use crate::etcd::Etcd;
-use crate::inventory::Inventories;
+use crate::inventory::{Inventories, Inventory};
 use crate::keys::{Credential, KeyKind};
 use crate::machine::short_hash;
 use crate::membership::Membership;
@@ -154,5 +154,10 @@ impl<'a> Cluster<'a> {
     pub(crate) async fn membership(&self) -> Result<Membership, String> {
         let membership = self.clients()?.etcd.membership(&self.known_addresses()).await;
         membership.map_err(|why| format!("etcd has no quorum, or cannot be reached ({why})"))
+    }
+
+    pub(crate) async fn inventory(&self) -> Result<Arc<Inventory>, String> {
+        let clients = self.clients()?;
+        self.shared.inventories.of(&clients.id, &clients.api, self.api()).await
     }
 }

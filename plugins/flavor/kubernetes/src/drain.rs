@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::api::ApiServer;
 use crate::cluster::Cluster;
-use crate::machine::{Machine, readiness};
+use crate::machine::{Machine, belongs_to_node, readiness};
 use crate::properties::Role;
 
 /// The annotation with the time of the latest call that drained a Node in order to destroy it.
@@ -33,12 +33,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_CONCURRENT_EVICTIONS: usize = 16;
 /// A pod that still exists this long after its grace period is held by a finalizer, and no longer runs.
 const STUCK_AFTER: SignedDuration = SignedDuration::from_mins(5);
-
-/// Whether it is a static pod or the pod of a DaemonSet.
-pub(crate) fn belongs_to_node(pod: &Pod) -> bool {
-    pod.annotations().contains_key("kubernetes.io/config.mirror")
-        || pod.owner_references().iter().any(|it| it.kind == "DaemonSet" && it.controller == Some(true))
-}
 
 /// Whether a drain has to wait for the pod.
 pub(crate) fn must_leave(pod: &Pod, now: Timestamp) -> bool {

@@ -18,8 +18,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::api::{ApiServer, within};
-use crate::cluster::Cluster;
+use crate::api::{ApiServer, ApiServers, within};
 use crate::connect::{CLIENT_LIFETIME, TIMEOUT, root_cause};
 use crate::workloads::{NodeSummary, Objects, PodSummary, VolumeSummary};
 
@@ -240,21 +239,25 @@ impl Inventory {
     }
 }
 
-impl Cluster<'_> {
-    /// The cluster's inventory, from an API server that is ready now.
-    pub(crate) async fn inventory(&self) -> Result<Arc<Inventory>, String> {
-        let (clients, all) = (self.clients()?, &self.shared.inventories.0);
-        let known = lock(all).get(&clients.id).cloned();
+impl Inventories {
+    /// A cluster's inventory, from an API server that is ready now. `ready` finds a server if a new inventory is needed.
+    pub(crate) async fn of(
+        &self,
+        cluster: &str,
+        servers: &ApiServers,
+        ready: impl Future<Output = Result<ApiServer, String>>,
+    ) -> Result<Arc<Inventory>, String> {
+        let known = lock(&self.0).get(cluster).cloned();
         if let Some(known) = known.filter(|it| it.end_reason().is_none()) {
             // A server that has lost etcd or the network can keep its watches open, and send no events.
-            match clients.api.at(known.server).await {
+            match servers.at(known.server).await {
                 Ok(_) => return Ok(known),
                 Err(why) => known.end(format!("the API server {} is not ready: {why}", known.server)),
             }
         }
-        let api = self.api().await?;
-        let mut all = lock(all);
+        let api = ready.await?;
+        let mut all = lock(&self.0);
         all.retain(|_, it| it.end_reason().is_none() || it.created.elapsed() < MIN_LIST_INTERVAL);
-        Ok(all.entry(clients.id.clone()).or_insert_with(|| Inventory::start(api)).clone())
+        Ok(all.entry(cluster.to_owned()).or_insert_with(|| Inventory::start(api)).clone())
     }
 }

@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use data_encoding::HEXLOWER;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::ResourceExt;
 use model::Description;
 use model::tags::{self, Tags};
 use sha2::{Digest, Sha256};
@@ -14,6 +15,7 @@ pub(crate) const NODE_TAG: &str = "infrakit.kubernetes.node";
 /// The tag with the time at which the instance was prepared, in seconds since the Unix epoch.
 pub(crate) const CREATED_TAG: &str = "infrakit.kubernetes.created";
 
+pub(crate) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 pub(crate) const GROUP_LABEL: &str = "infrakit.io/group";
 /// A hash of the instance's slot, whose name need not be a valid label.
 pub(crate) const SLOT_LABEL: &str = "infrakit.io/slot";
@@ -78,4 +80,10 @@ pub(crate) fn readiness(node: &Node) -> (&str, &str) {
     ready.map_or(("False", "it has not reported yet"), |it| {
         (&it.status, it.message.as_deref().unwrap_or_default())
     })
+}
+
+/// Whether it is a static pod or the pod of a DaemonSet.
+pub(crate) fn belongs_to_node(pod: &Pod) -> bool {
+    pod.annotations().contains_key("kubernetes.io/config.mirror")
+        || pod.owner_references().iter().any(|it| it.kind == "DaemonSet" && it.controller == Some(true))
 }

@@ -1,9 +1,20 @@
 //! Kubernetes' notation for amounts, such as `500m`, `16Gi` and `1e3`.
 
-use spi::workloads::CPU;
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use spi::workloads::{Amounts, CPU};
 
 /// Kubernetes' own limit.
 const MAX_AMOUNT: u64 = i64::MAX as u64;
+
+pub(crate) fn amounts(quantities: Option<&BTreeMap<String, Quantity>>) -> Result<Amounts, String> {
+    let read = |(name, quantity): (&String, &Quantity)| {
+        let amount = amount(name, &quantity.0);
+        Ok((name.clone(), amount.ok_or_else(|| format!("`{}` is not an amount of {name}", quantity.0))?))
+    };
+    quantities.into_iter().flatten().map(read).collect()
+}
 
 /// The amount of a resource in the unit of [`spi::workloads`], rounded up as the scheduler does. `None` for a negative amount too.
 pub(crate) fn amount(resource: &str, text: &str) -> Option<u64> {

@@ -6,20 +6,21 @@ mod selectors;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1 as core;
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt;
 use model::Description;
 use serde_json::Value;
-use spi::workloads::{Amounts, Labels, Node, PODS, Snapshot, Taint, Workload};
+use spi::workloads::{Labels, Node, PODS, Snapshot, Taint, Workload};
 
-use crate::machine::{GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, group_label, readiness};
+use crate::gpus;
+use crate::machine::{
+    GROUP_LABEL, HOSTNAME_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, group_label, readiness,
+};
 use crate::properties::{Properties, Role};
-use crate::{gpus, quantity};
+use crate::quantity::amounts;
 use pod::Placement;
 pub(crate) use pod::PodSummary;
 use selectors::{NAME_FIELD, Selectors};
 
-const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 const OS_LABEL: &str = "kubernetes.io/os";
 const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
 const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
@@ -53,14 +54,6 @@ pub(crate) struct VolumeSummary {
     claim: Option<String>,
     /// The Nodes that can reach it.
     selectors: Selectors,
-}
-
-fn amounts(quantities: Option<&BTreeMap<String, Quantity>>) -> Result<Amounts, String> {
-    let read = |(name, quantity): (&String, &Quantity)| {
-        let amount = quantity::amount(name, &quantity.0);
-        Ok((name.clone(), amount.ok_or_else(|| format!("`{}` is not an amount of {name}", quantity.0))?))
-    };
-    quantities.into_iter().flatten().map(read).collect()
 }
 
 /// `None` for a taint that is only a preference.

@@ -3,6 +3,7 @@
 //! A label has the name that a placement constraint uses for it, such as `engine.labels.tier`. Swarm ignores case when it compares
 //! values, so the values of labels and of requirements are both in lower case.
 
+mod label_names;
 mod placement;
 
 use std::collections::HashMap;
@@ -16,15 +17,7 @@ use crate::hardware::{self, GPU, MISSING_LABEL};
 use crate::properties::Properties;
 use crate::verdict::Who;
 use crate::{convert, link};
-
-const ID: &str = "node.id";
-const HOSTNAME: &str = "node.hostname";
-const IP: &str = "node.ip";
-const ROLE: &str = "node.role";
-const OS: &str = "node.platform.os";
-const ARCHITECTURE: &str = "node.platform.arch";
-const NODE_LABELS: &str = "node.labels.";
-const ENGINE_LABELS: &str = "engine.labels.";
+use label_names::{ARCHITECTURE, ENGINE_LABELS, HOSTNAME, ID, IP, NODE_LABELS, OS, ROLE, plugin_label};
 
 pub(crate) fn snapshot(
     role: Role,
@@ -118,10 +111,6 @@ fn labels(node: &Node) -> (Labels, Labels) {
 
 fn label(prefix: &str, key: &str, value: &str) -> (String, String) {
     (format!("{prefix}{key}"), value.to_lowercase())
-}
-
-fn plugin_label(kind: &str, name: &str) -> String {
-    format!("engine.plugins.{kind}.{}", name.strip_suffix(":latest").unwrap_or(name))
 }
 
 fn template(role: Role, properties: &Properties, nodes: &[workloads::Node]) -> workloads::Node {

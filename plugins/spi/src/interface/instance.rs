@@ -21,13 +21,14 @@ pub(crate) use described::{Described, Shown};
 pub use follow::Follower;
 pub use location::Location;
 pub use logs::LogChunk;
+use messages::Attached;
 pub(crate) use messages::Spec;
 pub use zones::{PartialListing, Placement};
 
 use crate::call::Call;
 use crate::error::{Class, Error};
 use crate::journal::Changes;
-use crate::json;
+use crate::json::{self, any, opaque};
 use crate::object::{Interface, Method};
 use crate::powers::{CHANGES, LOGS, RESTART, START, STOP};
 
@@ -211,6 +212,40 @@ pub trait Instances: Send + Sync + 'static {
             Class::InvalidSpec,
             "this plugin does not support incremental listings (DescribeChanges)",
         ))
+    }
+}
+
+impl From<&InstanceSpec> for Spec {
+    fn from(spec: &InstanceSpec) -> Self {
+        Spec {
+            properties: any(&spec.properties),
+            tags: Some(spec.tags.clone()),
+            init: spec.init.clone(),
+            logical_id: spec.logical_id.as_ref().map(LogicalId::to_string),
+            attachments: (!spec.attachments.is_empty()).then(|| {
+                spec.attachments
+                    .iter()
+                    .map(|it| Attached { id: it.id.clone(), kind: it.kind.clone() })
+                    .collect()
+            }),
+        }
+    }
+}
+
+impl From<Spec> for InstanceSpec {
+    fn from(spec: Spec) -> Self {
+        InstanceSpec {
+            properties: opaque(spec.properties),
+            tags: spec.tags.unwrap_or_default(),
+            init: spec.init,
+            logical_id: spec.logical_id.map(LogicalId::from),
+            attachments: spec
+                .attachments
+                .unwrap_or_default()
+                .into_iter()
+                .map(|it| Attachment { id: it.id, kind: it.kind })
+                .collect(),
+        }
     }
 }
 

@@ -8,8 +8,8 @@ use kube::core::{Selector, SelectorExt};
 use spi::workloads::{Amounts, PODS, Toleration, Workload};
 
 use super::selectors::{self, Selectors};
-use super::{HOSTNAME_LABEL, amounts};
-use crate::drain::belongs_to_node;
+use crate::machine::{HOSTNAME_LABEL, belongs_to_node};
+use crate::quantity::amounts;
 
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 

@@ -120,7 +120,9 @@ async fn tasks_have_their_time_and_no_more() {
     let first = Drain::new(&fake, PATIENCE, &turn).run(&who).await.expect_err("a task runs");
     assert_eq!(first.class, Class::Unsure);
     assert!(
-        first.message.contains("node 4 (localhost) still runs task 1 of service web; the operation continues"),
+        first
+            .message
+            .contains("node 4 (localhost) still runs task 1 of service web; the operation continues"),
         "{first}"
     );
     let long_ago = jiff::Timestamp::now() - PATIENCE;

@@ -9,7 +9,9 @@ use bollard::models::{
 };
 use spi::workloads::{Requirement, Workload};
 
-use super::{ARCHITECTURE, ENGINE_LABELS, HOSTNAME, ID, IP, NODE_LABELS, OS, ROLE, plugin_label};
+use super::label_names::{
+    ARCHITECTURE, ENGINE_LABELS, HOSTNAME, ID, IP, NODE_LABELS, OS, ROLE, plugin_label,
+};
 use crate::convert;
 
 /// The service label that overrides whether its tasks may be moved: `true` or `false`.

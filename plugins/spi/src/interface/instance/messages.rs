@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use model::{InstanceId, LogicalId};
+use model::InstanceId;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::described::Shown;
-use super::{Attachment, InstanceSpec};
 use crate::error::Error;
 use crate::journal::Changes;
-use crate::json::{Any, any, opaque};
+use crate::json::Any;
 
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default, rename_all = "PascalCase")]
@@ -175,38 +174,4 @@ where
     T: Default + Deserialize<'de>,
 {
     Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
-}
-
-impl From<&InstanceSpec> for Spec {
-    fn from(spec: &InstanceSpec) -> Self {
-        Spec {
-            properties: any(&spec.properties),
-            tags: Some(spec.tags.clone()),
-            init: spec.init.clone(),
-            logical_id: spec.logical_id.as_ref().map(LogicalId::to_string),
-            attachments: (!spec.attachments.is_empty()).then(|| {
-                spec.attachments
-                    .iter()
-                    .map(|it| Attached { id: it.id.clone(), kind: it.kind.clone() })
-                    .collect()
-            }),
-        }
-    }
-}
-
-impl From<Spec> for InstanceSpec {
-    fn from(spec: Spec) -> Self {
-        InstanceSpec {
-            properties: opaque(spec.properties),
-            tags: spec.tags.unwrap_or_default(),
-            init: spec.init,
-            logical_id: spec.logical_id.map(LogicalId::from),
-            attachments: spec
-                .attachments
-                .unwrap_or_default()
-                .into_iter()
-                .map(|it| Attachment { id: it.id, kind: it.kind })
-                .collect(),
-        }
-    }
 }
