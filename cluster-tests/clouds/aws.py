@@ -52,7 +52,9 @@ def field(params, name):
 class Aws(Layer):
     def __init__(self):
         super().__init__()
-        self.faults.update(unavailable=[], quota=False)
+        # unavailable: patterns of offerings without capacity. quota: an instance type without quota, or True for all. stopping:
+        # stopped instances are listed as still stopping.
+        self.faults.update(unavailable=[], quota=False, stopping=False)
         self.moto = free_port()
         ThreadedMotoServer("127.0.0.1", self.moto, verbose=False).start()
         self.ec2 = ec2_backends["123456789012"]["us-east-1"]
@@ -158,6 +160,8 @@ class Aws(Layer):
             return error(400, "InvalidInstanceID.NotFound", f"The instance ID '{young[0]}' does not exist")
         if not self.changes(action):
             response = forward(self.moto, request)
+            if self.faults["stopping"]:
+                response = response._replace(body=response.body.replace(b"<name>stopped<", b"<name>stopping<"))
             return self.without_young(response) if action == "DescribeInstances" and response.status == 200 else response
         # moto's changes are not thread-safe.
         with self.lock:
@@ -196,7 +200,7 @@ class Aws(Layer):
         offering = f"{params.get('InstanceMarketOptions.MarketType', 'on-demand')} {params.get('InstanceType')} {zone}"
         if len(user_data) > 16384:
             return error(400, "InvalidParameterValue", "User data is limited to 16384 bytes")
-        if self.faults["quota"]:
+        if self.faults["quota"] in (True, params.get("InstanceType")):
             return error(400, "VcpuLimitExceeded", "You have requested more vCPU capacity than your current vCPU limit allows.")
         if any(re.search(pattern, offering) for pattern in self.faults["unavailable"]):
             return error(500, "InsufficientInstanceCapacity", f"We currently do not have sufficient capacity for {offering}.")
@@ -217,6 +221,8 @@ class Aws(Layer):
         # EC2 would refuse. The plugin should not even ask.
         if action == "AttachVolume" and self.ec2.get_volume(params["VolumeId"]).attachment:
             self.counts["attached twice"] += 1
+        if action == "StopInstances" and self.ec2.get_instance(params["InstanceId.1"]).lifecycle == "spot":
+            return error(400, "UnsupportedOperation", "You can't stop a Spot Instance that has a one-time request.")
         response = forward(self.moto, request)
         if action == "TerminateInstances" and response.status == 200 and self.machines:
             self.machines.remove(params["InstanceId.1"])

@@ -44,8 +44,9 @@ class Layer:
         self.random = random.Random(1)
         self.lock = threading.RLock()
         # lose, throttle: shares of the calls. delay: the longest time before a change takes effect. lag: the time before something
-        # new can be found. rates: for an action, the calls per second and the burst.
-        self.faults = {"lose": 0, "throttle": 0, "delay": 0, "lag": 0, "rates": {}}
+        # new can be found. rates: for an action, the calls per second and the burst. drop: actions that have no effect and get no
+        # reply. hang: the same, but the connection stays open until the action is removed from the list.
+        self.faults = {"lose": 0, "throttle": 0, "delay": 0, "lag": 0, "rates": {}, "drop": [], "hang": []}
         self.counts = collections.Counter()
         self.buckets = {}
         self.created = {}
@@ -79,9 +80,14 @@ class Layer:
         action = self.action(request)
         with self.lock:
             self.counts.update(["all", action])
+            is_dropped = action in self.faults["drop"] + self.faults["hang"]
             if not self.admits(action):
                 self.counts["throttled"] += 1
                 return self.throttled(request)
+        if is_dropped:
+            while action in self.faults["hang"]:
+                time.sleep(0.05)
+            return None
         if not self.changes(action):
             return self.serve(action, request)
         time.sleep(self.random.random() * self.faults["delay"])

@@ -1,6 +1,7 @@
 //! The `aws` plugin, against moto with signature and IAM checks.
 
 mod access;
+mod capacity;
 mod resources;
 mod stack;
 
@@ -282,6 +283,32 @@ async fn a_member_from_a_launch_template_is_started_restarted_and_inspected() {
     account.cloud.aws("ec2.stop_instances", json!({"InstanceIds": [instance["InstanceId"]]})).await;
     until("it is started", async || (account.cloud.living().await[0].state == "running").then_some(())).await;
     assert_eq!(account.cloud.instances().await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto: ./deploy/test aws"]
+async fn stop_succeeds_only_once_the_instance_has_stopped_and_never_for_a_spot_instance() {
+    let account = Account::with(&[]).await;
+    let plugin = client(&account.cluster.plugins_dir(), "aws").instances("ec2-instance");
+    let provision = async |properties: &Value| {
+        let spec =
+            spi::instance_spec_from_json(&json!({"Properties": properties}).to_string()).expect("a spec");
+        plugin.provision(&spec, &Call::default()).await.expect("an instance")
+    };
+    let mut properties = account.vpc.instance();
+    let id = provision(&properties).await;
+    account.cloud.set_faults(json!({"stopping": true})).await;
+    assert_eq!(plugin.stop(&id).await.expect_err("it is still stopping").class, spi::Class::Unsure);
+    account.cloud.set_faults(json!({"stopping": false})).await;
+    plugin.stop(&id).await.expect("it has stopped");
+    let listed = plugin.describe(&model::tags::Tags::new(), false).await.expect("a listing");
+    assert_eq!(listed[0].state.as_ref().map(|it| it.status), Some(model::RunStatus::Stopped));
+    plugin.start(&id).await.expect("it starts");
+    assert_eq!(account.cloud.living().await[0].state, "running");
+
+    properties["Spot"] = json!({});
+    let error = plugin.stop(&provision(&properties).await).await.expect_err("EC2 cannot stop it");
+    assert_eq!(error.class, spi::Class::InvalidSpec, "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

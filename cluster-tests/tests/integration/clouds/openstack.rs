@@ -2,6 +2,7 @@
 
 use cluster_tests::{Process, cloud_group};
 use serde_json::json;
+use spi::Instances;
 
 use super::*;
 
@@ -30,6 +31,7 @@ async fn the_plugin_works_with_real_keystone_and_nova() {
     refuses_bad_input(&cloud, &cluster).await;
     // A page has five servers, so this also follows Nova's markers.
     assert_conforms(&client(&cluster.plugins_dir(), "openstack"), "", &properties(), PluginClass::C).await;
+    stops_and_starts(&cloud, &cluster).await;
     drop(running);
     let _running = with_an_application_credential(&mut cloud, &cluster).await;
     heals_and_inspects(&cloud, &cluster).await;
@@ -51,6 +53,24 @@ async fn refuses_bad_input(cloud: &Cloud, cluster: &Cluster) {
         assert_refused(cluster, &spec, &words);
     }
     assert_eq!(cloud.count("POST /servers").await, 0);
+}
+
+async fn stops_and_starts(cloud: &Cloud, cluster: &Cluster) {
+    let plugin = client(&cluster.plugins_dir(), "openstack").instances("");
+    let spec =
+        spi::instance_spec_from_json(&json!({"Properties": properties()}).to_string()).expect("a spec");
+    let id = plugin.provision(&spec, &spi::Call::default()).await.expect("a server");
+    let status = async || {
+        call(cloud, "nova", &format!("GET /servers/{id}"), Value::Null).await["server"]["status"].clone()
+    };
+    within(DEADLINE, "it runs", async || (status().await == "ACTIVE").then_some(())).await;
+    within(DEADLINE, "it has stopped", async || plugin.stop(&id).await.ok()).await;
+    assert_eq!(status().await, "SHUTOFF");
+    plugin.stop(&id).await.expect("it is stopped already");
+    plugin.start(&id).await.expect("it starts");
+    within(DEADLINE, "it runs again", async || (status().await == "ACTIVE").then_some(())).await;
+    plugin.destroy(&id, "terminate", &spi::Call::default()).await.expect("it is destroyed");
+    until_living(cloud, 0).await;
 }
 
 async fn with_an_application_credential(cloud: &mut Cloud, cluster: &Cluster) -> Process {

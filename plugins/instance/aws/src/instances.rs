@@ -5,6 +5,7 @@ mod launch;
 mod listing;
 mod lookups;
 mod properties;
+mod refusals;
 mod volumes;
 
 use std::sync::{Arc, Mutex};
@@ -29,6 +30,10 @@ pub(crate) use volumes::VOLUME_NAME_TAG;
 
 /// Marks the instances of `ec2-spot-instance`, so that no instance is listed by both types.
 const TYPE_TAG: &str = "infrakit.aws.type";
+
+/// How long one `Stop` call waits. Most instances need longer, and the managers repeat the call.
+const STOP_WAIT: Duration = Duration::from_secs(6);
+const STOP_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum InstanceType {
@@ -64,8 +69,7 @@ pub(crate) struct Ec2 {
     listed_at: Mutex<Option<Instant>>,
     /// What AWS said about images, instance types, subnets and dry runs. The managers validate every group every five minutes.
     lookups: Memo<Value>,
-    /// When an offering (a subnet, an instance type and a market) was last refused for lack of capacity or quota.
-    refused_at: Memo<Instant>,
+    refusals: refusals::Refusals,
     /// The volumes that are being attached, and when and why the last attempt failed for an instance.
     attaching: spi::Turns,
     attach_errors: Memo<(Instant, String)>,
@@ -80,7 +84,7 @@ impl Ec2 {
             account,
             listed_at: Mutex::default(),
             lookups: Memo::new(Duration::from_secs(3600)),
-            refused_at: Memo::new(Duration::from_secs(3600)),
+            refusals: refusals::Refusals::default(),
             attaching: spi::Turns::default(),
             attach_errors: Memo::new(Duration::from_secs(120)),
             events,
@@ -157,6 +161,26 @@ impl Instances for Typed {
             .ec2
             .change(if is_stopped { "ec2:StartInstances" } else { "ec2:RebootInstances" }, input, until)
             .await?)
+    }
+
+    async fn stop(&self, id: &InstanceId) -> Result<(), Error> {
+        let (input, began) = (json!({"InstanceIds": [checked(id)?]}), Instant::now());
+        match self.ec2.change("ec2:StopInstances", input.clone(), began + CALL_TIMEOUT).await {
+            // One-time spot instances, and instances without an EBS root volume.
+            Err(it) if it.code == "UnsupportedOperation" => return Err(Error::invalid(it.error.message)),
+            result => result?,
+        }
+        loop {
+            let found = self.ec2.instances(input.clone()).await.map_err(Error::unsure)?;
+            if found.iter().any(|it| it["InstanceState"]["Name"] == "stopped") {
+                self.ec2.listing.invalidate();
+                return Ok(());
+            }
+            if began.elapsed() >= STOP_WAIT {
+                return Err(Error::unsure(format!("{id} is still stopping")));
+            }
+            tokio::time::sleep(STOP_POLL_INTERVAL).await;
+        }
     }
 
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {

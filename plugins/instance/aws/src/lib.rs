@@ -85,6 +85,7 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         .knowing_tokens()
         .starting()
         .restarting()
+        .stopping()
         .with_logs()
         .with_zones()
         .with_balancers(Arc::new(balancers::LoadBalancers(account.clone())))

@@ -111,7 +111,8 @@ impl Checks {
             && dry_run("ec2:CreateTags", json!({"Resources": [id], "Tags": [{"Key": key, "Value": value}]}))
                 .await
         {
-            let changes = ["ec2:TerminateInstances", "ec2:StartInstances", "ec2:RebootInstances"];
+            let changes =
+                ["ec2:TerminateInstances", "ec2:StartInstances", "ec2:StopInstances", "ec2:RebootInstances"];
             let console = dry_run("ec2:GetConsoleOutput", json!({"InstanceId": id}));
             tokio::join!(join_all(changes.map(|it| dry_run(it, json!({"InstanceIds": [id]})))), console);
         }

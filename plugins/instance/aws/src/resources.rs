@@ -1,13 +1,15 @@
 //! The resource types other than instances. Each is one creating request, which sets the tags, and optional requests that follow it.
 //!
 //! A resource with follow-up requests has the tag [`SETUP_TAG`], and is not listed until all have succeeded. If one is
-//! refused, the resource is deleted. The managers therefore never take a half-configured resource for a ready one.
+//! refused, the resource is deleted. The managers therefore never take a half-configured resource for a ready one. A resource whose
+//! setup nothing completes is eventually listed as failed, so that it is not forgotten.
 
 mod data;
 mod definition;
 mod ec2;
 mod iam;
 mod scaling;
+mod unfinished;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +19,7 @@ use kit::listing::{SharedListing, state};
 use kit::memo::Memo;
 use kit::operations::{self, CALL_TIMEOUT, Operations};
 use model::tags::{self as names, Tags};
-use model::{Description, InstanceId, Opaque};
+use model::{Description, InstanceId, Opaque, RunStatus};
 use serde_json::json;
 use spi::{Call, Class, Error, InstanceSpec, Instances, Location, Placement};
 use tokio::time::Instant;
@@ -26,6 +28,7 @@ use crate::account::{Account, client_token};
 use crate::tags;
 pub(crate) use definition::Definition;
 use definition::{Requests, Resource};
+use unfinished::Unfinished;
 
 const SETUP_TAG: &str = "infrakit.aws.setup";
 /// What AWS answers when a follow-up request is sent again. An instance profile has a limit of one role.
@@ -48,6 +51,7 @@ struct Shared {
     listing: SharedListing,
     /// The resources that this process has completed, by token. A listing may not show them yet.
     completed: Memo<InstanceId>,
+    unfinished: Unfinished,
 }
 
 impl Resources {
@@ -56,8 +60,9 @@ impl Resources {
             SharedListing::new(account.freshness),
             Memo::new(account.freshness.lag + Duration::from_secs(600)),
         );
+        let unfinished = Unfinished::new(account.freshness.lag);
         Self {
-            shared: Arc::new(Shared { account, definition, listing, completed }),
+            shared: Arc::new(Shared { account, definition, listing, completed, unfinished }),
             creations: Operations::default(),
         }
     }
@@ -72,7 +77,7 @@ impl Instances for Resources {
 
     async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
         let (shared, mut spec) = (self.shared.clone(), spec.clone());
-        Placement::take_from(&mut spec.tags);
+        let is_repeat = Placement::take_from(&mut spec.tags).is_some_and(|it| it.repeat);
         let mut requests = shared.definition.read(&spec.properties)?;
         let mut tags = shared.account.tags_for(&requests.tags, &spec, call);
         tags.extend((!requests.steps.is_empty()).then(|| (SETUP_TAG.to_owned(), "pending".to_owned())));
@@ -84,7 +89,7 @@ impl Instances for Resources {
         let key = token.clone();
         self.creations
             .run(&key, &what, operations::deadline(call), async move {
-                shared.create(&token, &requests, &tags).await
+                shared.create(&token, &requests, &tags, is_repeat).await
             })
             .await
     }
@@ -115,18 +120,25 @@ impl Instances for Resources {
     }
 
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
-        let Shared { account, definition, listing, .. } = &*self.shared;
+        let Shared { account, definition, listing, unfinished, .. } = &*self.shared;
         let fetch = async {
+            let mut all = definition.service.list(account).await?;
+            all.retain(|it| kit::tags::has_all(&it.tags, &account.namespace));
+            let abandoned =
+                unfinished.abandoned(all.iter().filter(|it| is_pending(&it.tags)).map(|it| &it.id));
             // The managers stop repeating a creation once they see its resource, and only the repeated call completes the setup.
-            let all = definition.service.list(account).await?.into_iter().filter(|it| !is_pending(&it.tags));
-            Ok(all.filter(|it| kit::tags::has_all(&it.tags, &account.namespace)).map(described).collect())
+            all.retain(|it| !is_pending(&it.tags) || abandoned.contains(&it.id));
+            Ok(all.into_iter().map(described).collect())
         };
         listing.describe(tags, properties, fetch).await
     }
 }
 
 fn described(Resource { id, tags, mut properties, status }: Resource) -> Description {
-    let state = state(status, "");
+    let state = match is_pending(&tags) {
+        true => state(RunStatus::Failed, "its setup was interrupted and never completed"),
+        false => state(status, ""),
+    };
     if !properties.is_object() {
         properties = json!({});
     }
@@ -147,13 +159,28 @@ fn is_pending(tags: &Tags) -> bool {
 }
 
 impl Shared {
-    async fn create(&self, token: &str, requests: &Requests, tags: &Tags) -> Result<InstanceId, Error> {
+    async fn create(
+        &self,
+        token: &str,
+        requests: &Requests,
+        tags: &Tags,
+        is_repeat: bool,
+    ) -> Result<InstanceId, Error> {
         let deduplicates = self.definition.deduplicates();
         if let Some(id) = self.completed.get(token).filter(|_| deduplicates) {
             return Ok(id);
         }
         let may_exist = deduplicates || !requests.steps.is_empty();
-        let earlier = if may_exist { self.find(token, requests).await? } else { None };
+        // A refusal would make the managers give up the token, although an unlisted resource may have it.
+        let may_be_unlisted = is_repeat && !requests.steps.is_empty();
+        let earlier = match may_exist {
+            true => {
+                let listed = self.definition.service.list(&self.account).await;
+                let all = listed.map_err(|it| if may_be_unlisted { Error::unsure(it) } else { it })?;
+                self.find_among(all, token, requests)?
+            }
+            false => None,
+        };
         let earlier = earlier.filter(|it| deduplicates || is_pending(&it.tags));
         let is_resumed = earlier.is_some();
         let (id, needs_setup) = match earlier {
@@ -168,7 +195,15 @@ impl Shared {
     /// Finds the resource that an earlier attempt created with this token. A name that another resource has is an error, because
     /// SQS answers `CreateQueue` with the existing queue of that name.
     async fn find(&self, token: &str, requests: &Requests) -> Result<Option<Resource>, Error> {
-        let mut all = self.definition.service.list(&self.account).await?;
+        self.find_among(self.definition.service.list(&self.account).await?, token, requests)
+    }
+
+    fn find_among(
+        &self,
+        mut all: Vec<Resource>,
+        token: &str,
+        requests: &Requests,
+    ) -> Result<Option<Resource>, Error> {
         if let Some(at) = all.iter().position(|it| it.tags.get(names::INTENT).is_some_and(|it| it == token)) {
             return Ok(Some(all.swap_remove(at)));
         }

@@ -18,6 +18,10 @@ pub(crate) const PREFIX: &str = "infrakit.";
 /// The label of every container and network that this plugin creates.
 pub(crate) const PLUGIN: &str = "infrakit.plugin";
 
+/// An added label with the start time of the run that `Instance.Stop` ended. Many programs exit with code 143 or 137 when they
+/// are stopped, and the engine's API does not distinguish that from a crash.
+pub(crate) const STOPPED_RUN: &str = "infrakit.stopped-run";
+
 /// The full id of the container that the labels of a volume belong to.
 const OF: &str = "infrakit.labels-of";
 /// The sequence number of an addition.

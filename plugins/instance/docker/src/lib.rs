@@ -104,6 +104,7 @@ pub async fn plugin(config: &Config) -> Result<Plugin, String> {
         .knowing_tokens()
         .starting()
         .restarting()
+        .stopping()
         .with_logs())
 }
 
@@ -123,6 +124,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const REST: Duration = Duration::from_secs(3);
 /// How long Destroy waits at most.
 const LONGEST_DESTROY: Duration = Duration::from_secs(30);
+/// How long Stop waits. Callers wait for 15 s, and a container has 10 s by default.
+const STOP_TIMEOUT: Duration = Duration::from_secs(12);
 /// What remains of the caller's time for the reply.
 const REPLY: Duration = Duration::from_secs(1);
 /// How many containers are asked for their state at once.
@@ -265,6 +268,13 @@ impl Instances for Containers {
         restarting.await.unwrap_or_else(|error| Err(Error::internal(error.to_string())))
     }
 
+    async fn stop(&self, instance: &InstanceId) -> Result<(), Error> {
+        let until = tokio::time::Instant::now() + STOP_TIMEOUT;
+        let docker = self.engine.docker().await?;
+        let found = self.known(&docker, instance).await?;
+        self.stops.stop(&docker, &found.id, until).await
+    }
+
     async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<LogChunk, Error> {
         let docker = self.engine.docker().await?;
         let found = self.known(&docker, instance).await?;
@@ -279,7 +289,7 @@ impl Instances for Containers {
         let looked = all.into_iter().filter(|found| matches(&found.tags)).map(|found| {
             let (docker, making) = (&docker, self.maker.attempts.has(&found.tags));
             async move {
-                let state = self.states.look(docker, &found.summary, making).await;
+                let state = self.states.look(docker, &found, making).await;
                 listing::describe(found, state)
             }
         });

@@ -143,6 +143,7 @@ pub(crate) fn describe(found: Found, state: InstanceState) -> Description {
     // Notes of this plugin to itself.
     tags.remove(ATTEMPT);
     tags.remove(boot::LABEL);
+    tags.remove(labels::STOPPED_RUN);
     Description {
         id: short(&id),
         logical_id: tags.get(tags::LOGICAL_ID).map(|id| id.as_str().into()),

@@ -22,7 +22,8 @@ use spi::Error;
 use tokio::time::Instant;
 
 use crate::boot::{self, Boot};
-use crate::engine;
+use crate::listing::Found;
+use crate::{engine, labels};
 
 /// What only an inspect of the container tells.
 #[derive(Debug, Clone, Default)]
@@ -33,10 +34,12 @@ struct Facts {
     error: String,
     /// Its Init, if it has one.
     boot: Option<Boot>,
+    /// `Instance.Stop` ended its last run, so the exit code is no failure.
+    was_stopped: bool,
 }
 
 fn of(status: Status, making: bool, facts: Facts) -> InstanceState {
-    let Facts { exit_code, since, error, boot } = facts;
+    let Facts { exit_code, since, error, boot, was_stopped } = facts;
     let say = |status, message: &str| InstanceState {
         status,
         ended: false,
@@ -69,6 +72,7 @@ fn of(status: Status, making: bool, facts: Facts) -> InstanceState {
             (_, Some(Boot::Ended { code, said })) if code != 0 => {
                 say(RunStatus::Failed, &boot::told(code, &said))
             }
+            _ if was_stopped => say(RunStatus::Stopped, ""),
             (Some(0), _) => ended(RunStatus::Stopped, ""),
             (Some(code), _) => {
                 let failed = ended(RunStatus::Failed, &format!("exited with code {code}"));
@@ -141,13 +145,9 @@ impl States {
 
     /// The state of a listed container. Only one that does not run, or whose Init has not ended as far as
     /// is known, is asked for itself.
-    pub(crate) async fn look(
-        &self,
-        docker: &Docker,
-        listed: &ContainerSummary,
-        making: bool,
-    ) -> InstanceState {
-        match self.facts(docker, listed, making).await {
+    pub(crate) async fn look(&self, docker: &Docker, found: &Found, making: bool) -> InstanceState {
+        let listed = &found.summary;
+        match self.facts(docker, found, making).await {
             Ok(facts) => self.since_its_loop(listed, of(status(listed), making, facts)),
             Err(error) => InstanceState {
                 status: RunStatus::Unknown,
@@ -192,8 +192,8 @@ impl States {
         }
     }
 
-    async fn facts(&self, docker: &Docker, listed: &ContainerSummary, making: bool) -> Result<Facts, Error> {
-        let Some(id) = &listed.id else { return Ok(Facts::default()) };
+    async fn facts(&self, docker: &Docker, found: &Found, making: bool) -> Result<Facts, Error> {
+        let Found { id, summary: listed, tags } = found;
         let has_init = listed.labels.as_ref().is_some_and(|labels| labels.contains_key(boot::LABEL));
         let mut facts = Facts::default();
         if has_init && !making {
@@ -220,6 +220,8 @@ impl States {
             | Status::REMOVING
             | Status::EMPTY => None,
         };
+        facts.was_stopped =
+            end.started_at.as_ref().is_some_and(|it| tags.get(labels::STOPPED_RUN) == Some(it));
         let at = if status(listed) == Status::PAUSED { &end.started_at } else { &end.finished_at };
         facts.since = at.as_deref().and_then(boot::timestamp);
         facts.error = match (end.error.unwrap_or_default(), end.oom_killed) {

@@ -1,5 +1,5 @@
-//! The end of a container: it is asked to stop as its image says, gets the time that it was given, and is
-//! removed. That may take longer than a call, and goes on without one.
+//! Stops, restarts and destroys containers. A container gets its stop signal and its stop timeout first. That may take longer
+//! than a call, so the work continues in the background, and a repeated call joins it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use bollard::Docker;
 use bollard::query_parameters::{RestartContainerOptionsBuilder, StopContainerOptionsBuilder};
+use model::tags::Tags;
 use spi::Error;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::{engine, labels};
+use crate::{engine, labels, listing};
 
 /// What the engine itself waits after the signal, if the container does not say.
 const USUAL_SECONDS: i64 = 10;
@@ -23,7 +24,7 @@ const SPARE: Duration = Duration::from_secs(60);
 
 type Outcome = Option<Result<(), Error>>;
 
-/// The containers that are being destroyed.
+/// The stops and removals in progress.
 #[derive(Default)]
 pub(crate) struct Stops(Arc<Mutex<BTreeMap<String, watch::Receiver<Outcome>>>>);
 
@@ -31,7 +32,8 @@ impl Stops {
     /// Stops and removes a container, or finds that this is being done. If it outlives the call, the outcome
     /// is not known yet, and the next call finds it.
     pub(crate) async fn destroy(&self, docker: &Docker, id: &str, until: Instant) -> Result<(), Error> {
-        let mut outcome = self.join(docker, id);
+        let (docker, owned) = (docker.clone(), id.to_owned());
+        let mut outcome = self.join(format!("destroy {id}"), async move { end(&docker, &owned).await });
         match tokio::time::timeout_at(until, outcome.wait_for(Option::is_some)).await {
             Ok(Ok(ended)) => ended.clone().unwrap_or(Ok(())),
             Ok(Err(_)) => Err(Error::unsure("docker: removing the container was interrupted")),
@@ -44,18 +46,37 @@ impl Stops {
         }
     }
 
-    fn join(&self, docker: &Docker, id: &str) -> watch::Receiver<Outcome> {
+    /// Stops a container and keeps it.
+    pub(crate) async fn stop(&self, docker: &Docker, id: &str, until: Instant) -> Result<(), Error> {
+        let (docker, owned) = (docker.clone(), id.to_owned());
+        let mut outcome =
+            self.join(format!("stop {id}"), async move { stop_and_keep(&docker, &owned).await });
+        match tokio::time::timeout_at(until, outcome.wait_for(Option::is_some)).await {
+            Ok(Ok(ended)) => ended.clone().unwrap_or(Ok(())),
+            Ok(Err(_)) => Err(Error::unsure("docker: stopping the container was interrupted")),
+            Err(_) => {
+                Err(Error::unsure(format!("docker: container `{}` is still stopping", listing::short(id))))
+            }
+        }
+    }
+
+    /// Starts `work`, unless work with this key is in progress.
+    fn join(
+        &self,
+        key: String,
+        work: impl Future<Output = Result<(), Error>> + Send + 'static,
+    ) -> watch::Receiver<Outcome> {
         let mut running = self.0.lock().expect("nobody panics while holding this");
-        if let Some(known) = running.get(id) {
+        if let Some(known) = running.get(&key) {
             return known.clone();
         }
         let (told, outcome) = watch::channel(None);
-        running.insert(id.to_owned(), outcome.clone());
-        let (docker, id, running) = (docker.clone(), id.to_owned(), Arc::clone(&self.0));
+        running.insert(key.clone(), outcome.clone());
+        let running = Arc::clone(&self.0);
         // It ends by the time that the container has to stop.
         tokio::spawn(async move {
-            let ended = end(&docker, &id).await;
-            running.lock().expect("nobody panics while holding this").remove(&id);
+            let ended = work.await;
+            running.lock().expect("nobody panics while holding this").remove(&key);
             told.send_replace(Some(ended));
         });
         outcome
@@ -69,11 +90,38 @@ async fn end(docker: &Docker, id: &str) -> Result<(), Error> {
         // it could not hear a signal, and woken up it would work again, perhaps beside its successor.
         if state.running == Some(true) && state.paused != Some(true) {
             let asked = found.config.and_then(|config| config.stop_timeout);
-            stop(docker, id, granted(asked)).await;
+            match stop(docker, id, granted(asked)).await {
+                Err(error) if engine::status(&error) != Some(404) => {
+                    // The forced removal below kills it.
+                    tracing::warn!(
+                        id,
+                        error = engine::message(&error),
+                        "cannot stop the container gracefully; killing it"
+                    );
+                }
+                Ok(()) | Err(_) => {}
+            }
         }
         engine::remove(docker, id).await?;
     }
     labels::forget(docker, id).await
+}
+
+async fn stop_and_keep(docker: &Docker, id: &str) -> Result<(), Error> {
+    let short = listing::short(id);
+    let found = engine::inspect(docker, id).await?;
+    let found = found.ok_or_else(|| Error::not_found(format!("container `{short}` not found")))?;
+    if found.host_config.is_some_and(|it| it.auto_remove == Some(true)) {
+        return Err(Error::invalid(format!(
+            "docker: stopping container `{short}` would delete it; remove HostConfig.AutoRemove"
+        )));
+    }
+    // The label comes first, so that no listing shows the container as failed.
+    let run = found.state.and_then(|it| it.started_at).unwrap_or_default();
+    if labels::added_to(docker, id).await?.get(labels::STOPPED_RUN) != Some(&run) {
+        labels::add(docker, id, &Tags::from([(labels::STOPPED_RUN.to_owned(), run)])).await?;
+    }
+    stop(docker, id, granted(found.config.and_then(|it| it.stop_timeout))).await.map_err(engine::unsure)
 }
 
 /// Stops a container as its image says, and starts it again.
@@ -94,22 +142,12 @@ fn granted(asked: Option<i64>) -> i64 {
     }
 }
 
-async fn stop(docker: &Docker, id: &str, seconds: i64) {
+/// Succeeds for a container that has already stopped.
+async fn stop(docker: &Docker, id: &str, seconds: i64) -> Result<(), bollard::errors::Error> {
     let wait = Duration::from_secs(seconds.unsigned_abs()) + SPARE;
     // The engine takes the signal from the container.
     let options = StopContainerOptionsBuilder::default().t(seconds.try_into().unwrap_or(i32::MAX)).build();
-    match docker.clone().with_timeout(wait).stop_container(id, Some(options)).await {
-        Ok(()) => {}
-        Err(error) if engine::status(&error) == Some(404) => {}
-        // Removing it by force kills it.
-        Err(error) => {
-            tracing::warn!(
-                id,
-                error = engine::message(&error),
-                "cannot stop the container gracefully; killing it"
-            )
-        }
-    }
+    docker.clone().with_timeout(wait).stop_container(id, Some(options)).await
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Against the real engine, with an image made from busybox by `deploy/test`.
 
+mod devices;
 mod lives;
 mod networks;
 

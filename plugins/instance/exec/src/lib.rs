@@ -2,7 +2,7 @@
 //! on its standard output.
 //!
 //! ```text
-//! PROGRAM interfaces                        says what it is: instance, flavor, start, restart, logs, update,
+//! PROGRAM interfaces                        says what it is: instance, flavor, start, restart, stop, logs, update,
 //!                                           maintenance, tokens, lists-within=3s|never, listing-interval=5s
 //! PROGRAM instance validate                 in: the properties
 //! PROGRAM instance provision TOKEN          in: the spec         out: the id, alone or as {"ID": …}
@@ -11,6 +11,7 @@
 //! PROGRAM instance destroy ID REASON        REASON is terminate or rolling_update
 //! PROGRAM instance start ID
 //! PROGRAM instance restart ID
+//! PROGRAM instance stop ID
 //! PROGRAM instance logs ID                  out: the log, or its last part; a program that says `logs`
 //! PROGRAM flavor validate                   in: {"Properties": …, "Size": 3}, or "LogicalIDs": […]
 //! PROGRAM flavor prepare                    in: the same with "Spec" and "Group"   out: the spec; nothing leaves it
@@ -43,7 +44,7 @@
 //! | 126, 127, or ended by a signal | the program has told nothing. For `healthy`: unknown |
 //! | any other | for `healthy`: unhealthy. For `validate`: invalid |
 //!
-//! For `provision`, `label`, `destroy`, `start` and `restart`, whatever is not said to be undone may have been done. A plugin that is
+//! For `provision`, `label`, `destroy`, `start`, `restart` and `stop`, any other failure may have taken effect. A plugin that is
 //! killed, and not stopped, cannot end its programs.
 //!
 //! Its standard error is the reason of a failure, and is logged at the level `debug`.
@@ -138,6 +139,7 @@ async fn plugin(program: Program) -> Result<Plugin, NotMade> {
             "flavor" => plugin.with_flavor("", exec.clone()),
             "start" => plugin.starting(),
             "restart" => plugin.restarting(),
+            "stop" => plugin.stopping(),
             "logs" => plugin.with_logs(),
             "update" => plugin.updating(),
             "maintenance" => plugin.maintaining(),
@@ -149,7 +151,7 @@ async fn plugin(program: Program) -> Result<Plugin, NotMade> {
                 _ => {
                     return Err(NotMade::Failed(format!(
                         "`{} interfaces` printed the unknown word `{word}`; valid words are instance, \
-                         flavor, start, restart, logs, update, maintenance, tokens, lists-within=DURATION, \
+                         flavor, start, restart, stop, logs, update, maintenance, tokens, lists-within=DURATION, \
                          lists-within=never and listing-interval=DURATION",
                         exec.program
                     )));
@@ -194,8 +196,8 @@ impl Exec {
             }
             [_, "provision", _] => (&self.provisions, what.clone()),
             [_, "validate"] => (&self.validations, format!("{what}{input}")),
-            // Nothing repeats these, so a finished run answers an earlier order.
-            [_, "start" | "restart", _] => {
+            // A finished run may belong to an earlier request, and the instance may have changed its state since.
+            [_, "start" | "restart" | "stop", _] => {
                 self.others.discard_result(&what);
                 (&self.others, what.clone())
             }
@@ -294,6 +296,11 @@ impl Instances for Exec {
         let words = ["instance", "restart", instance.as_str()];
         let ended = self.call(&words, "", &Call::default()).await?;
         ended.done("`instance restart` failed", Class::Unsure).map(drop)
+    }
+
+    async fn stop(&self, instance: &InstanceId) -> Result<(), Error> {
+        let ended = self.call(&["instance", "stop", instance.as_str()], "", &Call::default()).await?;
+        ended.done("`instance stop` failed", Class::Unsure).map(drop)
     }
 
     async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<LogChunk, Error> {

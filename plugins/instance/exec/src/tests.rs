@@ -243,7 +243,7 @@ async fn what_a_program_is_it_says_itself() {
     let dir = TempDir::new().expect("a directory");
     for (said, error) in [
         ("echo instance", None),
-        ("echo flavor instance start tokens lists-within=3s", None),
+        ("echo flavor instance start stop tokens lists-within=3s", None),
         ("echo instance lists-within=never", None),
         ("echo instance lists-within=3s listing-interval=5s", None),
         ("echo instance listing-interval=soon", Some("`listing-interval=soon`")),
@@ -267,6 +267,14 @@ async fn what_a_program_is_it_says_itself() {
         let made = KIND.plugin("x", dir.path(), options, |_| None).await;
         assert!(matches!(&made, Err(NotMade::Options(said)) if said.contains(why)), "{why}");
     }
+}
+
+#[tokio::test]
+async fn stop_runs_the_program_and_a_failure_may_have_taken_effect() {
+    let dir = TempDir::new().expect("a directory");
+    let exec = saying(&dir, r#"[ "$*" = "instance stop one" ]"#);
+    assert_eq!(exec.stop(&"one".into()).await, Ok(()));
+    assert_eq!(exec.stop(&"other".into()).await.expect_err("it exits with 1").class, Class::Unsure);
 }
 
 #[tokio::test]

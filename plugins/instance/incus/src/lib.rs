@@ -71,6 +71,7 @@ fn plugin(incus: Arc<Incus>) -> Plugin {
         .knowing_tokens()
         .starting()
         .restarting()
+        .stopping()
         .with_logs()
 }
 
@@ -79,6 +80,8 @@ struct Containers {
 }
 
 const LOOKS_EVERY: Duration = Duration::from_millis(200);
+/// How long `Stop` waits for the guest to shut down. The rest of the call is left for stopping it by force.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(8);
 /// Where cloud-init looks for a boot script.
 const USER_DATA: &str = "cloud-init.user-data";
 /// How often a change is tried that others come before.
@@ -164,7 +167,11 @@ impl Containers {
 
     /// Starts, stops or restarts it, and waits for that.
     async fn order(&self, instance: &InstanceId, action: &str, until: Instant) -> Result<(), Error> {
-        let body = json!({"action": action, "force": true, "timeout": 30});
+        self.change_state(instance, json!({"action": action, "force": true, "timeout": 30}), until).await
+    }
+
+    async fn change_state(&self, instance: &InstanceId, body: Value, until: Instant) -> Result<(), Error> {
+        let action = body["action"].as_str().unwrap_or_default();
         let path = format!("{}/state", path(instance));
         let asked = self.incus.change(Method::PUT, &path, Some(&body), None).await?;
         match self.incus.done(asked, until).await {
@@ -361,6 +368,18 @@ impl Instances for Containers {
         let (found, _) = self.known(instance).await?;
         let action = if found.is_running() { "restart" } else { "start" };
         self.order(instance, action, Instant::now() + CALL_TIMEOUT).await
+    }
+
+    async fn stop(&self, instance: &InstanceId) -> Result<(), Error> {
+        let until = Instant::now() + CALL_TIMEOUT;
+        if self.known(instance).await?.0.status == "Stopped" {
+            return Ok(());
+        }
+        let shutdown = json!({"action": "stop", "timeout": SHUTDOWN_TIMEOUT.as_secs()});
+        match self.change_state(instance, shutdown, until).await {
+            Ok(()) => Ok(()),
+            Err(_) => self.order(instance, "stop", until).await,
+        }
     }
 
     async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<spi::LogChunk, Error> {

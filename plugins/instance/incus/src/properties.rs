@@ -75,6 +75,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_gpu_device_reaches_the_request_unchanged() {
+        let devices =
+            serde_json::json!({"card": {"type": "gpu", "gputype": "physical", "pci": "0000:01:00.0"}});
+        let properties = serde_json::json!({"source": {"type": "image"}, "devices": devices});
+        let request = read(&Opaque::from_json(properties.to_string())).expect("they are valid");
+        assert_eq!(serde_json::to_value(request).expect("JSON")["devices"], devices);
+    }
+
+    #[test]
     fn what_is_wrong_is_said_with_its_place() {
         for (properties, said) in [
             ("{}", "missing field `source`"),

@@ -39,13 +39,14 @@ async fn an_instance_has_its_address_and_script_and_can_be_stopped_and_started()
         logical_id: Some("10.77.0.9".into()),
         attachments: vec![],
     };
-    let until = Instant::now() + CALL_TIMEOUT;
     let id = containers.provision(&spec, &Call::default()).await.expect("it is made");
     let (found, _) = containers.known(&id).await.expect("it is there");
     assert_eq!(found.config.expect("it is told")[USER_DATA], spec.init);
     let said = containers.incus.get(&path(&id)).await.expect("it is there").said;
     assert_eq!(said["devices"]["eth0"]["ipv4.address"], "10.77.0.9");
-    containers.order(&id, "stop", until).await.expect("it stops");
+    for _ in 0..2 {
+        containers.stop(&id).await.expect("it stops, or is stopped already");
+    }
     let listed = containers.describe(&spec.tags, true).await.expect("a listing");
     assert_eq!(listed[0].state.as_ref().map(|it| it.status), Some(RunStatus::Stopped));
     assert!(!listed[0].properties.as_ref().expect("they were asked for").as_json().contains("hello"));
@@ -125,4 +126,23 @@ async fn what_cannot_be_started_is_refused_and_leaves_nothing() {
     };
     assert_eq!(error.class, Class::Exhausted, "{error}");
     assert!(containers.find(&spec.name(&call)).await.expect("it answers").is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Incus: ./deploy/test incus"]
+async fn a_host_device_is_passed_through() {
+    let containers = containers();
+    let properties = json!({
+        "source": {"type": "image", "alias": "busybox"},
+        "devices": {"card": {"type": "unix-char", "source": "/dev/zero", "path": "/dev/card0"}},
+    });
+    let spec = spi::instance_spec_from_json(&json!({"Properties": properties}).to_string()).expect("a spec");
+    let id = containers.provision(&spec, &Call::default()).await.expect("it is created");
+    let exec = json!({"command": ["sh", "-c", "[ -c /dev/card0 ] && echo found >/dev/console"]});
+    let asked =
+        containers.incus.change(Method::POST, &format!("{}/exec", path(&id)), Some(&exec), None).await;
+    containers.incus.done(asked.expect("it runs"), Instant::now() + CALL_TIMEOUT).await;
+    let log = containers.logs(&id, "").await.expect("a log");
+    containers.destroy(&id, "terminate", &Call::default()).await.expect("it is destroyed");
+    assert!(log.text.contains("found"), "{log:?}");
 }

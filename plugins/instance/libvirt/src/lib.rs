@@ -12,6 +12,7 @@ mod seed;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use model::tags::Tags;
@@ -47,7 +48,7 @@ pub const KIND: Kind = Kind {
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     let uris = setup.options.get("uris").map_or("default=qemu:///session", String::as_str);
-    let mut plugin = Plugin::default().knowing_tokens().starting().restarting().with_logs();
+    let mut plugin = Plugin::default().knowing_tokens().starting().restarting().stopping().with_logs();
     let mut names = BTreeSet::new();
     for entry in uris.split(',').map(str::trim) {
         // What a URI has before its first `=` is no name.
@@ -374,6 +375,25 @@ fn start(domain: &Domain) -> Result<(), Error> {
     done.map(drop).map_err(told)
 }
 
+/// How long `Stop` waits for the guest to shut down. The rest of the call is left for powering it off.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(8);
+const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+fn stop(host: &Connect, domain: &Domain) -> Result<(), Error> {
+    // libvirt forgets a transient domain when it stops.
+    make_permanent(host, domain)?;
+    let began = Instant::now();
+    // This fails for a guest that is paused or has already stopped.
+    let is_shutting_down = domain.shutdown().is_ok();
+    while domain.is_active().map_err(told)? {
+        if !is_shutting_down || began.elapsed() >= SHUTDOWN_TIMEOUT {
+            return domain.destroy().map_err(|error| Error::unsure(told(error)));
+        }
+        std::thread::sleep(SHUTDOWN_POLL_INTERVAL);
+    }
+    Ok(())
+}
+
 fn describe(domain: &Domain, properties: bool) -> Result<Option<Description>, Error> {
     let (kept, why) = match kept(domain) {
         Ok(None) => return Ok(None),
@@ -472,6 +492,11 @@ impl Instances for Machines {
             start(&domain)
         };
         self.host.ask(again).await
+    }
+
+    async fn stop(&self, instance: &InstanceId) -> Result<(), Error> {
+        let id = instance.clone();
+        self.host.ask(move |host| stop(host, &known(host, &id)?.0)).await
     }
 
     async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<spi::LogChunk, Error> {

@@ -262,6 +262,47 @@ fn domains_of_old_specs_are_what_libvirt_expects() {
     }
 }
 
+/// Creates a domain in libvirt's test driver, which checks the XML against libvirt's schema and starts no guest.
+async fn simulated(machines: &Machines, token: &str, devices: &str) -> InstanceId {
+    let xml = format!(
+        "<domain type='test'><memory>16384</memory><os><type>hvm</type></os><devices>{devices}</devices></domain>"
+    );
+    let properties = Opaque::from_json(json!({"XML": xml}).to_string());
+    let spec = InstanceSpec { init: String::new(), ..spec(&properties, token, None) };
+    machines.provision(&spec, &Call::default()).await.expect("it is created")
+}
+
+#[tokio::test]
+async fn a_stopped_machine_stays_listed_and_can_be_started() {
+    let machines = machines("test:///default");
+    let id = simulated(&machines, "stopped", "").await;
+    let status = async || {
+        let all = machines.describe(&Tags::new(), false).await.expect("a listing");
+        all.into_iter().find(|it| it.id == id).and_then(|it| Some(it.state?.status))
+    };
+    for _ in 0..2 {
+        machines.stop(&id).await.expect("it stops, or is stopped already");
+        assert_eq!(status().await, Some(RunStatus::Stopped));
+    }
+    machines.start(&id).await.expect("it starts");
+    assert_eq!(status().await, Some(RunStatus::Running));
+}
+
+#[tokio::test]
+async fn a_pci_host_device_reaches_the_domain() {
+    let machines = machines("test:///default");
+    let address = "<address domain='0x0000' bus='0x65' slot='0x00' function='0x0'/>";
+    let device =
+        format!("<hostdev mode='subsystem' type='pci' managed='yes'><source>{address}</source></hostdev>");
+    let id = simulated(&machines, "hostdev", &device).await;
+    let xml = machines.host.ask(move |host| known(host, &id)?.0.get_xml_desc(0).map_err(told)).await;
+    let xml = xml.expect("it is defined");
+    assert!(
+        xml.contains("<hostdev mode='subsystem' type='pci' managed='yes'>") && xml.contains(address),
+        "{xml}"
+    );
+}
+
 #[test]
 fn what_is_wrong_is_said_with_its_place() {
     for (properties, said) in [

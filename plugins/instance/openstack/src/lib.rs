@@ -59,5 +59,5 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     let servers =
         Arc::new(Servers::new(Nova::new(setup.options.clone()), kit::tags::namespace(setup)?, freshness));
     let plugin = Plugin::default().with_instances("", servers.clone()).with_preflight(servers);
-    Ok(freshness.declare(plugin.starting().restarting().with_logs()))
+    Ok(freshness.declare(plugin.starting().restarting().stopping().with_logs()))
 }

@@ -113,6 +113,24 @@ impl Instances for Servers {
         self.change(id, "/action", &json!({"reboot": {"type": kind}}), until).await
     }
 
+    async fn stop(&self, id: &InstanceId) -> Result<(), Error> {
+        let until = Instant::now() + CALL_TIMEOUT;
+        let mut server = self.server(id, until).await?;
+        if server["status"] != "SHUTOFF" && server["OS-EXT-STS:task_state"] != "powering-off" {
+            self.change(id, "/action", &json!({"os-stop": null}), until).await?;
+        }
+        // A server that is being started still has the status SHUTOFF.
+        while server["status"] != "SHUTOFF" || !server["OS-EXT-STS:task_state"].is_null() {
+            if Instant::now() + CALL_TIMEOUT / 2 >= until {
+                return Err(Error::unsure(format!("server {id} is still stopping")));
+            }
+            sleep(POLL_INTERVAL).await;
+            server = self.server(id, until).await.map_err(Error::unsure)?;
+        }
+        self.listing.invalidate();
+        Ok(())
+    }
+
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
         let fetch = async {
             let all =

@@ -71,6 +71,7 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         .knowing_tokens()
         .starting()
         .restarting()
+        .stopping()
         .with_logs())
 }
 
@@ -212,6 +213,13 @@ impl Instances for Machines {
         properties::read(&machine.spec.properties)?;
         machine.stop().await?;
         machine.start(&self.home, &self.qemu).await.map_err(Error::unsure)
+    }
+
+    async fn stop(&self, instance: &InstanceId) -> Result<(), Error> {
+        // Other calls need not wait for the guest's shutdown.
+        self.known(instance)?.shut_down().await;
+        let _turn = self.turn().await?;
+        self.known(instance)?.stop().await
     }
 
     async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<spi::LogChunk, Error> {

@@ -75,6 +75,11 @@ async fn a_machine_runs_without_its_plugin_and_is_started_again() {
     let second = process().expect("it runs");
     machines.restart(&id).await.expect("it is restarted");
     assert!(process().is_some_and(|it| it != second));
+    for _ in 0..2 {
+        machines.stop(&id).await.expect("it stops, or is stopped already");
+        assert_eq!(status(&machines).await, [RunStatus::Stopped]);
+    }
+    machines.start(&id).await.expect("it is started");
     // Its disk is the next one's.
     let disk = machines.home.join("disks/10.0.0.9");
     let before = std::fs::metadata(&disk).expect("it has a disk").modified().expect("a time");

@@ -8,6 +8,8 @@ use std::time::Duration;
 pub(crate) enum Fault {
     /// Refused; nothing is done.
     Refuse,
+    /// Refused with the shortage `Capacity`, which the managers do not take for throttling.
+    Full,
     /// Failed with an unknown outcome.
     Error,
     /// No reply; nothing is done.
@@ -24,7 +26,7 @@ pub(crate) enum Fault {
     Partial,
 }
 
-/// Reads `DIR/<call>`: a fault (`refuse`, `error`, `hang`, `lose`, `slow 2s`, `late 2s`, `empty`,
+/// Reads `DIR/<call>`: a fault (`refuse`, `full`, `error`, `hang`, `lose`, `slow 2s`, `late 2s`, `empty`,
 /// `partial`), optionally followed by `x N` for the next N calls; without it, until the file is removed.
 #[derive(Clone)]
 pub(crate) struct Faults {
@@ -53,6 +55,7 @@ impl Faults {
         let after = |span: &str| model::Millis::parse_go(span).ok().map(|it| Duration::from_millis(it.0));
         match what.split_once(' ').unwrap_or((what, "")) {
             ("refuse", _) => Some(Fault::Refuse),
+            ("full", _) => Some(Fault::Full),
             ("error", _) => Some(Fault::Error),
             ("hang", _) => Some(Fault::Hang),
             ("lose", _) => Some(Fault::Lose),

@@ -18,13 +18,13 @@ use model::{Description, InstanceId, Opaque};
 use schemars::JsonSchema;
 use spi::{
     Call, Changes, Class, Error, Event, Events, InstanceSpec, Instances, Kind, KindOption, LogChunk, NotMade,
-    Plugin, Schema, Setup,
+    Plugin, Schema, Setup, Shortage,
 };
 
 use balancer::Balancer;
 use faults::{Fault, Faults};
 use states::States;
-use store::{Kept, Store};
+use store::{Kept, Power, Store};
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
@@ -124,6 +124,7 @@ pub fn plugin(config: &Config) -> std::io::Result<Plugin> {
         .knowing_tokens()
         .starting()
         .restarting()
+        .stopping()
         .with_logs()
         .telling_changes();
     for kind in &config.types {
@@ -244,7 +245,8 @@ impl Simulator {
                 Some(known) => (known, false),
                 None => {
                     if wishes.simulator_cap.is_some_and(|cap| store.len() >= cap) {
-                        return Err(Error::new(Class::Exhausted, "the simulator is full (simulator_cap)"));
+                        let why = "the simulator is full (simulator_cap)";
+                        return Err(Error::exhausted(Shortage::Capacity, None, why));
                     }
                     let id = InstanceId::new(format!("sim-{:015x}", rand::random::<u64>() >> 4));
                     let mut tags = spec.tags.clone();
@@ -264,6 +266,7 @@ impl Simulator {
     async fn before(&self, fault: &Option<Fault>) -> Result<(), Error> {
         match fault {
             Some(Fault::Refuse) => Err(Error::new(Class::Exhausted, "simulated: out of capacity")),
+            Some(Fault::Full) => Err(Error::exhausted(Shortage::Capacity, None, "the simulator is full")),
             Some(Fault::Error) => Err(Error::unsure("simulated: failed with an unknown outcome")),
             Some(Fault::Hang) => std::future::pending().await,
             Some(Fault::Slow(span)) => {
@@ -367,11 +370,15 @@ impl Instances for Simulator {
     }
 
     async fn start(&self, instance: &InstanceId) -> Result<(), Error> {
-        self.run_again("start", instance).await
+        self.set_power("start", instance, Power::On).await
     }
 
     async fn restart(&self, instance: &InstanceId) -> Result<(), Error> {
-        self.run_again("restart", instance).await
+        self.set_power("restart", instance, Power::On).await
+    }
+
+    async fn stop(&self, instance: &InstanceId) -> Result<(), Error> {
+        self.set_power("stop", instance, Power::Off).await
     }
 
     async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<LogChunk, Error> {
@@ -423,13 +430,11 @@ impl Simulator {
         Ok(found)
     }
 
-    /// Whatever was the matter with it is over.
-    async fn run_again(&self, verb: &str, instance: &InstanceId) -> Result<(), Error> {
+    /// Starts or stops an instance. This overrides a state that the lab has set.
+    async fn set_power(&self, verb: &str, instance: &InstanceId, power: Power) -> Result<(), Error> {
         let fault = self.faults.take(verb);
         self.before(&fault).await?;
-        if !self.store().start(instance) {
-            return Err(Error::new(Class::NotFound, format!("instance `{instance}` not found")));
-        }
+        self.store().set_power(instance, power)?;
         self.states.forget(instance);
         let found = self.store().describe(instance);
         self.record(verb, instance.as_str(), &found.map(|it| it.tags).unwrap_or_default(), "");

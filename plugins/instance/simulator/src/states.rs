@@ -46,6 +46,10 @@ pub(crate) fn running() -> InstanceState {
     }
 }
 
+pub(crate) fn stopped() -> InstanceState {
+    InstanceState { status: RunStatus::Stopped, ..running() }
+}
+
 /// The state that an instance with these properties begins with: `simulator_state`.
 pub(crate) fn initial(properties: &Opaque) -> Result<InstanceState, String> {
     #[derive(serde::Deserialize, Default)]

@@ -24,6 +24,15 @@ pub(crate) struct Store {
     given: BTreeMap<InstanceId, InstanceState>,
 }
 
+#[derive(Clone, Copy)]
+pub(crate) enum Power {
+    On,
+    Off,
+}
+
+/// The extension of an empty file beside that of a stopped instance, which keeps it stopped when the plugin restarts.
+const STOPPED: &str = "stopped";
+
 /// An instance: its spec, with its current tags.
 pub(crate) struct Kept {
     pub(crate) spec: InstanceSpec,
@@ -50,6 +59,15 @@ fn address(id: &InstanceId, spec: &InstanceSpec) -> IpAddr {
     named.unwrap_or([127, a.max(1), b, c.clamp(1, 254)].into())
 }
 
+fn remove_file(path: &Path) -> Result<(), Error> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(Error::unsure(format!("{}: {error}", path.display())))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
 impl Store {
     pub(crate) fn memory() -> Self {
         Self::default()
@@ -68,7 +86,13 @@ impl Store {
             let text = std::fs::read_to_string(&path).map_err(|error| error.to_string());
             match text.and_then(|text| spi::instance_spec_from_json(&text).map_err(|error| error.to_string()))
             {
-                Ok(spec) => store.keep(id.as_str().into(), Kept::new(&id.as_str().into(), spec)),
+                Ok(spec) => {
+                    let mut instance = Kept::new(&id.as_str().into(), spec);
+                    if path.with_extension(STOPPED).exists() {
+                        instance.state = states::stopped();
+                    }
+                    store.keep(id.into(), instance);
+                }
                 Err(error) => drop(store.unreadable.insert(id.into(), error)),
             }
         }
@@ -108,12 +132,23 @@ impl Store {
         self.insert(id.clone(), Kept { state, ..Kept::new(id, spec) })
     }
 
-    /// Starts an instance; false if there is none.
-    pub(crate) fn start(&mut self, id: &InstanceId) -> bool {
-        let Some(kept) = self.kept.get_mut(id) else { return false };
-        kept.state = states::running();
+    pub(crate) fn set_power(&mut self, id: &InstanceId, power: Power) -> Result<(), Error> {
+        let marker = self.path(id).map(|it| it.with_extension(STOPPED));
+        let Some(instance) = self.kept.get_mut(id) else {
+            return Err(Error::not_found(format!("instance `{id}` not found")));
+        };
+        match (marker, power) {
+            (None, _) => {}
+            (Some(marker), Power::On) => remove_file(&marker)?,
+            (Some(marker), Power::Off) => std::fs::write(&marker, "")
+                .map_err(|error| Error::internal(format!("{}: {error}", marker.display())))?,
+        }
+        instance.state = match power {
+            Power::On => states::running(),
+            Power::Off => states::stopped(),
+        };
         self.journal.changed(id);
-        true
+        Ok(())
     }
 
     pub(crate) fn has(&self, id: &InstanceId) -> bool {
@@ -121,11 +156,9 @@ impl Store {
     }
 
     pub(crate) fn remove(&mut self, id: &InstanceId) -> Result<Option<Kept>, Error> {
-        if let Some(path) = self.path(id)
-            && let Err(error) = std::fs::remove_file(&path)
-            && error.kind() != std::io::ErrorKind::NotFound
-        {
-            return Err(Error::unsure(format!("{}: {error}", path.display())));
+        if let Some(path) = self.path(id) {
+            remove_file(&path.with_extension(STOPPED))?;
+            remove_file(&path)?;
         }
         self.journal.gone(id);
         self.unreadable.remove(id);

@@ -152,6 +152,55 @@ async fn an_instance_runs_unless_a_test_says_otherwise_and_until_it_is_started()
     assert_eq!(instances.start(&"nosuch".into()).await.expect_err("no").class, Class::NotFound);
 }
 
+fn spec_with(properties: &str) -> InstanceSpec {
+    spi::instance_spec_from_json(&format!(r#"{{"Properties":{properties}}}"#)).expect("a spec")
+}
+
+#[tokio::test]
+async fn a_stopped_instance_stays_listed_and_stopped_across_a_plugin_restart() {
+    use model::RunStatus::{Running, Stopped};
+
+    let files = tempfile::tempdir().expect("a temporary directory");
+    let config = Config { store: Some(files.path().to_owned()), ..Config::default() };
+    let states_after_restart = async || {
+        let (_dir, _running, client) = serve(&config);
+        let found = client.instances("compute").describe(&Tags::new(), false).await.expect("a listing");
+        found.into_iter().filter_map(|it| Some(it.state?.status)).collect::<Vec<_>>()
+    };
+    let (_dir, _running, client) = serve(&config);
+    assert!(client.hello().await.expect("a handshake").serves(spi::interface::STOP, "compute"));
+    let instances = client.instances("compute");
+    let id = instances.provision(&spec_with("{}"), &Call::default()).await.expect("an instance");
+    for _ in 0..2 {
+        instances.stop(&id).await.expect("it stops, or is stopped already");
+        let found = instances.describe(&Tags::new(), false).await.expect("a listing");
+        assert_eq!(found[0].state.as_ref().map(|it| it.status), Some(Stopped));
+    }
+    assert_eq!(states_after_restart().await, [Stopped]);
+    instances.start(&id).await.expect("it starts");
+    assert_eq!(states_after_restart().await, [Running]);
+    instances.stop(&id).await.expect("it stops");
+    instances.destroy(&id, "terminate", &Call::default()).await.expect("it is destroyed");
+    assert_eq!(std::fs::read_dir(files.path().join("compute")).expect("a directory").count(), 0);
+    assert_eq!(instances.stop(&id).await.expect_err("it is gone").class, Class::NotFound);
+}
+
+#[tokio::test]
+async fn the_fault_full_and_a_reached_cap_are_capacity_shortages() {
+    let lab = tempfile::tempdir().expect("a temporary directory");
+    let (_dir, _running, client) = serve(&Config { lab: Some(lab.path().to_owned()), ..Config::default() });
+    std::fs::create_dir(lab.path().join("faults")).expect("a directory");
+    std::fs::write(lab.path().join("faults/provision"), "full x 1").expect("a file");
+    let spec = spec_with(r#"{"simulator_cap":1}"#);
+    let mut shortages = Vec::new();
+    for kind in ["compute", "compute", "compute", "disk"] {
+        let result = client.instances(kind).provision(&spec, &Call::default()).await;
+        shortages.push(result.err().map(|it| it.shortage()));
+    }
+    let full = Some(Some(Shortage::Capacity));
+    assert_eq!(shortages, [full, None, full, None]);
+}
+
 #[test]
 fn options_are_checked() {
     let set = |pairs: &[(&str, &str)]| {

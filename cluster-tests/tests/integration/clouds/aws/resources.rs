@@ -166,3 +166,59 @@ async fn a_failed_setup_leaves_nothing_and_a_volume_is_never_replaced() {
     let named = json!({"Filters": [{"Name": "tag:docker-infrakit-volume", "Values": ["db"]}]});
     assert_eq!(account.cloud.aws("ec2.describe_volumes", named).await["Volumes"][0]["Size"], 1);
 }
+
+/// Runs `begin`, which creates a gateway, and kills the plugin before the gateway is attached.
+async fn crash_before_the_attachment(account: &mut Account, begin: impl FnOnce(&Account)) {
+    let before = account.cloud.count("AttachInternetGateway").await;
+    account.cloud.set_faults(json!({"hang": ["AttachInternetGateway"]})).await;
+    begin(account);
+    let is_sent = async || (account.cloud.count("AttachInternetGateway").await > before).then_some(());
+    until("the attachment is requested", is_sent).await;
+    account.plugin.kill();
+    account.cloud.set_faults(json!({"hang": []})).await;
+    assert_eq!(attachments_of_gateways(account).await, [0]);
+}
+
+async fn attachments_of_gateways(account: &Account) -> Vec<usize> {
+    let all = account.cloud.aws("ec2.describe_internet_gateways", json!({})).await;
+    let count = |it: &Value| it["Attachments"].as_array().map_or(0, Vec::len);
+    all["InternetGateways"].as_array().expect("a list").iter().map(count).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto: ./deploy/test aws"]
+async fn a_repeat_completes_an_interrupted_setup_and_is_not_refused_while_it_cannot_look_for_the_resource() {
+    let mut account = with_resources().await;
+    let mut spec = spec(&json!({"AttachInternetGatewayInput": {"VpcId": account.vpc.vpc}}), "");
+    let call = Call { token: Some("one".into()), ..Call::default() };
+    let directory = account.cluster.plugins_dir();
+    let gateways = || client(&directory, "aws").instances("ec2-internetgateway");
+    let (plugin, first, first_call) = (gateways(), spec.clone(), call.clone());
+    let begin = |_: &Account| drop(tokio::spawn(async move { plugin.provision(&first, &first_call).await }));
+    crash_before_the_attachment(&mut account, begin).await;
+    account.restart_plugin(&["namespace=infrakit.cluster=test"]).await;
+    assert_eq!(gateways().describe(&Tags::new(), false).await, Ok(Vec::new()));
+
+    spi::Placement { repeat: true, ..spi::Placement::default() }.add_to(&mut spec.tags);
+    account.cloud.set_faults(json!({"drop": ["DescribeInternetGateways"]})).await;
+    let error = gateways().provision(&spec, &call).await.expect_err("there is no listing");
+    assert_eq!(error.class, spi::Class::Unsure, "a refusal would orphan the gateway: {error}");
+    account.cloud.set_faults(json!({"drop": []})).await;
+    let id = gateways().provision(&spec, &call).await.expect("it is completed");
+    assert_eq!(attachments_of_gateways(&account).await, [1]);
+    assert_eq!(gateways().describe(&Tags::new(), false).await.expect("a listing")[0].id, id);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto: ./deploy/test aws"]
+async fn a_group_that_is_destroyed_during_an_interrupted_setup_leaves_nothing() {
+    let mut account = with_resources().await;
+    let properties = json!({"AttachInternetGatewayInput": {"VpcId": account.vpc.vpc}});
+    let group = cloud_group("gateway", 1, "aws/ec2-internetgateway", &properties);
+    crash_before_the_attachment(&mut account, |it| assert!(run(&it.cluster, "apply -", &group).0)).await;
+    account.cluster.expect(0, "group destroy gateway --yes");
+    account.restart_plugin(&["namespace=infrakit.cluster=test"]).await;
+    let is_gone = async || account.cluster.describe("gateway").await.is_none().then_some(());
+    within(DEADLINE, "the group is gone", is_gone).await;
+    assert!(attachments_of_gateways(&account).await.is_empty());
+}

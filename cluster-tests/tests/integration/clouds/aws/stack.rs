@@ -173,3 +173,57 @@ async fn an_application_load_balancer_gets_a_listener_and_a_target_group_and_los
         json!([])
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto: ./deploy/test aws"]
+async fn a_change_of_a_listener_never_removes_its_authentication() {
+    use spi::Balancers;
+
+    let mut account = Account::with(&[]).await;
+    account.cloud.use_policies(&["instances", "resources"], &[]).await;
+    account.restart_plugin(&[]).await;
+    let Account { cluster, cloud, vpc, .. } = &account;
+    let balancer =
+        cloud.aws("elbv2.create_load_balancer", json!({"Name": "front", "Subnets": vpc.subnets})).await;
+    let of_balancer = json!({"LoadBalancerArn": balancer["LoadBalancers"][0]["LoadBalancerArn"]});
+    let listener =
+        async || cloud.aws("elbv2.describe_listeners", of_balancer.clone()).await["Listeners"][0].take();
+    let certificate = async |domain: &str| {
+        let issued = cloud.aws("acm.request_certificate", json!({"DomainName": domain})).await;
+        issued["CertificateArn"].as_str().map(str::to_owned)
+    };
+    let mut route = spi::Route {
+        port: 8080,
+        protocol: "HTTP".into(),
+        load_balancer_port: 443,
+        load_balancer_protocol: "HTTPS".into(),
+        certificate: certificate("old.example").await,
+        health_monitor_path: None,
+    };
+    let plugin = client(&cluster.plugins_dir(), "aws").balancers();
+    plugin.put_route("front", &route, None).await.expect("a listener");
+
+    // An operator adds authentication in front of the forwarding.
+    let created = listener().await;
+    let pool = json!({"UserPoolArn": "arn:pool", "UserPoolClientId": "client", "UserPoolDomain": "login"});
+    let actions = json!([
+        {"Type": "authenticate-cognito", "Order": 1, "AuthenticateCognitoConfig": pool},
+        {"Type": "forward", "Order": 2, "TargetGroupArn": created["DefaultActions"][0]["TargetGroupArn"]},
+    ]);
+    let certificates = json!([{"CertificateArn": route.certificate}]);
+    let change = json!({"ListenerArn": created["ListenerArn"], "DefaultActions": actions, "Certificates": certificates});
+    cloud.aws("elbv2.modify_listener", change).await;
+    let actions = listener().await["DefaultActions"].take();
+    assert_eq!(actions[0]["Type"], "authenticate-cognito");
+
+    route.certificate = certificate("new.example").await;
+    plugin.put_route("front", &route, None).await.expect("the certificate changes");
+    let changed = listener().await;
+    assert_eq!(changed["Certificates"][0]["CertificateArn"], json!(route.certificate));
+    assert_eq!(changed["DefaultActions"], actions);
+
+    route.port = 9090;
+    let error = plugin.put_route("front", &route, None).await.expect_err("it needs a new target group");
+    assert!(error.class == spi::Class::InvalidSpec && error.message.contains("other actions"), "{error}");
+    assert_eq!(listener().await, changed);
+}

@@ -1,22 +1,22 @@
 //! Creates an instance, and never two for one token.
 //!
-//! EC2 honours a `ClientToken` only within one zone, and only with one request body. Three rules follow:
+//! EC2 honours a `ClientToken` only within one zone, and only with one request body. A call therefore has one of two modes. The mode
+//! depends only on what every attempt of a token shares.
 //!
-//! 1. The subnet depends only on what every attempt of a token shares: the address, the volumes, or the slot and the managers'
-//!    placement. It never depends on what this process remembers.
-//! 2. A call tries one offering. After a refusal, the managers' next token tries the next one. A second token for a second
-//!    offering within one call would be unsafe: a repeat could succeed with the first offering, too.
-//! 3. A repeat may have another body, such as a new join token. EC2 then reports a mismatch, and the instance is found by its tag.
+//! * **One offering.** The subnet follows from the address, the volumes, or the slot and the managers' placement, and never from
+//!   what this process remembers. A repeat can then send its request again. If the repeat has another body, such as a new join
+//!   token, EC2 reports a mismatch, and the instance is found by its tag.
+//! * **Search.** The first attempt tries one offering after another, each with its own `ClientToken`, until one is not refused. A
+//!   repeat cannot know which offering that was, so it only looks for the tag and never launches. If it finds nothing, the managers
+//!   wait for the listing lag before they use a new token. Because of that wait, only members that are likely to need it search.
 
 use std::net::Ipv4Addr;
-use std::time::Duration;
 
 use kit::operations;
 use model::InstanceId;
 use model::tags::{self as names, Tags};
 use serde_json::{Value, json};
 use spi::{Call, Class, Error, InstanceSpec, Placement, Shortage};
-use tokio::time::Instant;
 
 use super::properties::{Spot, contains};
 use super::volumes::{self, Volume};
@@ -25,11 +25,6 @@ use crate::account::client_token;
 use crate::errors::Failure;
 use crate::tags;
 use crate::wire::{items, text};
-
-/// How long a refused offering is avoided at least.
-const AVOIDED_FOR: Duration = Duration::from_secs(180);
-/// More than the managers' longest pause between two attempts.
-const RETRY_TIME: Duration = Duration::from_secs(40);
 
 /// What AWS may have no capacity for. A launch template may supply the subnet and the instance type.
 pub(super) struct Offering<'a> {
@@ -137,26 +132,59 @@ impl Ec2 {
         }
         tags.extend(volumes::tag(&volumes));
 
-        let subnet = self.subnet_for(&launch, &spec, &volumes, placement.as_ref(), call).await?;
-        let offerings = Offering::all(kind, &launch, subnet);
-        // The first that is not known to be unavailable, or else the one whose refusal is oldest.
-        let offering = offerings
-            .iter()
-            .min_by_key(|it| self.recent_refusal(&it.name(), offerings.len()))
-            .expect("there is at least one");
-        let mut input = offering.request(&launch, &spec, &tags)?;
-        if let Some(volume) = volumes.first().filter(|_| subnet.is_none()) {
-            input["Placement"]["AvailabilityZone"] = volume.zone.clone().into();
+        let subnets = self.subnets_for(&launch, &spec, &volumes, placement.as_ref(), call).await?;
+        let mut offerings = Offering::all(kind, &launch, subnets.first().copied());
+        let searches = placement.as_ref().is_some_and(|placement| {
+            let has_tag = |name: &str| tags.get(name).is_some_and(|it| it == "true");
+            let is_bound =
+                spec.logical_id.is_some() || placement.previous.is_some() || has_tag(names::EXCLUSIVE);
+            let expects_shortage = offerings.len() > 1 || placement.detour > 0 || has_tag(names::SCARCE);
+            if expects_shortage && !is_bound {
+                offerings
+                    .extend(subnets.iter().skip(1).flat_map(|it| Offering::all(kind, &launch, Some(*it))));
+            }
+            offerings.len() > 1
+        });
+        if searches && placement.is_some_and(|it| it.repeat) {
+            let found = self.find_by_token(&token).await.map_err(Error::unsure)?;
+            return found.ok_or_else(|| Error::internal("EC2 lists no instance for an interrupted request"));
         }
-        input["ClientToken"] = client_token(&spec, call).into();
-        let result = self.account.api.call_until("ec2:RunInstances", &input, until).await;
-        self.listing.invalidate();
+
+        let offering_names: Vec<String> = offerings.iter().map(Offering::name).collect();
+        let mut shortage: Option<Error> = None;
+        for index in self.refusals.candidates(&offering_names, !searches) {
+            let (offering, name) = (&offerings[index], &offering_names[index]);
+            let mut input = offering.request(&launch, &spec, &tags)?;
+            if let Some(volume) = volumes.first().filter(|_| offering.subnet.is_none()) {
+                input["Placement"]["AvailabilityZone"] = volume.zone.clone().into();
+            }
+            input["ClientToken"] = match searches && index > 0 {
+                true => format!("{}-{index}", spec.name(call)).into(),
+                false => client_token(&spec, call).into(),
+            };
+            let result = self.account.api.call_until("ec2:RunInstances", &input, until).await;
+            self.listing.invalidate();
+            let failure = match result {
+                Err(it) if matches!(it.error.shortage(), Some(Shortage::Capacity | Shortage::Quota)) => it,
+                result => return self.after_request(result, &token).await,
+            };
+            self.refusals.record(name);
+            if !searches {
+                return Err(self.after_shortage(failure, name, &offering_names));
+            }
+            tracing::info!(offering = %name, code = %failure.code, "AWS refuses an offering; avoiding it for some minutes");
+            // A quota error makes the managers wait longer, which is wrong if another offering only lacks capacity.
+            shortage =
+                shortage.filter(|it| it.shortage() == Some(Shortage::Capacity)).or(Some(failure.error));
+        }
+        Err(shortage.expect("there is at least one candidate"))
+    }
+
+    /// The outcome of a `RunInstances` request that was not refused for a shortage.
+    async fn after_request(&self, result: Result<Value, Failure>, token: &str) -> Result<InstanceId, Error> {
         match result {
             Ok(response) => created(items(&response["InstancesSet"]).first().unwrap_or(&Value::Null)),
-            Err(it) if it.code == "IdempotentParameterMismatch" => self.after_mismatch(&token).await,
-            Err(it) if matches!(it.error.shortage(), Some(Shortage::Capacity | Shortage::Quota)) => {
-                Err(self.after_shortage(it, offering, &offerings))
-            }
+            Err(it) if it.code == "IdempotentParameterMismatch" => self.after_mismatch(token).await,
             Err(it) if it.code == "InvalidIPAddress.InUse" => {
                 let waiting = || {
                     Error::internal(format!(
@@ -164,20 +192,21 @@ impl Ec2 {
                         it.error
                     ))
                 };
-                self.find_by_token(&token).await?.ok_or_else(waiting)
+                self.find_by_token(token).await?.ok_or_else(waiting)
             }
             Err(it) => Err(it.error),
         }
     }
 
-    async fn subnet_for<'a>(
+    /// The subnets that fit the member, beginning with its own.
+    async fn subnets_for<'a>(
         &self,
         launch: &'a Launch,
         spec: &InstanceSpec,
         volumes: &[Volume],
         placement: Option<&Placement>,
         call: &Call,
-    ) -> Result<Option<&'a str>, Error> {
+    ) -> Result<Vec<&'a str>, Error> {
         let (address, zone) = (address_of(spec), volumes.first().map(|it| it.zone.as_str()));
         let mut fitting = Vec::new();
         for id in &launch.subnets {
@@ -205,7 +234,9 @@ impl Ec2 {
         let by_token = || spec.name(call).as_str().bytes().map(u32::from).sum();
         let position = placement.and_then(|it| it.position).or(slot).unwrap_or_else(by_token);
         let index = position as usize + placement.map_or(0, |it| it.detour as usize);
-        Ok(fitting.get(index % fitting.len().max(1)).copied())
+        let first = index % fitting.len().max(1);
+        fitting.rotate_left(first);
+        Ok(fitting)
     }
 
     /// An earlier request with this token either created an instance, which may not be listed yet, or was refused.
@@ -223,20 +254,12 @@ impl Ec2 {
         }
     }
 
-    /// When an offering was refused, if it is still to be avoided. That lasts long enough to try all its alternatives.
-    fn recent_refusal(&self, offering: &str, alternatives: usize) -> Option<Instant> {
-        self.refused_at
-            .get(offering)
-            .filter(|at| at.elapsed() < AVOIDED_FOR.max(RETRY_TIME * alternatives as u32))
-    }
-
     /// The shortage counts against the zone only when no other offering is left to try there.
-    fn after_shortage(&self, failure: Failure, tried: &Offering<'_>, all: &[Offering<'_>]) -> Error {
-        self.refused_at.insert(&tried.name(), Instant::now());
-        match all.iter().map(Offering::name).find(|it| self.recent_refusal(it, all.len()).is_none()) {
+    fn after_shortage(&self, failure: Failure, tried: &str, all: &[String]) -> Error {
+        match self.refusals.next_open(all) {
             Some(next) => Error::new(
                 Class::Unavailable,
-                format!("AWS refuses {} ({}); trying {next} next", tried.name(), failure.code),
+                format!("AWS refuses {tried} ({}); trying {next} next", failure.code),
             ),
             None => failure.error,
         }

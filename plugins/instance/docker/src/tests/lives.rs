@@ -155,6 +155,49 @@ async fn a_stopped_container_is_started_again_and_no_other_is_made() {
     bench.clear().await;
 }
 
+#[tokio::test]
+#[ignore = "needs a Docker engine: ./deploy/test docker"]
+async fn stop_keeps_the_files_and_is_listed_as_stopped_but_a_later_crash_is_not() {
+    let bench = containers("warm").await;
+    let restarting = spec(r#","HostConfig":{"RestartPolicy":{"Name":"on-failure"}}"#);
+    let id = bench
+        .provision(&InstanceSpec { init: "echo ran >> /ran".into(), ..restarting })
+        .await
+        .expect("a container");
+    // The second call comes from a new plugin process. The signal is SIGKILL, so the exit code is 137.
+    for containers in [&bench.containers, &Containers::new(&bench.config)] {
+        containers.stop(&id).await.expect("it stops, or is stopped already");
+        let found = containers.describe(&Tags::new(), false).await.expect("a listing").remove(0);
+        assert_eq!(found.state.map(|it| (it.status, it.ended)), Some((Stopped, false)));
+        assert!(!found.tags.contains_key(labels::STOPPED_RUN));
+    }
+    bench.containers.start(&id).await.expect("it starts");
+    assert_eq!(bench.state(&id).await.status, Running);
+    assert_eq!(bench.output(&id, &["cat", "/ran"]).await, "ran\n");
+    bench.docker.kill_container(id.as_str(), None).await.expect("it is killed");
+    // The plugin's event stream does this.
+    bench.containers.states.forget_ends();
+    bench.until(&id, Failed).await;
+
+    let paused = bench.provision(&spec("")).await.expect("a container");
+    bench.docker.pause_container(paused.as_str()).await.expect("it pauses");
+    bench.containers.stop(&paused).await.expect("it stops");
+    assert_eq!(bench.state(&paused).await.status, Stopped);
+
+    let fleeting = bench.provision(&spec(r#","HostConfig":{"AutoRemove":true}"#)).await.expect("a container");
+    assert_eq!(
+        bench.containers.stop(&fleeting).await.expect_err("it would be lost").class,
+        Class::InvalidSpec
+    );
+    assert_eq!(bench.state(&fleeting).await.status, Running);
+    // The engine and the plugin would both remove it.
+    bench.docker.kill_container(fleeting.as_str(), None).await.expect("it is killed");
+    for id in [&id, &paused] {
+        bench.destroy(id).await;
+    }
+    assert_eq!(bench.containers.stop(&id).await.expect_err("it is gone").class, Class::NotFound);
+}
+
 /// A container that writes to a volume when it is asked to stop, and needs a while.
 fn careful(volume: &str, signal: &str, needs: u32, time: u32) -> InstanceSpec {
     let trap = format!(
