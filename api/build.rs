@@ -28,7 +28,8 @@ fn main() -> Result<(), Failed> {
     compiler
         .include_source_info(true)
         .include_imports(true)
-        .open_files(NOUNS.map(|noun| format!("infrakit/v1/{noun}.proto")))?;
+        .open_files(NOUNS.map(|noun| format!("infrakit/v1/{noun}.proto")))?
+        .open_file("externalgrpc/cloud_provider.proto")?;
     let directory = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
     let pool = compiler.descriptor_pool();
     std::fs::write(directory.join("requires.rs"), requires(&pool)?)?;

@@ -57,6 +57,16 @@ pub struct Credentials {
     key: Vec<u8>,
 }
 
+/// Credentials as the three PEM files that other TLS clients read.
+pub struct PemFiles {
+    /// The private key, in PKCS #8.
+    pub key: String,
+    /// The certificate of that key.
+    pub certificate: String,
+    /// The trusted certificate authorities.
+    pub authorities: String,
+}
+
 /// A new key and its certificate signing request.
 pub struct CertificateRequest {
     key: KeyPair,
@@ -230,10 +240,18 @@ impl Credentials {
 
     /// The private key, the certificate and the trusted authorities, in PEM.
     pub fn to_pem(&self) -> String {
+        let PemFiles { key, certificate, authorities } = self.to_pem_files();
+        [key, certificate, authorities].concat()
+    }
+
+    /// The same parts, each by itself.
+    pub fn to_pem_files(&self) -> PemFiles {
         let part = |tag: &str, bytes: &[u8]| pem::encode(&pem::Pem::new(tag, bytes));
-        let trusted = self.trusted.iter().map(|it| part("CERTIFICATE", it));
-        let own = [part("PRIVATE KEY", &self.key), part("CERTIFICATE", &self.certificate)];
-        own.into_iter().chain(trusted).collect()
+        PemFiles {
+            key: part("PRIVATE KEY", &self.key),
+            certificate: part("CERTIFICATE", &self.certificate),
+            authorities: self.trusted.iter().map(|it| part("CERTIFICATE", it)).collect(),
+        }
     }
 
     /// Parses what [`Credentials::to_pem`] has written.

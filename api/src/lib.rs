@@ -29,6 +29,7 @@ mod client;
 mod convert;
 mod credentials;
 mod error;
+pub mod external_grpc;
 mod join_token;
 pub mod legacy;
 pub mod local;
@@ -56,7 +57,8 @@ pub fn is_answered_anywhere(path: &str) -> bool {
 pub use client::{Addresses, Client, Stream, reach};
 pub use convert::{MOST_STRAYS, event, group, refused_spec, request_id, request_id_bytes, spec, spec_from};
 pub use credentials::{
-    BadCertificate, CertificateRequest, Credentials, Subject, issued, key_digest, named, read_request,
+    BadCertificate, CertificateRequest, Credentials, PemFiles, Subject, issued, key_digest, named,
+    read_request,
 };
 pub use error::{Code, Error, LOG_IN, goes_on_elsewhere, is_unauthenticated};
 pub use join_token::{FIRST, Fingerprint, JoinToken, TokenFrom, token_id};

@@ -249,9 +249,23 @@ pub async fn connect(
     address: &str,
     config: Arc<ClientConfig>,
 ) -> io::Result<BufReader<TlsStream<TcpStream>>> {
+    connect_to(address, ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?, config).await
+}
+
+/// The host of `HOST:PORT`, if a certificate can name it.
+pub fn host_of(address: &str) -> Option<ServerName<'static>> {
+    let (host, _) = address.rsplit_once(':')?;
+    ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).ok()
+}
+
+/// Like [`connect`], but the manager's certificate must have this name.
+pub async fn connect_to(
+    address: &str,
+    name: ServerName<'static>,
+    config: Arc<ClientConfig>,
+) -> io::Result<BufReader<TlsStream<TcpStream>>> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
-    let name = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
     has_spoken(TlsConnector::from(config).connect(name, stream).await?).await
 }
 

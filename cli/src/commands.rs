@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod bootstrap;
 pub(crate) mod ca;
+mod cloud_config;
 pub(crate) mod context;
 pub(crate) mod dev;
 pub(crate) mod doctor;

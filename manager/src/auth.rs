@@ -4,5 +4,5 @@ pub(crate) mod authenticate;
 mod authorize;
 mod grpc;
 
-pub(crate) use authorize::{Principal, audit_name};
+pub(crate) use authorize::{Principal, audit_name, role_name};
 pub(crate) use grpc::{AuthLayer, AuthService};

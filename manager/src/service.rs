@@ -5,6 +5,7 @@ mod answers;
 mod apply_objects;
 mod cluster;
 mod commit;
+mod external_grpc;
 mod flavor;
 mod forecast;
 mod forward;
@@ -31,6 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use answers::{refused, unavailable};
+use api::external_grpc::proto::cloud_provider_server::CloudProviderServer;
 use api::legacy::proto::manager_server::ManagerServer;
 use api::proto::access_server::AccessServer;
 use api::proto::cluster_server::ClusterServer;
@@ -47,7 +49,7 @@ use api::{Code, Error};
 use forward::Forward;
 use model::{Actor, Answer, Change, Command, RequestId};
 use raft::{Published, Replica, Role};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{RwLock, Semaphore, watch};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
@@ -84,6 +86,9 @@ pub(crate) struct Service {
     outages: watch::Receiver<Option<Outage>>,
     about: About,
     waiting: Arc<Semaphore>,
+    /// A resize is no new revision, so a change that is computed from a group's current size cannot be made conditional on that
+    /// size. Such a change holds this lock for writing, and every other resize holds it for reading.
+    resizing: Arc<RwLock<()>>,
 }
 
 type Answered<T> = Result<Response<T>, Status>;
@@ -112,11 +117,12 @@ impl Service {
             outages,
             about,
             waiting: Arc::new(Semaphore::new(WAITING)),
+            resizing: Arc::default(),
         }
     }
 
-    /// The services of the public API: one for each noun, and the deprecated service of 0.2.0. Calls that need the leader are
-    /// forwarded to it. All but the smallest calls run on the current runtime.
+    /// The services of the public API: one for each noun, the deprecated service of 0.2.0, and that for cluster-autoscaler.
+    /// Calls that need the leader are forwarded to it. All but the smallest calls run on the current runtime.
     pub(crate) fn routes(&self) -> Routes {
         macro_rules! served {
             ($server:ident) => {
@@ -141,6 +147,7 @@ impl Service {
             .add_service(served!(VariablesServer))
             .add_service(served!(TerraformStatesServer))
             .add_service(served!(ManagerServer))
+            .add_service(served!(CloudProviderServer))
     }
 
     async fn propose(&self, id: RequestId, by: &Actor, change: Change) -> Result<Answer, Error> {

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use api::JoinToken;
 use clap::Args;
 
-use super::addresses;
 use super::token::TokenArg;
+use super::{addresses, cloud_config};
 use crate::contexts::{self, Context};
 use crate::global::Global;
 use crate::output;
@@ -26,6 +26,13 @@ pub(crate) struct Login {
     /// Name of the context in which to save this login
     #[arg(long = "as", value_name = "CONTEXT", default_value = "default")]
     pub(crate) context: String,
+    /// Instead of saving a context, write the certificates and the cloud-config of Kubernetes' cluster-autoscaler
+    /// to this directory
+    #[arg(long, value_name = "DIR", conflicts_with = "context")]
+    pub(crate) cluster_autoscaler: Option<PathBuf>,
+    /// The directory in which cluster-autoscaler will find those files [default: /etc/infrakit]
+    #[arg(long, value_name = "DIR", requires = "cluster_autoscaler")]
+    pub(crate) mount_path: Option<PathBuf>,
 }
 
 pub(crate) async fn run(login: Login, global: &Global) -> Result<u8, Failure> {
@@ -34,6 +41,13 @@ pub(crate) async fn run(login: Login, global: &Global) -> Result<u8, Failure> {
     let none = |why: String| Failure::usage("a token is required to log in").cause(why).remedy(remedy);
     let given = login.token.given().map(|from| from.read()).transpose().map_err(none)?;
     let token = given.flatten().ok_or_else(|| none("no token was given".into()))?;
+    if let Some(directory) = &login.cluster_autoscaler {
+        let name = login.name.as_deref().unwrap_or("cluster-autoscaler");
+        let mount_path = login.mount_path.unwrap_or_else(|| "/etc/infrakit".into());
+        let done =
+            cloud_config::write(&addresses(&login.managers)?, &token, name, directory, &mount_path).await?;
+        return output::done(global.output, &done).map(|()| 0);
+    }
     let user = std::env::var("USER").ok().filter(|user| !user.is_empty());
     // The token may have a name. If it has none, the managers refuse the empty one.
     let name = login.name.or(user).unwrap_or_default();

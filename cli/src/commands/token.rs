@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use api::external_grpc::RESIZER;
 use api::{Client, Fingerprint, JoinToken, proto as pb};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -17,10 +18,10 @@ pub(crate) enum TokenVerb {
     ///
     /// The token is printed only once and cannot be retrieved later.
     Create {
-        /// Role to grant: viewer (read-only), operator (manage groups), admin (full access) or manager (join
-        /// as a manager)
-        #[arg(long)]
-        role: model::Role,
+        /// Role to grant: viewer (read-only), operator (manage groups), admin (full access), manager (join
+        /// as a manager) or resizer (only resize groups, for Kubernetes' cluster-autoscaler)
+        #[arg(long, value_parser = role)]
+        role: String,
         /// How long the token can be used to log in or join, such as 24h, or `never` for no expiry
         #[arg(long, default_value = "24h", value_name = "TIME|never")]
         expires: String,
@@ -57,6 +58,14 @@ pub(crate) enum TokenVerb {
     },
 }
 
+/// The role is sent by name, so a manager that does not know it refuses to create the token.
+fn role(text: &str) -> Result<String, String> {
+    match text == RESIZER || text.parse::<model::Role>().is_ok() {
+        true => Ok(text.to_owned()),
+        false => Err(format!("`{text}` is not a role: use viewer, operator, admin, manager or {RESIZER}")),
+    }
+}
+
 #[derive(Args)]
 pub(crate) struct TokenArg {
     /// Token to authenticate with, as printed by `infrakit token create`
@@ -82,7 +91,7 @@ pub(crate) async fn run(verb: TokenVerb, global: &Global) -> Result<u8, Failure>
                 text => Some(duration(text)?.as_millis() as u64),
             };
             let request = pb::CreateTokenRequest {
-                role: role.to_string(),
+                role,
                 lasts_ms: lasts,
                 once,
                 instance,

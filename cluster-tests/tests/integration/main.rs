@@ -7,6 +7,7 @@ mod clouds;
 mod command_line;
 mod compatibility;
 mod disk;
+mod external_grpc;
 mod failover;
 mod half_made;
 mod hostile;

@@ -4,10 +4,14 @@
 //! A connection is authenticated once, but each request is authorized against the current state, because a
 //! login can be revoked before its certificate expires. A path that is not in the `.proto` files requires the
 //! admin role.
+//!
+//! A resizer's token and certificate have the role viewer. The token's `only_resizes` replaces that role's permissions with
+//! those for the service of Kubernetes' cluster-autoscaler.
 
 use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use api::external_grpc::{self, RESIZER};
 use api::{Code, Error, Subject};
 use model::access::{Token, TokenId};
 use model::{LogIndex, Role, State};
@@ -26,16 +30,30 @@ pub(crate) struct Principal {
     /// As in the log and in events: `user:ann`, `manager:3`.
     pub(crate) name: String,
     pub(crate) role: Role,
+    only_resizes: bool,
+}
+
+/// A role as users know it.
+pub(crate) fn role_name(role: Role, only_resizes: bool) -> &'static str {
+    if only_resizes { RESIZER } else { role.as_str() }
 }
 
 impl Principal {
+    fn new(name: String, role: Role) -> Self {
+        Self { name, role, only_resizes: false }
+    }
+
+    fn role_name(&self) -> &'static str {
+        role_name(self.role, self.only_resizes)
+    }
+
     /// Adds the caller to the headers of a forwarded call.
     pub(crate) fn mark(&self, headers: &mut http::HeaderMap) {
         // Without a valid header value, the name of the forwarding manager is recorded.
         if let Ok(name) = http::HeaderValue::try_from(&self.name) {
             headers.insert(ASKED_BY, name);
         }
-        headers.insert(ASKED_AS, http::HeaderValue::from_static(self.role.as_str()));
+        headers.insert(ASKED_AS, http::HeaderValue::from_static(self.role_name()));
     }
 }
 
@@ -55,12 +73,16 @@ pub(crate) fn audit_name(state: &State, token: &TokenId, name: &str) -> String {
 pub(super) struct ForwardedIdentity {
     name: Option<String>,
     role: Option<Role>,
+    only_resizes: bool,
 }
 
 impl ForwardedIdentity {
     pub(super) fn by(headers: &http::HeaderMap) -> Self {
         let text = |name| headers.get(name)?.to_str().ok().map(str::to_owned);
-        Self { name: text(ASKED_BY), role: text(ASKED_AS).and_then(|role| role.parse().ok()) }
+        let role = text(ASKED_AS);
+        let only_resizes = role.as_deref() == Some(RESIZER);
+        let role = if only_resizes { Some(Role::Viewer) } else { role.and_then(|role| role.parse().ok()) };
+        Self { name: text(ASKED_BY), role, only_resizes }
     }
 }
 
@@ -99,10 +121,11 @@ pub(super) fn admit(
         return Ok(Admitted::Peer(peer));
     }
     let principal = match caller {
-        Caller::Local { user } => Principal { name: format!("user:{user}"), role: Role::Admin },
+        Caller::Local { user } => Principal::new(format!("user:{user}"), Role::Admin),
         Caller::Certified(PeerCertificate { subject, .. }) => match subject {
             Subject::Person { name, role, token, .. } => {
-                Principal { name: audit_name(state, token, name), role: *role }
+                let only_resizes = state.tokens.get(token).is_some_and(|it| it.login_rules.only_resizes);
+                Principal { name: audit_name(state, token, name), role: *role, only_resizes }
             }
             Subject::Manager { node, .. } if !state.managers.contains_key(node) => {
                 // Whoever it passes a call on for is to ask another one.
@@ -112,20 +135,23 @@ pub(super) fn admit(
             // A manager forwards calls of others.
             Subject::Manager { node, .. } => match forwarded.role {
                 Some(role) => {
-                    Principal { name: forwarded.name.unwrap_or_else(|| format!("manager:{node}")), role }
+                    let name = forwarded.name.unwrap_or_else(|| format!("manager:{node}"));
+                    Principal { name, role, only_resizes: forwarded.only_resizes }
                 }
-                None => Principal { name: format!("manager:{node}"), role: Role::Viewer },
+                None => Principal::new(format!("manager:{node}"), Role::Viewer),
             },
         },
-        Caller::Unknown => Principal { name: "anonymous".into(), role: Role::Viewer },
+        Caller::Unknown => Principal::new("anonymous".into(), Role::Viewer),
     };
     let Some(needed) = api::required_role(path) else { return Ok(Admitted::Principal(principal)) };
     if *caller == Caller::Unknown {
         return Err(forbidden("unauthenticated: no client certificate was presented").remedy(api::LOG_IN));
     }
-    if principal.role < needed {
+    let is_allowed =
+        if principal.only_resizes { external_grpc::serves(path) } else { principal.role >= needed };
+    if !is_allowed {
         return Err(forbidden(format!("this operation requires the role {needed}"))
-            .cause(format!("{} has the role {}", principal.name, principal.role))
+            .cause(format!("{} has the role {}", principal.name, principal.role_name()))
             .remedy(
                 "log in with a token that has the required role (`infrakit login`); nothing was changed",
             ));
@@ -247,8 +273,15 @@ mod tests {
         state
     }
 
+    /// The identity as the leader reads it from the headers of a forwarded call.
+    fn forwarded_for(principal: &Principal) -> ForwardedIdentity {
+        let mut headers = http::HeaderMap::new();
+        principal.mark(&mut headers);
+        ForwardedIdentity::by(&headers)
+    }
+
     fn not_forwarded() -> ForwardedIdentity {
-        ForwardedIdentity { name: None, role: None }
+        ForwardedIdentity::by(&http::HeaderMap::new())
     }
 
     /// The path of a method such as `Groups/Commit`.
@@ -287,6 +320,73 @@ mod tests {
             methods.extend(rpcs.map(|method| format!("{service}/{method}")));
         }
         methods
+    }
+
+    /// The path of every method in the `.proto` files of a directory of the repository.
+    fn routes(directory: &str) -> Vec<String> {
+        let mut routes = Vec::new();
+        for file in std::fs::read_dir(format!("{}/../{directory}", env!("CARGO_MANIFEST_DIR"))).unwrap() {
+            let (mut package, mut service) = ("", "");
+            let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
+            for line in text.lines() {
+                match line.trim().split([' ', '(', ';']).collect::<Vec<_>>()[..] {
+                    ["package", name, ..] => package = name,
+                    ["service", name, ..] => service = name,
+                    ["rpc", name, ..] => routes.push(format!("/{package}.{service}/{name}")),
+                    _ => {}
+                }
+            }
+        }
+        assert!(!routes.is_empty(), "{directory}");
+        routes
+    }
+
+    #[test]
+    fn a_resizer_may_call_the_autoscalers_service_and_log_in_and_nothing_else() {
+        let mut state = state();
+        let token = &mut state.tokens[&TokenId::new("t")];
+        (token.role, token.login_rules.only_resizes) = (Role::Viewer, true);
+        let (resizer, follower) = (person("ours", Role::Viewer, "t"), manager("ours", 1));
+        let admit = |caller, path: &str, forwarded| admit(&state, &[CA.to_vec()], caller, path, forwarded);
+        let own = routes("api/proto/externalgrpc");
+        let Ok(Admitted::Principal(principal)) = admit(&resizer, &own[0], not_forwarded()) else {
+            panic!("a resizer may call {}", own[0]);
+        };
+        let mut all = [own.clone(), routes("api/proto/infrakit/v1"), routes("api/proto/legacy")].concat();
+        let similar = own[0].replace("CloudProvider/", "CloudProviders/");
+        all.extend(["/".to_owned(), format!("/infrakit.Mux/at{}", own[0]), similar]);
+        let admin = Principal::new("user:root".into(), Role::Admin);
+        for path in &all {
+            let may = own.contains(path) || path.ends_with("/Login");
+            assert_eq!(admit(&resizer, path, not_forwarded()).is_ok(), may, "{path}");
+            assert_eq!(
+                admit(&resizer, path, forwarded_for(&admin)).is_ok(),
+                may,
+                "{path} with forged headers"
+            );
+            assert_eq!(admit(&follower, path, forwarded_for(&principal)).is_ok(), may, "{path} forwarded");
+        }
+        // Joining is open to anybody who has a join token, so a login gains nothing there.
+        for path in routes("raft/proto") {
+            let anonymous = admit(&Caller::Unknown, &path, not_forwarded());
+            assert_eq!(admit(&resizer, &path, not_forwarded()), anonymous, "{path}");
+        }
+    }
+
+    #[test]
+    fn the_autoscalers_service_is_closed_to_viewers() {
+        let mut state = state();
+        for (role, may) in [(Role::Viewer, false), (Role::Operator, true)] {
+            state.tokens[&TokenId::new("t")].role = role;
+            for path in routes("api/proto/externalgrpc") {
+                let admit =
+                    |caller, forwarded| admit(&state, &[CA.to_vec()], &caller, &path, forwarded).is_ok();
+                let principal = Principal::new("user:ann".into(), role);
+                assert_eq!(admit(person("ours", role, "t"), not_forwarded()), may, "{role} {path}");
+                assert_eq!(admit(manager("ours", 1), forwarded_for(&principal)), may, "{role} {path}");
+                assert!(!admit(Caller::Unknown, not_forwarded()), "{path}");
+            }
+        }
     }
 
     fn manager(cluster: &str, node: u64) -> Caller {
@@ -402,9 +502,9 @@ mod tests {
     #[test]
     fn a_manager_speaks_for_whoever_asked_it_and_one_that_is_gone_for_nobody() {
         let state = state();
-        let forwarded = || ForwardedIdentity { name: Some("user:ann".into()), role: Some(Role::Viewer) };
+        let forwarded = || forwarded_for(&Principal::new("user:ann".into(), Role::Viewer));
         let asked = admit(&state, &[CA.to_vec()], &manager("ours", 1), &api("Cluster/Status"), forwarded());
-        assert_eq!(asked, Ok(Admitted::Principal(Principal { name: "user:ann".into(), role: Role::Viewer })));
+        assert_eq!(asked, Ok(Admitted::Principal(Principal::new("user:ann".into(), Role::Viewer))));
         assert!(
             admit(&state, &[CA.to_vec()], &manager("ours", 1), &api("Groups/Commit"), forwarded()).is_err(),
             "she looks only"
@@ -414,7 +514,7 @@ mod tests {
             "it was removed"
         );
         // Nobody else is believed what they tell.
-        let admin = || ForwardedIdentity { name: Some("user:root".into()), role: Some(Role::Admin) };
+        let admin = || forwarded_for(&Principal::new("user:root".into(), Role::Admin));
         let ann = person("ours", Role::Operator, "t");
         assert!(admit(&state, &[CA.to_vec()], &ann, &api("Access/CreateToken"), admin()).is_err());
         assert!(admit(&state, &[CA.to_vec()], &Caller::Unknown, &api("Cluster/Status"), admin()).is_err());

@@ -140,7 +140,9 @@ where
             Ok(Admitted::Peer(peer)) => drop(request.extensions_mut().insert(peer)),
             Ok(Admitted::Principal(principal)) => drop(request.extensions_mut().insert(principal)),
             Err(error) => {
-                let refusal = Status::from(error).into_http();
+                let is_external = api::external_grpc::serves(request.uri().path());
+                let status = if is_external { api::external_grpc::status(error) } else { error.into() };
+                let refusal = status.into_http();
                 return Box::pin(async move { Ok(refusal) });
             }
         }

@@ -69,7 +69,7 @@ pub(super) async fn start(
         })?
     };
     replica.is_at(address);
-    let new_authority = first_credentials(&replica, &tls, bootstraps, credentials)?;
+    let new_authority = first_credentials(&replica, &tls, address, bootstraps, credentials)?;
     if bootstraps {
         replica
             .initialize(address)
@@ -153,6 +153,7 @@ async fn runs_nowhere_else(disk: &Disk, address: &str) -> Result<(), Error> {
 fn first_credentials(
     replica: &Replica,
     tls: &Tls,
+    address: &str,
     bootstraps: bool,
     given: Option<Credentials>,
 ) -> Result<Option<Authority>, Error> {
@@ -160,11 +161,12 @@ fn first_credentials(
     let lasts = Duration::from_millis(state.certificate_life().0);
     let unusable = |error: BadCertificate| Error::new("this manager has no certificate", error, "");
     match (&state.authorities, given) {
-        (Some(known), _) => keys::present(tls, identity, known, lasts).map(|()| None),
+        (Some(known), _) => keys::present(tls, identity, address, known, lasts).map(|()| None),
         (None, Some(given)) => tls.set(&given).map(|()| None).map_err(unusable),
         (None, None) if bootstraps => {
             let authority = ca::create(&identity.cluster).map_err(unusable)?;
-            keys::present(tls, identity, &Authorities::new(authority.clone(), model::LogIndex(0)), lasts)?;
+            let known = Authorities::new(authority.clone(), model::LogIndex(0));
+            keys::present(tls, identity, address, &known, lasts)?;
             Ok(Some(authority))
         }
         (None, None) => Err(Error::new(

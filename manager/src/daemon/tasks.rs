@@ -42,7 +42,7 @@ pub(super) fn spawn(
         let parts = parts.clone();
         move |term| lead(term, parts.clone(), bootstrap.clone())
     }));
-    tasks.spawn(keys::keep(tls.clone(), replica.clone(), metrics.clone()));
+    tasks.spawn(keys::keep(tls.clone(), replica.clone(), me.address.clone(), metrics.clone()));
     tasks.spawn(metrics::count(replica.clone(), metrics.clone()));
     if let Some((listener, probe)) = monitor {
         tasks.spawn(http::serve(listener, probe));

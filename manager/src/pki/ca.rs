@@ -12,7 +12,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, SanType,
 };
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, ServerName};
 
 /// How far certificates are backdated, to tolerate clock differences.
 const BACKDATED: Duration = Duration::from_secs(24 * 3600);
@@ -73,6 +73,26 @@ pub(crate) fn sign(
     subject: &Subject,
     lasts: Duration,
 ) -> Result<Vec<u8>, BadCertificate> {
+    sign_with_host(authority, request, subject, None, lasts)
+}
+
+/// The host of an address as a name in a certificate.
+fn host_name(address: &str) -> Option<SanType> {
+    match api::tls::host_of(address)? {
+        ServerName::DnsName(name) => name.as_ref().try_into().ok().map(SanType::DnsName),
+        ServerName::IpAddress(ip) => Some(SanType::IpAddress(ip.into())),
+        _ => None,
+    }
+}
+
+/// A manager's certificate also names `host`.
+fn sign_with_host(
+    authority: &Authority,
+    request: &[u8],
+    subject: &Subject,
+    host: Option<SanType>,
+    lasts: Duration,
+) -> Result<Vec<u8>, BadCertificate> {
     if let Subject::Person { role: Role::Manager, .. } = subject {
         return Err(BadCertificate(
             "a user cannot have the role `manager`; expected `viewer`, `operator` or `admin`".into(),
@@ -89,6 +109,7 @@ pub(crate) fn sign(
         // Only a manager may serve as one.
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         params.subject_alt_names = vec![SanType::DnsName(api::tls::SERVER_NAME.try_into().map_err(bad)?)];
+        params.subject_alt_names.extend(host);
     }
     request.params = params;
     Ok(request.signed_by(&issuer(authority)?).map_err(bad)?.der().to_vec())
@@ -99,15 +120,16 @@ pub(crate) fn subject(identity: &Identity, node: NodeId) -> Subject {
     Subject::Manager { cluster: identity.cluster.clone(), lineage: identity.lineage, node }
 }
 
-/// New credentials of this manager, signed by itself.
+/// New credentials of this manager, signed by itself. They name the host of its `address`, which other programs' TLS clients verify.
 pub(crate) fn own(
     known: &Authorities,
     identity: &Identity,
+    address: &str,
     lasts: Duration,
 ) -> Result<Credentials, BadCertificate> {
     let request = api::CertificateRequest::new()?;
     let subject = subject(identity, identity.node);
-    let certificate = sign(&known.signing, request.der(), &subject, lasts)?;
+    let certificate = sign_with_host(&known.signing, request.der(), &subject, host_name(address), lasts)?;
     let trusted = known.trusted().map(|it| it.to_vec()).collect();
     Ok(request.granted(certificate, trusted).by_way_of(known.bridge().map(|it| it.to_vec())))
 }
@@ -123,7 +145,7 @@ mod tests {
         let lasts = Duration::from_secs(3600);
         let known = Authorities::new(authority.clone(), model::LogIndex(0));
         let identity = Identity { cluster: cluster.clone(), lineage: 2, node: NodeId(3) };
-        let credentials = own(&known, &identity, lasts).expect("it signs");
+        let credentials = own(&known, &identity, "m1:7701", lasts).expect("it signs");
         let subject = Subject::of(&credentials.certificate);
         assert_eq!(subject, Ok(super::subject(&identity, NodeId(3))));
         let (from, to) = credentials.validity().expect("it can be read");
@@ -158,6 +180,24 @@ mod tests {
         );
         for rubbish in [&b""[..], b"rubbish", &[0x30; 400]] {
             assert!(sign(&authority, rubbish, &person, lasts).is_err());
+        }
+    }
+
+    #[test]
+    fn a_managers_certificate_names_its_host_if_that_is_a_valid_name() {
+        let cluster = ClusterId::from("0123");
+        let known = Authorities::new(create(&cluster).expect("an authority"), model::LogIndex(0));
+        let identity = Identity { cluster, lineage: 0, node: NodeId(1) };
+        for (address, count) in
+            [("m1.example.com:7701", 2), ("10.0.0.1:7701", 2), ("[fd00::1]:7701", 2), ("[fe80::1%2]:7701", 1)]
+        {
+            let own = own(&known, &identity, address, Duration::from_secs(60)).expect("it signs");
+            let parsed =
+                rustls::server::ParsedCertificate::try_from(&own.certificate).expect("a certificate");
+            let names =
+                api::tls::host_of(address).into_iter().chain(ServerName::try_from(api::tls::SERVER_NAME));
+            let verified = names.filter(|it| rustls::client::verify_server_name(&parsed, it).is_ok());
+            assert_eq!(verified.count(), count, "{address}");
         }
     }
 

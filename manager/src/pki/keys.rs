@@ -39,17 +39,18 @@ const STEP_RESTS: Duration = Duration::from_secs(2);
 pub(crate) fn present(
     tls: &Tls,
     identity: &Identity,
+    address: &str,
     known: &Authorities,
     lasts: Duration,
 ) -> Result<(), Error> {
-    ca::own(known, identity, lasts)
+    ca::own(known, identity, address, lasts)
         .and_then(|credentials| tls.set(&credentials))
         .map_err(|error| Error::new("this manager has no certificate", error, ""))
 }
 
 /// Renews the credentials: at every change of the authority, and long before they expire. Ends with the
 /// replica.
-pub(crate) async fn keep(tls: Tls, replica: Replica, metrics: Metrics) {
+pub(crate) async fn keep(tls: Tls, replica: Replica, address: String, metrics: Metrics) {
     let mut states = replica.watch_declared();
     let mut presented = None;
     // By the wall clock, like the validity of certificates; it advances while the machine is suspended, and goes back
@@ -64,7 +65,7 @@ pub(crate) async fn keep(tls: Tls, replica: Replica, metrics: Metrics) {
                 || SystemTime::now() >= renew_at
                 || SystemTime::now() + SET_BACK < signed_at)
         {
-            let renewed_in = match present(&tls, replica.identity(), known, lasts) {
+            let renewed_in = match present(&tls, replica.identity(), &address, known, lasts) {
                 Ok(()) => {
                     tracing::debug!(?lasts, "certificate renewed");
                     metrics.certificate_ends_in(lasts);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::external_grpc::RESIZER;
 use api::proto::access_server::Access;
 use api::{BadCertificate, Code, Error, Fingerprint, Subject, proto as pb};
 use model::access::{LONGEST_LOGIN, Login, LoginRules, Newcomer, Rotation, Token, TokenId};
@@ -13,7 +14,7 @@ use tonic::{Request, Response};
 
 use super::answers::{is_done, refused};
 use super::{Answered, Service, principal};
-use crate::auth::audit_name;
+use crate::auth::{audit_name, role_name};
 use crate::ca;
 
 /// The longest name of a user.
@@ -83,7 +84,7 @@ impl Service {
             login_lifetime_ms: it.login_lifetime().0,
             logins: logins(id, it),
             id: id.short().to_owned(),
-            role: it.role.to_string(),
+            role: role_name(it.role, it.login_rules.only_resizes).to_owned(),
             created_ms: it.created.0,
             by: it.by.clone(),
             expires_ms: it.expires.map(|at| at.0),
@@ -134,7 +135,8 @@ impl Service {
             Subject::Person { cluster, name: name.clone(), role, token, since: (state.lineages.now, index) };
         let certificate = ca::sign(&known.signing, &request.csr, &subject, lasts).map_err(unreadable)?;
         let trusted = known.trusted().map(|it| it.to_vec()).collect();
-        Ok(pb::LoginReply { certificate, trusted, role: role.to_string(), name })
+        let role = role_name(role, used.login_rules.only_resizes).to_owned();
+        Ok(pb::LoginReply { certificate, trusted, role, name })
     }
 
     pub(super) async fn rotate_now(
@@ -229,7 +231,8 @@ fn new_token(state: &State, request: pb::CreateTokenRequest) -> Result<NewToken,
             login_rules: token.login_rules.clone(),
         });
     }
-    let role: Role = request.role.parse().map_err(invalid)?;
+    let only_resizes = request.role == RESIZER;
+    let role = if only_resizes { Role::Viewer } else { request.role.parse().map_err(invalid)? };
     if request.lasts_ms == Some(0) {
         return Err(invalid("a token's lifetime (--expires) must be greater than zero".into()));
     }
@@ -239,7 +242,7 @@ fn new_token(state: &State, request: pb::CreateTokenRequest) -> Result<NewToken,
         ));
     }
     let login_rules = LoginRules {
-        only_resizes: false,
+        only_resizes,
         name: Some(request.name).filter(|it| !it.is_empty()).map(checked_name).transpose()?,
         lifetime: request.login_lifetime_ms.map(Millis),
     };
