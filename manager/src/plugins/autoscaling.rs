@@ -2,7 +2,7 @@
 
 use model::{Description, GroupId, Part, PluginName};
 use spi::workloads::Snapshot;
-use spi::{Error, Flavors, Instances, interface};
+use spi::{Class, Error, Flavors, Instances, interface};
 
 use super::Plugins;
 use super::scope_types::Purpose;
@@ -20,7 +20,11 @@ impl Plugins {
         }
         let session = self.plugin(&flavor.plugin, interface::FLAVOR).await?;
         let plugin = self.flavor(&session, flavor, Purpose::reading(group.as_str(), &[])).await;
-        plugin.workloads(&self.properties(flavor)?, members).await.map(Some)
+        match plugin.workloads(&self.properties(flavor)?, members).await {
+            // A `combo` declares the extension, whatever its children do.
+            Err(error) if error.class == Class::InvalidSpec => Ok(None),
+            other => other.map(Some),
+        }
     }
 
     async fn flavor_serves(&self, flavor: &Part, extension: &str) -> Result<bool, Error> {

@@ -102,6 +102,22 @@ async fn members_fall_back_and_return_when_there_is_capacity() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_combo_without_an_orchestrator_shrinks() {
+    let cluster = Cluster::of(1).await;
+    let directory = cluster.plugins_dir().display().to_string();
+    let _combo = cluster_tests::Process::start(
+        &["plugin", "start", "combo", "--plugins-dir", &directory],
+        &cluster.path().join("combo.log"),
+    );
+    until("combo is served", async || spi::Directory::new(&directory).find(&"combo".into()).ok()).await;
+    let web = group("web", "compute", "")
+        .replace("{Plugin: vanilla}", "{Plugin: combo, Properties: [{Plugin: vanilla}]}");
+    apply(&cluster, &(web + &autoscaler("a", "Groups: [web], Min: 2, Max: 2")));
+    set(&cluster, "Groups: [web], Min: 1, Max: 1, ScaleDownDelay: 0s");
+    cluster.settles("web", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_incomplete_allocation_is_given_back() {
     let cluster = Cluster::of(1).await;
     apply(&cluster, &(group("a", "compute", "simulator_cap: 3") + &group("b", "disk", "")));
