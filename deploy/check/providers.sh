@@ -89,6 +89,11 @@ suite_swarm() {
     run_ignored_tests swarm
 }
 
+suite_swarm_autoscale() {
+    need_machine_images
+    python3 -B cluster-tests/autoscale/swarm.py
+}
+
 suite_zookeeper() {
     need_machine_images
     deploy/machine-image infrakit-test:zookeeper zookeeperd
@@ -129,5 +134,5 @@ suite_kubernetes() {
 }
 
 suite_kubernetes_trials() {
-    kubernetes_trials roll-workers lose-each failed-join quorum certificates resize recover outside interrupted upgrade
+    kubernetes_trials roll-workers lose-each failed-join quorum certificates resize recover outside interrupted upgrade autoscale warm-pool
 }
