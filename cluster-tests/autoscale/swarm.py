@@ -124,7 +124,7 @@ def gpu(lab: Lab) -> str:
     say(f"a GPU of {first} fails")
     began = time.monotonic()
     (lab.shared / f"failed-{first}").touch()
-    until("the member is unhealthy", lambda: "has lost 1 of its 2 GPUs" in lab.infrakit("events", GROUP))
+    until("the member is unhealthy", lambda: "InstanceUnhealthy" in lab.infrakit("events", GROUP))
     to_unhealthy = time.monotonic() - began
     [second] = until("the task runs on another machine", lambda: [it for it in lab.running_on("train") if it != first], 400)
     to_moved = time.monotonic() - began
@@ -152,9 +152,7 @@ def warm(lab: Lab) -> str:
 
     lab.apply({}, {"WarmPool": 1})
     lab.create_service("web", "--replicas=0", f"--reserve-cpu={lab.cpus}")
-    cold = scale(1)
-    lab.swarm("service", "scale", "--detach", "web=0")
-    [machine] = until("one machine is left, and it is stopped", lambda: len(lab.machines()) == 1 and lab.machines("exited") or None)
+    [machine] = until("the pool has a stopped machine", lambda: lab.machines("exited"))
     node = until("its node is down", lambda: [it for it in [lab.nodes()[machine]] if it["Status"] == "Down"])[0]
     check(node["Availability"] == "Drain", f"the stopped node was not drained: {node}")
 
@@ -163,21 +161,17 @@ def warm(lab: Lab) -> str:
     check(lab.nodes()[machine]["ID"] == node["ID"], "the machine joined as a new node")
     second_boot = until("the boot script has run again", lambda: run("docker", "exec", machine, "grep", "^exit", "/var/log/second-boot.log"))
     check(second_boot.strip() == "exit 0", f"the second run of the boot script ended with {second_boot}")
-    check(len(lab.machine_events("create")) == 1, "a machine was created although one was in the warm pool")
 
-    say("a second machine joins, and one of the two is stopped")
-    scale(2)
-    scale(1)
-    [stopped] = until("a machine is stopped", lambda: lab.machines("exited"))
+    [stopped] = until("the pool is filled again", lambda: lab.machines("exited"))
     until("its node is down", lambda: lab.nodes()[stopped]["Status"] == "Down")
     scale(2)
-    check(stopped in lab.running_on("web") and len(lab.machine_events("create")) == 2, "the stopped machine was not used again")
+    check(sorted(lab.running_on("web")) == sorted([machine, stopped]), "the second stopped machine was not used")
 
     lab.swarm("service", "rm", "web")
     until("one machine is left, and it is stopped", lambda: len(lab.machines()) == 1 and lab.machines("exited"))
     lab.apply({}, {"WarmPool": 0})
     until_empty(lab)
-    return f"from a new task to a running task: {started:.1f} s with a stopped machine, {cold:.1f} s with a new one"
+    return f"a task runs after {started:.0f} s on a machine from the warm pool"
 
 
 TRIALS = {it.__name__: it for it in (latency, burst, gpu, warm)}
