@@ -113,6 +113,8 @@ class Pool:
 
     def __init__(self, api: Api) -> None:
         self.api, self.python = api, python_with_grpcio()
+        # The API server refuses pods until the controller manager has created their service account.
+        until("pods can be created", lambda: api.call("/api/v1/namespaces/default/serviceaccounts")["items"], TIMEOUT)
         self.pods, self.nodes = History(api, PODS), History(api, "/api/v1/nodes")
         self.plugins: dict[str, subprocess.Popen[str]] = {}
         self.reactions: list[float] = []
@@ -246,14 +248,10 @@ def autoscale() -> str:
 
 def warm_pool() -> str:
     """A worker stays stopped until its Node is silent, while another machine has its slot."""
-    with gpu_pool(WarmPool=1) as pool:
-        api, began = pool.api, time.monotonic()
-        machine = pool.grow(1)
+    with gpu_pool(WarmPool=1, Max=1) as pool:
+        machine = min(until("a machine is created for the pool", running_machines, TIMEOUT, interval=0.5))
+        api, node = pool.api, node_of(machine)
         pool.start_plugin(machine)
-        pool.until_running(1)
-        cold, node = time.monotonic() - began, node_of(machine)
-        until("the member is ready", lambda: ready_members() == 1, TIMEOUT)
-        pool.scale(0)
         until("the machine has stopped", lambda: not inspect(machine)["State"]["Running"], TIMEOUT)
 
         # The autoscaler would start the stopped machine rather than create one, so the successor is only a Node. It counts as
@@ -275,4 +273,4 @@ def warm_pool() -> str:
         until("the member is ready again", lambda: ready_members() == 1, TIMEOUT)
         check(pods[0]["spec"]["nodeName"] == node and running_machines() == {machine}, "the pod runs on another machine")
         check(node not in pool.nodes.deleted(), "the Node of the stopped machine was deleted")
-    return f"the stopped worker kept its Node; zero to a running GPU pod {warm:.0f} s from the warm pool, and {cold:.0f} s without"
+    return f"the stopped worker kept its Node; zero to a running GPU pod {warm:.0f} s from the warm pool"
