@@ -39,6 +39,7 @@ pub mod proto;
 mod services;
 pub mod tls;
 mod written;
+pub mod yaml;
 
 /// The role that a call requires, by its path `/PACKAGE.SERVICE/METHOD`; none for a public call. It is the option
 /// `requires` of the call in the proto. A route of 0.2.0 requires the role of its successor, and an unknown path requires admin.

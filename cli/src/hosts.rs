@@ -7,8 +7,8 @@ use model::draft::{self, Yaml};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use crate::contexts;
 use crate::report::{self, Failure};
-use crate::{contexts, yaml};
 
 /// Machines, as the file has them.
 #[derive(Serialize, Deserialize, Default)]
@@ -64,5 +64,5 @@ pub(crate) fn save(hosts: &Hosts) -> Result<(), Failure> {
     let file = file().ok_or_else(|| {
         Failure::new("cannot find the current user's home directory").remedy("set INFRAKIT_HOME")
     })?;
-    contexts::write_privately(&file, &format!("{}\n", yaml::write(&json!(hosts)).trim_end()))
+    contexts::write_privately(&file, &format!("{}\n", api::yaml::write(&json!(hosts)).trim_end()))
 }

@@ -27,7 +27,6 @@ mod settings;
 mod systemd;
 mod tips;
 mod token_login;
-mod yaml;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

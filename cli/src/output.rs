@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 
 use crate::global::{API_VERSION, Format};
 use crate::report::Failure;
-use crate::yaml;
 
 /// Writes one line, with everything escaped that would make it another one or control the terminal: ids and
 /// messages come from plugins.
@@ -51,7 +50,7 @@ pub(crate) fn object(format: Format, kind: &str, mut value: Value) -> Result<boo
         Format::Json if std::io::stdout().is_terminal() => block(&format!("{value:#}"))?,
         Format::Json => block(&value.to_string())?,
         Format::Yaml => {
-            block(&format!("---\n{}", yaml::write(&value).trim_end()))?;
+            block(&format!("---\n{}", api::yaml::write(&value).trim_end()))?;
         }
     }
     Ok(true)

@@ -5,13 +5,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use api::external_grpc::RESIZER;
-use api::{Addresses, BadCertificate, JoinToken, tls};
+use api::{Addresses, BadCertificate, JoinToken, tls, yaml};
 use serde_json::json;
 
 use crate::contexts::write_privately;
 use crate::output::rfc3339;
 use crate::report::{self, Failure};
-use crate::{token_login, yaml};
+use crate::token_login;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 

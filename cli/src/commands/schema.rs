@@ -14,7 +14,6 @@ use crate::files::Reading;
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
-use crate::yaml;
 
 #[derive(Subcommand)]
 pub(crate) enum SchemaVerb {
@@ -42,7 +41,7 @@ pub(crate) async fn run(verb: SchemaVerb, global: &Global) -> Result<u8, Failure
         false => of_plugin(&of, global).await?,
     };
     match global.output {
-        Format::Yaml => output::raw(yaml::write(&shown).as_bytes())?,
+        Format::Yaml => output::raw(api::yaml::write(&shown).as_bytes())?,
         _ => output::raw(format!("{shown:#}\n").as_bytes())?,
     }
     Ok(0)

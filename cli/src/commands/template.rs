@@ -11,7 +11,6 @@ use crate::files::{self, Variables};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
-use crate::yaml;
 
 #[derive(Args)]
 pub(crate) struct TemplateArgs {
@@ -49,7 +48,7 @@ pub(crate) async fn run(args: TemplateArgs, global: &Global) -> Result<u8, Failu
         files::warn(&converted.warnings);
         let value: Value = serde_json::from_str(&converted.json)
             .map_err(|error| Failure::new(format!("{name}: {error}")))?;
-        let text = if format == "json" { format!("{value:#}") } else { yaml::write(&value) };
+        let text = if format == "json" { format!("{value:#}") } else { api::yaml::write(&value) };
         return match &output_file {
             Some(path) => write(path, &format!("{}\n", text.trim_end())).map(|()| 0),
             None => output::block(text.trim_end()).map(|()| 0),

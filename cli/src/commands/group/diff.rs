@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
-use api::{Client, Code, proto as pb};
+use api::{Client, Code, proto as pb, yaml};
 use clap::Args;
 use kit::escape;
 use model::Revision;
@@ -18,7 +18,6 @@ use crate::files::{self, Reading};
 use crate::global::Global;
 use crate::output;
 use crate::report::{self, Failure};
-use crate::yaml;
 
 #[derive(Args)]
 pub(crate) struct DiffArgs {

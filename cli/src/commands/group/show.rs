@@ -335,7 +335,7 @@ pub(crate) fn as_spec(spec: pb::Spec, global: &Global) -> Result<u8, Failure> {
     match global.output {
         Format::Json => output::block(&format!("{value:#}"))?,
         Format::Table | Format::Wide | Format::Name | Format::Yaml => {
-            let yaml = crate::yaml::write(&value);
+            let yaml = api::yaml::write(&value);
             output::block(&format!("# revision {revision}\n{}", yaml.trim_end()))?;
         }
     }

@@ -10,7 +10,6 @@ use spi::{Scripts, http};
 
 use crate::contexts;
 use crate::report::{self, Failure};
-use crate::yaml;
 
 /// What allows the whole environment, in place of a folder or URL.
 pub(super) const ENVIRONMENT: &str = "env";
@@ -169,7 +168,7 @@ pub(super) fn load() -> Result<BTreeMap<String, Book>, Failure> {
 
 fn save(books: &BTreeMap<String, Book>) -> Result<(), Failure> {
     let value = serde_json::to_value(books).map_err(|error| Failure::new(error.to_string()))?;
-    contexts::write_privately(&file()?, &yaml::write(&value))
+    contexts::write_privately(&file()?, &api::yaml::write(&value))
 }
 
 pub(super) fn find(name: &str) -> Result<Book, Failure> {

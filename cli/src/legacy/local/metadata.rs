@@ -13,7 +13,6 @@ use super::verb::{Act, Verb};
 use crate::commands::duration;
 use crate::output;
 use crate::report::{self, Failure};
-use crate::yaml;
 
 pub(super) const VERBS: &[Verb] = &[Verb::of::<Keys>("keys"), Verb::of::<Cat>("cat")];
 pub(super) const OF_UPDATABLE: &[Verb] =
@@ -131,7 +130,7 @@ impl Act for Change {
         }
         let whole = json!({"original": before, "proposed": after, "committed": self.commit});
         if !target.programs("Change", &after, whole)? {
-            let (before, after) = (yaml::write(&before), yaml::write(&after));
+            let (before, after) = (api::yaml::write(&before), api::yaml::write(&after));
             let difference = TextDiff::from_lines(&before, &after).unified_diff().to_string();
             let told =
                 if self.commit { "committed" } else { "not committed; pass --commit to store the changes" };

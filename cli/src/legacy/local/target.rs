@@ -9,7 +9,6 @@ use template::{Pass, Scope};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::Failure;
-use crate::yaml;
 
 /// How answers are printed: by an option of ours, or by those of Docker's InfraKit.
 #[derive(Args, Default)]
@@ -51,7 +50,7 @@ pub(super) struct Table {
 impl Look {
     /// The answer, if it is printed as Docker's InfraKit did.
     fn raw(&self, value: &Value) -> Option<String> {
-        self.raw.then(|| if self.as_yaml { yaml::write(value) } else { value.to_string() })
+        self.raw.then(|| if self.as_yaml { api::yaml::write(value) } else { value.to_string() })
     }
 
     fn columns(&self, format: Format, header: &[&str], rows: Vec<Vec<String>>) -> String {

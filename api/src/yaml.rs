@@ -1,9 +1,9 @@
-//! JSON values written as YAML that readers of version 1.1 and 1.2 take for the same.
+//! Writes JSON values as YAML that means the same in YAML 1.1 and 1.2.
 
 use serde_json::Value;
 
 /// The value as a YAML document of lines. Texts that a reader could take for anything else are quoted.
-pub(crate) fn write(value: &Value) -> String {
+pub fn write(value: &Value) -> String {
     let mut out = String::new();
     node(&mut out, value, 0);
     out.trim_start_matches([' ', '\n']).to_owned() + "\n"
