@@ -3,6 +3,7 @@
 mod absence;
 mod autoscaler;
 mod background;
+mod balancer_states;
 mod caught;
 mod context;
 pub(crate) mod controller;
@@ -65,7 +66,7 @@ pub(crate) async fn run<W: World>(
     let mut tasks = JoinSet::new();
     let lease = Lease::new(replica.clone(), term);
     let observers = Arc::new(Observers::new(replica.clone(), world.clone(), clock.clone(), lease.clone()));
-    let shared = Arc::new(Shared { term, replica, world, observers, assessments, clock, lease, gate });
+    let shared = Arc::new(Shared { term, replica, world, observers, assessments, clock, lease, gate, balancers: Default::default() });
     // Each is woken only by the changes that concern it.
     let mut running: BTreeMap<ObjectKey, Arc<Notify>> = BTreeMap::new();
     let start = |tasks: &mut JoinSet<ObjectKey>, key: &ObjectKey| {

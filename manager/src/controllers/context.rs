@@ -18,6 +18,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::background::Background;
+use super::balancer_states::RecentStates;
 use super::observer::Latest;
 use super::shared::{Assessment, Shared};
 use super::status::{Item, Progress};
@@ -115,6 +116,10 @@ impl<W: World> Context<W> {
 
     pub(super) fn world(&self) -> &W {
         &self.shared.world
+    }
+
+    pub(super) fn balancer_states(&self) -> &RecentStates {
+        &self.shared.balancers
     }
 
     /// Wait for it before every call that changes something.

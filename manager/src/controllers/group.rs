@@ -201,7 +201,8 @@ impl<W: World> Reconciler<W> {
             let (wake_at, waits) =
                 (plan.wake_at.into_iter().chain(next_review).min(), !plan.waits.is_empty());
             self.tell_observers(&group, &plan);
-            self.shared.assessments.put(&self.id, Assessment { observed: self.observed.clone(), plan });
+            let assessment = Assessment::new(group.clone(), self.observed.clone(), plan);
+            self.shared.assessments.put(&self.id, published.state.owners.get(&self.id), assessment);
             if report.is_empty() {
                 self.wait(&recorded, wake_at, waits, now).await;
             } else if !self.write(report, &recorded, now).await {

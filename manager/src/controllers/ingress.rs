@@ -16,7 +16,7 @@ use model::objects::ObjectSpec;
 use model::objects::change::ReportedChanges;
 use model::objects::ingress::Ingress;
 use model::{InstanceRef, PluginName};
-use spi::{BalancerState, Balancers, Class};
+use spi::{Balancers, Class};
 use tokio::time::Instant;
 
 use super::context::Context;
@@ -63,13 +63,14 @@ impl IngressController {
         &mut self,
         context: &mut Context<W>,
         wanted: &Wanted,
+        newer_than: Option<Instant>,
     ) -> Result<Status, String> {
         let mut status = Status::new(String::new(), wanted.notes.clone());
         let mut names: BTreeSet<PluginName> = wanted.balancers.keys().cloned().collect();
         names.extend(Records::all(&context.object).into_keys());
         let mut not_serving = BTreeSet::new();
         for name in &names {
-            match self.sync(context, name, wanted).await {
+            match self.sync(context, name, wanted, newer_than).await {
                 Ok(steps) => {
                     status.items.extend(steps.items);
                     not_serving.extend(steps.not_serving);
@@ -102,10 +103,12 @@ impl IngressController {
         context: &mut Context<W>,
         name: &PluginName,
         wanted: &Wanted,
+        newer_than: Option<Instant>,
     ) -> Result<Steps, String> {
         let mut records = Records::all(&context.object).remove(name).unwrap_or_default();
         let balancer = context.world().balancer(name).await.map_err(|it| it.message)?;
-        let actual: BalancerState = match balancer.describe(name.subtype()).await {
+        let described = context.balancer_states().describe(&*balancer, name, newer_than).await;
+        let actual = match described {
             Err(error) if error.class == Class::NotFound => {
                 // It has no routes and no backends, so it must not keep members from being destroyed.
                 context.write(Records::default().changes_since(&records, name)).await?;
@@ -218,7 +221,10 @@ impl<W: World> Controller<W> for IngressController {
         let sync = match last {
             Some(last) if Instant::now() < last.next_at => last,
             last => {
-                let status = self.sync_all(context, &wanted).await?;
+                // Only the periodic check of a converged ingress uses another's description, and none from before its last sync.
+                let is_idle = last.as_ref().is_some_and(|it| it.busy_interval.is_none());
+                let newer_than = Instant::now().checked_sub(interval / 5).filter(|_| is_idle);
+                let status = self.sync_all(context, &wanted, newer_than).await?;
                 let before = last.and_then(|it| it.busy_interval);
                 let busy_interval = (status.progress() != Progress::Converged)
                     .then(|| before.map_or(BUSY_INTERVALS.0, |it| (it * 3 / 2).min(BUSY_INTERVALS.1)));

@@ -10,7 +10,7 @@ use model::limits::LARGEST_BATCH;
 use model::objects::change::ReportedChanges;
 use model::objects::inventory::Inventory;
 use model::objects::{ObjectSpec, Observer, owned};
-use model::observed::Item as Instance;
+use model::observed::{Item as Instance, Items};
 use model::{InstanceId, Millis, PluginName};
 
 use super::absence::Absences;
@@ -35,6 +35,8 @@ struct Section {
     plugin: PluginName,
     observers: Vec<(Observer, KeySelector)>,
     absences: Absences,
+    /// The last listing, and the instances that were selected from it, with their keys.
+    selected: (Items, Vec<(String, Arc<Instance>)>),
 }
 
 impl InventoryController {
@@ -45,6 +47,7 @@ impl InventoryController {
                 plugin: observer.plugin.clone(),
                 observers: Vec::new(),
                 absences: Absences::default(),
+                selected: Default::default(),
             };
             let selector = KeySelector::new(observer.key_selector.clone());
             sections
@@ -58,6 +61,13 @@ impl InventoryController {
 }
 
 impl Section {
+    fn select(&mut self, items: &Items) {
+        if self.selected.0 != *items {
+            let found = items.values().filter_map(|it| Some((self.key(it)?, it.clone()))).collect();
+            self.selected = (items.clone(), found);
+        }
+    }
+
     /// `None` if no observer selects the instance.
     fn key(&mut self, instance: &Arc<Instance>) -> Option<String> {
         let (observer, selector) = self.observers.iter_mut().find(|(it, _)| it.selects(instance))?;
@@ -109,8 +119,8 @@ impl<W: World> Controller<W> for InventoryController {
                 }
             };
             let mut found = BTreeSet::new();
-            for instance in listing.items.values() {
-                let Some(key) = section.key(instance) else { continue };
+            section.select(&listing.items);
+            for (key, instance) in &section.selected.1 {
                 let mut name = format!("{prefix}{key}");
                 if found.contains(&name) {
                     name = format!("{name}/{}", instance.id);

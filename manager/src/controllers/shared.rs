@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use model::{GroupId, InstanceRef, ObjectKey, Observed, Plan, Revision, Term};
+use model::{GroupId, GroupState, InstanceRef, ObjectKey, Observed, Plan, Revision, Term};
 use raft::Replica;
 use tokio::sync::watch;
 
+use super::balancer_states::RecentStates;
 use super::observer::Observers;
-use super::status::Status;
+use super::status::{Progress, Status};
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
 use crate::lease::Lease;
@@ -39,8 +40,30 @@ impl Latest {
 
 /// What one reconciler last saw and planned.
 pub(crate) struct Assessment {
+    group: Arc<GroupState>,
     pub(crate) observed: Observed,
     pub(crate) plan: Plan,
+}
+
+impl Assessment {
+    pub(super) fn new(group: Arc<GroupState>, observed: Observed, plan: Plan) -> Self {
+        Self { group, observed, plan }
+    }
+
+    /// Whether the group was idle before and still is, with the same state and the same listed instances.
+    fn repeats(&self, before: &Self) -> bool {
+        let is_idle =
+            |it: &Self| it.plan.is_at_rest() && it.plan.waits.is_empty() && it.observed.troubles.is_empty();
+        let (old, new) = (&before.observed.views, &self.observed.views);
+        Arc::ptr_eq(&self.group, &before.group)
+            && is_idle(self)
+            && is_idle(before)
+            && old.keys().eq(new.keys())
+            && old
+                .values()
+                .zip(new.values())
+                .all(|(old, new)| old.seen == new.seen && old.unreachable == new.unreachable)
+    }
 }
 
 impl Assessments {
@@ -58,15 +81,21 @@ impl Assessments {
         self.changed.subscribe()
     }
 
-    pub(super) fn put(&self, group: &GroupId, assessment: Assessment) {
+    /// A pass that finds nothing new in an owned group wakes no controller, unless the owner is still converging.
+    pub(super) fn put(&self, group: &GroupId, owner: Option<&ObjectKey>, assessment: Assessment) {
         let mut all = self.all();
         match assessment.plan.retire.is_empty() {
             true => all.retiring.remove(group),
             false => all.retiring.insert(group.clone(), assessment.plan.retire.clone()),
         };
+        let status = owner.and_then(|it| all.statuses.get(it));
+        let is_old_news = status.is_some_and(|(_, it)| it.progress() == Progress::Converged)
+            && all.by_group.get(group).is_some_and(|before| assessment.repeats(before));
         // It is freed when the lock is.
         let _before = all.by_group.insert(group.clone(), Arc::new(assessment));
-        all.wake_watchers(group);
+        if !is_old_news {
+            all.wake_watchers(group);
+        }
         drop(all);
         self.changed.send_replace(());
     }
@@ -78,7 +107,7 @@ impl Assessments {
         self.changed.send_replace(());
     }
 
-    /// Fires after each pass of the group's reconciler, and when the group is gone.
+    /// Fires after the passes of the group's reconciler (see `put`), and when the group is gone.
     pub(super) fn watch_group(&self, group: &GroupId) -> watch::Receiver<()> {
         let mut all = self.all();
         if all.watchers.len().is_power_of_two() {
@@ -119,4 +148,5 @@ pub(super) struct Shared<W> {
     pub(super) clock: Clock,
     pub(super) lease: Lease,
     pub(super) gate: CallGate,
+    pub(super) balancers: RecentStates,
 }
