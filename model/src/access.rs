@@ -195,6 +195,15 @@ pub struct LoginRules {
     pub lifetime: Option<Millis>,
     /// The logins may call only the service for Kubernetes' cluster-autoscaler. Users know this as the role `resizer`.
     pub only_resizes: bool,
+    /// Set if the token is a session of the dashboard.
+    pub session: Option<Session>,
+}
+
+/// A session of the dashboard. It is a single-use token, whose secret is the link that opens the session.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Session {
+    /// The token of the user who created the session. Revoking that token ends the session. None for a user of the local socket.
+    pub parent: Option<TokenId>,
 }
 
 /// One login with a token.
@@ -294,6 +303,11 @@ impl Token {
         self.login_rules.lifetime.unwrap_or(LONGEST_LOGIN)
     }
 
+    /// When the session ends, if the token is a session of the dashboard.
+    pub fn session_end(&self) -> Option<Timestamp> {
+        self.login_rules.session.as_ref().map(|_| self.created + self.login_lifetime())
+    }
+
     /// The login that a single-use token was used for. Repeating that login does not extend it.
     pub fn single_login(&self) -> Option<&Login> {
         self.logins.first().filter(|_| self.once)
@@ -301,6 +315,9 @@ impl Token {
 
     /// Whether no credentials issued with it can be valid any longer.
     pub(crate) fn is_forgotten(&self, now: Timestamp) -> bool {
+        if let Some(end) = self.session_end() {
+            return now >= end || self.used.is_none() && self.expires.is_some_and(|link_end| now >= link_end);
+        }
         // Certificates of users expire with it or this much later.
         self.expires.is_some_and(|end| now >= end + LONGEST_LOGIN)
     }

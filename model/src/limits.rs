@@ -114,7 +114,10 @@ pub const MAX_CREATION_TIME: Millis = Millis::seconds(3600);
 /// The maximum number of logins that are listed for one token.
 pub const MAX_LOGINS: usize = 100;
 
-/// The maximum number of tokens in a cluster.
+/// The maximum number of dashboard sessions of one token. A further one replaces an unused link, or else the oldest session.
+pub const MAX_SESSIONS: usize = 100;
+
+/// The maximum number of tokens in a cluster, not counting dashboard sessions.
 pub const MOST_TOKENS: usize = 1000;
 
 /// The maximum number of revisions per group that are stored for `infrakit rollout history` and `undo`.

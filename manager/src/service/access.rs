@@ -245,6 +245,7 @@ fn new_token(state: &State, request: pb::CreateTokenRequest) -> Result<NewToken,
         only_resizes,
         name: Some(request.name).filter(|it| !it.is_empty()).map(checked_name).transpose()?,
         lifetime: request.login_lifetime_ms.map(Millis),
+        session: None,
     };
     if role == Role::Manager && login_rules != LoginRules::default() {
         return Err(invalid("a token for managers cannot have a user name or a login lifetime".into()));

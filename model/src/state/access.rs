@@ -5,13 +5,23 @@ use std::sync::Arc;
 use super::State;
 use super::context::Context;
 use super::slot::{Incarnation, Occupied};
-use crate::access::{Authorities, Authority, BadToken, Login, Newcomer, Rotation, Seat, Token, TokenId};
+use crate::access::{
+    Authorities, Authority, BadToken, Login, Newcomer, Rotation, Seat, Session, Token, TokenId,
+};
 use crate::answer::{Answer, Refusal};
 use crate::command::NewToken;
 use crate::event::Kind;
 use crate::ids::{InstanceRef, IntentId, LogIndex};
 use crate::intent::Task;
-use crate::limits::{MAX_LOGINS, MOST_TOKENS};
+use crate::limits::{MAX_LOGINS, MAX_SESSIONS, MOST_TOKENS};
+
+/// A token, for events.
+fn describe(id: &TokenId, token: &Token) -> String {
+    let rules = &token.login_rules;
+    let role = if rules.only_resizes { "resizer" } else { token.role.as_str() };
+    let purpose = if rules.session.is_some() { " (a dashboard session)" } else { "" };
+    format!("token {} for the role {role}{purpose}", id.short())
+}
 
 impl State {
     /// Whether this user may log in with a token, or this manager join, by the state of this replica.
@@ -96,15 +106,27 @@ impl State {
             .filter(|(_, token)| !token.is_forgotten(now))
             .collect();
         if let Some(old) = &new.replaces
-            && self.tokens.remove(old).is_none()
+            && self.remove_token(old).is_none()
         {
             return Answer::Refused(Refusal::NoToken { id: old.clone() });
         }
-        if self.tokens.len() >= MOST_TOKENS {
+        let session = new.login_rules.session.as_ref();
+        if let Some(parent) = session.and_then(|it| it.parent.as_ref())
+            && !self.tokens.contains_key(parent)
+        {
+            return Answer::Refused(Refusal::NoToken { id: parent.clone() });
+        }
+        let is_counted = |it: &&Token| it.login_rules.session.is_none();
+        if session.is_none() && self.tokens.values().filter(is_counted).count() >= MOST_TOKENS {
             return Answer::Refused(Refusal::TooManyTokens { most: MOST_TOKENS });
         }
         if self.tokens.contains_key(&new.id) {
             return Answer::Done;
+        }
+        if let Some(siblings) = session.map(|it| self.sessions_like(it))
+            && siblings.len() >= MAX_SESSIONS
+        {
+            self.tokens.remove(&siblings[0]);
         }
         let token = Token {
             role: new.role,
@@ -125,18 +147,33 @@ impl State {
                 new.role,
                 old.short()
             ),
-            None => format!("token {} for the role {}", new.id.short(), new.role),
+            None => describe(&new.id, &token),
         };
         context.emit(None, Kind::TokenCreated, message);
         self.tokens.insert(new.id.clone(), token);
         Answer::Done
     }
 
+    /// The sessions that have the same parent: unused links first, and otherwise the oldest first.
+    fn sessions_like(&self, session: &Session) -> Vec<TokenId> {
+        let mut found: Vec<_> =
+            self.tokens.iter().filter(|(_, it)| it.login_rules.session.as_ref() == Some(session)).collect();
+        found.sort_by_key(|(_, it)| (it.used.is_some(), it.created));
+        found.into_iter().map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Removes a token and its sessions.
+    fn remove_token(&mut self, id: &TokenId) -> Option<Token> {
+        for session in self.sessions_like(&Session { parent: Some(id.clone()) }) {
+            self.tokens.remove(&session);
+        }
+        self.tokens.remove(id)
+    }
+
     pub(super) fn revoke_token(&mut self, context: &mut Context<'_>, id: &TokenId) -> Answer {
-        match self.tokens.remove(id) {
+        match self.remove_token(id) {
             Some(token) => {
-                let what = format!("token {} for the role {}", id.short(), token.role);
-                context.emit(None, Kind::TokenRevoked, what);
+                context.emit(None, Kind::TokenRevoked, describe(id, &token));
                 Answer::Done
             }
             None => Answer::Refused(Refusal::NoToken { id: id.clone() }),

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use model::access::{
-    Authorities, Authority, BadToken, Login, LoginRules, Role, Rotation, Seat, Secret, Token, TokenId,
+    Authorities, Authority, BadToken, Login, LoginRules, Role, Rotation, Seat, Secret, Session, Token,
+    TokenId,
 };
 use model::command::NewToken;
 use model::{Generation, GroupId, InstanceId, LogIndex, Millis, Timestamp};
@@ -95,6 +96,7 @@ pub(super) fn new_token(it: &NewToken) -> pb::CreateToken {
         login_name: it.login_rules.name.clone(),
         login_lifetime_ms: it.login_rules.lifetime.map(|span| span.0),
         only_resizes: it.login_rules.only_resizes,
+        session: it.login_rules.session.as_ref().map(session),
     }
 }
 
@@ -111,8 +113,17 @@ pub(super) fn from_new_token(it: pb::CreateToken) -> Result<NewToken, Corrupt> {
             name: it.login_name,
             lifetime: it.login_lifetime_ms.map(Millis),
             only_resizes: it.only_resizes,
+            session: it.session.map(from_session),
         },
     })
+}
+
+fn session(it: &Session) -> pb::Session {
+    pb::Session { parent: it.parent.as_ref().map(|id| id.as_str().to_owned()) }
+}
+
+fn from_session(it: pb::Session) -> Session {
+    Session { parent: it.parent.map(TokenId::new) }
 }
 
 fn seat(it: &Seat) -> pb::Seat {
@@ -146,6 +157,7 @@ pub(super) fn token(id: &TokenId, it: &Token) -> pb::Token {
         login_name: it.login_rules.name.clone(),
         login_lifetime_ms: it.login_rules.lifetime.map(|span| span.0),
         only_resizes: it.login_rules.only_resizes,
+        session: it.login_rules.session.as_ref().map(session),
     }
 }
 
@@ -168,6 +180,7 @@ pub(super) fn from_token(it: pb::Token) -> Result<(TokenId, Token), Corrupt> {
             name: it.login_name,
             lifetime: it.login_lifetime_ms.map(Millis),
             only_resizes: it.only_resizes,
+            session: it.session.map(from_session),
         },
     };
     Ok((TokenId::new(it.id), token))

@@ -111,6 +111,7 @@ pub(super) fn changes_of_level_3() -> Vec<Change> {
                 name: Some("ann".into()),
                 lifetime: Some(Millis(9)),
                 only_resizes: true,
+                session: Some(Default::default()),
             },
             ..new_token("aa", Role::Viewer)
         }),
