@@ -5,17 +5,21 @@ use std::fmt::Write;
 
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor, Value};
 
-/// One file and one service for each.
-const NOUNS: [&str; 11] = [
+/// The files of `infrakit.v1`.
+const NOUNS: [&str; 15] = [
     "access",
     "cluster",
+    "diagnosis",
     "flavor",
     "group",
     "member",
     "node",
     "object",
+    "overview",
     "rollout",
     "secret",
+    "session",
+    "spec_file",
     "terraform",
     "variable",
 ];
@@ -34,6 +38,7 @@ fn main() -> Result<(), Failed> {
     let pool = compiler.descriptor_pool();
     std::fs::write(directory.join("requires.rs"), requires(&pool)?)?;
     std::fs::write(directory.join("anywhere.rs"), anywhere(&pool)?)?;
+    std::fs::write(directory.join("descriptors.bin"), pool.encode_to_vec())?;
     let kept = pool.get_message_by_name(KEPT).ok_or("the proto has no plan that is kept")?;
     let mut in_files = BTreeSet::new();
     add_with_parts(&kept, &mut in_files);

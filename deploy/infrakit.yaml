@@ -59,6 +59,13 @@ plugins-dir: /run/infrakit/plugins
 # access. On any other address, clients need an admin certificate.
 # mux: 127.0.0.1:24864
 
+# Further names for this manager's certificate, such as a load balancer's.
+# tls-name: [infrakit.example.com]
+
+# Your own certificate for browsers and other HTTP clients. The files are read again when they change.
+# tls-cert: /etc/infrakit/tls/chain.pem
+# tls-key: /etc/infrakit/tls/key.pem
+
 # Address for metrics and health endpoints (plain HTTP): /metrics, /healthz and /readyz.
 monitor: 127.0.0.1:7711
 

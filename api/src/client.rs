@@ -136,13 +136,23 @@ impl Client {
                 Ok(Manager { address: address.clone(), services, is_connected })
             })
             .collect::<Result<_, Error>>()?;
-        Ok(Self {
+        Ok(Self::of(managers))
+    }
+
+    /// A client of the one manager behind this channel. `name` stands for its address in errors.
+    pub fn over(name: &str, channel: Channel) -> Self {
+        let (address, services) = (name.to_owned(), Services::over(channel));
+        Self::of(vec![Manager { address, services, is_connected: Arc::default() }])
+    }
+
+    fn of(managers: Vec<Manager>) -> Self {
+        Self {
             managers,
             deadline: Self::DEADLINE,
             side_by_side: SIDE_BY_SIDE,
             is_one_cluster: Arc::default(),
             has_answered: Arc::default(),
-        })
+        }
     }
 
     /// With another deadline for each call.

@@ -212,6 +212,11 @@ pub fn key_digest(der: &[u8]) -> Result<String, BadCertificate> {
     Ok(data_encoding::HEXLOWER.encode(&digest))
 }
 
+/// Certificates in DER, as the text of a PEM file.
+pub fn certificates_pem(certificates: &[impl AsRef<[u8]>]) -> String {
+    certificates.iter().map(|it| pem::encode(&pem::Pem::new("CERTIFICATE", it.as_ref()))).collect()
+}
+
 impl Credentials {
     /// Credentials with a private key in PKCS #8.
     pub fn new(
@@ -250,7 +255,7 @@ impl Credentials {
         PemFiles {
             key: part("PRIVATE KEY", &self.key),
             certificate: part("CERTIFICATE", &self.certificate),
-            authorities: self.trusted.iter().map(|it| part("CERTIFICATE", it)).collect(),
+            authorities: certificates_pem(&self.trusted),
         }
     }
 

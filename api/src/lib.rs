@@ -55,11 +55,14 @@ pub fn is_answered_anywhere(path: &str) -> bool {
     path == legacy::EVENTS || include!(concat!(env!("OUT_DIR"), "/anywhere.rs"))
 }
 
+/// The API's `.proto` files with their comments, as an encoded `FileDescriptorSet`.
+pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
 pub use client::{Addresses, Client, Stream, reach};
 pub use convert::{MOST_STRAYS, event, group, refused_spec, request_id, request_id_bytes, spec, spec_from};
 pub use credentials::{
-    BadCertificate, CertificateRequest, Credentials, PemFiles, Subject, issued, key_digest, named,
-    read_request,
+    BadCertificate, CertificateRequest, Credentials, PemFiles, Subject, certificates_pem, issued, key_digest,
+    named, read_request,
 };
 pub use error::{Code, Error, LOG_IN, goes_on_elsewhere, is_unauthenticated};
 pub use join_token::{FIRST, Fingerprint, JoinToken, TokenFrom, token_id};

@@ -4,13 +4,18 @@ use tonic::transport::Channel;
 
 use crate::proto::access_client::AccessClient;
 use crate::proto::cluster_client::ClusterClient;
+use crate::proto::diagnostics_client::DiagnosticsClient;
+use crate::proto::discovery_client::DiscoveryClient;
 use crate::proto::flavors_client::FlavorsClient;
 use crate::proto::groups_client::GroupsClient;
 use crate::proto::members_client::MembersClient;
 use crate::proto::nodes_client::NodesClient;
 use crate::proto::objects_client::ObjectsClient;
+use crate::proto::overviews_client::OverviewsClient;
 use crate::proto::rollouts_client::RolloutsClient;
 use crate::proto::secrets_client::SecretsClient;
+use crate::proto::sessions_client::SessionsClient;
+use crate::proto::spec_files_client::SpecFilesClient;
 use crate::proto::terraform_states_client::TerraformStatesClient;
 use crate::proto::variables_client::VariablesClient;
 
@@ -66,4 +71,14 @@ clients! {
     variables: VariablesClient,
     /// Terraform's states.
     terraform_states: TerraformStatesClient,
+    /// `why` and `doctor`.
+    diagnostics: DiagnosticsClient,
+    /// Inventories for Prometheus and Ansible.
+    discovery: DiscoveryClient,
+    /// Summaries of the cluster and of a group.
+    overviews: OverviewsClient,
+    /// Sessions of the dashboard.
+    sessions: SessionsClient,
+    /// Spec files as text.
+    spec_files: SpecFilesClient,
 }

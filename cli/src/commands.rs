@@ -33,6 +33,7 @@ pub(crate) mod status;
 pub(crate) mod template;
 pub(crate) mod tfstate;
 pub(crate) mod token;
+pub(crate) mod ui;
 pub(crate) mod up;
 pub(crate) mod validate;
 pub(crate) mod var;

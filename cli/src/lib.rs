@@ -36,8 +36,8 @@ use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use commands::{
     backup, bootstrap, ca, context, dev, doctor, events, explain, flavor, group, init, instance,
     interruptible, inventory, kubeconfig, login, manager, node, objects, operator, playbook, plugin, recover,
-    restore, rollout, schema, secret, status, template, tfstate, token, up, validate, var, version, watch,
-    why,
+    restore, rollout, schema, secret, status, template, tfstate, token, ui, up, validate, var, version,
+    watch, why,
 };
 use global::{Format, Global, PluginsFlag};
 use legacy::{local, util, x};
@@ -214,6 +214,11 @@ pub(crate) enum Verb {
     /// Show the cluster's event log
     #[command(visible_alias = "history")]
     Events(events::EventsArgs),
+    /// Open the web dashboard in a browser
+    ///
+    /// Prints a link that logs you in once, and opens it if the output is a terminal. The session ends when
+    /// your token is revoked.
+    Ui(ui::UiArgs),
     /// Show a live dashboard for one group
     ///
     /// Shows member counts over time, each member's state, and what the group is waiting for. In a terminal
@@ -364,12 +369,13 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::Operator(verb) => interruptible(operator::run(verb, &global)).await,
         Verb::Events(args) => interruptible(events::run(args, &global)).await,
         Verb::Watch(args) => interruptible(watch::watch(args, &global)).await,
+        Verb::Ui(args) => interruptible(ui::run(args, &global)).await,
         Verb::Top => interruptible(watch::top(&global)).await,
         Verb::Why(args) => interruptible(why::run(args, &global)).await,
         Verb::Doctor => interruptible(doctor::run(&global)).await,
         Verb::Token(verb) => interruptible(token::run(verb, &global)).await,
         Verb::Login(args) => interruptible(login::run(args, &global)).await,
-        Verb::Context(verb) => context::run(verb, &global),
+        Verb::Context(verb) => interruptible(context::run(verb, &global)).await,
         Verb::Ca(verb) => interruptible(ca::run(verb, &global)).await,
         Verb::Secret(verb) => interruptible(secret::run(verb, &global)).await,
         Verb::Kubeconfig(args) => interruptible(kubeconfig::run(args, &global)).await,

@@ -2,6 +2,7 @@
 
 pub(crate) mod authenticate;
 mod authorize;
+pub(crate) mod credential;
 mod grpc;
 
 pub(crate) use authorize::{Principal, audit_name, role_name};

@@ -41,7 +41,7 @@ use group::Reconciler;
 use observer::Observers;
 use shared::Shared;
 
-pub(crate) use shared::Assessments;
+pub(crate) use shared::{Assessment, Assessments};
 
 /// Reconciles every group and object for as long as this manager leads in `term`; dropping it stops all of it.
 pub(crate) async fn run<W: World>(
@@ -66,7 +66,17 @@ pub(crate) async fn run<W: World>(
     let mut tasks = JoinSet::new();
     let lease = Lease::new(replica.clone(), term);
     let observers = Arc::new(Observers::new(replica.clone(), world.clone(), clock.clone(), lease.clone()));
-    let shared = Arc::new(Shared { term, replica, world, observers, assessments, clock, lease, gate, balancers: Default::default() });
+    let shared = Arc::new(Shared {
+        term,
+        replica,
+        world,
+        observers,
+        assessments,
+        clock,
+        lease,
+        gate,
+        balancers: Default::default(),
+    });
     // Each is woken only by the changes that concern it.
     let mut running: BTreeMap<ObjectKey, Arc<Notify>> = BTreeMap::new();
     let start = |tasks: &mut JoinSet<ObjectKey>, key: &ObjectKey| {

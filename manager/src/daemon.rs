@@ -21,11 +21,12 @@ use crate::error::Error;
 use crate::members::Members;
 use crate::monitor::Probe;
 use crate::mux;
+use crate::pki::https::{Certificates, Https};
 use crate::replica_thread::ReplicaThread;
 use listeners::{Listeners, LocalSocket};
 use parts::Parts;
 use replica::Started;
-use servers::Servers;
+use servers::{Endpoints, Servers};
 
 /// How long closing the disk may take: its tasks end immediately, or hang.
 const CLOSED_IN: Duration = Duration::from_secs(5);
@@ -85,22 +86,33 @@ impl Running {
     }
 }
 
-/// Starts a manager: all of the wiring, from top to bottom. It serves until `stop` completes.
+/// Starts a manager, which serves until `stop` completes.
 pub async fn start(
     config: Config,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> Result<Running, Error> {
+    start_with(config, Https::default(), stop).await
+}
+
+/// Like [`start`], with an operator's certificate or further names.
+pub async fn start_with(
+    config: Config,
+    https: Https,
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> Result<Running, Error> {
+    let (mut names, certificates) = (https.server_names()?, Certificates::load(&https)?);
     let thread = ReplicaThread::start().await?;
     let Listeners { network, monitor, mux } = Listeners::bind(&config).await?;
     let Started { replica, tls, dial, me, new_authority, network, local } =
         replica::start(&config, network, &thread).await?;
     let address = network.address.clone();
+    names.extend(network.loopback_names());
     let parts = Parts::new(&config, replica.clone(), tls, dial, me);
     let probe = parts.probe();
     let bootstrap = new_authority
         .map(|authority| bootstrap::command(replica.identity(), &parts.me, authority, parts.clock.now()));
     let mut tasks =
-        tasks::spawn(&config, &parts, bootstrap, monitor.map(|listener| (listener, probe.clone())));
+        tasks::spawn(&config, &parts, names, bootstrap, monitor.map(|listener| (listener, probe.clone())));
     let mux = mux.map(|listener| {
         let mux = parts.mux(&config);
         tasks.spawn(mux::serve(listener, replica.clone(), parts.tls.clone(), mux.clone()));
@@ -110,7 +122,10 @@ pub async fn start(
         Some(published) => published,
         None => LocalSocket::publish(&config, &network)?,
     };
-    let servers = Servers::start(&thread, &parts, network, listener, mux).await?;
+    let service = parts.service();
+    tasks.spawn(service.record_group_history());
+    let endpoints = Endpoints { network, local: listener, certificates };
+    let servers = Servers::start(&thread, &parts, &service, endpoints, mux).await?;
     let daemon = Daemon {
         replica: replica.clone(),
         data_dir: config.data_dir.clone(),

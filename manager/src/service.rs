@@ -5,6 +5,7 @@ mod answers;
 mod apply_objects;
 mod cluster;
 mod commit;
+mod diagnostics;
 mod external_grpc;
 mod flavor;
 mod forecast;
@@ -18,12 +19,15 @@ mod member;
 mod mux;
 mod node;
 mod object;
+mod overview;
 mod pages;
 mod resolved;
 mod rollout;
 mod scale;
 mod scripts;
 mod secret;
+mod session;
+mod spec_file;
 mod strays;
 mod terraform;
 mod variable;
@@ -36,13 +40,18 @@ use api::external_grpc::proto::cloud_provider_server::CloudProviderServer;
 use api::legacy::proto::manager_server::ManagerServer;
 use api::proto::access_server::AccessServer;
 use api::proto::cluster_server::ClusterServer;
+use api::proto::diagnostics_server::DiagnosticsServer;
+use api::proto::discovery_server::DiscoveryServer;
 use api::proto::flavors_server::FlavorsServer;
 use api::proto::groups_server::GroupsServer;
 use api::proto::members_server::MembersServer;
 use api::proto::nodes_server::NodesServer;
 use api::proto::objects_server::ObjectsServer;
+use api::proto::overviews_server::OverviewsServer;
 use api::proto::rollouts_server::RolloutsServer;
 use api::proto::secrets_server::SecretsServer;
+use api::proto::sessions_server::SessionsServer;
+use api::proto::spec_files_server::SpecFilesServer;
 use api::proto::terraform_states_server::TerraformStatesServer;
 use api::proto::variables_server::VariablesServer;
 use api::{Code, Error};
@@ -89,6 +98,11 @@ pub(crate) struct Service {
     /// A resize is no new revision, so a change that is computed from a group's current size cannot be made conditional on that
     /// size. Such a change holds this lock for writing, and every other resize holds it for reading.
     resizing: Arc<RwLock<()>>,
+    overviews: Arc<overview::Shared>,
+    session_rate: Arc<session::SessionRate>,
+    /// Permits for `why` and `doctor`. Inventories have their own, because they wait while a plugin is down.
+    diagnosing: Arc<Semaphore>,
+    discovering: Arc<Semaphore>,
 }
 
 type Answered<T> = Result<Response<T>, Status>;
@@ -118,6 +132,10 @@ impl Service {
             about,
             waiting: Arc::new(Semaphore::new(WAITING)),
             resizing: Arc::default(),
+            overviews: Arc::default(),
+            session_rate: Arc::default(),
+            discovering: Arc::new(Semaphore::new(diagnostics::MAX_CONCURRENT)),
+            diagnosing: Arc::new(Semaphore::new(diagnostics::MAX_CONCURRENT)),
         }
     }
 
@@ -146,6 +164,11 @@ impl Service {
             .add_service(served!(RolloutsServer))
             .add_service(served!(VariablesServer))
             .add_service(served!(TerraformStatesServer))
+            .add_service(served!(DiagnosticsServer))
+            .add_service(served!(DiscoveryServer))
+            .add_service(served!(OverviewsServer))
+            .add_service(served!(SessionsServer))
+            .add_service(served!(SpecFilesServer))
             .add_service(served!(ManagerServer))
             .add_service(served!(CloudProviderServer))
     }

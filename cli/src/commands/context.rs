@@ -1,9 +1,12 @@
 //! `infrakit context`: saved logins.
 
+use std::path::{Path, PathBuf};
+
+use api::proto as pb;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::{LOCAL, addresses, named_host};
+use super::{LOCAL, addresses, client, managers, named_host};
 use crate::contexts::{self, Context};
 use crate::global::Global;
 use crate::hosts::{self, Host};
@@ -36,9 +39,18 @@ pub(crate) enum ContextVerb {
     },
     /// Print the context or host that commands connect to
     Current,
+    /// Write the current context's certificates as PEM files, for curl, browsers and gRPC clients
+    ///
+    /// Writes the cluster's certificate authority to ca.pem. After `infrakit login`, also writes your client
+    /// certificate and its private key to cert.pem and key.pem. Select another context with --host.
+    Export {
+        /// Output directory; created if it does not exist
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+    },
 }
 
-pub(crate) fn run(verb: ContextVerb, global: &Global) -> Result<u8, Failure> {
+pub(crate) async fn run(verb: ContextVerb, global: &Global) -> Result<u8, Failure> {
     match verb {
         ContextVerb::Ls => {
             let mut known = Vec::new();
@@ -72,6 +84,7 @@ pub(crate) fn run(verb: ContextVerb, global: &Global) -> Result<u8, Failure> {
                 &format!("saved; call the remote plugins with `infrakit --host {name} local`"),
             )?;
         }
+        ContextVerb::Export { directory } => output::done(global.output, &export(&directory, global).await?)?,
         ContextVerb::Current => {
             let usual = if contexts::load(contexts::DEFAULT)?.is_some() { contexts::DEFAULT } else { LOCAL };
             let name = named_host(global).unwrap_or(usual);
@@ -97,4 +110,23 @@ pub(crate) fn run(verb: ContextVerb, global: &Global) -> Result<u8, Failure> {
         }
     }
     Ok(0)
+}
+
+/// Returns a confirmation. A saved context is exported without calling the cluster.
+async fn export(directory: &Path, global: &Global) -> Result<String, Failure> {
+    let files = match managers(global)?.1 {
+        Some(context) => {
+            let pem = context.credentials()?.to_pem_files();
+            vec![("ca.pem", pem.authorities), ("cert.pem", pem.certificate), ("key.pem", pem.key)]
+        }
+        None => {
+            let client = client(global).await?;
+            let authority =
+                client.call(async |c| c.access().get_authority(pb::GetAuthorityRequest {}).await).await?;
+            vec![("ca.pem", api::certificates_pem(&authority.trusted))]
+        }
+    };
+    files.iter().try_for_each(|(name, text)| contexts::write_privately(&directory.join(name), text))?;
+    let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
+    Ok(format!("wrote {} to {}", names.join(", "), directory.display()))
 }

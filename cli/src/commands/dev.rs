@@ -81,6 +81,7 @@ pub(crate) async fn run(args: DevArgs, global: &Global) -> Result<u8, Failure> {
             plugins_dir.display()
         ))?;
         output::line("  infrakit group ls")?;
+        output::line(&format!("the dashboard is at https://{}/ui/; `infrakit ui` logs you in", args.listen))?;
         tokio::select! {
             // Whoever ends the cluster is not told that its managers go on.
             biased;

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use api::{Client, Code, proto as pb};
 use clap::{Args, Subcommand};
 use declare::{Consent, Files, commit, plan, print_committed};
+use diagnosis::phrases::{describe_strays, remedy_for_strays};
 use kept::Out;
 use model::command::Origin;
 use prune::Pruned;
@@ -26,8 +27,6 @@ pub(crate) use declare::{Declared, Named, commit_declared, commit_text};
 pub(super) use progress::{wait_for, wait_until_destroyed};
 pub(super) use request::Wait;
 pub(crate) use request::{about, briefly};
-pub(crate) use show::in_order;
-pub(crate) use show::waits_in_order;
 pub(super) use show::{as_spec, brief_json, describe, follow, header, row, wait_json};
 
 use super::request_id;
@@ -352,10 +351,10 @@ async fn destroy(name: &str, yes: bool, wait: &Wait, global: &Global) -> Result<
     let client = client(global).await?;
     let group = client.call(async |c| c.groups().describe(about(name)).await).await?;
     let there = group.slots.iter().filter(|it| !it.instance.is_empty()).count();
-    if let Some(strays) = strays::summary(&group) {
+    if let Some(strays) = describe_strays(&group) {
         report::warn(&format!(
             "{name}: {strays} will not be destroyed with the group; {}",
-            strays::remedy(&group)
+            remedy_for_strays(&group)
         ));
     }
     confirm(yes, &format!("This drains and destroys the {there} instances of `{name}`"), name).await?;

@@ -18,7 +18,6 @@ use crate::files::Reading;
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
-pub(super) use logs::end_of_log;
 
 #[derive(Subcommand)]
 pub(crate) enum InstanceVerb {

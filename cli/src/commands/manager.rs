@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{Args, FromArgMatches, Subcommand, ValueEnum};
 use manager::backup::Schedule;
 use manager::keyfile;
-use manager::{Adopt, Config, Profile as Timing, Start, Telemetry};
+use manager::{Adopt, CertificateFiles, Config, Https, Profile as Timing, Start, Telemetry};
 use model::command::Machine;
 use model::{InstanceId, PluginName};
 
@@ -71,7 +71,7 @@ pub(crate) struct ManagerStart {
     /// Directory for this manager's Raft log and state
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
-    /// Address to listen on for other managers and clients
+    /// Address to listen on for other managers, clients and the dashboard
     #[arg(long, default_value = "127.0.0.1:7701", value_name = "HOST:PORT")]
     pub(crate) listen: String,
     /// Address that other managers and clients use to reach this manager [default: the --listen address]
@@ -146,6 +146,19 @@ pub(crate) struct ManagerStart {
     /// requires TLS and an admin certificate issued by the cluster.
     #[arg(long, value_name = "HOST:PORT", env = "INFRAKIT_MUX_LISTEN", hide_env_values = true)]
     pub(crate) mux: Option<String>,
+    /// Further DNS names or IP addresses for this manager's certificate, such as a load balancer's
+    /// (comma-separated)
+    #[arg(long, value_delimiter = ',', value_name = "NAME")]
+    pub(crate) tls_name: Vec<String>,
+    /// PEM certificate chain to present to browsers and other HTTP clients [default: the cluster's own]
+    ///
+    /// The files are read again when they change. Managers and gRPC clients always get the certificate that
+    /// the cluster has issued.
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    pub(crate) tls_cert: Option<PathBuf>,
+    /// PEM private key of --tls-cert
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    pub(crate) tls_key: Option<PathBuf>,
     /// Address to serve /metrics, /healthz and /readyz on, over plain HTTP
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) monitor: Option<String>,
@@ -220,6 +233,12 @@ pub(crate) async fn run(verb: ManagerVerb, global: &Global) -> Result<u8, Failur
     served::fit_a_manager(&plugins)?;
     served::choose_pages(&plugins);
     let only_checks = start.check;
+    let files = start.tls_cert.clone().zip(start.tls_key.clone());
+    let https = Https {
+        names: start.tls_name.clone(),
+        certificate: files.map(|(chain, key)| CertificateFiles { chain, key }),
+    };
+    https.check().map_err(|error| Failure::from(error).exit(crate::report::USAGE))?;
     let config = configure(*start, global)?;
     if only_checks {
         served::check(&plugins, &options)?;
@@ -231,7 +250,7 @@ pub(crate) async fn run(verb: ManagerVerb, global: &Global) -> Result<u8, Failur
         served = Served::start(&plugins, &options, &config.plugins_dir) => served?,
         () = &mut stopped => return Ok(0),
     };
-    let ended = manage(config, stopped).await;
+    let ended = manage(config, https, stopped).await;
     served.stop().await;
     ended.map(|()| 0)
 }
@@ -263,12 +282,12 @@ fn check_files(config: &Config) -> Result<(), Failure> {
 }
 
 /// Runs a manager until it is told to stop. One that joins may wait for a minute: `before` ends that.
-async fn manage(config: Config, before: impl Future<Output = ()>) -> Result<(), Failure> {
+async fn manage(config: Config, https: Https, before: impl Future<Output = ()>) -> Result<(), Failure> {
     let telemetry = Telemetry::start();
     let probe = Arc::new(OnceLock::new());
     let notifying = tokio::spawn(systemd::report(Arc::clone(&probe)));
     let running = tokio::select! {
-        running = manager::start(config, stop()) => running.map_err(Failure::from)?,
+        running = manager::start_with(config, https, stop()) => running.map_err(Failure::from)?,
         () = before => {
             tracing::info!("stopped before joining the cluster");
             return Ok(());

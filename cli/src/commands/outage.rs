@@ -1,6 +1,7 @@
 //! What commands say of the cluster while it has no leader.
 
 use api::proto as pb;
+use diagnosis::phrases::{NO_LEADER, describe_outage};
 use serde_json::{Value, json};
 
 use super::client;
@@ -24,21 +25,6 @@ pub(super) fn tell_outage(status: &pb::ClusterStatus) -> u8 {
     ));
     report::FAILED
 }
-
-/// For how long there has been no leader, and what is missing for one.
-pub(crate) fn describe_outage(outage: &pb::Outage) -> String {
-    format!(
-        "no leader for {} s: {} of {} voters are reachable, and a quorum needs {}",
-        outage.for_ms / 1000,
-        outage.reached,
-        outage.voters,
-        outage.needed
-    )
-}
-
-/// What to do without a leader.
-pub(crate) const NO_LEADER: &str = "restart the missing managers with their usual commands; if a majority \
-    is permanently lost, run `infrakit recover` on a surviving manager's data directory";
 
 pub(super) fn outage_json(outage: &pb::Outage) -> Value {
     json!({

@@ -16,7 +16,6 @@ use super::{plugins_dir, start_logging};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
-pub(super) use list::of_each_manager;
 pub(super) use single::MANAGER_AT;
 
 #[derive(Subcommand)]

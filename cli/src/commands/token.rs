@@ -156,6 +156,7 @@ fn token_json(token: &pb::Token) -> Value {
         "by": token.by,
         "expires": token.expires_ms.map(rfc3339),
         "once": token.once,
+        "session": token.session,
         "used": token.used,
         "instance": token.instance,
         "name": token.name,
@@ -172,6 +173,7 @@ async fn list(global: &Global) -> Result<u8, Failure> {
     }
     let row = |token: &pb::Token| {
         let uses = match (token.once, token.used.as_str()) {
+            _ if token.session => "session",
             (false, _) => "unlimited",
             (true, "") => "once",
             (true, _) => "used",

@@ -2,6 +2,7 @@
 
 mod slots;
 
+use diagnosis::order::waits_in_order;
 use kit::escape;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -11,7 +12,6 @@ use ratatui::widgets::{Paragraph, Sparkline};
 
 use super::group::{GroupScreen, Mode, Sample};
 use super::look::{Look, bold, colour_of, coloured};
-use crate::commands::group::waits_in_order;
 use crate::output::span;
 
 /// What the keys do; it fits 60 columns.

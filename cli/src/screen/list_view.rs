@@ -1,5 +1,6 @@
 //! How the screen of all groups looks.
 
+use diagnosis::order::waits_in_order;
 use kit::escape;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout};
@@ -9,7 +10,6 @@ use ratatui::widgets::{Cell, Row, Table, TableState};
 
 use super::list::ListScreen;
 use super::look::{Look, colour_of, coloured};
-use crate::commands::group::waits_in_order;
 
 const KEYS: &str = "up/down: select  enter: watch the group  q: quit";
 

@@ -23,6 +23,9 @@ use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
+use super::credential::Credential;
+use crate::pki::https::{self, Certificates};
+
 /// How long a handshake may take.
 const HANDSHAKE: Duration = Duration::from_secs(2);
 /// Limit of concurrent handshakes; more wait in the queue of the listener.
@@ -41,6 +44,8 @@ pub(crate) enum Caller {
     },
     /// The subject of a certificate that the authority of the cluster has signed.
     Certified(PeerCertificate),
+    /// A connection without a certificate, whose request has an `Authorization` header.
+    Holder(Credential),
     Unknown,
 }
 
@@ -149,12 +154,13 @@ impl Bound {
 }
 
 /// Connections over the network, each after its TLS handshake. A failed or slow handshake delays no other.
-/// The handshakes run on the runtime `work`.
+/// The handshakes run on the runtime `work`. So do the connections of HTTP clients, if there is a `web` to serve them.
 pub(crate) fn remote(
     socket: Bound,
     tls: Tls,
     callers: ForeignCallers,
     work: Handle,
+    web: Option<(web::Web, Certificates)>,
 ) -> io::Result<impl Stream<Item = io::Result<Connection<TlsStream<TcpStream>>>>> {
     let listener = socket.listen()?;
     let (ready, connections) = mpsc::channel(16);
@@ -166,8 +172,8 @@ pub(crate) fn remote(
                 accepted = listener.accept() => accepted,
                 () = ready.closed() => return,
             };
-            let stream = match stream {
-                Ok((stream, _)) => stream,
+            let (stream, from) = match stream {
+                Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::debug!(%error, "a connection could not be accepted");
                     tokio::time::sleep(PAUSE).await;
@@ -175,12 +181,20 @@ pub(crate) fn remote(
                 }
             };
             let (tls, callers, ready) = (tls.clone(), callers.clone(), ready.clone());
+            let (web, certificates) = web.clone().unzip();
             work.spawn(async move {
-                let handshake = tokio::time::timeout(HANDSHAKE, handshake(stream, &tls, &callers)).await;
+                let handshake = handshake(stream, &tls, &callers, certificates.as_ref());
+                let handshake = tokio::time::timeout(HANDSHAKE, handshake).await;
                 drop(place);
                 match handshake {
-                    // If the server has stopped, the connection is dropped.
-                    Ok(Ok(connection)) => drop(ready.send(Ok(connection)).await),
+                    Ok(Ok((connection, is_http))) => match web.filter(|_| is_http) {
+                        Some(web) => tokio::select! {
+                            () = web.serve(connection.stream, from.ip(), connection.caller) => {}
+                            () = ready.closed() => {}
+                        },
+                        // If the server has stopped, the connection is dropped.
+                        None => drop(ready.send(Ok(connection)).await),
+                    },
                     Ok(Err(error)) => tracing::debug!(%error, "a TLS handshake failed"),
                     Err(_) => tracing::debug!("a TLS handshake timed out"),
                 }
@@ -199,25 +213,31 @@ pub(crate) async fn hello(
     Ok((protocols.flatten(), start))
 }
 
+/// The connection, and whether it is that of an HTTP client.
 async fn handshake(
-    stream: TcpStream,
+    mut stream: TcpStream,
     tls: &Tls,
     callers: &ForeignCallers,
-) -> io::Result<Connection<TlsStream<TcpStream>>> {
+    certificates: Option<&Certificates>,
+) -> io::Result<(Connection<TlsStream<TcpStream>>, bool)> {
     // Without it, a response of several frames waits up to 40 ms for a delayed acknowledgement.
     stream.set_nodelay(true)?;
     let from = stream.peer_addr()?;
+    https::refuse_plain_http(&mut stream).await?;
     let (calls_as, start) = hello(stream).await?;
     if let Some((cluster, node)) = calls_as {
         callers.heard(from, &cluster, node);
     }
-    let stream = start.into_stream(tls.server()?).await?;
+    let cluster = tls.server()?;
+    let for_http = certificates.and_then(|it| it.for_http_client(&start.client_hello(), &cluster));
+    let is_http = for_http.is_some();
+    let stream = start.into_stream(for_http.unwrap_or(cluster)).await?;
     let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let caller = match shown {
         Some(certificate) => Caller::Certified(read(certificate).map_err(io::Error::other)?),
         None => Caller::Unknown,
     };
-    Ok(Connection { stream, caller })
+    Ok((Connection { stream, caller }, is_http))
 }
 
 /// Managers of other clusters that take this one for a member of theirs, each of whom is told once.

@@ -14,15 +14,17 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use api::external_grpc::{self, RESIZER};
 use api::{Code, Error, Subject};
 use model::access::{Token, TokenId};
-use model::{LogIndex, Role, State};
+use model::{LogIndex, Role, State, Timestamp};
 use raft::PeerIdentity;
 use tonic::codegen::http;
 
 use super::authenticate::{Caller, PeerCertificate, own_user};
+use super::credential::{self, Verified, holder_name};
 
-/// Headers of a forwarded call: the name and the role of the caller.
+/// Headers of a forwarded call: the name, the role and the login of the caller.
 const ASKED_BY: &str = "infrakit-asked-by";
 const ASKED_AS: &str = "infrakit-asked-as";
+const ASKED_WITH: &str = "infrakit-asked-with";
 
 /// The authenticated caller, as it is recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,6 +33,15 @@ pub(crate) struct Principal {
     pub(crate) name: String,
     pub(crate) role: Role,
     only_resizes: bool,
+    /// None for managers and for users of the local socket.
+    pub(crate) login: Option<Login>,
+}
+
+/// The token behind a user's credentials, and when those expire.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Login {
+    pub(crate) token: TokenId,
+    pub(crate) until: Option<Timestamp>,
 }
 
 /// A role as users know it.
@@ -40,10 +51,10 @@ pub(crate) fn role_name(role: Role, only_resizes: bool) -> &'static str {
 
 impl Principal {
     fn new(name: String, role: Role) -> Self {
-        Self { name, role, only_resizes: false }
+        Self { name, role, only_resizes: false, login: None }
     }
 
-    fn role_name(&self) -> &'static str {
+    pub(crate) fn role_name(&self) -> &'static str {
         role_name(self.role, self.only_resizes)
     }
 
@@ -54,6 +65,12 @@ impl Principal {
             headers.insert(ASKED_BY, name);
         }
         headers.insert(ASKED_AS, http::HeaderValue::from_static(self.role_name()));
+        let login = self.login.as_ref().and_then(|it| {
+            let until = it.until.map(|at| at.0.to_string()).unwrap_or_default();
+            http::HeaderValue::try_from(format!("{}/{until}", it.token.as_str())).ok()
+        });
+        headers.remove(ASKED_WITH);
+        headers.extend(login.map(|it| (http::HeaderName::from_static(ASKED_WITH), it)));
     }
 }
 
@@ -74,6 +91,7 @@ pub(super) struct ForwardedIdentity {
     name: Option<String>,
     role: Option<Role>,
     only_resizes: bool,
+    login: Option<Login>,
 }
 
 impl ForwardedIdentity {
@@ -82,7 +100,11 @@ impl ForwardedIdentity {
         let role = text(ASKED_AS);
         let only_resizes = role.as_deref() == Some(RESIZER);
         let role = if only_resizes { Some(Role::Viewer) } else { role.and_then(|role| role.parse().ok()) };
-        Self { name: text(ASKED_BY), role, only_resizes }
+        let login = text(ASKED_WITH).and_then(|it| {
+            let (token, until) = it.split_once('/')?;
+            Some(Login { token: TokenId::new(token), until: until.parse().ok().map(Timestamp) })
+        });
+        Self { name: text(ASKED_BY), role, only_resizes, login }
     }
 }
 
@@ -122,10 +144,17 @@ pub(super) fn admit(
     }
     let principal = match caller {
         Caller::Local { user } => Principal::new(format!("user:{user}"), Role::Admin),
-        Caller::Certified(PeerCertificate { subject, .. }) => match subject {
+        Caller::Holder(credential) => {
+            let Verified { id, token, until } = credential.verify(state, credential::now())?;
+            let (name, login) = (holder_name(id, token), Some(Login { token: id.clone(), until }));
+            Principal { name, role: token.role, only_resizes: token.login_rules.only_resizes, login }
+        }
+        Caller::Certified(PeerCertificate { subject, until, .. }) => match subject {
             Subject::Person { name, role, token, .. } => {
                 let only_resizes = state.tokens.get(token).is_some_and(|it| it.login_rules.only_resizes);
-                Principal { name: audit_name(state, token, name), role: *role, only_resizes }
+                let until = Some(Timestamp(until.unsigned_abs().saturating_mul(1000)));
+                let login = Some(Login { token: token.clone(), until });
+                Principal { name: audit_name(state, token, name), role: *role, only_resizes, login }
             }
             Subject::Manager { node, .. } if !state.managers.contains_key(node) => {
                 // Whoever it passes a call on for is to ask another one.
@@ -136,7 +165,7 @@ pub(super) fn admit(
             Subject::Manager { node, .. } => match forwarded.role {
                 Some(role) => {
                     let name = forwarded.name.unwrap_or_else(|| format!("manager:{node}"));
-                    Principal { name, role, only_resizes: forwarded.only_resizes }
+                    Principal { name, role, only_resizes: forwarded.only_resizes, login: forwarded.login }
                 }
                 None => Principal::new(format!("manager:{node}"), Role::Viewer),
             },
@@ -173,6 +202,9 @@ pub(super) fn can_judge(state: &State, applied: LogIndex, caller: &Caller) -> Re
                 "this manager has not replicated the login yet, so it cannot verify your credentials",
             )
             .remedy("try again, or use another manager; nothing was changed"))
+        }
+        Caller::Holder(_) if state.cluster.is_none() => {
+            Err(Error::new(Code::Unavailable, "this manager has not received the cluster state yet"))
         }
         _ => Ok(()),
     }

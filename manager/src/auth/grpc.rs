@@ -13,13 +13,14 @@ use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use model::{LogIndex, State};
 use raft::Published;
 use rustls::pki_types::CertificateDer;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 
 use super::authenticate::{Caller, PeerCertificate};
 use super::authorize::{Admitted, ForwardedIdentity, admit, can_judge, is_known};
+use super::credential::{self, Credential};
 
 /// The largest request of an unauthenticated caller.
 const UNAUTHENTICATED_BODY: usize = 64 << 10;
@@ -27,14 +28,21 @@ const UNAUTHENTICATED_BODY: usize = 64 << 10;
 /// How often the credentials of the caller of a stream are checked again.
 const LOOKED_AGAIN: Duration = Duration::from_secs(10);
 
+/// The same for a bearer token or a session. Waking every dashboard's streams at every write would slow down the writes.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
+
 /// How long the call of somebody who has just logged in at the leader waits for this manager to hear of that.
 const LOGIN_ARRIVES_IN: Duration = Duration::from_secs(2);
+
+/// How many calls with an unknown bearer token or session wait for that. Anyone can make such calls, and each write wakes them.
+const MAX_WAITING: usize = 16;
 
 /// The layer that authenticates and authorizes calls.
 #[derive(Clone)]
 pub(crate) struct AuthLayer {
     states: watch::Receiver<Published>,
     names: Arc<Mutex<Names>>,
+    waiting: Arc<Semaphore>,
 }
 
 /// The names of the authorities that are trusted, and the log index that made it so.
@@ -42,7 +50,7 @@ type Names = (LogIndex, Arc<Vec<Vec<u8>>>);
 
 impl AuthLayer {
     pub(crate) fn new(states: watch::Receiver<Published>) -> Self {
-        Self { states, names: Arc::default() }
+        Self { states, names: Arc::default(), waiting: Arc::new(Semaphore::new(MAX_WAITING)) }
     }
 
     /// Waits until the credentials of this user are revoked or expire, and returns the reason.
@@ -56,6 +64,16 @@ impl AuthLayer {
             let changed = tokio::time::timeout(LOOKED_AGAIN, self.states.changed());
             if let Ok(Err(_)) = changed.await {
                 std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Waits until a bearer token or a session is revoked or expires, and returns the reason.
+    async fn until_invalid(self, credential: Credential) -> Status {
+        loop {
+            tokio::time::sleep(RECHECK_INTERVAL).await;
+            if let Err(error) = credential.verify(&self.states.borrow().state, credential::now()) {
+                return error.into();
             }
         }
     }
@@ -106,9 +124,16 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Answering {
-        let caller = request.extensions().get::<Caller>().cloned().unwrap_or(Caller::Unknown);
-        let knows_enough = |it: &Published, caller: &Caller| can_judge(&it.state, it.index, caller).is_ok();
+        let caller = caller_of(&request);
+        let knows_enough = |it: &Published, caller: &Caller| match caller {
+            Caller::Holder(credential) => !credential.is_unknown(&it.state),
+            _ => can_judge(&it.state, it.index, caller).is_ok(),
+        };
         if knows_enough(&self.auth.states.borrow(), &caller) {
+            return self.judge(caller, request);
+        }
+        let permit = self.auth.waiting.clone().try_acquire_owned();
+        if permit.is_err() && matches!(caller, Caller::Holder(_)) {
             return self.judge(caller, request);
         }
         // This one is ready, and its clone may not be.
@@ -116,8 +141,26 @@ where
         Box::pin(async move {
             let heard = ready.auth.states.wait_for(|it| knows_enough(it, &caller));
             drop(tokio::time::timeout(LOGIN_ARRIVES_IN, heard).await);
+            drop(permit);
             ready.judge(caller, request).await
         })
+    }
+}
+
+/// The `Authorization` header counts only for a call that needs a user. It takes precedence over a user's certificate, unless it is
+/// not one of ours, such as a proxy's. A manager's forwarded call may still have its client's header.
+fn caller_of(request: &http::Request<Body>) -> Caller {
+    let (path, connection) =
+        (request.uri().path(), request.extensions().get().cloned().unwrap_or(Caller::Unknown));
+    let needs_user = |_: &Credential| api::required_role(path).is_some() && !path.contains(raft::SERVICE);
+    match (Credential::in_headers(request.headers()).filter(needs_user), connection) {
+        (Some(credential), Caller::Unknown) => Caller::Holder(credential),
+        (Some(credential), Caller::Certified(PeerCertificate { subject: Subject::Person { .. }, .. }))
+            if credential != Credential::Malformed =>
+        {
+            Caller::Holder(credential)
+        }
+        (_, connection) => connection,
     }
 }
 
@@ -147,17 +190,16 @@ where
             }
         }
         let answering = self.service.call(request);
-        let Caller::Certified(shown @ PeerCertificate { subject: Subject::Person { .. }, .. }) = caller
-        else {
-            return Box::pin(answering);
+        let over: BoxFuture<'static, Status> = match caller {
+            Caller::Certified(shown @ PeerCertificate { subject: Subject::Person { .. }, .. }) => {
+                Box::pin(self.auth.clone().until_revoked(shown))
+            }
+            Caller::Holder(credential) => Box::pin(self.auth.clone().until_invalid(credential)),
+            _ => return Box::pin(answering),
         };
-        let auth = self.auth.clone();
+        // A stream may last long, but not longer than the credentials of its caller.
         Box::pin(async move {
-            let answer = answering.await?;
-            // A stream may last long, but not longer than the credentials of its caller.
-            Ok(answer.map(|body| {
-                Body::new(WhileTrusted { body, over: Some(Box::pin(auth.until_revoked(shown))) })
-            }))
+            Ok(answering.await?.map(|body| Body::new(WhileTrusted { body, over: Some(over) })))
         })
     }
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use rustls::pki_types::ServerName;
 use tokio::net::{TcpListener, UnixListener};
 
 use crate::auth::authenticate::{self, Bound};
@@ -36,6 +37,13 @@ impl NetworkSocket {
     pub(super) fn hold(self) -> Result<Self, Error> {
         let listener = self.socket.hold().map_err(cannot_listen(&self.listen, "--listen"))?;
         Ok(Self { socket: Bound::Listening(listener), ..self })
+    }
+
+    /// The names of this machine for itself, if the socket is reachable by them.
+    pub(super) fn loopback_names(&self) -> impl Iterator<Item = ServerName<'static>> + use<> {
+        let is_reachable = self.bound.ip().is_unspecified() || self.bound.ip().is_loopback();
+        let names = ["localhost", "127.0.0.1", "::1"].into_iter().filter(move |_| is_reachable);
+        names.filter_map(|it| ServerName::try_from(it).ok())
     }
 
     pub(super) fn listener(&self) -> Option<&TcpListener> {

@@ -161,12 +161,12 @@ fn first_credentials(
     let lasts = Duration::from_millis(state.certificate_life().0);
     let unusable = |error: BadCertificate| Error::new("this manager has no certificate", error, "");
     match (&state.authorities, given) {
-        (Some(known), _) => keys::present(tls, identity, address, known, lasts).map(|()| None),
+        (Some(known), _) => keys::present(tls, identity, address, &[], known, lasts).map(|()| None),
         (None, Some(given)) => tls.set(&given).map(|()| None).map_err(unusable),
         (None, None) if bootstraps => {
             let authority = ca::create(&identity.cluster).map_err(unusable)?;
             let known = Authorities::new(authority.clone(), model::LogIndex(0));
-            keys::present(tls, identity, address, &known, lasts)?;
+            keys::present(tls, identity, address, &[], &known, lasts)?;
             Ok(Some(authority))
         }
         (None, None) => Err(Error::new(

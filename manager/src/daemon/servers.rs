@@ -1,4 +1,4 @@
-//! The servers of a manager: the public API and the protocol of its peers, over the network and locally.
+//! The servers of a manager: the public API, the dashboard and the protocol of its peers, over the network and locally.
 
 use std::time::Duration;
 
@@ -7,17 +7,27 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::transport::Server;
+use tower::Layer;
+use tower::layer::layer_fn;
 
 use super::listeners::{NetworkSocket, cannot_listen};
 use super::parts::Parts;
 use crate::auth::AuthLayer;
 use crate::auth::authenticate;
 use crate::error::Error;
+use crate::pki::https::Certificates;
 use crate::replica_thread::ReplicaThread;
-use crate::service::Mux;
+use crate::service::{Mux, Service};
 
 /// How long open calls may take when the servers are closed; streams have no end of their own.
 const CALLS_END: Duration = Duration::from_secs(2);
+
+/// Where the servers accept connections.
+pub(super) struct Endpoints {
+    pub(super) network: NetworkSocket,
+    pub(super) local: UnixListener,
+    pub(super) certificates: Certificates,
+}
 
 /// The running servers.
 pub(super) struct Servers {
@@ -30,28 +40,30 @@ impl Servers {
     pub(super) async fn start(
         thread: &ReplicaThread,
         parts: &Parts,
-        network: NetworkSocket,
-        local: UnixListener,
+        service: &Service,
+        Endpoints { network, local, certificates }: Endpoints,
         mux: Option<Mux>,
     ) -> Result<Self, Error> {
         let NetworkSocket { socket, listen, .. } = network;
         let (closing, mut closed) = watch::channel(());
         let mut closed_too = closed.clone();
+        let (routes, auth) = (service.routes(), AuthLayer::new(parts.replica.watch_state()));
+        let web = web::Web::new(web::Backend::new(auth.layer(routes.clone())), site(parts));
         let remote = {
-            let (tls, work) = (parts.tls.clone(), Handle::current());
+            let (tls, work, web) = (parts.tls.clone(), Handle::current(), Some((web.clone(), certificates)));
             let callers = authenticate::ForeignCallers::of(parts.replica.identity().cluster.clone());
-            let listening = async move { authenticate::remote(socket, tls, callers, work) };
+            let listening = async move { authenticate::remote(socket, tls, callers, work, web) };
             thread.run(listening).await.map_err(cannot_listen(&listen, "--listen"))?
         };
-        let routes = parts.service().routes();
         // Other managers pass on to it what comes to theirs.
         let routes = match mux {
             Some(mux) => routes.add_service(mux),
             None => routes,
         };
-        let auth = AuthLayer::new(parts.replica.watch_state());
+        let work = Handle::current();
+        let front = layer_fn(move |services| web.beside(auth.layer(services), work.clone()));
         let tcp = Server::builder()
-            .layer(auth.clone())
+            .layer(front.clone())
             .http2_keepalive_interval(Some(Duration::from_secs(2)))
             .http2_keepalive_timeout(Some(Duration::from_secs(3)))
             .initial_stream_window_size(4 << 20)
@@ -61,7 +73,7 @@ impl Servers {
                 let _ = closed.changed().await;
             });
         let unix = Server::builder()
-            .layer(auth)
+            .layer(front)
             .add_routes(routes.clone().add_service(parts.replica.peer_server(parts.members.clone())))
             .serve_with_incoming_shutdown(authenticate::local(local), async move {
                 let _ = closed_too.changed().await;
@@ -78,4 +90,10 @@ impl Servers {
             Ok(Ok(Ok(())) | Err(_)) | Err(_) => Ok(()),
         }
     }
+}
+
+fn site(parts: &Parts) -> web::Site {
+    let states = parts.replica.watch_state();
+    let managers = move || states.borrow().state.managers.values().map(|it| it.address.clone()).collect();
+    web::Site { cluster: parts.replica.identity().cluster.to_string(), managers: Box::new(managers) }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use model::command::Manager;
 use model::{Actor, Change, Command, RequestId, Term};
 use raft::Replica;
+use rustls::pki_types::ServerName;
 use spi::Directory;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -25,10 +26,11 @@ use crate::{
 const ANNOUNCED_IN: Duration = Duration::from_secs(5);
 
 /// Spawns the tasks; they end when the set is aborted or dropped. `bootstrap` is proposed by the manager that
-/// bootstraps the cluster; `monitor` serves what its probe reports.
+/// bootstraps the cluster; `monitor` serves what its probe reports. `names` are added to the manager's certificate.
 pub(super) fn spawn(
     config: &Config,
     parts: &Parts,
+    names: Vec<ServerName<'static>>,
     bootstrap: Option<Command>,
     monitor: Option<(TcpListener, Probe)>,
 ) -> JoinSet<()> {
@@ -42,7 +44,7 @@ pub(super) fn spawn(
         let parts = parts.clone();
         move |term| lead(term, parts.clone(), bootstrap.clone())
     }));
-    tasks.spawn(keys::keep(tls.clone(), replica.clone(), me.address.clone(), metrics.clone()));
+    tasks.spawn(keys::keep(tls.clone(), replica.clone(), me.address.clone(), names, metrics.clone()));
     tasks.spawn(metrics::count(replica.clone(), metrics.clone()));
     if let Some((listener, probe)) = monitor {
         tasks.spawn(http::serve(listener, probe));

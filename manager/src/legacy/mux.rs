@@ -38,7 +38,8 @@ pub(crate) async fn serve(listener: TcpListener, replica: Replica, tls: Tls, mux
         return spi::mux::serve(accepted(listener), |_| front.for_caller(here.clone())).await;
     }
     let foreign = ForeignCallers::of(replica.identity().cluster.clone());
-    match authenticate::remote(Bound::Listening(listener), tls.over_http1(), foreign, Handle::current()) {
+    match authenticate::remote(Bound::Listening(listener), tls.over_http1(), foreign, Handle::current(), None)
+    {
         Ok(accepted) => {
             spi::mux::serve(accepted, |connection| front.for_caller(connection.connect_info())).await;
         }

@@ -73,24 +73,23 @@ pub(crate) fn sign(
     subject: &Subject,
     lasts: Duration,
 ) -> Result<Vec<u8>, BadCertificate> {
-    sign_with_host(authority, request, subject, None, lasts)
+    sign_with_hosts(authority, request, subject, &[], lasts)
 }
 
-/// The host of an address as a name in a certificate.
-fn host_name(address: &str) -> Option<SanType> {
-    match api::tls::host_of(address)? {
+fn alternative_name(host: &ServerName<'_>) -> Option<SanType> {
+    match host {
         ServerName::DnsName(name) => name.as_ref().try_into().ok().map(SanType::DnsName),
-        ServerName::IpAddress(ip) => Some(SanType::IpAddress(ip.into())),
+        ServerName::IpAddress(ip) => Some(SanType::IpAddress((*ip).into())),
         _ => None,
     }
 }
 
-/// A manager's certificate also names `host`.
-fn sign_with_host(
+/// A manager's certificate also names `hosts`.
+fn sign_with_hosts(
     authority: &Authority,
     request: &[u8],
     subject: &Subject,
-    host: Option<SanType>,
+    hosts: &[ServerName<'_>],
     lasts: Duration,
 ) -> Result<Vec<u8>, BadCertificate> {
     if let Subject::Person { role: Role::Manager, .. } = subject {
@@ -109,7 +108,7 @@ fn sign_with_host(
         // Only a manager may serve as one.
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         params.subject_alt_names = vec![SanType::DnsName(api::tls::SERVER_NAME.try_into().map_err(bad)?)];
-        params.subject_alt_names.extend(host);
+        params.subject_alt_names.extend(hosts.iter().filter_map(alternative_name));
     }
     request.params = params;
     Ok(request.signed_by(&issuer(authority)?).map_err(bad)?.der().to_vec())
@@ -120,16 +119,19 @@ pub(crate) fn subject(identity: &Identity, node: NodeId) -> Subject {
     Subject::Manager { cluster: identity.cluster.clone(), lineage: identity.lineage, node }
 }
 
-/// New credentials of this manager, signed by itself. They name the host of its `address`, which other programs' TLS clients verify.
+/// New credentials of this manager, signed by itself. They name the host of its `address` and the further `names`, which other programs' TLS clients verify.
 pub(crate) fn own(
     known: &Authorities,
     identity: &Identity,
     address: &str,
+    names: &[ServerName<'static>],
     lasts: Duration,
 ) -> Result<Credentials, BadCertificate> {
     let request = api::CertificateRequest::new()?;
     let subject = subject(identity, identity.node);
-    let certificate = sign_with_host(&known.signing, request.der(), &subject, host_name(address), lasts)?;
+    let own = api::tls::host_of(address).filter(|it| !names.contains(it));
+    let hosts = Vec::from_iter(own.into_iter().chain(names.iter().cloned()));
+    let certificate = sign_with_hosts(&known.signing, request.der(), &subject, &hosts, lasts)?;
     let trusted = known.trusted().map(|it| it.to_vec()).collect();
     Ok(request.granted(certificate, trusted).by_way_of(known.bridge().map(|it| it.to_vec())))
 }
@@ -145,7 +147,7 @@ mod tests {
         let lasts = Duration::from_secs(3600);
         let known = Authorities::new(authority.clone(), model::LogIndex(0));
         let identity = Identity { cluster: cluster.clone(), lineage: 2, node: NodeId(3) };
-        let credentials = own(&known, &identity, "m1:7701", lasts).expect("it signs");
+        let credentials = own(&known, &identity, "m1:7701", &[], lasts).expect("it signs");
         let subject = Subject::of(&credentials.certificate);
         assert_eq!(subject, Ok(super::subject(&identity, NodeId(3))));
         let (from, to) = credentials.validity().expect("it can be read");
@@ -191,7 +193,7 @@ mod tests {
         for (address, count) in
             [("m1.example.com:7701", 2), ("10.0.0.1:7701", 2), ("[fd00::1]:7701", 2), ("[fe80::1%2]:7701", 1)]
         {
-            let own = own(&known, &identity, address, Duration::from_secs(60)).expect("it signs");
+            let own = own(&known, &identity, address, &[], Duration::from_secs(60)).expect("it signs");
             let parsed =
                 rustls::server::ParsedCertificate::try_from(&own.certificate).expect("a certificate");
             let names =

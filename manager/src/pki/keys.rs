@@ -8,6 +8,7 @@ use model::access::{Authorities, Rotation};
 use model::{Actor, Change, Command, LogIndex, RequestId, Term};
 use raft::{Identity, Replica};
 use rand::RngExt;
+use rustls::pki_types::ServerName;
 use tokio::time::Instant;
 
 use crate::ca;
@@ -40,17 +41,24 @@ pub(crate) fn present(
     tls: &Tls,
     identity: &Identity,
     address: &str,
+    names: &[ServerName<'static>],
     known: &Authorities,
     lasts: Duration,
 ) -> Result<(), Error> {
-    ca::own(known, identity, address, lasts)
+    ca::own(known, identity, address, names, lasts)
         .and_then(|credentials| tls.set(&credentials))
         .map_err(|error| Error::new("this manager has no certificate", error, ""))
 }
 
 /// Renews the credentials: at every change of the authority, and long before they expire. Ends with the
 /// replica.
-pub(crate) async fn keep(tls: Tls, replica: Replica, address: String, metrics: Metrics) {
+pub(crate) async fn keep(
+    tls: Tls,
+    replica: Replica,
+    address: String,
+    names: Vec<ServerName<'static>>,
+    metrics: Metrics,
+) {
     let mut states = replica.watch_declared();
     let mut presented = None;
     // By the wall clock, like the validity of certificates; it advances while the machine is suspended, and goes back
@@ -65,7 +73,7 @@ pub(crate) async fn keep(tls: Tls, replica: Replica, address: String, metrics: M
                 || SystemTime::now() >= renew_at
                 || SystemTime::now() + SET_BACK < signed_at)
         {
-            let renewed_in = match present(&tls, replica.identity(), &address, known, lasts) {
+            let renewed_in = match present(&tls, replica.identity(), &address, &names, known, lasts) {
                 Ok(()) => {
                     tracing::debug!(?lasts, "certificate renewed");
                     metrics.certificate_ends_in(lasts);

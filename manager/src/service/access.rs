@@ -87,7 +87,8 @@ impl Service {
             role: role_name(it.role, it.login_rules.only_resizes).to_owned(),
             created_ms: it.created.0,
             by: it.by.clone(),
-            expires_ms: it.expires.map(|at| at.0),
+            session: it.login_rules.session.is_some(),
+            expires_ms: it.session_end().filter(|_| it.used.is_some()).or(it.expires).map(|at| at.0),
             once: it.once,
             used: it.used.as_ref().map(|who| whom(&state, who)).unwrap_or_default(),
             instance: it.instance.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -112,6 +113,12 @@ impl Service {
     pub(super) async fn log_in(&self, request: pb::LoginRequest) -> Result<pb::LoginReply, Error> {
         let token = api::token_id(&request.secret);
         let before = self.replica.published().state;
+        if before.tokens.get(&token).is_some_and(|it| it.login_rules.session.is_some()) {
+            return Err(Error::new(
+                Code::Forbidden,
+                "a dashboard link cannot be exchanged for a certificate",
+            ));
+        }
         let fixed = before.tokens.get(&token).and_then(|it| it.login_rules.name.clone());
         let name = checked_name(fixed.unwrap_or(request.name))?;
         // An invalid token causes no write.
@@ -220,6 +227,9 @@ fn new_token(state: &State, request: pb::CreateTokenRequest) -> Result<NewToken,
     let id = TokenId::new(request.id);
     if !request.replaces.is_empty() {
         let (old, token) = find(state, &request.replaces)?;
+        if token.login_rules.session.is_some() {
+            return Err(invalid("a dashboard session cannot be rotated; revoke it instead".into()));
+        }
         return Ok(NewToken {
             id,
             role: token.role,

@@ -34,8 +34,8 @@ fn declarations(request: &pb::ApplyObjectsRequest) -> Result<Vec<ObjectDeclarati
             return Err(Error::new(Code::Invalid, format!("{} is declared twice", spec.key.path())));
         }
         Ok(ObjectDeclaration {
+            if_revision: request.if_revisions.get(&it.name).copied().or(request.if_revision).map(Revision),
             spec,
-            if_revision: request.if_revision.map(Revision),
             allow_data_loss: request.allow_data_loss,
         })
     };
@@ -73,6 +73,7 @@ impl Service {
         if is_done(&before.state, id)? {
             // A repeated request would fail the checks on its own revisions. The state machine repeats its first answer.
             request.if_revision = None;
+            request.if_revisions.clear();
             request.commit.iter_mut().flat_map(|it| &mut it.items).for_each(|it| it.if_revision = None);
         }
         let Checked { objects, mut changes, mut groups, waits } =

@@ -97,6 +97,11 @@ impl Service {
     }
 
     fn status_at(&self, published: &Published, outage: Option<&Outage>) -> pb::ClusterStatus {
+        pb::ClusterStatus { groups: self.groups(&published.state), ..self.managers_at(published, outage) }
+    }
+
+    /// The status without its groups.
+    pub(super) fn managers_at(&self, published: &Published, outage: Option<&Outage>) -> pb::ClusterStatus {
         let state = &published.state;
         let identity = self.replica.identity();
         let (leader, term) = match *self.role.borrow() {
@@ -146,7 +151,7 @@ impl Service {
             leader: leader.0,
             answered_by: identity.node.0,
             nodes: members.iter().map(node).collect(),
-            groups: self.groups(state),
+            groups: Vec::new(),
             applied_index: published.index.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             level: state.level,

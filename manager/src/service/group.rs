@@ -14,7 +14,7 @@ use model::command::{Origin, Settle, Verb};
 use model::observed::{Item, Items};
 use model::plan::{Unasked, operators_word};
 use model::state::{Member, Occupied};
-use model::status::{slots, status};
+use model::status::{SlotStatus, slots, status};
 use model::{Change, GroupId, GroupState, InstanceId, InstanceRef, ObjectKey, PluginName, Slot, State, tags};
 use raft::Role;
 use tokio::sync::mpsc;
@@ -26,6 +26,7 @@ use super::commit::checked_origin;
 use super::object::shown_spec;
 use super::pages::{self, Pages};
 use super::{Answered, Service, principal, role};
+use crate::controllers::Assessment;
 use crate::leadership::leads;
 
 /// The shortest time between two messages of a watched group.
@@ -36,6 +37,11 @@ const CHUNK: usize = 256 << 10;
 
 /// How long a flavor may take to read the scripts of a group.
 const READ_WITHIN: Duration = Duration::from_secs(15);
+
+pub(super) fn instance_in<'a>(group: &'a GroupState, slot: &SlotStatus) -> Option<&'a InstanceRef> {
+    let mut instances = group.roster.get(&slot.slot)?.instances().map(|it| &it.instance);
+    instances.find(|it| Some(&it.id) == slot.instance.as_ref())
+}
 
 #[tonic::async_trait]
 impl Groups for Service {
@@ -251,7 +257,7 @@ impl Service {
         })
     }
 
-    fn pages(&self, call: String) -> Pages {
+    pub(super) fn pages(&self, call: String) -> Pages {
         let (Role::Leader { term } | Role::Other { term, .. }) = *self.role.borrow();
         Pages { call, term }
     }
@@ -263,22 +269,48 @@ impl Service {
         after: Option<&Slot>,
         most: usize,
     ) -> (pb::Group, Option<Slot>) {
-        let id = &group.spec.id;
-        let assessment =
-            self.assessments.of(id).filter(|_| leads(&self.role) && self.outages.borrow().is_none());
-        let seen = assessment.as_ref().map(|assessment| (&assessment.observed, &assessment.plan));
-        let (status, page) = (status(id, group, seen, self.clock.now()), slots(group, seen, after, most));
-        let mut shown = api::group(&status, &group.spec.template, &page.slots);
+        let assessment = self.assessment(group);
+        let page = slots(group, assessment.as_ref().map(|it| (&it.observed, &it.plan)), after, most);
+        (self.group_with(group, assessment.as_deref(), &page.slots), page.more_after)
+    }
+
+    /// What the group's reconciler last saw, while this manager leads.
+    pub(super) fn assessment(&self, group: &GroupState) -> Option<Arc<Assessment>> {
+        self.assessments.of(&group.spec.id).filter(|_| self.is_leading())
+    }
+
+    pub(super) fn is_leading(&self) -> bool {
+        leads(&self.role) && self.outages.borrow().is_none()
+    }
+
+    /// The status of a group with these slots.
+    pub(super) fn group_with(
+        &self,
+        group: &GroupState,
+        assessment: Option<&Assessment>,
+        slots: &[SlotStatus],
+    ) -> pb::Group {
+        let seen = assessment.map(|it| (&it.observed, &it.plan));
+        let status = status(&group.spec.id, group, seen, self.clock.now());
+        let mut shown = api::group(&status, &group.spec.template, slots);
         shown.apply_set.clone_from(&group.apply_set);
-        for (slot, status) in shown.slots.iter_mut().zip(&page.slots) {
-            let member = group.roster.get(&status.slot).into_iter().flat_map(Member::instances);
-            let mut listed = member.filter(|it| Some(&it.instance.id) == status.instance.as_ref());
-            if let Some(listed) = listed.find_map(|it| seen?.0.seen(&it.instance)) {
-                let location = self.world.location_of(&listed.description.unpack());
+        for (slot, status) in shown.slots.iter_mut().zip(slots) {
+            if let Some(location) = assessment.and_then(|it| self.location(group, it, status)) {
                 (slot.addresses, slot.zone) = (location.addresses, location.zone);
             }
         }
-        (shown, page.more_after)
+        shown
+    }
+
+    /// None until the slot's instance has been listed.
+    pub(super) fn location(
+        &self,
+        group: &GroupState,
+        assessment: &Assessment,
+        slot: &SlotStatus,
+    ) -> Option<spi::Location> {
+        let listed = assessment.observed.seen(instance_in(group, slot)?)?;
+        Some(self.world.location_of(&listed.description.unpack()))
     }
 
     pub(super) fn groups(&self, state: &State) -> Vec<pb::Group> {

@@ -1,5 +1,7 @@
 //! The `Objects` service: reads and deletes objects. `apply_objects.rs` plans and applies them.
 
+use std::ops::Bound;
+
 use api::proto::objects_server::Objects;
 use api::{Code, Error, proto as pb};
 use model::objects::{self, Target};
@@ -8,7 +10,7 @@ use model::{Change, ObjectKey, Role, State};
 use serde_json::Value;
 use tonic::{Request, Response};
 
-use super::{Answered, Service, principal, role};
+use super::{Answered, Service, pages, principal, role};
 use crate::controllers::status::Item;
 use crate::spec_template::describe;
 
@@ -29,10 +31,16 @@ impl Objects for Service {
     }
 
     async fn list(&self, request: Request<pb::ListObjectsRequest>) -> Answered<pb::ObjectList> {
-        let (state, kind) = (self.read().await?.state, request.into_inner().kind);
+        let pb::ListObjectsRequest { kind, page_size, page_token } = request.into_inner();
+        let (state, pages) = (self.read().await?.state, self.pages(format!("Objects {kind}")));
         let kind = (!kind.is_empty()).then(|| key(&format!("{kind}/name"))).transpose()?.map(|it| it.kind);
-        let selected = state.objects.values().filter(|it| kind.is_none_or(|kind| it.spec.key.kind == kind));
-        Ok(Response::new(pb::ObjectList { objects: selected.map(|it| self.brief_object(it)).collect() }))
+        let after = pages.after(&page_token)?.map(|it| key(&it)).transpose()?;
+        let rest = state.objects.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        let mut selected = rest.filter(|(key, _)| kind.is_none_or(|kind| key.kind == kind));
+        let page = selected.by_ref().take(pages::most(page_size));
+        let objects: Vec<_> = page.map(|(_, it)| self.brief_object(it)).collect();
+        let next_page_token = pages.token(selected.next().and(objects.last()).map(|it| it.name.clone()));
+        Ok(Response::new(pb::ObjectList { objects, next_page_token }))
     }
 
     async fn get(&self, request: Request<pb::GetObjectRequest>) -> Answered<pb::Object> {
@@ -60,7 +68,7 @@ impl Objects for Service {
 }
 
 impl Service {
-    fn brief_object(&self, object: &ObjectState) -> pb::Object {
+    pub(super) fn brief_object(&self, object: &ObjectState) -> pb::Object {
         let status =
             self.assessments.status(&object.spec.key).filter(|(revision, _)| *revision == object.revision);
         let (state, summary) = match status {

@@ -110,7 +110,7 @@ impl Rollouts for Service {
     }
 }
 
-fn kept(group: &GroupState, revision: u64) -> Result<&Accepted, Error> {
+pub(super) fn kept(group: &GroupState, revision: u64) -> Result<&Accepted, Error> {
     group.revisions.get(&Revision(revision)).ok_or_else(|| {
         let (first, last) = (group.revisions.keys().next(), group.revisions.keys().next_back());
         let range = match (first, last) {
@@ -140,7 +140,7 @@ fn accepted(group: &GroupState, at: Revision, it: &Accepted) -> pb::Accepted {
     }
 }
 
-fn rollout(group: &GroupState, shown: pb::Group, now: Timestamp) -> pb::Rollout {
+pub(super) fn rollout(group: &GroupState, shown: pb::Group, now: Timestamp) -> pb::Rollout {
     let may = group.disruption(&Bounds::default());
     let cause = group.rollout.cause.as_ref();
     pb::Rollout {

@@ -44,25 +44,6 @@ pub(super) async fn destroy(name: &str, ids: Vec<String>, yes: bool, global: &Gl
     Ok(0)
 }
 
-/// The strays of a group in a few words, such as `2 strays (i-1, i-2)`; none if it has none.
-pub(crate) fn summary(group: &pb::Group) -> Option<String> {
-    const MAX_NAMED: usize = 3;
-    let count = group.strays.len() as u64 + group.more_strays;
-    let named = group.strays.iter().take(MAX_NAMED).map(String::as_str);
-    let named: Vec<&str> = named.chain((count > MAX_NAMED as u64).then_some("…")).collect();
-    let noun = if count == 1 { "stray" } else { "strays" };
-    (count > 0).then(|| format!("{count} {noun} ({})", named.join(", ")))
-}
-
-/// What to do about the strays of a group.
-pub(crate) fn remedy(group: &pb::Group) -> String {
-    let name = &group.id;
-    format!(
-        "destroy strays with `infrakit group destroy-strays {name}`, or adopt one with `infrakit group \
-         adopt {name} ID`"
-    )
-}
-
 /// The strays that this cluster made, as far as they are known.
 async fn own_strays(name: &str, global: &Global) -> Result<Vec<String>, Failure> {
     let group = client(global).await?.call(async |c| c.groups().describe(briefly(name)).await).await?;

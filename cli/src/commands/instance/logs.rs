@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use api::{Client, Code, proto as pb};
+use api::{Code, proto as pb};
 use clap::Args;
+use diagnosis::reads::{CATCH_UP_INTERVAL, end_of_log, next_log};
 use serde_json::json;
 
 use crate::commands::client;
@@ -12,8 +13,6 @@ use crate::output;
 use crate::report::{self, Failure};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause before the rest of a log is requested, in which an unfinished line can be completed.
-const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Args)]
 pub(crate) struct LogsArgs {
@@ -40,7 +39,7 @@ pub(super) async fn run(args: LogsArgs, global: &Global) -> Result<u8, Failure> 
     let mut trouble = String::new();
     loop {
         tokio::time::sleep(if last.more { CATCH_UP_INTERVAL } else { POLL_INTERVAL }).await;
-        match next(&client, &args.member, &last).await {
+        match next_log(&client, &args.member, &last).await {
             Ok(reply) => {
                 if reply.instance != last.instance {
                     report::note(&format!("{} is now instance {}", args.member, reply.instance));
@@ -65,29 +64,6 @@ pub(super) async fn run(args: LogsArgs, global: &Global) -> Result<u8, Failure> 
         }
     }
     Ok(0)
-}
-
-/// The last lines of a member's log.
-pub(crate) async fn end_of_log(
-    client: &Client,
-    member: &str,
-    lines: usize,
-) -> Result<pb::LogsReply, api::Error> {
-    let mut log = next(client, member, &pb::LogsReply::default()).await?;
-    if log.more {
-        tokio::time::sleep(CATCH_UP_INTERVAL).await;
-        let rest = next(client, member, &log).await?;
-        let before = if rest.instance == log.instance { log.text } else { String::new() };
-        log = pb::LogsReply { text: before + &rest.text, ..rest };
-    }
-    let skipped = log.text.lines().count().saturating_sub(lines);
-    log.text = log.text.split_inclusive('\n').skip(skipped).collect();
-    Ok(log)
-}
-
-async fn next(client: &Client, member: &str, last: &pb::LogsReply) -> Result<pb::LogsReply, api::Error> {
-    let request = pb::LogsRequest { member: member.to_owned(), cursor: last.cursor.clone() };
-    client.call(async |c| c.members().logs(request.clone()).await).await
 }
 
 fn print(log: &pb::LogsReply, global: &Global) -> Result<(), Failure> {

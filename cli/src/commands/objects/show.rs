@@ -13,7 +13,6 @@ use crate::report::Failure;
 
 /// About a screen; `-o wide` and `-o json` print all.
 const MAX_ITEMS: usize = 50;
-const MAX_EVENTS: usize = 10;
 
 #[derive(Args)]
 pub(crate) struct GetArgs {
@@ -48,7 +47,7 @@ pub(crate) async fn run_get(GetArgs { what, spec }: GetArgs, global: &Global) ->
             let text = if matches!(global.output, Format::Json) {
                 format!("{document:#}")
             } else {
-                crate::yaml::write(&document)
+                api::yaml::write(&document)
             };
             return output::block(text.trim_end()).map(|()| 0);
         }
@@ -166,46 +165,31 @@ fn print_items(mut items: Vec<&pb::ObjectItem>, format: Format) -> Result<(), Fa
     }
 }
 
-/// `infrakit why` for an object. `events` are all events of the cluster.
-pub(crate) fn explain(object: &pb::Object, events: &[pb::Event], global: &Global) -> Result<u8, Failure> {
-    let prefix = format!("{}: ", object.name);
-    let own: Vec<_> = events
-        .iter()
-        .filter(|it| it.kind.starts_with("Object"))
-        .filter_map(|it| Some((it, it.message.strip_prefix(&prefix)?)))
-        .collect();
-    let recent = &own[own.len().saturating_sub(MAX_EVENTS)..];
-    // The items of an autoscaler are its reasons, also when nothing is in progress.
-    let shows_all = object.name.starts_with("autoscaler/");
-    let open: Vec<&pb::ObjectItem> =
-        object.items.iter().filter(|it| shows_all || it.state != "Converged").collect();
-    let next = match open
-        .iter()
-        .filter(|it| !it.group.is_empty() && it.state != "Converged")
-        .max_by_key(|it| it.state == "Stalled")
-    {
-        Some(item) => format!("infrakit why {}", item.group),
-        None => String::new(),
-    };
-    let event_json = |(it, message): &(&pb::Event, &str)| json!({"at": output::rfc3339(it.at_ms), "type": it.kind, "message": message, "by": it.by});
+/// `infrakit why` for an object.
+pub(crate) fn print_explanation(
+    object: &pb::ObjectExplanation,
+    summary: &str,
+    global: &Global,
+) -> Result<(), Failure> {
+    let event_json = |it: &pb::Event| json!({"at": output::rfc3339(it.at_ms), "type": it.kind, "message": it.message, "by": it.by});
     let value = json!({
         "about": object.name,
-        "summary": object.summary,
+        "summary": summary,
         "state": object.state,
-        "events": recent.iter().map(event_json).collect::<Vec<_>>(),
-        "items": open.iter().copied().map(item_json).collect::<Vec<_>>(),
-        "next": next,
+        "events": object.events.iter().map(event_json).collect::<Vec<_>>(),
+        "items": object.items.iter().map(item_json).collect::<Vec<_>>(),
+        "next": object.next,
     });
     if output::object(global.output, "ObjectExplanation", value)? {
-        return Ok(0);
+        return Ok(());
     }
-    output::line(&format!("{}: {}: {}", object.name, object.state, object.summary))?;
-    for (event, message) in recent {
-        output::line(&format!("  {}  {message} ({})", output::rfc3339(event.at_ms), event.by))?;
+    output::line(&format!("{}: {}: {summary}", object.name, object.state))?;
+    for event in &object.events {
+        output::line(&format!("  {}  {} ({})", output::rfc3339(event.at_ms), event.message, event.by))?;
     }
-    print_items(open, global.output)?;
-    if !next.is_empty() {
-        output::line(&format!("Next: {next}"))?;
+    print_items(object.items.iter().collect(), global.output)?;
+    if !object.next.is_empty() {
+        output::line(&format!("Next: {}", object.next))?;
     }
-    Ok(0)
+    Ok(())
 }

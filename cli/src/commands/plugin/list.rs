@@ -1,9 +1,7 @@
 //! `infrakit plugin ls`: the plugins of this machine, or of every manager.
 
-use std::time::Duration;
-
-use api::{Client, proto as pb};
-use futures_util::future::join_all;
+use api::proto as pb;
+use diagnosis::reads::plugins_of_managers;
 use serde_json::json;
 use spi::Directory;
 
@@ -11,20 +9,6 @@ use crate::commands::{client, means_cluster_plugins, plugins_dir};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
-
-/// The plugins of each manager, by the manager's name.
-pub(crate) async fn of_each_manager(
-    client: &Client,
-    nodes: &[pb::Node],
-) -> Vec<(String, Result<Vec<pb::Plugin>, api::Error>)> {
-    let client = &client.clone().with_deadline(Duration::from_secs(6));
-    let ask = async |node: &pb::Node| {
-        let request = pb::InspectNodeRequest { manager: node.id.to_string() };
-        let reply = client.call(async |c| c.nodes().plugins(request.clone()).await).await;
-        (node.name.clone(), reply.map(|it| it.plugins))
-    };
-    join_all(nodes.iter().map(ask)).await
-}
 
 pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     if !means_cluster_plugins(global) {
@@ -35,7 +19,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
         return print(plugins.iter().map(|it| (None, it)).collect(), global).map(|()| 0);
     }
     let client = client(global).await?;
-    let all = of_each_manager(&client, &client.status().await?.nodes).await;
+    let all = plugins_of_managers(&client, &client.status().await?.nodes).await;
     let plugins =
         all.iter().flat_map(|(name, it)| it.iter().flatten().map(move |it| (Some(name.as_str()), it)));
     print(plugins.collect(), global)?;

@@ -1,15 +1,15 @@
-//! The chain as lines: when, for how long, and what.
+//! An explanation as lines: when, for how long, and what.
 
+use api::proto::Step;
 use comfy_table::{ContentArrangement, Table, presets};
 use kit::escape;
 
-use super::chain::{Kind, Link};
 use crate::output::span;
 
 const DAY: u64 = 24 * 3600 * 1000;
 
-/// The links in their order, wrapped to this width if there is one.
-pub(super) fn lines(links: &[Link], now: u64, width: Option<u16>) -> String {
+/// The steps in their order, wrapped to this width if there is one.
+pub(super) fn lines(steps: &[Step], now: u64, width: Option<u16>) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING).set_content_arrangement(match width {
         Some(_) => ContentArrangement::Dynamic,
@@ -21,31 +21,31 @@ pub(super) fn lines(links: &[Link], now: u64, width: Option<u16>) -> String {
     let mut row = |when: &str, ago: &str, what: &str| {
         table.add_row([when, ago, &escape::line(what)]);
     };
-    for link in links {
-        let lasted = link.at.map(|at| span(now.saturating_sub(at) as i64 / 1000));
-        let (when, ago) = match (link.is_now, &lasted) {
+    for step in steps {
+        let lasted = step.at_ms.map(|at| span(now.saturating_sub(at) as i64 / 1000));
+        let (when, ago) = match (step.holds, &lasted) {
             (true, Some(lasted)) => ("now".to_owned(), format!("for {lasted}")),
             (true, None) => ("now".to_owned(), String::new()),
             (false, _) => (
-                link.at.map(|at| clock(at, now)).unwrap_or_default(),
+                step.at_ms.map(|at| clock(at, now)).unwrap_or_default(),
                 lasted.map(|it| format!("{it} ago")).unwrap_or_default(),
             ),
         };
-        row(&when, &ago, &what(link));
-        if let Some(until) = link.until.filter(|until| *until > now) {
+        row(&when, &ago, &what(step));
+        if let Some(until) = step.until_ms.filter(|until| *until > now) {
             let left = span((until - now).div_ceil(1000) as i64);
             row("", "", &format!("until {} ({left} left)", clock(until, now)));
         }
-        match &*link.acts {
+        match &*step.acts {
             "Operator" => row("", "", "Operator action required."),
-            "Managers" if link.reason.ends_with("Backoff") => {
+            "Managers" if step.reason.ends_with("Backoff") => {
                 row("", "", "Retrying automatically. If the error persists, fix its cause.")
             }
             "Managers" => row("", "", "No action needed; retrying automatically."),
             _ => {}
         }
-        if !link.next.is_empty() {
-            row("", "", &format!("Next step: {}", link.next));
+        if !step.next.is_empty() {
+            row("", "", &format!("Next step: {}", step.next));
         }
     }
     for column in table.column_iter_mut() {
@@ -54,17 +54,17 @@ pub(super) fn lines(links: &[Link], now: u64, width: Option<u16>) -> String {
     table.to_string().lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
 }
 
-fn what(link: &Link) -> String {
-    let (often, alike) = match link.times {
+fn what(step: &Step) -> String {
+    let (often, alike) = match step.times {
         0 | 1 => Default::default(),
         times => (format!(" ({times} times)"), format!(", {times} similar")),
     };
-    let (reason, message) = (&link.reason, &link.message);
-    match link.kind {
-        Kind::AsDeclared => message.clone(),
-        Kind::Rollout => format!("rollout {reason}: {message}"),
-        Kind::Wait => format!("pending ({reason}{alike}): {message}"),
-        Kind::Commit | Kind::Event | Kind::Slot | Kind::Condition => format!("{reason}{often}: {message}"),
+    let (reason, message) = (&step.reason, &step.message);
+    match step.r#type.as_str() {
+        "AsDeclared" => message.clone(),
+        "Rollout" => format!("rollout {reason}: {message}"),
+        "Wait" => format!("pending ({reason}{alike}): {message}"),
+        _ => format!("{reason}{often}: {message}"),
     }
 }
 
@@ -81,22 +81,25 @@ mod tests {
     /// 2026-01-02 03:04:05 UTC.
     const NOW: u64 = 1_767_323_045_000;
 
-    fn chain() -> Vec<Link> {
-        let commit = Link::new(Kind::Commit, "Committed", "revision 2 by user:ann: Allocation.Size: 3 -> 5");
-        let event = Link::new(Kind::Event, "InstanceLost", "i-7 in slot 3");
-        let wait = Link::new(
-            Kind::Wait,
-            "NotHealthyYet",
-            "i-9 in slot 3 is not healthy yet: the command `test -e /ready` ended with 1, and said nothing",
-        );
+    fn chain() -> Vec<Step> {
+        let step = |kind: &str, reason: &str, message: &str, ago: u64| Step {
+            r#type: kind.into(),
+            reason: reason.into(),
+            message: message.into(),
+            at_ms: Some(NOW - ago),
+            ..Step::default()
+        };
+        let wait =
+            "i-9 in slot 3 is not healthy yet: the command `test -e /ready` ended with 1, and said nothing";
         vec![
-            commit.at(NOW - 3 * DAY),
-            Link { times: 4, ..event.at(NOW - 95_000) },
-            Link {
-                until: Some(NOW + 30_000),
+            step("Commit", "Committed", "revision 2 by user:ann: Allocation.Size: 3 -> 5", 3 * DAY),
+            Step { times: 4, ..step("Event", "InstanceLost", "i-7 in slot 3", 95_000) },
+            Step {
+                holds: true,
+                until_ms: Some(NOW + 30_000),
                 acts: "Operator".into(),
                 next: "infrakit rollout abort web".into(),
-                ..wait.since(Some(NOW - 20_000))
+                ..step("Wait", "NotHealthyYet", wait, 20_000)
             },
         ]
     }

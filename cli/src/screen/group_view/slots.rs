@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use api::proto as pb;
+use diagnosis::order::in_order;
 use kit::escape;
 use ratatui::layout::Rect;
 use ratatui::style::Color;
 use ratatui::text::{Line, Span};
 
-use crate::commands::group::in_order;
 use crate::screen::look::{Look, bold, coloured};
 
 /// The letter of each state; a state of later versions has its own first letter.

@@ -1,7 +1,6 @@
 //! What the id of an instance stands for: members, instances without a slot, and what events say of it.
 
 use api::proto as pb;
-use serde_json::{Value, json};
 
 use super::chain::{Kind, Link};
 
@@ -25,6 +24,10 @@ pub(super) enum Found<'a> {
 /// Two plugins may number their instances alike, so one id may be several instances.
 pub(super) fn find<'a>(id: &str, groups: &'a [pb::Group], events: &'a [pb::Event]) -> Vec<Found<'a>> {
     let mut found = Vec::new();
+    // Empty slots, and events about no instance, have the empty ID.
+    if id.is_empty() {
+        return found;
+    }
     for group in groups {
         let holds = group.slots.iter().filter(|it| it.instance == id);
         found.extend(holds.map(|it| Found::Member { group, slot: &it.slot }));
@@ -96,15 +99,22 @@ impl Found<'_> {
         }
     }
 
-    pub(super) fn as_json(&self) -> Value {
+    pub(super) fn to_message(&self) -> pb::Match {
+        let of = |kind: &str, group: &str| pb::Match {
+            r#type: kind.to_owned(),
+            group: group.to_owned(),
+            ..Default::default()
+        };
         match self {
-            Found::Member { group, slot } => {
-                json!({"is": "Member", "group": group.id, "slot": slot, "plugin": group.instance_plugin})
-            }
-            Found::Stray { group, own } => json!({"is": "Stray", "group": group.id, "own": own}),
+            Found::Member { group, slot } => pb::Match {
+                slot: (*slot).to_owned(),
+                plugin: group.instance_plugin.clone(),
+                ..of("Member", &group.id)
+            },
+            Found::Stray { group, own } => pb::Match { own: *own, ..of("Stray", &group.id) },
             Found::Past(events) => {
-                let last = events.last();
-                json!({"is": "Past", "group": last.map(|it| &it.group), "last": last.map(|it| &it.kind)})
+                let (group, kind) = events.last().map(|it| (&*it.group, &*it.kind)).unwrap_or_default();
+                pb::Match { last_event: kind.to_owned(), ..of("Past", group) }
             }
         }
     }
@@ -148,6 +158,6 @@ mod tests {
         assert_eq!(reasons, ["InstanceProvisioned", "InstanceDestroyed"]);
         assert!(matches!(find("9", &groups, &events)[..], [Found::Stray { own: false, .. }]));
         assert_eq!(find("8", &groups, &events), []);
-        assert_eq!(find("", &[], &events), []);
+        assert_eq!(find("", &[], &[event("GroupCommitted", "")]), []);
     }
 }

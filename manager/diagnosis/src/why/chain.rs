@@ -3,7 +3,7 @@
 
 use api::proto as pb;
 
-use crate::commands::group::waits_in_order;
+use crate::order::waits_in_order;
 
 /// What the API returned about a group.
 #[derive(Default)]
@@ -73,6 +73,20 @@ impl Link {
             until: None,
             acts: String::new(),
             next: String::new(),
+        }
+    }
+
+    pub(super) fn into_message(self) -> pb::Step {
+        pb::Step {
+            at_ms: self.at,
+            holds: self.is_now,
+            r#type: self.kind.as_str().to_owned(),
+            reason: self.reason,
+            message: self.message,
+            times: self.times as u64,
+            until_ms: self.until,
+            acts: self.acts,
+            next: self.next,
         }
     }
 

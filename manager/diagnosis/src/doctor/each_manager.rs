@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use api::proto::Finding;
 use api::{Client, proto as pb};
 use futures_util::future::join_all;
 
-use super::finding::Finding;
-use crate::commands::plugin::of_each_manager;
+use super::finding::{bad, good, of_plugin, warning};
+use crate::reads::plugins_of_managers;
 
 pub(super) async fn check(
     client: &Client,
@@ -26,10 +27,10 @@ pub(super) async fn check(
         .filter(|it| *it != model::objects::owned::NO_FLAVOR)
         .filter_map(|it| it.split('/').next())
         .collect();
-    for (manager, listed) in of_each_manager(client, &reachable).await {
+    for (manager, listed) in plugins_of_managers(client, &reachable).await {
         match listed {
             Ok(listed) => findings.extend(plugins(&manager, &listed, &used)),
-            Err(error) => findings.push(Finding::warning(
+            Err(error) => findings.push(warning(
                 format!("cannot list the plugins of manager `{manager}`: {}", error.what),
                 "run `infrakit doctor` on that manager's machine",
             )),
@@ -44,7 +45,7 @@ async fn providers(client: &Client, node: &pb::Node) -> Vec<Finding> {
     let request = pb::InspectNodeRequest { manager: node.id.to_string() };
     let reply =
         client.call(async |c| c.nodes().diagnose_plugins(request.clone()).await).await.unwrap_or_default();
-    reply.findings.iter().map(|it| Finding::of_plugin(it, &format!(" of manager `{}`", node.name))).collect()
+    reply.findings.iter().map(|it| of_plugin(it, &format!(" of manager `{}`", node.name))).collect()
 }
 
 /// Any manager can become the leader, so each needs every plugin that a group uses.
@@ -53,10 +54,10 @@ fn plugins(manager: &str, listed: &[pb::Plugin], used: &BTreeSet<&str>) -> Vec<F
     let (running, dead): (Vec<_>, Vec<_>) = listed.iter().partition(|it| it.error.is_empty());
     findings.extend(dead.iter().map(|it| {
         let what = format!("plugin `{}` of manager `{manager}` does not respond: {}", it.name, it.error);
-        Finding::bad(what, "restart the plugin, or remove its entry from that manager's plugin directory")
+        bad(what, "restart the plugin, or remove its entry from that manager's plugin directory")
     }));
     for missing in used.iter().filter(|name| listed.iter().all(|it| it.name != **name)) {
-        findings.push(Finding::bad(
+        findings.push(bad(
             format!(
                 "manager `{manager}` has no plugin `{missing}`, so it cannot manage the groups that use it"
             ),
@@ -65,7 +66,7 @@ fn plugins(manager: &str, listed: &[pb::Plugin], used: &BTreeSet<&str>) -> Vec<F
     }
     if !running.is_empty() {
         let names: Vec<&str> = running.iter().map(|it| it.name.as_str()).collect();
-        findings.push(Finding::good(format!("plugins running on manager `{manager}`: {}", names.join(", "))));
+        findings.push(good(format!("plugins running on manager `{manager}`: {}", names.join(", "))));
     }
     findings
 }
@@ -79,13 +80,13 @@ async fn backup_keys(client: &Client, nodes: &[pb::Node], findings: &mut Vec<Fin
     };
     let keys = join_all(nodes.iter().map(inspect)).await;
     if keys.iter().any(|it| it == "NotExported") {
-        findings.push(Finding::warning(
+        findings.push(warning(
             "the backup key exists only on the managers, so the backups cannot be restored if all managers are lost",
             "run `infrakit backup --export-key FILE`, and store the file away from the backups",
         ));
     }
     for (node, _) in nodes.iter().zip(&keys).filter(|(_, key)| *key == "InBackupDirectory") {
-        findings.push(Finding::warning(
+        findings.push(warning(
             format!("manager `{}` has its backup key in the same directory as its backups", node.name),
             "move backup.key to a safe place, since existing backups need it; new backups then use the cluster's key",
         ));

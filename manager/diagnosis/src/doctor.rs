@@ -1,0 +1,189 @@
+//! Checks the managers, groups, objects and plugins, and suggests remedies.
+
+mod each_manager;
+pub mod finding;
+
+use std::time::Duration;
+
+use api::proto::Finding;
+use api::{Client, proto as pb};
+
+use crate::phrases::{NO_LEADER, describe_outage, describe_strays, remedy_for_strays};
+use crate::reads;
+use finding::{bad, good, reported, warning};
+
+/// The timeout of each call that a check makes.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The findings for a cluster with this status. `with_plugins` adds the checks of each manager's plugins.
+pub async fn diagnose(client: &Client, status: &pb::ClusterStatus, with_plugins: bool) -> Vec<Finding> {
+    let (client, mut findings) = (&client.clone().with_deadline(CALL_TIMEOUT), Vec::new());
+    managers(status, &mut findings);
+    if status.outage.is_none() {
+        groups(status, &mut findings);
+        findings.extend(flavors(client).await);
+        findings.extend(stalled_objects(client).await);
+    }
+    each_manager::check(client, status, with_plugins, &mut findings).await;
+    findings
+}
+
+fn managers(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
+    let voters: Vec<_> = status.nodes.iter().filter(|node| node.role != "Learner").collect();
+    let reached = voters.iter().filter(|node| node.status == "Reachable").count();
+    let borne = reached.saturating_sub(voters.len() / 2 + 1);
+    if let Some(outage) = &status.outage {
+        findings.push(bad(describe_outage(outage), NO_LEADER));
+        for node in status.nodes.iter().filter(|node| node.status != "Reachable") {
+            let since = node.last_ack_ms.unwrap_or_default() / 1000;
+            let what = format!("manager `{}` at {} has not responded for {since} s", node.name, node.address);
+            findings.push(bad(what, "restart the manager with its usual command"));
+        }
+        return;
+    }
+    findings.push(good(format!(
+        "cluster {} is available: lineage {}, term {}, {reached} of {} voters reachable",
+        status.cluster.get(..8).unwrap_or(&status.cluster),
+        status.lineage,
+        status.term,
+        voters.len()
+    )));
+    for node in status.nodes.iter().filter(|node| node.status != "Reachable") {
+        findings.push(bad(
+            format!("the leader cannot reach manager `{}` at {}", node.name, node.address),
+            format!(
+                "restart the manager with its usual command; if it is permanently lost, join a new \
+                 manager and run `infrakit node rm {}`",
+                node.name
+            ),
+        ));
+    }
+    if voters.len() == 1 {
+        findings.push(warning(
+            "a single-manager cluster cannot tolerate a manager failure",
+            "add two managers with `infrakit manager start --join`",
+        ));
+    } else if borne == 0 {
+        findings.push(warning(
+            "the cluster will lose quorum if one more voter fails",
+            "restart the unreachable managers, or join a new manager",
+        ));
+    }
+    if voters.len().is_multiple_of(2) {
+        findings.push(warning(
+            format!(
+                "the number of voters is even: {} voters tolerate no more failures than {}",
+                voters.len(),
+                voters.len() - 1
+            ),
+            "join another manager",
+        ));
+    }
+    differences(status, findings);
+}
+
+/// In what the managers differ from each other, and should not for long.
+fn differences(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
+    for node in status.nodes.iter().filter(|node| node.lag.is_some_and(|lag| lag > 1000)) {
+        findings.push(warning(
+            format!(
+                "manager `{}` is {} log entries behind the leader",
+                node.name,
+                node.lag.unwrap_or_default()
+            ),
+            "if the manager does not catch up, check its disk and network",
+        ));
+    }
+    for node in &status.nodes {
+        for condition in &node.conditions {
+            let what = format!("manager `{}`: {}", node.name, condition.message);
+            findings.push(match condition.r#type.as_str() {
+                "ClockSkewed" => warning(
+                    what,
+                    "synchronize the clocks of both machines (NTP); certificates are rejected if the \
+                     clocks differ by a day",
+                ),
+                "Duplicated" => bad(
+                    what,
+                    "stop the duplicate process; to add it as a separate manager, join it with an empty \
+                     --data-dir",
+                ),
+                _ => warning(what, format!("run `infrakit node inspect {}` for details", node.name)),
+            });
+        }
+    }
+    let mut versions: Vec<&str> = status.nodes.iter().map(|node| node.version.as_str()).collect();
+    versions.sort_unstable();
+    versions.dedup();
+    if versions.len() > 1 {
+        findings.push(warning(
+            format!("the managers run different versions: {}", versions.join(", ")),
+            "upgrade all managers to the newest version; new features are enabled once every manager \
+             supports them",
+        ));
+    }
+}
+
+fn groups(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
+    let converged = status.groups.iter().filter(|group| group.converged).count();
+    findings.push(good(format!("{converged} of {} groups have converged", status.groups.len())));
+    for group in &status.groups {
+        for condition in group.conditions.iter().filter(|it| it.is_trouble()) {
+            let (ready, desired) = (group.ready, group.desired);
+            let what = format!("group `{}` ({ready} of {desired} ready): {}", group.id, condition.message);
+            let remedy = format!(
+                "run `infrakit group describe {}` to see its members and what they are waiting for",
+                group.id
+            );
+            findings.push(bad(what, remedy));
+        }
+        if let Some(strays) = describe_strays(group) {
+            let what =
+                format!("group `{}` has {strays}: unmanaged instances that have the group's tag", group.id);
+            findings.push(warning(what, remedy_for_strays(group)));
+        }
+        if group.state == "Paused" {
+            findings.push(warning(
+                format!(
+                    "group `{}` is paused, with {} of {} members ready",
+                    group.id, group.ready, group.desired
+                ),
+                format!("run `infrakit group resume {}` to resume it", group.id),
+            ));
+            continue;
+        }
+        let is_told = group.conditions.iter().any(|it| it.r#type == "Stalled");
+        if !group.converged && !is_told {
+            let why = group.waits.first().map_or(group.summary.as_str(), |wait| wait.message.as_str());
+            findings.push(warning(
+                format!("group `{}` has {} of {} members ready: {why}", group.id, group.ready, group.desired),
+                format!(
+                    "the group may still be converging; run `infrakit group describe {}` to see what it \
+                     is waiting for",
+                    group.id
+                ),
+            ));
+        }
+    }
+}
+
+async fn stalled_objects(client: &Client) -> Vec<Finding> {
+    let finding = |it: &pb::Object| {
+        reported(&format!("{}: {}", it.name, it.summary), &format!("run `infrakit why {}`", it.name))
+    };
+    reads::objects(client, "")
+        .await
+        .unwrap_or_default()
+        .iter()
+        .filter(|it| it.state == "Stalled")
+        .map(finding)
+        .collect()
+}
+
+/// What the flavors report about the systems that they run. The managers of earlier releases have no such check.
+async fn flavors(client: &Client) -> Vec<Finding> {
+    let reply = client.call(async |c| c.flavors().diagnose(pb::DiagnoseFlavorsRequest {}).await).await;
+    let finding =
+        |it: &pb::FlavorFinding| reported(&format!("group `{}`: {}", it.group, it.what), &it.remedy);
+    reply.unwrap_or_default().findings.iter().map(finding).collect()
+}

@@ -1,0 +1,37 @@
+//! Sentences that `doctor` shares with other commands.
+
+use api::proto as pb;
+
+/// The strays of a group in a few words, such as `2 strays (i-1, i-2)`; none if it has none.
+pub fn describe_strays(group: &pb::Group) -> Option<String> {
+    const MAX_NAMED: usize = 3;
+    let count = group.strays.len() as u64 + group.more_strays;
+    let named = group.strays.iter().take(MAX_NAMED).map(String::as_str);
+    let named: Vec<&str> = named.chain((count > MAX_NAMED as u64).then_some("…")).collect();
+    let noun = if count == 1 { "stray" } else { "strays" };
+    (count > 0).then(|| format!("{count} {noun} ({})", named.join(", ")))
+}
+
+/// What to do about the strays of a group.
+pub fn remedy_for_strays(group: &pb::Group) -> String {
+    let name = &group.id;
+    format!(
+        "destroy strays with `infrakit group destroy-strays {name}`, or adopt one with `infrakit group \
+         adopt {name} ID`"
+    )
+}
+
+/// For how long there has been no leader, and what is missing for one.
+pub fn describe_outage(outage: &pb::Outage) -> String {
+    format!(
+        "no leader for {} s: {} of {} voters are reachable, and a quorum needs {}",
+        outage.for_ms / 1000,
+        outage.reached,
+        outage.voters,
+        outage.needed
+    )
+}
+
+/// What to do without a leader.
+pub const NO_LEADER: &str = "restart the missing managers with their usual commands; if a majority \
+    is permanently lost, run `infrakit recover` on a surviving manager's data directory";

@@ -1,0 +1,76 @@
+//! Read-only calls that several commands make.
+
+use std::time::Duration;
+
+use api::{Client, proto as pb};
+use futures_util::future::join_all;
+
+/// The pause before the rest of a log is requested, in which an unfinished line can be completed.
+pub const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A group with its slots.
+pub async fn group(client: &Client, name: &str) -> Result<pb::Group, api::Error> {
+    let request = pb::GroupRequest { group: name.to_owned(), ..Default::default() };
+    client.call(async |c| c.groups().describe(request.clone()).await).await
+}
+
+/// All groups, without their slots.
+pub async fn groups(client: &Client) -> Result<Vec<pb::Group>, api::Error> {
+    Ok(client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?.groups)
+}
+
+pub async fn object(client: &Client, name: &str, brief: bool) -> Result<pb::Object, api::Error> {
+    client.call(async |c| c.objects().get(pb::GetObjectRequest { name: name.to_owned(), brief }).await).await
+}
+
+/// The objects of one kind, or of all for an empty one. The managers of earlier releases have none.
+pub async fn objects(client: &Client, kind: &str) -> Result<Vec<pb::Object>, api::Error> {
+    match client
+        .call(async |c| {
+            c.objects().list(pb::ListObjectsRequest { kind: kind.to_owned(), ..Default::default() }).await
+        })
+        .await
+    {
+        // This call has no other conflict than an unsupported request.
+        Err(error) if error.code == api::Code::Conflict => Ok(Vec::new()),
+        other => other.map(|it| it.objects),
+    }
+}
+
+/// The plugins of each manager, by the manager's name.
+pub async fn plugins_of_managers(
+    client: &Client,
+    nodes: &[pb::Node],
+) -> Vec<(String, Result<Vec<pb::Plugin>, api::Error>)> {
+    let client = &client.clone().with_deadline(Duration::from_secs(6));
+    let ask = async |node: &pb::Node| {
+        let request = pb::InspectNodeRequest { manager: node.id.to_string() };
+        let reply = client.call(async |c| c.nodes().plugins(request.clone()).await).await;
+        (node.name.clone(), reply.map(|it| it.plugins))
+    };
+    join_all(nodes.iter().map(ask)).await
+}
+
+/// The last lines of a member's log.
+pub async fn end_of_log(client: &Client, member: &str, lines: usize) -> Result<pb::LogsReply, api::Error> {
+    let mut log = next_log(client, member, &pb::LogsReply::default()).await?;
+    if log.more {
+        tokio::time::sleep(CATCH_UP_INTERVAL).await;
+        let rest = next_log(client, member, &log).await?;
+        let before = if rest.instance == log.instance { log.text } else { String::new() };
+        log = pb::LogsReply { text: before + &rest.text, ..rest };
+    }
+    let skipped = log.text.lines().count().saturating_sub(lines);
+    log.text = log.text.split_inclusive('\n').skip(skipped).collect();
+    Ok(log)
+}
+
+/// The part of a member's log that follows `last`.
+pub async fn next_log(
+    client: &Client,
+    member: &str,
+    last: &pb::LogsReply,
+) -> Result<pb::LogsReply, api::Error> {
+    let request = pb::LogsRequest { member: member.to_owned(), cursor: last.cursor.clone() };
+    client.call(async |c| c.members().logs(request.clone()).await).await
+}

@@ -1,0 +1,245 @@
+//! Plans and applies spec files as text, and shows stored specs as text.
+
+use api::proto::spec_files_server::SpecFiles;
+use api::{Code, Error, PlanFile, proto as pb};
+use model::draft::{self, Draft, Yaml};
+use model::problem::{Place, excerpt};
+use model::{GroupId, Problem, Problems, Revision, Role, State};
+use serde_json::{Value, json};
+use similar::TextDiff;
+use tonic::{Request, Response};
+
+use super::answers::{is_done, no_group};
+use super::commit::checked_origin;
+use super::object::{key, shown_spec};
+use super::rollout::kept;
+use super::{Answered, Service, principal, role};
+
+/// An error travels in a header, whose size is limited.
+const MAX_PROBLEMS_IN_ERROR: usize = 10;
+/// After this, a diff is completed coarsely.
+const DIFF_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(100);
+
+#[tonic::async_trait]
+impl SpecFiles for Service {
+    async fn plan(&self, request: Request<pb::PlanSpecFileRequest>) -> Answered<pb::SpecFilePlan> {
+        let asks_plugins = role(&request) >= Role::Operator;
+        let pb::PlanSpecFileRequest { text, allow_missing_plugins } = request.into_inner();
+        let rejected = |problems| Ok(Response::new(pb::SpecFilePlan { problems, ..Default::default() }));
+        let draft = match parse(text).await? {
+            Ok(draft) => draft,
+            Err(problems) => return rejected(problems.list.iter().map(problem).collect()),
+        };
+        let request = objects_request(&draft, allow_missing_plugins);
+        let plan = match self.plan_file(request.clone(), asks_plugins).await {
+            Ok(plan) => plan,
+            Err(error) if matches!(error.code, Code::Unavailable | Code::Busy | Code::Internal) => {
+                return Err(error.into());
+            }
+            Err(error) => return rejected(placed(error, &draft)),
+        };
+        let pinned = pin(request, &plan);
+        let (state, plan_digest) = (self.replica.published().state, digest(&pinned, &plan));
+        let groups = plan.groups.unwrap_or_default().planned;
+        let diffs = tokio::task::spawn_blocking(move || diffs(&state, pinned)).await.unwrap_or_default();
+        Ok(Response::new(pb::SpecFilePlan {
+            problems: Vec::new(),
+            warnings: draft.warnings.list.iter().map(problem).collect(),
+            plan_digest: if groups.iter().any(|it| it.refused) { String::new() } else { plan_digest },
+            groups,
+            objects: plan.objects,
+            diffs,
+        }))
+    }
+
+    async fn apply(&self, request: Request<pb::ApplySpecFileRequest>) -> Answered<pb::ObjectsApplied> {
+        let (by, asked) = (principal(&request), request.into_inner());
+        let id = api::request_id(&asked.request_id)?;
+        let draft = parse(asked.text).await?.map_err(|problems| {
+            let first =
+                problems.to_string().lines().take(MAX_PROBLEMS_IN_ERROR).map(excerpt).collect::<Vec<_>>();
+            Error::new(Code::Invalid, "the spec file is not valid")
+                .cause(first.join("\n"))
+                .remedy("fix the file; nothing was changed")
+        })?;
+        let mut request = objects_request(&draft, asked.allow_missing_plugins);
+        let mut planned = None;
+        // A repeated request is not checked again, because its own commit has changed the plan.
+        if !asked.plan_digest.is_empty() && !is_done(&self.read().await?.state, id)? {
+            let plan = self.plan_file(request.clone(), true).await?;
+            request = pin(request, &plan);
+            if digest(&request, &plan) != asked.plan_digest {
+                return Err(Error::new(Code::Conflict, "the plan is out of date")
+                    .cause(
+                        "the spec file, a stored spec or a group's members have changed since it was planned",
+                    )
+                    .remedy("review a new plan; nothing was changed")
+                    .into());
+            }
+            planned = plan.groups;
+        }
+        let request_id = api::request_id_bytes(id);
+        let commit =
+            pb::CommitRequest { request_id: request_id.clone(), ..request.commit.unwrap_or_default() };
+        if request.objects.is_empty() {
+            let origin = checked_origin(asked.note, String::new())?;
+            // A saved plan's actions are compared once more after the plugins have validated the specs, which can be slow.
+            let groups = match planned.map(|it| PlanFile::of(commit.clone(), it)) {
+                Some(PlanFile { cluster, lineage, plans, allow_missing_plugins, .. }) => {
+                    let saved =
+                        pb::CommitPlanRequest { request_id, cluster, lineage, plans, allow_missing_plugins };
+                    self.commit_plan_now(saved, &by, origin).await?
+                }
+                None => self.commit_from(commit, &by, origin).await?,
+            };
+            return Ok(Response::new(pb::ObjectsApplied { objects: Vec::new(), groups: Some(groups) }));
+        }
+        let (note, allow_data_loss) = (asked.note, asked.allow_data_loss);
+        let request = pb::ApplyObjectsRequest { commit: Some(commit), note, allow_data_loss, ..request };
+        Ok(Response::new(self.apply_objects(request, &by).await?))
+    }
+
+    async fn get(&self, request: Request<pb::GetSpecFileRequest>) -> Answered<pb::SpecFile> {
+        let (name, state) = (request.into_inner().name, self.read().await?.state);
+        let (revision, document) = stored(&state, &name)?;
+        Ok(Response::new(pb::SpecFile { text: api::yaml::write(&document), revision }))
+    }
+
+    async fn diff(&self, request: Request<pb::DiffRequest>) -> Answered<pb::SpecDiff> {
+        let (request, state) = (request.into_inner(), self.read().await?.state);
+        let group = state.group(&GroupId::new(&request.group)).ok_or_else(|| no_group(&request.group))?;
+        let to = request.to.unwrap_or(group.revision.0);
+        let from = request.from.or_else(|| group.revisions.keys().map(|it| it.0).filter(|it| *it < to).max());
+        let document = |revision| {
+            kept(group, revision)
+                .map(|it| api::written_spec(shown_spec(&state, &it.spec, Revision(revision))))
+        };
+        let diff = diff(from.map(document).transpose()?.as_ref(), &document(to)?);
+        let name = format!("group/{}", request.group);
+        Ok(Response::new(pb::SpecDiff { name, from: from.unwrap_or_default(), to, diff }))
+    }
+}
+
+impl Service {
+    /// Groups alone are planned as by `Groups.Plan`, which needs no feature level.
+    async fn plan_file(
+        &self,
+        request: pb::ApplyObjectsRequest,
+        asks_plugins: bool,
+    ) -> Result<pb::ObjectsPlan, Error> {
+        if !request.objects.is_empty() {
+            return self.plan_objects(request, asks_plugins).await;
+        }
+        let (published, commit) = (self.read().await?, request.commit.unwrap_or_default());
+        let written = commit.items.iter().map(|it| it.spec.clone()).collect();
+        let checked = self.check_groups(commit, asks_plugins).await?;
+        let groups = self.plan_groups(&published, checked, written, asks_plugins).await?;
+        Ok(pb::ObjectsPlan { objects: Vec::new(), groups: Some(groups) })
+    }
+}
+
+async fn parse(text: String) -> Result<Result<Draft, Problems>, Error> {
+    let parsed = tokio::task::spawn_blocking(move || draft::read("", text.as_bytes(), Yaml::Unsaid));
+    parsed
+        .await
+        .map_err(|error| Error::new(Code::Internal, "cannot read the spec file").cause(error.to_string()))
+}
+
+fn objects_request(draft: &Draft, allow_missing_plugins: bool) -> pb::ApplyObjectsRequest {
+    let item = |spec| pb::CommitItem { spec: Some(api::spec(spec, Revision(0))), if_revision: None };
+    let items = draft.specs.iter().map(item).collect();
+    pb::ApplyObjectsRequest {
+        commit: Some(pb::CommitRequest { request_id: Vec::new(), items, allow_missing_plugins }),
+        objects: draft.objects.iter().map(api::object_spec).collect(),
+        ..Default::default()
+    }
+}
+
+/// The request with the specs that the plugins resolved, and conditional on the revisions that the plan is based on.
+fn pin(mut request: pb::ApplyObjectsRequest, plan: &pb::ObjectsPlan) -> pb::ApplyObjectsRequest {
+    let items = request.commit.iter_mut().flat_map(|it| &mut it.items);
+    for (item, planned) in items.zip(plan.groups.iter().flat_map(|it| &it.planned)) {
+        item.spec = planned.resolved.clone().or(item.spec.take());
+        item.if_revision = Some(planned.stored_revision);
+    }
+    request.if_revisions = plan.objects.iter().map(|it| (it.name.clone(), it.stored_revision)).collect();
+    request
+}
+
+/// Covers what is stored and what is done, but not the order or the timing of the actions.
+fn digest(pinned: &pb::ApplyObjectsRequest, plan: &pb::ObjectsPlan) -> String {
+    let mut facts = Vec::new();
+    if let Some(groups) = &plan.groups {
+        facts.push(json!([groups.cluster, groups.lineage]).to_string());
+        for planned in &groups.planned {
+            let action =
+                |it: &pb::PlannedAction| json!([planned.group, it.verb, it.slot, it.instance]).to_string();
+            facts
+                .push(json!([planned.group, planned.warnings, planned.not_validated.is_empty()]).to_string());
+            facts.extend(planned.actions.iter().map(action));
+        }
+    }
+    let items = pinned.commit.iter().flat_map(|it| &it.items);
+    facts.extend(items.map(|it| json!([it.spec, it.if_revision]).to_string()));
+    facts.extend(pinned.objects.iter().map(|it| api::object_document(it).to_string()));
+    facts.extend(
+        plan.objects
+            .iter()
+            .map(|it| json!([it.name, it.stored_revision, it.actions, it.data_loss]).to_string()),
+    );
+    facts.sort();
+    api::token_id(facts.join("\n").as_bytes()).as_str().to_owned()
+}
+
+fn problem(it: &Problem) -> pb::SpecProblem {
+    let Place { line, column } = it.place.unwrap_or_default();
+    let (path, what, remedy) = (it.path.clone(), it.what.clone(), it.remedy.clone());
+    pb::SpecProblem { line: line as u32, column: column as u32, path, what, remedy }
+}
+
+/// The objections of plugins at their places in the file. Any other error has no place.
+fn placed(error: Error, draft: &Draft) -> Vec<pb::SpecProblem> {
+    let of_objection = |it: &pb::Objection| {
+        let (place, path) = draft.parts.get(it.item as usize)?[usize::from(it.flavor)].of_property(&it.path);
+        let verb = if it.absent { "does not answer" } else { "rejected the properties" };
+        let what = format!("plugin `{}` {verb}: {}", it.plugin, it.cause);
+        Some(problem(&Problem { place: Some(place), path, what, remedy: String::new() }))
+    };
+    let mut problems: Vec<_> = error.objections.iter().filter_map(of_objection).collect();
+    if problems.is_empty() {
+        problems.push(pb::SpecProblem {
+            what: error.to_string(),
+            remedy: error.remedy,
+            ..Default::default()
+        });
+    }
+    problems
+}
+
+/// The revision and the spec of `KIND/NAME`.
+fn stored(state: &State, name: &str) -> Result<(u64, Value), Error> {
+    let key = key(name)?;
+    if let Some(id) = key.as_group() {
+        let group = state.group(&id).ok_or_else(|| no_group(id.as_str()))?;
+        return Ok((group.revision.0, api::written_spec(shown_spec(state, &group.spec, group.revision))));
+    }
+    let object =
+        state.objects.get(&key).ok_or_else(|| Error::new(Code::NotFound, format!("{name} not found")))?;
+    Ok((object.revision.0, api::object_document(&api::object_spec(&object.spec))))
+}
+
+fn diffs(state: &State, request: pb::ApplyObjectsRequest) -> Vec<pb::SpecDiff> {
+    let groups = request.commit.into_iter().flat_map(|it| it.items).filter_map(|it| it.spec);
+    let groups = groups.map(|it| (format!("group/{}", it.id), api::written_spec(it)));
+    let objects = request.objects.iter().map(|it| (it.name.clone(), api::object_document(it)));
+    let compare = |(name, after): (String, Value)| {
+        let (from, before) = stored(state, &name).ok().unzip();
+        pb::SpecDiff { name, from: from.unwrap_or_default(), to: 0, diff: diff(before.as_ref(), &after) }
+    };
+    groups.chain(objects).map(compare).filter(|it| !it.diff.is_empty()).collect()
+}
+
+fn diff(before: Option<&Value>, after: &Value) -> String {
+    let (before, after) = (before.map(api::yaml::write).unwrap_or_default(), api::yaml::write(after));
+    TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(&before, &after).unified_diff().to_string()
+}
