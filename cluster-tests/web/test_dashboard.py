@@ -1,0 +1,165 @@
+"""The dashboard as an operator uses it."""
+
+import signal
+
+from lab import group, until
+from playwright.sync_api import expect
+
+CANARY = {"Canary": {"Count": 1, "Promote": "Manual"}}
+
+
+def image(cluster):
+    return "v2" if "v2" in cluster.run("group", "inspect", "web") else "v1"
+
+
+def test_plan_apply_canary_promote_leader_kill_and_undo(cluster, open_tab):
+    tab = open_tab(cluster.link())
+    tab.shows("The cluster has no groups yet")
+    assert "login" not in tab.page.url
+
+    tab.plan(group("web", size="many"))
+    tab.press("Line 8, column 15")
+    assert tab.page.evaluate("getSelection().toString()").strip() == '"Size": "many"'
+    tab.plan(group("web", 4, Updating=CANARY))
+    expect(tab.main.get_by_role("cell", name="create", exact=True)).to_have_count(4)
+    tab.act("Apply", "infrakit apply --plan plan.json")
+    tab.shows("Converged")
+
+    tab.main.get_by_role("link", name="Edit spec").click()
+    editor = tab.page.get_by_role("textbox", name="Spec file")
+    until("the spec is loaded", editor.input_value)
+    editor.fill(editor.input_value().replace("v1", "v2"))
+    editor.press("Control+Enter")
+    expect(tab.main.locator("ins")).to_contain_text("image: v2")
+    tab.act("Apply", "infrakit apply")
+    tab.shows("Waiting for an operator")
+    tab.shows("1 of 4 updated")
+    tab.act("Promote", "infrakit rollout promote web")
+    tab.shows("Succeeded")
+    assert image(cluster) == "v2"
+
+    leader = cluster.leader()
+    cluster.kill(leader)
+    tab.shows(f"The leader changed from {leader}")
+    tab.shows(f"Manager {leader} is unreachable")
+    tab.act("Undo", "infrakit rollout undo web --to-revision 1")
+    tab.shows("Waiting for an operator")
+    tab.act("Promote", "infrakit rollout promote web")
+    tab.shows("Succeeded")
+    assert (image(cluster), cluster.json("group", "describe", "web")["revision"]) == ("v1", 3)
+    assert tab.errors == []
+
+
+def test_the_page_moves_to_another_manager_when_its_own_freezes(cluster, open_tab):
+    cluster.apply(group("web"))
+    tab = open_tab(cluster.link("--address", cluster.addresses["m1"]))
+    tab.go("/groups/web")
+    cluster.processes["m1"].send_signal(signal.SIGSTOP)
+    tab.shows("Manager m1 does not respond")
+    tab.shows("stale since")
+    expect(tab.main.get_by_role("button", name="Scale")).to_be_disabled()
+    tab.shows("the dashboard moved to")
+    assert cluster.addresses["m1"] not in tab.page.url and tab.page.url.endswith("#/groups/web")
+    cluster.kill("m1")
+    cluster.run("group", "scale", "web", "4")
+    tab.shows("web/3")
+    assert [it for it in tab.errors if "Failed to load resource" not in it] == []
+
+
+def test_actions_on_members_and_rollouts_take_effect(shared, open_tab):
+    shared.apply(group("steered", Updating=CANARY))
+    tab = open_tab(shared.link())
+    tab.go("/groups/steered/members/1")
+    tab.shows("echo booted")
+    old = shared.json("group", "describe", "steered")["slots"][1]["instance"]
+    tab.act("Protect", "infrakit instance protect steered/1")
+    tab.act("Unprotect", "infrakit instance unprotect steered/1")
+    tab.act("Restart", "infrakit instance restart steered/1")
+    tab.shows("InstanceRestarted")
+    tab.act("Replace", "infrakit instance replace steered/1")
+    until("it is replaced", lambda: (it := shared.json("group", "describe", "steered"))["converged"] and old not in str(it["slots"]))
+
+    shared.apply(group("steered", image="v2", Updating=CANARY), wait=False)
+    tab.go("/groups/steered/rollout")
+    tab.shows("Waiting for an operator")
+    tab.act("Pause", "infrakit rollout pause steered")
+    tab.act("Resume", "infrakit rollout resume steered")
+    tab.act("Abort", "infrakit rollout abort steered")
+    tab.shows("Rolled back")
+    assert tab.errors == []
+
+
+def test_a_group_is_found_and_scaled_by_keyboard(shared, open_tab):
+    shared.apply(group("typed", 1))
+    tab = open_tab(shared.link())
+    keyboard = tab.page.keyboard
+
+    def tab_to(name):
+        for _ in range(40):
+            keyboard.press("Tab")
+            if tab.page.evaluate("document.activeElement.textContent") == name:
+                return keyboard.press("Enter")
+        raise AssertionError(f"the keyboard does not reach {name}")
+
+    tab_to("Groups")
+    tab.shows("web")
+    keyboard.press("/")
+    keyboard.type("typed")
+    expect(tab.main.get_by_role("row")).to_have_count(2)
+    tab_to("typed")
+    tab.shows("typed/0")
+    tab_to("Scale")
+    keyboard.press("Control+a")
+    keyboard.type("2")
+    expect(tab.page.get_by_role("dialog")).to_contain_text("infrakit group scale typed 2")
+    keyboard.press("Enter")
+    tab.shows("typed/1")
+
+
+def test_events_can_be_filtered_and_linked(shared, open_tab):
+    tab = open_tab(shared.link())
+    tab.go("/events")
+    tab.page.get_by_label("Object").fill("web")
+    tab.page.get_by_label("Type").fill("committed")
+    expect(tab.main.get_by_role("row")).to_have_count(2)
+    tab.main.get_by_role("table").get_by_role("link").first.click()
+    tab.page.reload()
+    tab.shows("Log entry")
+    tab.shows("GroupCommitted")
+
+
+def test_a_viewer_has_no_actions_and_is_logged_out_with_its_token(shared, open_tab):
+    token = shared.token("viewer")
+    tab = open_tab(f"https://{shared.addresses['m2']}/")
+    tab.page.get_by_label("Or paste a token").fill(token["token"])
+    tab.press("Log in")
+    tab.shows("Members ready")
+    tab.go("/groups/web")
+    tab.shows("Read-only")
+    expect(tab.main.get_by_role("button", name="Scale")).to_be_disabled()
+    shared.run("token", "revoke", token["id"])
+    tab.shows("The session has ended")
+    expect(tab.main).not_to_contain_text("web/0")
+
+
+def test_a_draft_survives_a_look_at_another_page(shared, open_tab):
+    tab = open_tab(shared.link())
+    tab.go("/plan?edit=group/web")
+    editor = tab.page.get_by_role("textbox", name="Spec file")
+    until("the spec is loaded", editor.input_value)
+    editor.fill("# my draft")
+    tab.go("/groups/web")
+    tab.page.go_back()
+    expect(editor).to_have_value("# my draft")
+
+
+def test_an_open_dialog_does_not_promote_a_later_rollout(shared, open_tab):
+    shared.apply(group("raced", Updating=CANARY))
+    shared.apply(group("raced", image="v2", Updating=CANARY), wait=False)
+    tab = open_tab(shared.link())
+    tab.go("/groups/raced/rollout")
+    tab.press("Promote")
+    shared.apply(group("raced", image="v3", Updating=CANARY), wait=False)
+    dialog = tab.page.get_by_role("dialog")
+    dialog.get_by_role("button", name="Promote", exact=True).click()
+    expect(dialog).to_contain_text("Another rollout has started")
