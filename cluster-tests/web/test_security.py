@@ -79,6 +79,11 @@ def test_only_a_current_reusable_user_token_is_a_bearer_token(shared):
     until("the token has expired", lambda: client.get("/v1/groups").status_code == 401)
 
 
+def test_a_token_for_managers_or_resizers_opens_no_session(shared):
+    for role in ("manager", "resizer"):
+        assert shared.client(manager="m3").post("/v1/session", json={"secret": shared.token(role)["token"]}).status_code == 401
+
+
 def test_a_link_works_once_and_only_sets_a_protected_cookie(shared):
     secret = shared.link().split("#login=")[1]
     clients = [shared.client(manager=name) for name in shared.addresses]

@@ -27,6 +27,7 @@ mod scale;
 mod scripts;
 mod secret;
 mod session;
+mod session_rate;
 mod spec_file;
 mod strays;
 mod terraform;
@@ -82,6 +83,9 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// The largest request: a commit of several of the largest specs.
 const LARGEST_REQUEST: usize = 16 << 20;
 
+/// Each `why`, `doctor` or inventory occupies a thread. Further calls wait.
+const MAX_CONCURRENT_DIAGNOSES: usize = 16;
+
 /// The service of one manager.
 #[derive(Clone)]
 pub(crate) struct Service {
@@ -99,7 +103,7 @@ pub(crate) struct Service {
     /// size. Such a change holds this lock for writing, and every other resize holds it for reading.
     resizing: Arc<RwLock<()>>,
     overviews: Arc<overview::Shared>,
-    session_rate: Arc<session::SessionRate>,
+    session_rate: Arc<session_rate::SessionRate>,
     /// Permits for `why` and `doctor`. Inventories have their own, because they wait while a plugin is down.
     diagnosing: Arc<Semaphore>,
     discovering: Arc<Semaphore>,
@@ -134,8 +138,8 @@ impl Service {
             resizing: Arc::default(),
             overviews: Arc::default(),
             session_rate: Arc::default(),
-            discovering: Arc::new(Semaphore::new(diagnostics::MAX_CONCURRENT)),
-            diagnosing: Arc::new(Semaphore::new(diagnostics::MAX_CONCURRENT)),
+            discovering: Arc::new(Semaphore::new(MAX_CONCURRENT_DIAGNOSES)),
+            diagnosing: Arc::new(Semaphore::new(MAX_CONCURRENT_DIAGNOSES)),
         }
     }
 

@@ -223,7 +223,9 @@ async fn handshake(
     // Without it, a response of several frames waits up to 40 ms for a delayed acknowledgement.
     stream.set_nodelay(true)?;
     let from = stream.peer_addr()?;
-    https::refuse_plain_http(&mut stream).await?;
+    if certificates.is_some() {
+        https::refuse_plain_http(&mut stream).await?;
+    }
     let (calls_as, start) = hello(stream).await?;
     if let Some((cluster, node)) = calls_as {
         callers.heard(from, &cluster, node);

@@ -21,9 +21,6 @@ use tower::{ServiceExt, service_fn};
 use super::{Answered, Service};
 use crate::auth::Principal;
 
-/// Each one occupies a thread. Further calls wait.
-pub(super) const MAX_CONCURRENT: usize = 16;
-
 #[tonic::async_trait]
 impl Diagnostics for Service {
     async fn explain(&self, request: Request<pb::ExplainRequest>) -> Answered<pb::Explanation> {

@@ -6,6 +6,7 @@ mod feed;
 mod history;
 mod members;
 mod row;
+mod shared;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,19 +19,12 @@ use tonic::{Request, Response, Status};
 
 use super::answers::no_group;
 use super::{Answered, Service};
-use board::{Board, BoardBuilder};
-use feed::{Feeds, Triggers};
-use history::History;
-use members::{Members, MembersBuilder};
+use board::BoardBuilder;
+use feed::Triggers;
+use members::MembersBuilder;
+pub(super) use shared::Shared;
 
 const MAX_ROWS: u32 = 200;
-
-#[derive(Default)]
-pub(super) struct Shared {
-    board: Feeds<(), Board>,
-    groups: Feeds<GroupId, Members>,
-    history: History,
-}
 
 type Watched<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 

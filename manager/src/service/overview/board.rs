@@ -7,18 +7,12 @@ use api::proto as pb;
 use model::{GroupId, GroupState};
 
 use super::row::{self, ATTENTION, CHANGING, HEALTHY};
+use super::shared::Board;
 use crate::controllers::Assessment;
 use crate::service::Service;
 
 const MAX_LISTED: usize = 10;
 const MAX_EVENTS: usize = 12;
-
-pub(super) struct Board {
-    /// Without rows.
-    overview: pb::ClusterOverview,
-    /// Problems first, and otherwise by name.
-    rows: Vec<Arc<pb::OverviewRow>>,
-}
 
 /// Keeps each group's row until the group or its assessment changes.
 #[derive(Default)]

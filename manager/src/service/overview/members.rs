@@ -8,22 +8,12 @@ use model::status::{SlotState, SlotStatus, slots};
 use model::{GroupState, InstanceId};
 
 use super::row;
-use crate::controllers::Assessment;
+use super::shared::Members;
 use crate::service::Service;
 use crate::service::group::instance_in;
 use crate::service::rollout::rollout;
 
 const MAX_STRAYS: usize = 20;
-
-pub(super) struct Members {
-    group: Arc<GroupState>,
-    assessment: Option<Arc<Assessment>>,
-    /// With their zones. Members that are not ready come first.
-    slots: Vec<(SlotStatus, Arc<str>)>,
-    counts: Vec<pb::MemberCount>,
-    owner: String,
-    samples: Vec<pb::GroupSample>,
-}
 
 #[derive(Default)]
 pub(super) struct MembersBuilder {
