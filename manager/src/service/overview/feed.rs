@@ -56,7 +56,7 @@ impl<K: Ord + Clone + Send + 'static, T: Send + Sync + 'static> Feeds<K, T> {
                 let began = Instant::now();
                 let computed = tokio::task::spawn_blocking(move || (compute(), compute)).await;
                 {
-                    // Under the lock, so that nobody subscribes to a feed that is ending.
+                    // The lock keeps a new watcher from subscribing to a feed that is ending.
                     let mut all = feeds.lock().expect("the lock is not poisoned");
                     match computed {
                         Ok((Ok(value), used)) if !sender.is_closed() => {
