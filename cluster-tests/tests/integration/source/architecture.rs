@@ -14,7 +14,19 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("infrakit-http", &[]),
     ("infrakit-spi", &["infrakit-model", "infrakit-template", "infrakit-http"]),
     ("infrakit-kit", &["infrakit-model", "infrakit-http", "infrakit-spi"]),
-    (PLUGIN, &["infrakit-model", "infrakit-template", "infrakit-spi", "infrakit-kit"]),
+    ("infrakit-images", &["infrakit-model", "infrakit-spi", "infrakit-kit"]),
+    ("infrakit-cloud", &["infrakit-model", "infrakit-spi", "infrakit-kit"]),
+    (
+        PLUGIN,
+        &[
+            "infrakit-model",
+            "infrakit-template",
+            "infrakit-spi",
+            "infrakit-kit",
+            "infrakit-cloud",
+            "infrakit-images",
+        ],
+    ),
     ("infrakit-builtin", &["infrakit-spi", PLUGIN]),
     ("infrakit-api", &["infrakit-model"]),
     (
@@ -42,6 +54,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-raft",
             "infrakit-spi",
             "infrakit-kit",
+            "infrakit-images",
             "infrakit-api",
             "infrakit-diagnosis",
             "infrakit-manager",

@@ -1,0 +1,1 @@
+//! The driver of cloud and bare-metal plugins.
