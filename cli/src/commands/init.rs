@@ -1,5 +1,7 @@
 //! `infrakit init`: writes a commented starter spec.
 
+mod provider;
+
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
@@ -9,6 +11,7 @@ use sha2::{Digest, Sha256};
 use crate::global::Global;
 use crate::output;
 use crate::report::{self, Failure};
+use provider::{Provider, UBUNTU_AMI};
 
 #[derive(Args)]
 pub(crate) struct InitArgs {
@@ -32,19 +35,6 @@ pub(crate) struct InitArgs {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Provider {
-    Docker,
-    Simulator,
-    Qemu,
-    Libvirt,
-    Incus,
-    Vagrant,
-    Terraform,
-    Aws,
-    Openstack,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Flavor {
     /// A boot script and a health check
     Vanilla,
@@ -54,33 +44,6 @@ enum Flavor {
     Zookeeper,
     /// A whole Kubernetes cluster for `infrakit bootstrap`, with docker or aws
     Kubernetes,
-}
-
-const UBUNTU_AMI: &str =
-    "resolve:ssm:/aws/service/canonical/ubuntu/server/24.04/stable/current/amd64/hvm/ebs-gp3/ami-id";
-
-impl Provider {
-    /// Its `Instance` section, an example of an image, and the arguments with which its plugin starts.
-    fn parts(self) -> (&'static str, &'static str, &'static str) {
-        const DISK: &str = "/var/lib/images/debian-12-generic-amd64.qcow2";
-        match self {
-            Self::Docker => (include_str!("init/docker.yaml"), "nginx:1.27", "docker"),
-            Self::Simulator => (include_str!("init/simulator.yaml"), "v1", "simulator"),
-            Self::Qemu => (include_str!("init/qemu.yaml"), DISK, "qemu --set dir=./machines"),
-            Self::Libvirt => (include_str!("init/libvirt.yaml"), DISK, "libvirt --set uris=qemu:///system"),
-            Self::Incus => (include_str!("init/incus.yaml"), "debian-12-cloud", "incus"),
-            Self::Vagrant => {
-                (include_str!("init/vagrant.yaml"), "debian/bookworm64", "vagrant --set dir=./machines")
-            }
-            Self::Terraform => (include_str!("init/terraform.yaml"), "v1", "terraform --set dir=./terraform"),
-            Self::Aws => (
-                include_str!("init/aws.yaml"),
-                UBUNTU_AMI,
-                "aws --set types=ec2-instance --set namespace=infrakit.cluster=prod",
-            ),
-            Self::Openstack => (include_str!("init/openstack.yaml"), "debian-12", "openstack"),
-        }
-    }
 }
 
 pub(crate) fn run(args: InitArgs, global: &Global) -> Result<u8, Failure> {

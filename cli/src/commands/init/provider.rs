@@ -1,0 +1,43 @@
+//! The instance plugins for which `infrakit init` has a starter.
+
+use clap::ValueEnum;
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Provider {
+    Docker,
+    Simulator,
+    Qemu,
+    Libvirt,
+    Incus,
+    Vagrant,
+    Terraform,
+    Aws,
+    Openstack,
+}
+
+pub(super) const UBUNTU_AMI: &str =
+    "resolve:ssm:/aws/service/canonical/ubuntu/server/24.04/stable/current/amd64/hvm/ebs-gp3/ami-id";
+
+impl Provider {
+    /// Its `Instance` section, an example of an image, and the arguments with which its plugin starts.
+    pub(super) fn parts(self) -> (&'static str, &'static str, &'static str) {
+        const DISK: &str = "/var/lib/images/debian-12-generic-amd64.qcow2";
+        match self {
+            Self::Docker => (include_str!("docker.yaml"), "nginx:1.27", "docker"),
+            Self::Simulator => (include_str!("simulator.yaml"), "v1", "simulator"),
+            Self::Qemu => (include_str!("qemu.yaml"), DISK, "qemu --set dir=./machines"),
+            Self::Libvirt => (include_str!("libvirt.yaml"), DISK, "libvirt --set uris=qemu:///system"),
+            Self::Incus => (include_str!("incus.yaml"), "debian-12-cloud", "incus"),
+            Self::Vagrant => {
+                (include_str!("vagrant.yaml"), "debian/bookworm64", "vagrant --set dir=./machines")
+            }
+            Self::Terraform => (include_str!("terraform.yaml"), "v1", "terraform --set dir=./terraform"),
+            Self::Aws => (
+                include_str!("aws.yaml"),
+                UBUNTU_AMI,
+                "aws --set types=ec2-instance --set namespace=infrakit.cluster=prod",
+            ),
+            Self::Openstack => (include_str!("openstack.yaml"), "debian-12", "openstack"),
+        }
+    }
+}
