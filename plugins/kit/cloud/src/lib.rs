@@ -1,1 +1,38 @@
-//! The driver of cloud and bare-metal plugins.
+//! The driver that the plugins for clouds and bare metal share.
+//!
+//! A plugin implements [`Provider`], which translates single steps into requests of one API, and passes it to [`plugin`]. The driver
+//! adds everything else: repeated and interrupted calls, deadlines, rate limits, the shared listing, namespaces and instance IDs.
+//!
+//! Like `kit`, this crate is internal, and its interface may change with any release.
+
+#![warn(missing_docs)]
+
+mod api;
+pub mod auth;
+mod creation;
+mod deadline;
+mod driver;
+mod errors;
+mod fleet;
+pub mod google;
+pub mod json;
+mod listing;
+mod machine;
+mod order;
+pub mod paging;
+mod properties;
+mod provider;
+mod request;
+pub mod settings;
+pub mod tags;
+
+pub use api::{Api, download};
+pub use async_trait::async_trait;
+pub use driver::plugin;
+pub use errors::{Dialect, unless_missing};
+pub use machine::{Machine, Phase};
+pub use order::Order;
+pub use properties::{Properties, refused, require, schema};
+pub use provider::{Created, Power, Profile, Progress, Provider};
+pub use request::{Reply, Request, segment};
+pub use settings::Settings;

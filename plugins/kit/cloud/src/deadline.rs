@@ -1,0 +1,35 @@
+//! The deadline of the current plugin call, which every request to a provider obeys without the adapter passing it on.
+
+use std::cell::Cell;
+
+use kit::operations::CALL_TIMEOUT;
+use tokio::time::Instant;
+
+tokio::task_local! {
+    static UNTIL: Instant;
+    static REQUESTS: Cell<u32>;
+}
+
+/// Runs `work`, whose requests end by `until`.
+pub(crate) async fn within<T>(until: Instant, work: impl Future<Output = T>) -> T {
+    UNTIL.scope(until, work).await
+}
+
+/// Runs `work` with the time of one plugin call.
+pub(crate) async fn as_one_call<T>(work: impl Future<Output = T>) -> T {
+    within(Instant::now() + CALL_TIMEOUT, work).await
+}
+
+pub(crate) fn current() -> Instant {
+    UNTIL.try_with(|it| *it).unwrap_or_else(|_| Instant::now() + CALL_TIMEOUT)
+}
+
+/// Runs `work`, and counts its requests.
+pub(crate) async fn counting<T>(work: impl Future<Output = T>) -> (T, u32) {
+    REQUESTS.scope(Cell::new(0), async { (work.await, REQUESTS.with(Cell::get)) }).await
+}
+
+pub(crate) fn count_request() {
+    // Most requests are not part of a listing.
+    let _ = REQUESTS.try_with(|it| it.set(it.get() + 1));
+}

@@ -1,0 +1,138 @@
+//! The options of a plugin, and the options that all of these plugins have.
+
+use std::collections::BTreeMap;
+
+use kit::http::{self, Config, Tls};
+use spi::{Error, KindOption, NotMade, Setup};
+
+use crate::api::Api;
+use crate::auth::{Auth, unavailable};
+use crate::errors::Dialect;
+use crate::provider::Profile;
+
+/// An option, and the environment variable that sets it.
+pub const fn option(key: &'static str, variable: Option<&'static str>, summary: &'static str) -> KindOption {
+    KindOption { key, summary, variable }
+}
+
+/// The options that follow a plugin's own.
+#[doc(hidden)]
+pub const COMMON: [KindOption; 5] = [
+    option(
+        "namespace",
+        None,
+        "tags, as KEY=VALUE,..., that every new machine gets; machines without them are neither listed nor changed",
+    ),
+    option("ca-file", None, "PEM file with the certificate authorities to trust [default: the system's]"),
+    option("insecure", None, "with true, accept any TLS certificate [default: false]"),
+    option(
+        "listing-lag",
+        None,
+        "how long the provider may take to list a change [default: depends on the provider]",
+    ),
+    option(
+        "listing-interval",
+        None,
+        "time between two listings [default: as short as a fifth of the provider's rate limit allows]",
+    ),
+];
+
+/// The options of a kind: these, and the ones that all plugins of this crate have.
+#[macro_export]
+macro_rules! options {
+    ($($own:expr),* $(,)?) => {{
+        use $crate::settings::COMMON;
+        &[$($own,)* COMMON[0], COMMON[1], COMMON[2], COMMON[3], COMMON[4]]
+    }};
+}
+
+/// An environment variable, unless it is empty.
+pub fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|it| !it.is_empty())
+}
+
+/// A file in the user's home directory.
+pub fn in_home(path: &str) -> String {
+    std::env::home_dir().unwrap_or_default().join(path).display().to_string()
+}
+
+/// The options of one plugin.
+#[derive(Clone)]
+pub struct Settings {
+    options: BTreeMap<String, String>,
+    known: &'static [KindOption],
+}
+
+impl Settings {
+    /// `known` are the options of the plugin's kind.
+    pub fn new(setup: &Setup, known: &'static [KindOption]) -> Self {
+        Self { options: setup.options.clone(), known }
+    }
+
+    /// Takes an option that is not set from the first of these further variables.
+    #[must_use]
+    pub fn or_variables(mut self, key: &str, variables: &[&str]) -> Self {
+        if self.get(key).is_none() {
+            self.options.extend(variables.iter().find_map(|it| variable(it)).map(|it| (key.to_owned(), it)));
+        }
+        self
+    }
+
+    /// An option, unless it is empty.
+    pub fn get(&self, key: &str) -> Option<String> {
+        self.options.get(key).filter(|it| !it.is_empty()).cloned()
+    }
+
+    /// An option without which no request can be made.
+    pub fn require(&self, key: &str) -> Result<String, Error> {
+        self.get(key).ok_or_else(|| {
+            let variable = self.known.iter().find(|it| it.key == key).and_then(|it| it.variable);
+            let other = variable.map(|it| format!(" or the variable {it}")).unwrap_or_default();
+            unavailable(format!("the option `{key}` is not set; start the plugin with --set {key}=…{other}"))
+        })
+    }
+
+    /// The option `endpoint` without a final slash, or else `default`.
+    pub fn endpoint(&self, default: Result<String, Error>) -> Result<Result<String, Error>, NotMade> {
+        match self.get("endpoint") {
+            None => Ok(default),
+            Some(url) => plain_url(&url).map(Ok).map_err(|why| NotMade::Options(format!("endpoint: {why}"))),
+        }
+    }
+
+    /// An HTTP client with the TLS options.
+    pub fn client(&self) -> Result<http::Client, NotMade> {
+        let insecure = match self.get("insecure").as_deref() {
+            None | Some("false") => false,
+            Some("true") => true,
+            Some(other) => {
+                return Err(NotMade::Options(format!("insecure: `{other}` is not valid; use true or false")));
+            }
+        };
+        let tls = Tls { ca_file: self.get("ca-file").map(Into::into), insecure, identity: None };
+        http::Client::new(&Config::for_api(tls)).map_err(|it| NotMade::Options(format!("ca-file: {it}")))
+    }
+
+    /// The client of an API at the option `endpoint`, or else at `default`.
+    pub fn api(
+        &self,
+        default: Result<String, Error>,
+        auth: impl Auth + 'static,
+        dialect: &'static Dialect,
+        profile: &Profile,
+    ) -> Result<Api, NotMade> {
+        Ok(Api::new(self.client()?, self.endpoint(default)?, auth, dialect, profile.rate))
+    }
+}
+
+/// An HTTP or HTTPS URL without a final slash. The error does not repeat the URL, which may contain a password.
+pub fn plain_url(url: &str) -> Result<String, &'static str> {
+    let uri: Option<http::Uri> = url.parse().ok();
+    match uri.filter(|it| matches!(it.scheme_str(), Some("http" | "https")) && it.query().is_none()) {
+        None => Err("it is not a valid URL; write it like https://api.example.com"),
+        Some(uri) if uri.authority().is_some_and(|it| it.as_str().contains('@')) => {
+            Err("the URL contains credentials; remove them, and use the options for credentials")
+        }
+        Some(_) => Ok(url.trim_end_matches('/').to_owned()),
+    }
+}
