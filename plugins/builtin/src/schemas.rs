@@ -19,6 +19,9 @@ fn accepts(schema: &Value, properties: &Value) -> Result<(), String> {
 /// The object of a plugin, properties that it accepts, and some that it refuses.
 type Case = (&'static str, &'static [&'static str], &'static [&'static str]);
 
+/// What every plugin that is built on the cloud driver refuses.
+const NOT_PROPERTIES: &[&str] = &["3", r#"{"Colour": "red"}"#];
+
 fn cases(kind: &str) -> Option<Case> {
     Some(match kind {
         "aws" => (
@@ -158,6 +161,11 @@ fn cases(kind: &str) -> Option<Case> {
             "zookeeper",
             &["{}", r#"{"Type": "member", "UseDocker": true, "Password": "x"}"#],
             &[r#"{"Type": "observer"}"#, r#"{"Password": ""}"#, r#"{"UseDocker": "yes"}"#, r#"{"Size": 3}"#],
+        ),
+        "google" => (
+            "google",
+            &[r#"{"MachineType": "a", "Disks": [{"Boot": true, "Image": "b"}], "Spot": true}"#],
+            NOT_PROPERTIES,
         ),
         _ => return None,
     })

@@ -13,6 +13,7 @@ pub(super) enum Provider {
     Terraform,
     Aws,
     Openstack,
+    Google,
 }
 
 pub(super) const UBUNTU_AMI: &str =
@@ -38,6 +39,11 @@ impl Provider {
                 "aws --set types=ec2-instance --set namespace=infrakit.cluster=prod",
             ),
             Self::Openstack => (include_str!("openstack.yaml"), "debian-12", "openstack"),
+            Self::Google => (
+                include_str!("google.yaml"),
+                "projects/debian-cloud/global/images/family/debian-12",
+                "google --set zone=europe-west1-b",
+            ),
         }
     }
 }

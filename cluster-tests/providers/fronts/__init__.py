@@ -1,0 +1,5 @@
+"""One front for each provider."""
+
+from .google import Google
+
+FRONTS = [Google]

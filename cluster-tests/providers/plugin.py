@@ -1,0 +1,99 @@
+"""Runs a plugin against a front, and calls it over its socket."""
+
+import http.client
+import json
+import os
+import socket
+import subprocess
+from pathlib import Path
+
+from lab import PROGRAM, until
+
+# The fake lists a change within its fault `lag`, which the tests keep below this.
+FAST_LISTINGS = {"listing-lag": "400ms", "listing-interval": "100ms"}
+
+
+class PluginError(Exception):
+    def __init__(self, error):
+        super().__init__(error["message"])
+        self.error_class = error["data"]["class"]
+
+
+class Plugin:
+    def __init__(self, front, plugins_dir=None, options=FAST_LISTINGS, environment=None):
+        self.front, self.options = front, front.options() | options
+        self.socket = Path(plugins_dir or front.directory / "plugins") / front.KIND
+        # Nothing of the caller's environment is passed on, so that the plugin cannot find real credentials or a proxy.
+        self.environment = {
+            "PATH": os.environ["PATH"],
+            "HOME": str(front.directory),
+            "INFRAKIT_PLUGINS_DIR": str(self.socket.parent),
+        } | (front.environment() if environment is None else environment)
+        self.log, self.process = front.directory / "plugin.log", None
+
+    def __enter__(self):
+        self.start()
+        return self
+
+    def __exit__(self, *_):
+        self.kill()
+        assert "panicked" not in self.log.read_text()
+
+    def command(self):
+        return [PROGRAM, "plugin", "start", self.front.KIND, *(f"--set={key}={value}" for key, value in self.options.items())]
+
+    def start(self):
+        with self.log.open("a") as log:
+            self.process = subprocess.Popen(self.command(), env=self.environment, stdout=log, stderr=log)
+        until("the plugin listens", self.is_listening)
+
+    def is_listening(self):
+        assert self.process.poll() is None, self.log.read_text()
+        with socket.socket(socket.AF_UNIX) as probe:
+            return probe.connect_ex(str(self.socket)) == 0
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def restart(self):
+        self.kill()
+        self.start()
+
+    def call(self, method, **params):
+        connection = http.client.HTTPConnection("plugin")
+        connection.sock = socket.socket(socket.AF_UNIX)
+        connection.sock.settimeout(30)
+        connection.sock.connect(str(self.socket))
+        body = {"jsonrpc": "2.0", "id": 1, "method": method if "." in method else f"Instance.{method}", "params": {"Type": ""} | params}
+        connection.request("POST", "/", json.dumps(body), {"Content-Type": "application/json"})
+        reply = json.load(connection.getresponse())
+        connection.close()
+        if reply.get("error"):
+            raise PluginError(reply["error"])
+        return reply["result"]
+
+    def provision(self, token="token-1", properties=None, tags=None, **spec):
+        """`properties` are added to the front's."""
+        tags = {"infrakit.group": "web", "infrakit.intent": token} | (tags or {})
+        return self.call("Provision", Spec={"Properties": self.front.properties() | (properties or {}), "Tags": tags} | spec)["ID"]
+
+    def destroy(self, instance):
+        self.call("Destroy", Instance=instance, Context={"Reason": "terminate"})
+
+    def instances(self):
+        return {it["ID"]: it for it in self.call("DescribeInstances", Properties=True)["Descriptions"] or []}
+
+    def wait_for(self, instance, status="Running"):
+        def has_status():
+            found = self.instances().get(instance)
+            return found if found and found["State"]["Status"] == status else None
+
+        return until(f"{instance} is {status}", has_status, timeout=30)
+
+    def findings(self):
+        return self.call("Preflight.Diagnose")["Findings"]
+
+    def conformance(self):
+        command = [PROGRAM, "plugin", "test", self.front.KIND, "--properties", json.dumps(self.front.properties())]
+        return subprocess.run(command, env=self.environment, capture_output=True, text=True, timeout=600, check=False)
