@@ -10,7 +10,7 @@ from pathlib import Path
 from lab import PROGRAM, until
 
 # The fake lists a change within its fault `lag`, which the tests keep below this.
-FAST_LISTINGS = {"listing-lag": "400ms", "listing-interval": "100ms"}
+FAST_LISTINGS = {"listing-lag": "400ms", "listing-interval": "100ms", "rate-limit": "100"}
 
 
 class PluginError(Exception):

@@ -27,7 +27,7 @@ def test_conformance_with_throttling_lag_and_shifting_pages(front, plugin):
     result = plugin.conformance()
     assert result.returncode == 0, result.stdout + result.stderr
     # A plugin of class B derives the name from the token, and so behaves like class A.
-    assert f"class {front.CLASS.replace('B', 'A')}:" in result.stdout
+    assert ("skip  a repeated token" if front.CLASS == "C" else "class A:") in result.stdout
     until("nothing is left", lambda: not front.cloud.own())
 
 

@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::auth::unavailable;
 use crate::deadline;
 use crate::provider::Profile;
+use crate::settings::Settings;
 
 /// The share of the rate limit that listings use. The rest is for changes, and for the account's other tools.
 const SHARE: f64 = 0.18;
@@ -31,7 +32,7 @@ pub(crate) struct Schedule {
 
 impl Schedule {
     pub(crate) fn new(setup: &Setup, profile: &Profile) -> Result<Self, NotMade> {
-        let per_request = Duration::from_secs_f64(1.0 / (SHARE * profile.rate));
+        let per_request = Duration::from_secs_f64(1.0 / (SHARE * Settings::new(setup, &[]).rate(profile)?));
         let given = kit::listing::Freshness::of(setup, profile.lag)?;
         let (shortest, longest) = match setup.options.contains_key("listing-interval") {
             true => (given.interval, given.interval),

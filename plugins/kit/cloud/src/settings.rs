@@ -17,7 +17,7 @@ pub const fn option(key: &'static str, variable: Option<&'static str>, summary: 
 
 /// The options that follow a plugin's own.
 #[doc(hidden)]
-pub const COMMON: [KindOption; 5] = [
+pub const COMMON: [KindOption; 6] = [
     option(
         "namespace",
         None,
@@ -35,6 +35,7 @@ pub const COMMON: [KindOption; 5] = [
         None,
         "time between two listings [default: as short as a fifth of the provider's rate limit allows]",
     ),
+    option("rate-limit", None, "requests per second that the account allows [default: depends on the provider]"),
 ];
 
 /// The options of a kind: these, and the ones that all plugins of this crate have.
@@ -42,7 +43,7 @@ pub const COMMON: [KindOption; 5] = [
 macro_rules! options {
     ($($own:expr),* $(,)?) => {{
         use $crate::settings::COMMON;
-        &[$($own,)* COMMON[0], COMMON[1], COMMON[2], COMMON[3], COMMON[4]]
+        &[$($own,)* COMMON[0], COMMON[1], COMMON[2], COMMON[3], COMMON[4], COMMON[5]]
     }};
 }
 
@@ -113,6 +114,13 @@ impl Settings {
         http::Client::new(&Config::for_api(tls)).map_err(|it| NotMade::Options(format!("ca-file: {it}")))
     }
 
+    /// The provider's rate limit, in requests per second.
+    pub fn rate(&self, profile: &Profile) -> Result<f64, NotMade> {
+        let Some(text) = self.get("rate-limit") else { return Ok(profile.rate) };
+        let invalid = || NotMade::Options(format!("rate-limit: `{text}` is not valid; write a number from 0.1 to 10000"));
+        text.parse().ok().filter(|it| (0.1..=10_000.0).contains(it)).ok_or_else(invalid)
+    }
+
     /// The client of an API at the option `endpoint`, or else at `default`.
     pub fn api(
         &self,
@@ -121,7 +129,7 @@ impl Settings {
         dialect: &'static Dialect,
         profile: &Profile,
     ) -> Result<Api, NotMade> {
-        Ok(Api::new(self.client()?, self.endpoint(default)?, auth, dialect, profile.rate))
+        Ok(Api::new(self.client()?, self.endpoint(default)?, auth, dialect, self.rate(profile)?))
     }
 }
 
