@@ -1,5 +1,6 @@
 """One front for each provider."""
 
+from .digitalocean import DigitalOcean
 from .google import Google
 
-FRONTS = [Google]
+FRONTS = [Google, DigitalOcean]

@@ -167,6 +167,11 @@ fn cases(kind: &str) -> Option<Case> {
             &[r#"{"MachineType": "a", "Disks": [{"Boot": true, "Image": "b"}], "Spot": true}"#],
             NOT_PROPERTIES,
         ),
+        "digitalocean" => (
+            "digitalocean",
+            &[r#"{"region": "fra1", "size": "s", "image": {"Slug": "a"}, "ssh_keys": [1, "b"]}"#],
+            NOT_PROPERTIES,
+        ),
         _ => return None,
     })
 }

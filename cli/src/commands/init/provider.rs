@@ -14,6 +14,7 @@ pub(super) enum Provider {
     Aws,
     Openstack,
     Google,
+    Digitalocean,
 }
 
 pub(super) const UBUNTU_AMI: &str =
@@ -44,6 +45,7 @@ impl Provider {
                 "projects/debian-cloud/global/images/family/debian-12",
                 "google --set zone=europe-west1-b",
             ),
+            Self::Digitalocean => (include_str!("digitalocean.yaml"), "debian-12-x64", "digitalocean"),
         }
     }
 }

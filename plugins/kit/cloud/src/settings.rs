@@ -35,7 +35,11 @@ pub const COMMON: [KindOption; 6] = [
         None,
         "time between two listings [default: as short as a fifth of the provider's rate limit allows]",
     ),
-    option("rate-limit", None, "requests per second that the account allows [default: depends on the provider]"),
+    option(
+        "rate-limit",
+        None,
+        "requests per second that the account allows [default: depends on the provider]",
+    ),
 ];
 
 /// The options of a kind: these, and the ones that all plugins of this crate have.
@@ -117,7 +121,9 @@ impl Settings {
     /// The provider's rate limit, in requests per second.
     pub fn rate(&self, profile: &Profile) -> Result<f64, NotMade> {
         let Some(text) = self.get("rate-limit") else { return Ok(profile.rate) };
-        let invalid = || NotMade::Options(format!("rate-limit: `{text}` is not valid; write a number from 0.1 to 10000"));
+        let invalid = || {
+            NotMade::Options(format!("rate-limit: `{text}` is not valid; write a number from 0.1 to 10000"))
+        };
         text.parse().ok().filter(|it| (0.1..=10_000.0).contains(it)).ok_or_else(invalid)
     }
 

@@ -1,0 +1,132 @@
+"""DigitalOcean, which applies the tags of a new Droplet late, and omits GPU Droplets from the plain list."""
+
+import re
+import time
+
+import schemas
+from cloud import TRANSITION, Refusal
+from front import Front, Reply, check, route
+
+STATUS = {"starting": "new", "running": "active", "stopping": "active", "stopped": "off", "deleting": "active"}
+ERRORS = {
+    "missing": (404, "not_found", None),
+    "invalid": (422, "unprocessable_entity", None),
+    "conflict": (422, "unprocessable_entity", "Droplet already has a pending event."),
+    "quota": (422, "unprocessable_entity", "creating this/these droplet(s) will exceed your droplet limit"),
+    "capacity": (422, "unprocessable_entity", "Size is not available in this region."),
+    "throttled": (429, "too_many_requests", None),
+    "unauthorized": (401, "Unauthorized", None),
+}
+
+
+class DigitalOcean(Front):
+    KIND, CLASS, RATE, NUMBERED_PAGES = "digitalocean", "C", 5000 / 3600, 200
+
+    def __init__(self, *args):
+        super().__init__(*args)
+        # The first spelling of each tag, by its lower case.
+        self.tags = {}
+
+    def properties(self):
+        return {"region": "fra1", "size": "s-1vcpu-1gb", "image": "debian-12-x64"}
+
+    def all_properties(self):
+        flags = dict.fromkeys(["backups", "ipv6", "private_networking", "monitoring"], True)
+        return flags | {"image": {"ID": 7}, "NamePrefix": "a", "SSHKeyNames": ["ops"], "ssh_keys": ["3b:16"], "vpc_uuid": "v", "volumes": ["x"], "tags": ["Web"]}
+
+    def options(self):
+        return {"endpoint": self.url}
+
+    def environment(self):
+        return {"DIGITALOCEAN_TOKEN": self.secret}
+
+    def check_requests(self, requests):
+        schemas.check_openapi("digitalocean/openapi.json", requests)
+
+    def error(self, kind, message):
+        status, code, own = ERRORS[kind]
+        return Reply(status, {"id": code, "message": own or message})
+
+    def shown(self, machine):
+        networks = [{"type": "public", "ip_address": "203.0.113.9"}, {"type": "private", "ip_address": machine.address}]
+        return {
+            "id": machine.number,
+            "name": machine.name,
+            "status": STATUS[machine.state],
+            "size_slug": machine.document.get("size", "s"),
+            "region": {"slug": "fra1"},
+            "networks": {"v4": networks if machine.state != "starting" else [], "v6": []},
+            "tags": (machine.tags or []) if time.monotonic() - machine.created > TRANSITION / 2 else [],
+        }
+
+    def tag(self, name):
+        check(re.fullmatch(r"[\w:-]{1,255}", name, re.ASCII), "the tag is not valid")
+        return self.tags.setdefault(name.lower(), name)
+
+    def known_tag(self, name):
+        if name.lower() not in self.tags:
+            raise Refusal("missing")
+        return self.tag(name)
+
+    def idle(self, number):
+        machine = self.cloud.find(number=number)
+        if machine.state not in ("running", "stopped"):
+            raise Refusal("conflict")
+        return machine
+
+    @route("GET", "/v2/account/keys")
+    def keys(self, _):
+        return {"ssh_keys": [{"id": 5, "name": "ops", "public_key": "ssh-ed25519 A"}], "meta": {"total": 1}}
+
+    @route("POST", "/v2/droplets")
+    def create(self, request):
+        self.cloud.refuse_if_short("quota", "capacity")
+        body = request.json
+        machine = self.cloud.add(body["name"], body, [self.tag(it) for it in body.get("tags", [])], body.get("user_data"))
+        return Reply(202, {"droplet": self.shown(machine), "links": {"actions": []}})
+
+    @route("GET", "/v2/droplets")
+    def list(self, request):
+        query, has_gpus = request.query, request.query.get("type") == "gpus"
+        found = [it for it in self.cloud.listed() if it.document.get("size", "").startswith("gpu-") == has_gpus and query.get("name", it.name) == it.name]
+        size = min(int(query.get("per_page", 20)), 200)
+        page = found[(int(query.get("page", 1)) - 1) * size :][:size]
+        return {"droplets": [self.shown(it) for it in page], "links": {}, "meta": {"total": len(found)}}
+
+    @route("GET", r"/v2/droplets/(\d+)")
+    def get(self, _, number):
+        return {"droplet": self.shown(self.cloud.find(number=number))}
+
+    @route("DELETE", r"/v2/droplets/(\d+)")
+    def delete(self, _, number):
+        self.cloud.change(self.idle(number), "deleting")
+        return Reply(204)
+
+    @route("POST", r"/v2/droplets/(\d+)/actions")
+    def act(self, request, number):
+        action = request.json["type"]
+        self.cloud.change(self.idle(number), {"power_on": "starting", "shutdown": "stopping", "power_cycle": "restarting"}[action])
+        return Reply(201, {"action": {"id": 1, "status": "in-progress", "type": action}})
+
+    @route("POST", "/v2/tags")
+    def create_tag(self, request):
+        return Reply(201, {"tag": {"name": self.tag(request.json["name"])}})
+
+    @route("GET", "/v2/tags/([^/]+)")
+    def get_tag(self, _, name):
+        name = self.known_tag(name)
+        return {"tag": {"name": name, "resources": {"count": sum(name in (it.tags or []) for it in self.cloud.machines.values())}}}
+
+    @route("DELETE", "/v2/tags/([^/]+)")
+    def delete_tag(self, _, name):
+        name = self.tags.pop(self.known_tag(name).lower())
+        for machine in [it for it in self.cloud.machines.values() if name in (it.tags or [])]:
+            self.cloud.change(machine, tags=[it for it in machine.tags if it != name])
+        return Reply(204)
+
+    @route("POST", "/v2/tags/([^/]+)/resources")
+    @route("DELETE", "/v2/tags/([^/]+)/resources")
+    def attach(self, request, name):
+        name, machine = self.known_tag(name), self.cloud.find(number=request.json["resources"][0]["resource_id"])
+        self.cloud.change(machine, tags=[it for it in machine.tags or [] if it != name] + [name] * (request.method == "POST"))
+        return Reply(204)

@@ -1,0 +1,50 @@
+import pytest
+from azure.core.exceptions import HttpResponseError
+from fronts.digitalocean import DigitalOcean
+from lab import until
+from plugin import PluginError
+from pydo import Client
+
+FRONT = DigitalOcean
+
+
+def test_the_vendors_sdk_runs_a_life_cycle(front, plugin):
+    client, plain = Client(front.secret, endpoint=front.url), {"enforce_https": False}
+    # As Docker's InfraKit stored tags.
+    body = front.properties() | {"name": "old", "tags": ["infrakit::group:web", "infrakit::config_hash:abc", "infrakit-logical-id:a"]}
+    number = client.droplets.create(body, **plain)["droplet"]["id"]
+    assert plugin.wait_for(str(number))["Tags"] == {"infrakit.group": "web", "infrakit.config_hash": "abc", "infrakit.logical_id": "a"}
+    client.tags.create({"name": "a:b"}, **plain)
+    client.tags.assign_resources("a:b", {"resources": [{"resource_id": str(number), "resource_type": "droplet"}]}, **plain)
+    client.droplet_actions.post(number, {"type": "shutdown"}, **plain)
+    until("it is off", lambda: client.droplets.get(number, **plain)["droplet"]["status"] == "off")
+    assert ["a:b" in it["tags"] for it in client.droplets.list(**plain)["droplets"]] == [True]
+    client.droplets.destroy(number, **plain)
+    until("it is gone", lambda: client.droplets.list(**plain)["meta"]["total"] == 0)
+    with pytest.raises(HttpResponseError):
+        Client("wrong", endpoint=front.url).droplets.list(**plain)
+
+
+def test_a_gpu_droplet_is_listed_and_found_again(front, plugin):
+    instance = plugin.provision(properties={"size": "gpu-h100x1-80gb"})
+    plugin.restart()
+    assert plugin.provision(properties={"size": "gpu-h100x1-80gb"}) == instance
+    plugin.restart()
+    plugin.wait_for(instance)
+
+
+def test_a_tokens_tag_is_deleted_with_its_last_droplet(front, plugin):
+    first = plugin.provision()
+    plugin.wait_for(first)
+    [original] = front.cloud.own()
+    duplicate = front.cloud.add(original.name, original.document, list(original.tags))
+    plugin.destroy(first)
+    assert plugin.wait_for(str(duplicate.number))["Tags"]["infrakit.intent"] == "token-1"
+    plugin.destroy(str(duplicate.number))
+    assert list(front.tags) == ["infrakit::group:web"]
+
+
+def test_an_unknown_ssh_key_creates_nothing(front, plugin):
+    with pytest.raises(PluginError, match="there is no SSH key `nosuch`"):
+        plugin.provision(properties={"SSHKeyNames": ["nosuch"]})
+    assert front.changes() == []

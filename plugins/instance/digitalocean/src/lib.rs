@@ -1,0 +1,53 @@
+//! Droplets of DigitalOcean.
+//!
+//! The API has no idempotency token, and names can repeat, so the plugin has class C.
+
+mod droplets;
+mod properties;
+
+use cloud::auth::Fixed;
+use cloud::json::text;
+use cloud::settings::option;
+use cloud::{Dialect, Profile, Settings};
+use model::plugin::PluginClass;
+use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+
+const OPTIONS: &[KindOption] = cloud::options![
+    option("token", Some("DIGITALOCEAN_TOKEN"), "personal access token"),
+    option(
+        "endpoint",
+        Some("DIGITALOCEAN_API_URL"),
+        "URL of the API [default: https://api.digitalocean.com]"
+    ),
+];
+
+/// The kind of this plugin.
+pub const KIND: Kind = Kind {
+    name: "digitalocean",
+    summary: "creates Droplets at DigitalOcean",
+    options: OPTIONS,
+    schema: cloud::schema::<properties::DropletProperties>("1.0.0"),
+    make: |setup| Box::pin(async move { make(&setup) }),
+};
+
+const PROFILE: Profile = Profile {
+    attachment_type: Some("volume"),
+    serves_compute: true,
+    ..Profile::new(PluginClass::C, 10, 5000.0 / 3600.0, 5)
+};
+
+/// All of these have the status 422 and the same code.
+const DIALECT: Dialect = Dialect {
+    quota: &["droplet limit", "size is currently restricted"],
+    capacity: &["not available in this region", "out of capacity", "region is unavailable"],
+    conflict: &["pending event"],
+    ..Dialect::new(|reply| Some((text(&reply.body["id"]), reply.body["message"].as_str()?.to_owned())))
+};
+
+fn make(setup: &Setup) -> Result<Plugin, NotMade> {
+    let variables = ["DIGITALOCEAN_ACCESS_TOKEN", "INFRAKIT_DIGITALOCEAN_ACCESS_TOKEN"];
+    let settings = Settings::new(setup, OPTIONS).or_variables("token", &variables);
+    let auth = Fixed::bearer(settings.require("token"));
+    let api = settings.api(Ok("https://api.digitalocean.com".into()), auth, &DIALECT, &PROFILE)?;
+    cloud::plugin(setup, &PROFILE, droplets::Droplets::new(api))
+}
