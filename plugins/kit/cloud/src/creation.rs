@@ -29,6 +29,9 @@ pub(crate) struct Creations(Operations<()>);
 impl Creations {
     pub(crate) async fn provision(&self, fleet: &Arc<Fleet>, order: Order) -> Result<InstanceId, Error> {
         fleet.provider.check(&order)?;
+        if let Some(id) = fleet.listing.young_with(&order.token) {
+            return Ok(id);
+        }
         let Created { id: own_id, operation } = begin(fleet, &order).await?;
         let id = fleet.instance_id(&own_id, &order.token);
         if let Some(operation) = operation {
