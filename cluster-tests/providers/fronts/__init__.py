@@ -2,5 +2,6 @@
 
 from .digitalocean import DigitalOcean
 from .google import Google
+from .hetzner import Hetzner
 
-FRONTS = [Google, DigitalOcean]
+FRONTS = [Google, DigitalOcean, Hetzner]

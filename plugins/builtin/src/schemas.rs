@@ -172,6 +172,13 @@ fn cases(kind: &str) -> Option<Case> {
             &[r#"{"region": "fra1", "size": "s", "image": {"Slug": "a"}, "ssh_keys": [1, "b"]}"#],
             NOT_PROPERTIES,
         ),
+        "hetzner" => (
+            "hetzner",
+            &[
+                r#"{"server_type": "cx23", "image": "a", "networks": [1], "public_net": {"enable_ipv4": false}}"#,
+            ],
+            NOT_PROPERTIES,
+        ),
         _ => return None,
     })
 }

@@ -15,6 +15,7 @@ pub(super) enum Provider {
     Openstack,
     Google,
     Digitalocean,
+    Hetzner,
 }
 
 pub(super) const UBUNTU_AMI: &str =
@@ -46,6 +47,7 @@ impl Provider {
                 "google --set zone=europe-west1-b",
             ),
             Self::Digitalocean => (include_str!("digitalocean.yaml"), "debian-12-x64", "digitalocean"),
+            Self::Hetzner => (include_str!("hetzner.yaml"), "debian-12", "hetzner"),
         }
     }
 }

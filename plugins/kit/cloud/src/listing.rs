@@ -86,8 +86,13 @@ impl Listing {
     /// The instance with this token, if it is so young that the provider may not find it yet.
     pub(crate) fn young_with(&self, token: &str) -> Option<InstanceId> {
         let changes = self.changes();
-        let mut young = changes.values().filter(|(at, _)| at.elapsed() < self.schedule.lag).filter_map(|(_, after)| after.as_ref());
-        young.find(|it| it.tags.get(model::tags::INTENT).is_some_and(|it| it == token)).map(|it| it.id.clone())
+        let mut young = changes
+            .values()
+            .filter(|(at, _)| at.elapsed() < self.schedule.lag)
+            .filter_map(|(_, after)| after.as_ref());
+        young
+            .find(|it| it.tags.get(model::tags::INTENT).is_some_and(|it| it == token))
+            .map(|it| it.id.clone())
     }
 
     /// Whether this process has destroyed the instance recently.

@@ -1,0 +1,8 @@
+  # Each member is a server in Hetzner Cloud. The plugin reads its token from HCLOUD_TOKEN.
+  Instance:
+    Plugin: hetzner
+    Properties:
+      image: IMAGE # from `hcloud image list`
+      server_type: cx23 # from `hcloud server-type list`
+      location: fsn1
+      # ssh_keys: [my-key]

@@ -1,0 +1,65 @@
+//! The properties of a server. The names are those of the API.
+
+use cloud::{Properties, refused, require};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use spi::Error;
+
+/// The server to create for each member.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ServerProperties {
+    /// The server type, such as `cx23`.
+    pub(crate) server_type: String,
+    /// The name of an image, or the ID of a snapshot as a string.
+    pub(crate) image: String,
+    /// The location, such as `fsn1`. By default, Hetzner chooses one.
+    #[serde(default)]
+    pub(crate) location: String,
+    /// The beginning of the server's name. Defaults to the name of the group.
+    #[serde(default)]
+    pub(crate) name_prefix: String,
+    /// The names of SSH keys of the project.
+    #[serde(default)]
+    pub(crate) ssh_keys: Vec<String>,
+    /// The IDs of private networks.
+    #[serde(default)]
+    pub(crate) networks: Vec<u64>,
+    /// The IDs of firewalls.
+    #[serde(default)]
+    pub(crate) firewalls: Vec<u64>,
+    /// The ID of a placement group.
+    pub(crate) placement_group: Option<u64>,
+    /// The public addresses. By default, the server has both an IPv4 and an IPv6 address.
+    pub(crate) public_net: Option<PublicNet>,
+    /// User data, which is joined with the flavor plugin's boot data.
+    #[serde(default)]
+    pub(crate) user_data: String,
+}
+
+#[derive(Deserialize, Serialize, JsonSchema)]
+pub(crate) struct PublicNet {
+    /// Whether the server has a public IPv4 address.
+    enable_ipv4: Option<bool>,
+    /// Whether the server has a public IPv6 address.
+    enable_ipv6: Option<bool>,
+}
+
+impl Properties for ServerProperties {
+    const KIND: &'static str = "hetzner";
+
+    fn check(&self) -> Result<(), Error> {
+        require(&[("server_type", &self.server_type), ("image", &self.image)])?;
+        match self.public_net {
+            Some(PublicNet { enable_ipv4: Some(false), enable_ipv6: Some(false) })
+                if self.networks.is_empty() =>
+            {
+                Err(refused(
+                    "public_net",
+                    "a server without any network cannot start",
+                    "add a private network to `networks`",
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+}
