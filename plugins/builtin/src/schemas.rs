@@ -179,6 +179,13 @@ fn cases(kind: &str) -> Option<Case> {
             ],
             NOT_PROPERTIES,
         ),
+        "azure" => (
+            "azure",
+            &[
+                r#"{"Location": "a", "Size": "b", "Image": "c:d:e:f", "Subnet": "n/s", "SSHPublicKeys": ["k"], "Spot": true}"#,
+            ],
+            NOT_PROPERTIES,
+        ),
         _ => return None,
     })
 }

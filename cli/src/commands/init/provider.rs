@@ -16,6 +16,7 @@ pub(super) enum Provider {
     Google,
     Digitalocean,
     Hetzner,
+    Azure,
 }
 
 pub(super) const UBUNTU_AMI: &str =
@@ -48,6 +49,11 @@ impl Provider {
             ),
             Self::Digitalocean => (include_str!("digitalocean.yaml"), "debian-12-x64", "digitalocean"),
             Self::Hetzner => (include_str!("hetzner.yaml"), "debian-12", "hetzner"),
+            Self::Azure => (
+                include_str!("azure.yaml"),
+                "Debian:debian-12:12-gen2:latest",
+                "azure --set resource-group=my-group",
+            ),
         }
     }
 }

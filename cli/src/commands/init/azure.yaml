@@ -1,0 +1,9 @@
+  # Each member is an Azure virtual machine. The plugin needs AZURE_SUBSCRIPTION_ID, and `az login` or other credentials.
+  Instance:
+    Plugin: azure
+    Properties:
+      Image: IMAGE # from `az vm image list`
+      Size: Standard_B2s # from `az vm list-skus`
+      Location: westeurope
+      Subnet: my-network/default # in the plugin's resource group
+      SSHPublicKeys: ["ssh-ed25519 AAAA... replace this"]

@@ -1,0 +1,46 @@
+//! Virtual machines of Microsoft Azure, in one resource group.
+//!
+//! A machine's name is its URL, and follows from the token, so the plugin has class B. One request creates a machine with its network
+//! interface and disks, and one request deletes them all.
+
+mod compute;
+mod credentials;
+mod properties;
+mod virtual_machine;
+
+use cloud::auth::Session;
+use cloud::settings::option;
+use cloud::{Profile, Settings};
+use model::plugin::PluginClass;
+use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+
+const OPTIONS: &[KindOption] = cloud::options![
+    option("subscription", Some("AZURE_SUBSCRIPTION_ID"), "subscription ID"),
+    option("resource-group", Some("AZURE_RESOURCE_GROUP"), "resource group of the machines"),
+    option("endpoint", None, "URL of Azure Resource Manager [default: https://management.azure.com]"),
+];
+
+/// The kind of this plugin.
+pub const KIND: Kind = Kind {
+    name: "azure",
+    summary: "creates virtual machines in Microsoft Azure",
+    options: OPTIONS,
+    schema: cloud::schema::<properties::MachineProperties>("1.0.0"),
+    make: |setup| Box::pin(async move { make(&setup) }),
+};
+
+const PROFILE: Profile =
+    Profile { has_console: true, attachment_type: Some("disk"), ..Profile::new(PluginClass::B, 10, 5.0, 22) };
+const PUBLIC_CLOUD: &str = "https://management.azure.com";
+
+fn make(setup: &Setup) -> Result<Plugin, NotMade> {
+    let settings = Settings::new(setup, OPTIONS).or_variables("resource-group", &["AZURE_DEFAULTS_GROUP"]);
+    let resource = settings.endpoint(Ok(PUBLIC_CLOUD.into()))?.unwrap_or_default();
+    let api = settings.api(
+        Ok(PUBLIC_CLOUD.into()),
+        Session::new(credentials::Credentials { resource }),
+        &compute::DIALECT,
+        &PROFILE,
+    )?;
+    cloud::plugin(setup, &PROFILE, compute::Compute { api, downloads: settings.client()?, settings })
+}

@@ -1,0 +1,138 @@
+//! Translates between orders, Azure's documents of virtual machines, and machines.
+
+use cloud::json::{compact, items, non_empty, text, texts};
+use cloud::tags::{Codec, TagMap};
+use cloud::{Machine, Order, Phase};
+use serde_json::{Map, Value, json};
+use spi::Error;
+
+use crate::properties::{Disk, MachineProperties};
+
+const MAX_CUSTOM_DATA: usize = 65_535;
+/// Azure compares keys without case, and trims spaces.
+pub(crate) const TAGS: TagMap = TagMap {
+    keys: Codec {
+        allows: |c| matches!(c, 'a'..='z' | '0'..='9') || "-_.:~".contains(c),
+        escape: '~',
+        max_length: 512,
+    },
+    values: Codec { allows: |c| !c.is_control() && !c.is_whitespace(), escape: '~', max_length: 256 },
+    max_count: 50,
+    padding: None,
+};
+
+fn disk(disk: &Disk, origin: &str) -> Value {
+    let managed = disk.kind.as_ref().map(|it| json!({"storageAccountType": it}));
+    json!({"createOption": origin, "deleteOption": "Delete", "diskSizeGB": disk.size_gb, "managedDisk": managed})
+}
+
+/// The body of the creation. `group` is the resource ID of the resource group.
+pub(crate) fn request(order: &Order, properties: &MachineProperties, group: &str) -> Result<Value, Error> {
+    order.refuse_address()?;
+    let id = |kind: &str, name: &str| {
+        if name.starts_with('/') {
+            name.to_owned()
+        } else {
+            format!("{group}/providers/Microsoft.{kind}/{name}")
+        }
+    };
+    let name = order.name(&properties.name_prefix);
+    let image = match properties.image.split(':').collect::<Vec<_>>()[..] {
+        [publisher, offer, sku, version] => {
+            json!({"publisher": publisher, "offer": offer, "sku": sku, "version": version})
+        }
+        _ => json!({"id": properties.image}),
+    };
+    let attached = |it: &String| json!({"createOption": "Attach", "deleteOption": "Detach", "managedDisk": {"id": id("Compute/disks", it)}});
+    let mut disks: Vec<Value> = properties
+        .data_disks
+        .iter()
+        .map(|it| disk(it, "Empty"))
+        .chain(order.attachments.iter().map(attached))
+        .collect();
+    disks.iter_mut().enumerate().for_each(|(at, it)| it["lun"] = json!(at));
+    let subnet = if properties.subnet.starts_with('/') {
+        properties.subnet.clone()
+    } else {
+        properties.subnet.replace('/', "/subnets/")
+    };
+    let public = json!({"name": name, "sku": {"name": "Standard"}, "properties": {"deleteOption": "Delete", "publicIPAllocationMethod": "Static"}});
+    let interface = json!({"name": name, "properties": {
+        "primary": true,
+        "deleteOption": "Delete",
+        "networkSecurityGroup": non_empty(&properties.security_group).map(|it| json!({"id": id("Network/networkSecurityGroups", it)})),
+        "ipConfigurations": [{"name": "primary", "properties": {
+            "subnet": {"id": id("Network/virtualNetworks", &subnet)},
+            "publicIPAddressConfiguration": properties.public_ip.then_some(public),
+        }}],
+    }});
+    let user = non_empty(&properties.admin_username).unwrap_or("azureuser");
+    let key = |it| json!({"path": format!("/home/{user}/.ssh/authorized_keys"), "keyData": it});
+    let keys: Vec<Value> = properties.ssh_public_keys.iter().map(key).collect();
+    let identities: Map<_, _> = properties
+        .identities
+        .iter()
+        .map(|it| (id("ManagedIdentity/userAssignedIdentities", it), json!({})))
+        .collect();
+    Ok(compact(json!({
+        "location": properties.location,
+        "zones": non_empty(&properties.zone).map(|it| [it]),
+        "tags": TAGS.encode(&order.tags)?,
+        "identity": (!identities.is_empty()).then(|| json!({"type": "UserAssigned", "userAssignedIdentities": identities})),
+        "properties": {
+            "hardwareProfile": {"vmSize": properties.size},
+            "storageProfile": {"imageReference": image, "osDisk": disk(&properties.os_disk, "FromImage"), "dataDisks": disks},
+            "networkProfile": {"networkApiVersion": "2020-11-01", "networkInterfaceConfigurations": [interface]},
+            "osProfile": {
+                "computerName": name,
+                "adminUsername": user,
+                "customData": order.user_data_base64("CustomData", &properties.custom_data, MAX_CUSTOM_DATA)?,
+                "linuxConfiguration": {"disablePasswordAuthentication": true, "ssh": {"publicKeys": keys}},
+            },
+            "diagnosticsProfile": {"bootDiagnostics": {"enabled": true}},
+            "priority": properties.spot.then_some("Spot"),
+            "evictionPolicy": properties.spot.then_some("Delete"),
+            "billingProfile": properties.max_price.map(|it| json!({"maxPrice": it})),
+        },
+    })))
+}
+
+/// The rest of the status code that begins with `prefix`, and the status's message.
+pub(crate) fn status(view: &Value, prefix: &str) -> Option<(String, String)> {
+    items(&view["statuses"])
+        .iter()
+        .find_map(|it| Some((it["code"].as_str()?.strip_prefix(prefix)?.to_owned(), text(&it["message"]))))
+}
+
+/// `view` is the machine's instance view, which has its power state.
+pub(crate) fn machine(document: Value, view: &Value, addresses: Vec<String>) -> Machine {
+    let properties = &document["properties"];
+    let (state, power) =
+        (text(&properties["provisioningState"]), status(view, "PowerState/").unwrap_or_default().0);
+    let phase = match (state.as_str(), power.as_str()) {
+        ("Deleting", _) => Phase::Deleting,
+        ("Creating", _) | (_, "starting") => Phase::Starting,
+        // `Failed` describes the latest operation, such as the update of an extension. Such a machine can be running.
+        (_, "running") => Phase::Running,
+        ("Failed", "") => Phase::Failed(status(view, "ProvisioningState/failed").unwrap_or_default().1),
+        (_, "stopping" | "deallocating") => Phase::Stopping,
+        (_, "stopped" | "deallocated") => Phase::Stopped,
+        _ => Phase::Unknown(state.clone()),
+    };
+    Machine {
+        id: text(&document["name"]),
+        tags: TAGS.decode(&texts(&document["tags"])),
+        phase,
+        addresses,
+        zone: [text(&document["location"])]
+            .into_iter()
+            .chain(items(&document["zones"]).iter().map(text))
+            .collect::<Vec<_>>()
+            .join("-"),
+        details: json!({
+            "Size": properties["hardwareProfile"]["vmSize"], "ProvisioningState": state, "PowerState": power,
+            "Spot": properties["priority"] == "Spot", "Created": properties["timeCreated"],
+        }),
+        raw: document,
+    }
+}
