@@ -8,7 +8,6 @@ mod converted;
 mod domain;
 mod host;
 mod properties;
-mod seed;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -280,7 +279,7 @@ fn prepare(
     if !spec.init.is_empty() {
         let pool = pool(host, &seeds)?;
         let name = logical_id.map_or(id.as_str(), LogicalId::as_str);
-        let image = seed::image(id, name, &spec.init)?;
+        let image = images::iso::user_data(id.as_str(), name, &spec.init)?;
         new.push((pool.clone(), seed.clone()));
         write_seed(host, &pool, &seed, &image)?;
         kept.volumes.push((seeds.clone(), seed.clone()));

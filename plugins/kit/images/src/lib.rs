@@ -1,1 +1,3 @@
 //! Boot images.
+
+pub mod iso;

@@ -1,4 +1,4 @@
-//! The disk that a machine finds its boot script on.
+//! Boot data as an ISO 9660 image. cloud-init reads this format, and LinuxKit's metadata service reads no other.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -7,12 +7,12 @@ use hadris_iso::read::PathSeparator;
 use hadris_iso::write::options::{CreationFeatures, IsoFormatOptions};
 use hadris_iso::write::{File, InputFiles, IsoImageWriter};
 use kit::boot;
-use model::InstanceId;
 use spi::Error;
 
-/// An ISO image: `user-data` and `meta-data` for cloud-init, and `config`, as Docker's InfraKit had it.
-pub(crate) fn image(id: &InstanceId, host_name: &str, init: &str) -> Result<Vec<u8>, Error> {
-    let (meta_data, user_data) = (boot::meta_data(id.as_str(), host_name), boot::user_data(init));
+/// An ISO image with `user-data` and `meta-data` for cloud-init. The file `config` has the unchanged text, as in Docker's
+/// InfraKit.
+pub fn user_data(id: &str, host_name: &str, init: &str) -> Result<Vec<u8>, Error> {
+    let (meta_data, user_data) = (boot::meta_data(id, host_name), boot::user_data(init));
     let files = [("config", init), ("meta-data", &meta_data), ("user-data", &user_data)];
     let file = |(name, text): (&str, &str)| File::File {
         name: Arc::new(name.to_owned()),
@@ -23,7 +23,7 @@ pub(crate) fn image(id: &InstanceId, host_name: &str, init: &str) -> Result<Vec<
         files: files.into_iter().map(file).collect(),
     };
     let options = IsoFormatOptions {
-        // By this label cloud-init knows it.
+        // cloud-init finds the volume by this label.
         volume_name: "CIDATA".to_owned(),
         system_id: None,
         volume_set_id: None,
