@@ -186,6 +186,8 @@ struct Bench<P> {
 const SLOW_CALL: Duration = Duration::from_secs(5);
 /// How long a provider may take for one instance.
 const SLOW_PROVIDER: Duration = Duration::from_secs(15 * 60);
+/// How long a call may be throttled. The shortest window of a provider's rate limit is about a minute.
+const MAX_THROTTLING: Duration = Duration::from_secs(90);
 
 /// The pause between two listings while a change is awaited.
 const LISTING_INTERVAL: Duration = Duration::from_millis(500);
@@ -235,30 +237,34 @@ impl<P: Instances> Bench<P> {
         if self.repeats {
             call.token.get_or_insert_with(|| format!("conf-{:016x}", rand::random::<u64>()));
         }
-        let made = self.patiently(|| self.plugin.provision(spec, &call)).await;
+        let made = self.patiently(self.repeats, || self.plugin.provision(spec, &call)).await;
         made.map_err(|error| format!("Provision: {error}"))
     }
 
-    /// Repeats a call while its provider is still at work, as managers do: real machines take longer than a call may.
-    async fn patiently<T, F>(&self, call: impl Fn() -> F) -> Result<T, crate::Error>
+    /// Repeats a call while its provider throttles it or is still at work, as managers do: real machines take longer than a call may.
+    async fn patiently<T, F>(&self, is_repeatable: bool, call: impl Fn() -> F) -> Result<T, crate::Error>
     where
         F: Future<Output = Result<T, crate::Error>>,
     {
         let first = Instant::now();
         loop {
             let began = Instant::now();
-            let result = call().await;
-            let is_unsure = result.as_ref().is_err_and(|it| it.class == crate::Class::Unsure);
-            if !(self.repeats && is_unsure && began.elapsed() >= SLOW_CALL && first.elapsed() < SLOW_PROVIDER)
-            {
-                return result;
+            let error = match call().await {
+                Err(error) if first.elapsed() < SLOW_PROVIDER => error,
+                result => return result,
+            };
+            let is_slow = is_repeatable && error.class == crate::Class::Unsure && began.elapsed() >= SLOW_CALL;
+            if error.shortage() == Some(crate::Shortage::Throttled) && first.elapsed() < MAX_THROTTLING {
+                tokio::time::sleep(error.retry_after().unwrap_or_default().clamp(LISTING_INTERVAL, MAX_THROTTLING)).await;
+            } else if !is_slow {
+                return Err(error);
             }
         }
     }
 
     async fn list(&self, more: &[(&str, &str)]) -> Result<Vec<Description>, String> {
         let tags = self.spec(more).tags;
-        self.plugin.describe(&tags, true).await.map_err(|error| format!("DescribeInstances: {error}"))
+        self.patiently(false, || self.plugin.describe(&tags, true)).await.map_err(|error| format!("DescribeInstances: {error}"))
     }
 
     /// Lists until the result is as expected, or the plugin's listing lag has passed.
@@ -286,7 +292,7 @@ impl<P: Instances> Bench<P> {
 
     async fn destroy(&self, id: &InstanceId) -> Result<(), String> {
         let call = Call::default();
-        let destroyed = self.patiently(|| self.plugin.destroy(id, "terminate", &call)).await;
+        let destroyed = self.patiently(true, || self.plugin.destroy(id, "terminate", &call)).await;
         destroyed.map_err(|error| format!("Destroy: {error}"))
     }
 
@@ -307,7 +313,7 @@ impl<P: Instances> Bench<P> {
         run.note("listings match tags exactly", self.tags_match_exactly().await);
         run.note("listings are complete", self.lists_are_whole().await);
         run.note("listings include the logical ID", self.logical_id_comes_back().await);
-        run.note("a boot script of 16 KiB is accepted", self.init_is_accepted().await);
+        run.push("a boot script of 16 KiB is accepted", self.boot_script().await);
         run.note("Label adds tags and keeps the others", self.labels_merge().await);
         run.note("Label of an unknown instance is an error", self.unknown_label_is_refused().await);
         run.note("Destroy twice succeeds", self.destroying_twice_is_fine().await);
@@ -413,6 +419,17 @@ impl<P: Instances> Bench<P> {
         let spec = InstanceSpec { init: awkward_init(), ..self.spec(&[("init", "long")]) };
         let id = self.make(&spec).await?;
         self.destroy(&id).await
+    }
+
+    /// A provider may be unable to pass any boot data. Its plugin must then refuse all of it.
+    async fn boot_script(&self) -> Outcome {
+        let Err(why) = self.init_is_accepted().await else { return Outcome::Passed };
+        let shortest = InstanceSpec { init: "true".into(), ..self.spec(&[("init", "short")]) };
+        match self.plugin.provision(&shortest, &Call::default()).await {
+            Err(error) if error.class == crate::Class::InvalidSpec => Outcome::Skipped("the plugin refuses all boot data".into()),
+            // An instance is destroyed with the others at the end.
+            Ok(_) | Err(_) => Outcome::Failed(why),
+        }
     }
 
     async fn labels_merge(&self) -> Result<(), String> {
