@@ -4,5 +4,6 @@ from .azure import Azure
 from .digitalocean import DigitalOcean
 from .google import Google
 from .hetzner import Hetzner
+from .vsphere import VSphere
 
-FRONTS = [Google, DigitalOcean, Hetzner, Azure]
+FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere]

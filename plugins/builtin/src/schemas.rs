@@ -186,6 +186,11 @@ fn cases(kind: &str) -> Option<Case> {
             ],
             NOT_PROPERTIES,
         ),
+        "vsphere" => (
+            "vsphere",
+            &[r#"{"Datastore": "a", "Hostname": "b", "Template": "c", "CPUs": 2, "vmPrefix": "d"}"#],
+            NOT_PROPERTIES,
+        ),
         _ => return None,
     })
 }

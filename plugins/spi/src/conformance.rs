@@ -253,9 +253,13 @@ impl<P: Instances> Bench<P> {
                 Err(error) if first.elapsed() < SLOW_PROVIDER => error,
                 result => return result,
             };
-            let is_slow = is_repeatable && error.class == crate::Class::Unsure && began.elapsed() >= SLOW_CALL;
+            let is_slow =
+                is_repeatable && error.class == crate::Class::Unsure && began.elapsed() >= SLOW_CALL;
             if error.shortage() == Some(crate::Shortage::Throttled) && first.elapsed() < MAX_THROTTLING {
-                tokio::time::sleep(error.retry_after().unwrap_or_default().clamp(LISTING_INTERVAL, MAX_THROTTLING)).await;
+                tokio::time::sleep(
+                    error.retry_after().unwrap_or_default().clamp(LISTING_INTERVAL, MAX_THROTTLING),
+                )
+                .await;
             } else if !is_slow {
                 return Err(error);
             }
@@ -264,7 +268,9 @@ impl<P: Instances> Bench<P> {
 
     async fn list(&self, more: &[(&str, &str)]) -> Result<Vec<Description>, String> {
         let tags = self.spec(more).tags;
-        self.patiently(false, || self.plugin.describe(&tags, true)).await.map_err(|error| format!("DescribeInstances: {error}"))
+        self.patiently(false, || self.plugin.describe(&tags, true))
+            .await
+            .map_err(|error| format!("DescribeInstances: {error}"))
     }
 
     /// Lists until the result is as expected, or the plugin's listing lag has passed.
@@ -426,7 +432,9 @@ impl<P: Instances> Bench<P> {
         let Err(why) = self.init_is_accepted().await else { return Outcome::Passed };
         let shortest = InstanceSpec { init: "true".into(), ..self.spec(&[("init", "short")]) };
         match self.plugin.provision(&shortest, &Call::default()).await {
-            Err(error) if error.class == crate::Class::InvalidSpec => Outcome::Skipped("the plugin refuses all boot data".into()),
+            Err(error) if error.class == crate::Class::InvalidSpec => {
+                Outcome::Skipped("the plugin refuses all boot data".into())
+            }
             // An instance is destroyed with the others at the end.
             Ok(_) | Err(_) => Outcome::Failed(why),
         }

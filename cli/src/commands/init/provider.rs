@@ -17,6 +17,7 @@ pub(super) enum Provider {
     Digitalocean,
     Hetzner,
     Azure,
+    Vsphere,
 }
 
 pub(super) const UBUNTU_AMI: &str =
@@ -54,6 +55,9 @@ impl Provider {
                 "Debian:debian-12:12-gen2:latest",
                 "azure --set resource-group=my-group",
             ),
+            Self::Vsphere => {
+                (include_str!("vsphere.yaml"), "templates/debian-12", "vsphere --set datacenter=DC0")
+            }
         }
     }
 }

@@ -132,7 +132,7 @@ impl Request {
     }
 
     /// The error for a request that was sent but has no usable reply.
-    pub(crate) fn unanswered(&self, why: &str) -> Error {
+    pub fn unanswered(&self, why: &str) -> Error {
         let class = if self.changes { Class::Unsure } else { Class::Unavailable };
         Error::new(class, format!("{} failed: {why}", self.what()))
     }

@@ -105,11 +105,37 @@ impl Settings {
         }
     }
 
+    /// The option `endpoint` of a provider that users host themselves. Its scheme defaults to HTTPS.
+    pub fn required_endpoint(&self) -> Result<Result<String, Error>, NotMade> {
+        let checked =
+            |url: String| plain_url(&if url.contains("://") { url } else { format!("https://{url}") });
+        match self.require("endpoint").map(checked) {
+            Ok(result) => result.map(Ok).map_err(|why| NotMade::Options(format!("endpoint: {why}"))),
+            Err(missing) => Ok(Err(missing)),
+        }
+    }
+
+    /// Moves `USER:PASSWORD@` from the option `endpoint` to the options `username` and `password`, unless those are set.
+    #[must_use]
+    pub fn with_user_of_endpoint(mut self) -> Self {
+        let url = self.get("endpoint").unwrap_or_default();
+        let (scheme, rest) = url.split_once("://").unwrap_or(("https", &url));
+        if let Some((user, host)) = rest.rsplit_once('@') {
+            let (name, password) = user.split_once(':').unwrap_or((user, ""));
+            for (key, value) in [("username", name), ("password", password)] {
+                let decoded = percent_encoding::percent_decode_str(value).decode_utf8_lossy().into_owned();
+                self.options.insert(key.into(), self.get(key).unwrap_or(decoded));
+            }
+            self.options.insert("endpoint".into(), format!("{scheme}://{host}"));
+        }
+        self
+    }
+
     /// An HTTP client with the TLS options.
     pub fn client(&self) -> Result<http::Client, NotMade> {
         let insecure = match self.get("insecure").as_deref() {
-            None | Some("false") => false,
-            Some("true") => true,
+            None | Some("false" | "0") => false,
+            Some("true" | "1") => true,
             Some(other) => {
                 return Err(NotMade::Options(format!("insecure: `{other}` is not valid; use true or false")));
             }
