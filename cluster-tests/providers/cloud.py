@@ -75,6 +75,11 @@ class Cloud:
             self.created.append(name)
         return machine
 
+    def first_free(self, prefix):
+        """The name of the first piece of hardware that has no tenant."""
+        used = {it.name for it in self.machines.values()}
+        return next(name for number in range(len(used) + 1) if (name := f"{prefix}{number}") not in used)
+
     def add_foreign(self, count):
         with self.lock:
             for _ in range(count):

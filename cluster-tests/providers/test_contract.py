@@ -86,7 +86,9 @@ def test_a_new_process_finds_the_machine_of_a_lost_reply(front, plugin):
     instance = plugin.provision(Init="echo again" if front.HAS_USER_DATA else "")
     plugin.wait_for(instance)
     assert front.cloud.counts["lost"] > 0
-    assert len(front.cloud.created) == 1
+    # MAAS cannot tag a machine as it allocates it, so the plugin releases the first one later.
+    assert len(front.cloud.created) == (2 if front.KIND == "maas" else 1)
+    until("one machine is left", lambda: plugin.instances() and len(front.cloud.own()) == 1)
 
 
 @for_each()

@@ -4,6 +4,7 @@ from .azure import Azure
 from .digitalocean import DigitalOcean
 from .google import Google
 from .hetzner import Hetzner
+from .maas import Maas
 from .vsphere import VSphere
 
-FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere]
+FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas]

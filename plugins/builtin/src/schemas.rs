@@ -191,6 +191,7 @@ fn cases(kind: &str) -> Option<Case> {
             &[r#"{"Datastore": "a", "Hostname": "b", "Template": "c", "CPUs": 2, "vmPrefix": "d"}"#],
             NOT_PROPERTIES,
         ),
+        "maas" => ("maas", &[r#"{"DistroSeries": "noble", "Tags": ["a"], "MinMemory": 1}"#], NOT_PROPERTIES),
         _ => return None,
     })
 }

@@ -18,6 +18,7 @@ pub(super) enum Provider {
     Hetzner,
     Azure,
     Vsphere,
+    Maas,
 }
 
 pub(super) const UBUNTU_AMI: &str =
@@ -58,6 +59,7 @@ impl Provider {
             Self::Vsphere => {
                 (include_str!("vsphere.yaml"), "templates/debian-12", "vsphere --set datacenter=DC0")
             }
+            Self::Maas => (include_str!("maas.yaml"), "noble", "maas"),
         }
     }
 }
