@@ -47,6 +47,12 @@ class Plugin:
             self.process = subprocess.Popen(self.command(), env=self.environment, stdout=log, stderr=log)
         until("the plugin listens", self.is_listening)
 
+    def refusal(self):
+        """What the plugin prints when it refuses to start."""
+        result = subprocess.run(self.command(), env=self.environment, capture_output=True, text=True, timeout=30, check=False)
+        assert result.returncode != 0
+        return " ".join(result.stderr.split())
+
     def is_listening(self):
         assert self.process.poll() is None, self.log.read_text()
         with socket.socket(socket.AF_UNIX) as probe:

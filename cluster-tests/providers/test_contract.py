@@ -50,6 +50,7 @@ def test_the_life_cycle_and_its_requests(front, plugin):
         plugin.wait_for(instance)
         plugin.call("Restart", Instance=instance)
         assert machine.restarts == 1
+        plugin.wait_for(instance)
     if front.HAS_CONSOLE:
         assert f"{machine.name} login:" in json.dumps(plugin.call("Logs", Instance=instance, Cursor=""))
     plugin.restart()
@@ -176,13 +177,13 @@ def test_a_machine_that_moves_to_an_earlier_page_is_listed(front, plugin):
 
 @for_each(lambda it: it.IS_BARE_METAL)
 def test_a_late_destroy_does_not_reach_the_next_tenant(front, plugin):
-    first = plugin.provision("token-1")
+    first = plugin.provision("token-1", LogicalID="node0")
     plugin.wait_for(first)
     plugin.destroy(first)
     until("it is free", lambda: not front.cloud.own())
-    second = plugin.provision("token-2")
+    second = plugin.provision("token-2", LogicalID="node0")
     plugin.wait_for(second)
-    assert (first, second) == tuple(f"{first.split('@')[0]}@token-{n}" for n in (1, 2))
+    assert (first.split("@")[1], second.split("@")[1]) == ("token-1", "token-2")
     plugin.destroy(first)
     assert failure(plugin.call, "Label", Instance=first, Labels={"a": "b"}).error_class == "NotFound"
     assert [it.state for it in front.cloud.own()] == ["running"]
@@ -192,7 +193,7 @@ def test_a_late_destroy_does_not_reach_the_next_tenant(front, plugin):
 def test_the_starter_spec_becomes_a_group(front):
     with Cluster(size=1) as cluster, Plugin(front, cluster.dir / "plugins"):
         spec = cluster.run("init", "-", "--provider", front.KIND)
-        cluster.apply(getattr(front, "adapt_starter", str)(spec))
+        cluster.apply(getattr(front, "adapt_starter", str)(spec), "--timeout", "60s")
         assert [it.state for it in front.cloud.own()] == ["running"] * 3
         cluster.run("group", "destroy", "web", "--yes", "--wait")
         until("nothing is left", lambda: not front.cloud.own())

@@ -5,6 +5,7 @@ from .digitalocean import DigitalOcean
 from .google import Google
 from .hetzner import Hetzner
 from .maas import Maas
+from .redfish import Redfish
 from .vsphere import VSphere
 
-FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas]
+FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish]

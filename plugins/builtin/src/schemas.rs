@@ -192,6 +192,7 @@ fn cases(kind: &str) -> Option<Case> {
             NOT_PROPERTIES,
         ),
         "maas" => ("maas", &[r#"{"DistroSeries": "noble", "Tags": ["a"], "MinMemory": 1}"#], NOT_PROPERTIES),
+        "redfish" => ("redfish", &[r#"{"boot": {"prefix": "/a"}, "pool": "b"}"#], NOT_PROPERTIES),
         _ => return None,
     })
 }
@@ -204,6 +205,7 @@ async fn every_kind_accepts_and_refuses_what_its_schema_does() {
     std::fs::write(path("program"), program).expect("a program");
     let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     std::fs::set_permissions(path("program"), executable).expect("it can be run");
+    std::fs::write(path("machines.yaml"), "[]").expect("a file");
     let options = [
         ("file", "dir", path("files")),
         ("forward", "from", "time/streams/hr/1".to_owned()),
@@ -213,6 +215,8 @@ async fn every_kind_accepts_and_refuses_what_its_schema_does() {
         ("tailer", "path", path("lines")),
         ("exec", "program", path("program")),
         ("selector", "spread", "file".to_owned()),
+        ("redfish", "dir", path("claims")),
+        ("redfish", "machines", path("machines.yaml")),
         ("qemu", "dir", path("virtual")),
         ("incus", "socket", path("no-incus")),
         ("terraform", "dir", path("machines")),
@@ -248,8 +252,8 @@ async fn every_kind_accepts_and_refuses_what_its_schema_does() {
         let takes = async |text: &str| {
             let properties = Opaque::from_json(text);
             let valid = match hello.serves(interface::INSTANCE, name.subtype()) {
-                // Their validation would contact a cloud.
-                true if ["aws", "openstack"].contains(&kind.name) => {
+                // Their validation would contact a cloud, or read an image.
+                true if ["aws", "openstack", "redfish"].contains(&kind.name) => {
                     kind.schema.check().expect("it has an offline check")(&properties, &members).map(drop)
                 }
                 true => client.instances(name.subtype()).validate(&properties).await,

@@ -19,6 +19,7 @@ pub(super) enum Provider {
     Azure,
     Vsphere,
     Maas,
+    Redfish,
 }
 
 pub(super) const UBUNTU_AMI: &str =
@@ -60,6 +61,11 @@ impl Provider {
                 (include_str!("vsphere.yaml"), "templates/debian-12", "vsphere --set datacenter=DC0")
             }
             Self::Maas => (include_str!("maas.yaml"), "noble", "maas"),
+            Self::Redfish => (
+                include_str!("redfish.yaml"),
+                "/var/lib/images/os",
+                "redfish --set machines=machines.yaml --set dir=./redfish --set netboot-listen=0.0.0.0:8080",
+            ),
         }
     }
 }

@@ -29,6 +29,7 @@ pub(crate) struct Creations(Operations<()>);
 impl Creations {
     pub(crate) async fn provision(&self, fleet: &Arc<Fleet>, order: Order) -> Result<InstanceId, Error> {
         fleet.provider.check(&order)?;
+        fleet.provider.check_sources(&order).await?;
         if let Some(id) = fleet.listing.young_with(&order.token) {
             return Ok(id);
         }

@@ -1,6 +1,7 @@
 //! The deadline of the current plugin call, which every request to a provider obeys without the adapter passing it on.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use kit::operations::CALL_TIMEOUT;
 use tokio::time::Instant;
@@ -13,6 +14,11 @@ tokio::task_local! {
 /// Runs `work`, whose requests end by `until`.
 pub(crate) async fn within<T>(until: Instant, work: impl Future<Output = T>) -> T {
     UNTIL.scope(until, work).await
+}
+
+/// Runs `work`, whose requests end after `limit` even if the call has more time.
+pub async fn at_most<T>(limit: Duration, work: impl Future<Output = T>) -> T {
+    within(current().min(Instant::now() + limit), work).await
 }
 
 /// Runs `work` with the time of one plugin call.

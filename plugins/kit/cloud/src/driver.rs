@@ -138,7 +138,9 @@ impl Instances for Driver {
             logical_id: None,
             attachments: Vec::new(),
         };
-        self.fleet.provider.check(&self.order(&spec, &Call::default())?)
+        let order = self.order(&spec, &Call::default())?;
+        self.fleet.provider.check(&order)?;
+        self.fleet.provider.check_sources(&order).await
     }
 
     async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {

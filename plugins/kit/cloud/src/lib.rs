@@ -28,6 +28,7 @@ pub mod tags;
 
 pub use api::{Api, download};
 pub use async_trait::async_trait;
+pub use deadline::at_most;
 pub use driver::plugin;
 pub use errors::{Dialect, unless_missing};
 pub use machine::{Machine, Phase};

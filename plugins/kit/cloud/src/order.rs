@@ -77,6 +77,12 @@ impl Order {
         format!("{}-{}", host_label(if prefix.is_empty() { group } else { prefix }), self.number)
     }
 
+    /// A number below `count` that follows from the token, so that concurrent orders tend to choose different machines.
+    pub fn pick(&self, count: usize) -> usize {
+        let hash = digest(&SHA256, self.token.as_bytes());
+        usize::from(u16::from_be_bytes([hash.as_ref()[0], hash.as_ref()[1]])) % count.max(1)
+    }
+
     /// A UUID that is the same for every call with this token.
     pub fn uuid(&self) -> String {
         let hex = data_encoding::HEXLOWER.encode(digest(&SHA256, self.token.as_bytes()).as_ref());

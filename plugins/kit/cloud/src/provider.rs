@@ -131,6 +131,11 @@ pub trait Provider: Send + Sync + 'static {
     /// Checks an order against the provider's limits, without a request.
     fn check(&self, order: &Order) -> Result<(), Error>;
 
+    /// Checks what an order refers to outside the provider, such as a boot image.
+    async fn check_sources(&self, _order: &Order) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Asks for a machine. The tags by which the managers recognize it must be part of the first request. A name or token that is
     /// taken is the class `Conflict`.
     async fn create(&self, order: &Order) -> Result<Created, Error>;

@@ -1,0 +1,57 @@
+//! The record of which member has which machine: the file `claims.json`.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use kit::state;
+use model::tags::Tags;
+use serde::{Deserialize, Serialize};
+use spi::Error;
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Claim {
+    pub(crate) tags: Tags,
+    /// Whether the machine has been off since it was claimed. Until then, it may run the previous tenant's system.
+    pub(crate) is_reset: bool,
+}
+
+/// By the name of the machine.
+pub(crate) type ByMachine = BTreeMap<String, Claim>;
+
+pub(crate) struct Claims {
+    path: PathBuf,
+    all: Mutex<ByMachine>,
+    _lock: File,
+}
+
+impl Claims {
+    pub(crate) fn open(dir: &Path) -> Result<Self, Error> {
+        let dir = state::open(dir)?;
+        let lock = File::open(&dir).map_err(|it| state::failed(&dir, it))?;
+        lock.try_lock()
+            .map_err(|_| state::failed(&dir, "another plugin uses this directory; stop that plugin first"))?;
+        let path = dir.join("claims.json");
+        let stored = state::read(&path)?.map(|it| serde_json::from_str(&it)).transpose();
+        let all =
+            stored.map_err(|it| state::failed(&path, format!("{it}; restore the file from a backup")))?;
+        Ok(Self { path, all: Mutex::new(all.unwrap_or_default()), _lock: lock })
+    }
+
+    pub(crate) fn read<T>(&self, reader: impl FnOnce(&ByMachine) -> T) -> T {
+        reader(&self.all.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Makes a change, which is on disk before any other caller sees it.
+    pub(crate) fn change<T>(&self, editor: impl FnOnce(&mut ByMachine) -> T) -> Result<T, Error> {
+        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut changed = all.clone();
+        let result = editor(&mut changed);
+        if changed != *all {
+            state::write(&self.path, &serde_json::json!(changed).to_string())?;
+            *all = changed;
+        }
+        Ok(result)
+    }
+}
