@@ -1,5 +1,6 @@
 """One front for each provider."""
 
+from .aliyun import Aliyun
 from .azure import Azure
 from .digitalocean import DigitalOcean
 from .google import Google
@@ -8,4 +9,4 @@ from .maas import Maas
 from .redfish import Redfish
 from .vsphere import VSphere
 
-FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish]
+FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish, Aliyun]

@@ -193,6 +193,13 @@ fn cases(kind: &str) -> Option<Case> {
         ),
         "maas" => ("maas", &[r#"{"DistroSeries": "noble", "Tags": ["a"], "MinMemory": 1}"#], NOT_PROPERTIES),
         "redfish" => ("redfish", &[r#"{"boot": {"prefix": "/a"}, "pool": "b"}"#], NOT_PROPERTIES),
+        "aliyun" => (
+            "aliyun",
+            &[
+                r#"{"CreateInstanceArgs": {"ImageId": "a", "InstanceType": "b", "VSwitchId": "c", "SecurityGroupId": "d", "SystemDisk": {"Size": 40}}}"#,
+            ],
+            NOT_PROPERTIES,
+        ),
         _ => return None,
     })
 }

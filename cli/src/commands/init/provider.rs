@@ -20,6 +20,7 @@ pub(super) enum Provider {
     Vsphere,
     Maas,
     Redfish,
+    Aliyun,
 }
 
 pub(super) const UBUNTU_AMI: &str =
@@ -65,6 +66,11 @@ impl Provider {
                 include_str!("redfish.yaml"),
                 "/var/lib/images/os",
                 "redfish --set machines=machines.yaml --set dir=./redfish --set netboot-listen=0.0.0.0:8080",
+            ),
+            Self::Aliyun => (
+                include_str!("aliyun.yaml"),
+                "debian_12_11_x64_20G_alibase_20250825.vhd",
+                "aliyun --set region=cn-hangzhou",
             ),
         }
     }

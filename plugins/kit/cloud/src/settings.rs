@@ -97,6 +97,16 @@ impl Settings {
         })
     }
 
+    /// A required option that becomes part of a host name.
+    pub fn region(&self, key: &str) -> Result<Result<String, Error>, NotMade> {
+        match self.get(key).filter(|it| !it.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')) {
+            Some(other) => Err(NotMade::Options(format!(
+                "{key}: `{other}` is not valid; use letters, digits and hyphens"
+            ))),
+            None => Ok(self.require(key)),
+        }
+    }
+
     /// The option `endpoint` without a final slash, or else `default`.
     pub fn endpoint(&self, default: Result<String, Error>) -> Result<Result<String, Error>, NotMade> {
         match self.get("endpoint") {

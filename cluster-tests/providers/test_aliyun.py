@@ -1,0 +1,54 @@
+import base64
+import json
+
+import pytest
+from alibabacloud_ecs20140526 import models
+from alibabacloud_ecs20140526.client import Client
+from alibabacloud_tea_openapi.models import Config
+from fronts.aliyun import Aliyun
+from lab import until
+from plugin import Plugin
+
+FRONT = Aliyun
+
+
+def test_the_vendors_sdk_runs_a_life_cycle(front, plugin):
+    def connect(secret):
+        return Client(Config(access_key_id="key", access_key_secret=secret, endpoint=front.url.removeprefix("http://"), protocol="http", no_proxy="127.0.0.1"))
+
+    def statuses():
+        return [it.status for it in client.describe_instances(models.DescribeInstancesRequest(region_id="a")).body.instances.instance]
+
+    client = connect(front.secret)
+    request = models.RunInstancesRequest(region_id="a", client_token="a", instance_name="a", tag=[models.RunInstancesRequestTag(key="a b", value="ü")])
+    [instance] = {client.run_instances(request).body.instance_id_sets.instance_id_set[0] for _ in range(2)}
+    assert plugin.wait_for(instance)["Tags"] == {"a b": "ü"}
+    output = client.get_instance_console_output(models.GetInstanceConsoleOutputRequest(region_id="a", instance_id=instance)).body.console_output
+    assert base64.b64decode(output) == b"a login:\n"
+    client.stop_instance(models.StopInstanceRequest(instance_id=instance))
+    until("it is off", lambda: statuses() == ["Stopped"])
+    client.delete_instance(models.DeleteInstanceRequest(instance_id=instance))
+    until("it is gone", lambda: statuses() == [])
+    with pytest.raises(Exception, match="SignatureDoesNotMatch"):
+        connect("wrong").run_instances(request)
+
+
+def test_the_largest_user_data_and_an_address_arrive(front, plugin):
+    script = "#!/bin/sh\n" + "ÿ" * 16378 + "\n"
+    instance = plugin.provision(Init=script, LogicalID="10.9.0.5")
+    assert (front.cloud.own()[0].user_data, plugin.wait_for(instance)["Properties"]["Addresses"]) == (script, ["10.9.0.5"])
+
+
+def test_every_kind_of_credentials(front):
+    (front.directory / "oidc").write_text("oidc\n")
+    oidc = {"ROLE_ARN": "a", "OIDC_PROVIDER_ARN": "b", "OIDC_TOKEN_FILE": str(front.directory / "oidc"), "ECS_METADATA_DISABLED": "true"}
+    for environment in [{f"ALIBABA_CLOUD_{key}": value for key, value in oidc.items()}, {}]:
+        with Plugin(front, environment=environment) as plugin:
+            assert plugin.instances() == {}
+    no_metadata = {"ALIBABA_CLOUD_ECS_METADATA_DISABLED": "true"}
+    with Plugin(front, environment=no_metadata) as plugin:
+        assert "set ALIBABA_CLOUD_ACCESS_KEY_ID" in plugin.findings()[0]["Remedy"]
+        profile = {"name": "a", "mode": "AK", "access_key_id": "key", "access_key_secret": front.secret}
+        (front.directory / ".aliyun").mkdir()
+        (front.directory / ".aliyun/config.json").write_text(json.dumps({"current": "a", "profiles": [profile]}))
+        assert plugin.instances() == {}
