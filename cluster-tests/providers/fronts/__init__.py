@@ -5,8 +5,9 @@ from .azure import Azure
 from .digitalocean import DigitalOcean
 from .google import Google
 from .hetzner import Hetzner
+from .ibmcloud import IbmCloud
 from .maas import Maas
 from .redfish import Redfish
 from .vsphere import VSphere
 
-FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish, Aliyun]
+FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish, Aliyun, IbmCloud]

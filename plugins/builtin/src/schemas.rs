@@ -200,6 +200,11 @@ fn cases(kind: &str) -> Option<Case> {
             ],
             NOT_PROPERTIES,
         ),
+        "ibmcloud" => (
+            "ibmcloud",
+            &[r#"{"Profile": "a", "Image": "b", "Zone": "c", "Subnet": "d", "Spot": true}"#],
+            NOT_PROPERTIES,
+        ),
         _ => return None,
     })
 }

@@ -21,6 +21,7 @@ pub(super) enum Provider {
     Maas,
     Redfish,
     Aliyun,
+    Ibmcloud,
 }
 
 pub(super) const UBUNTU_AMI: &str =
@@ -72,6 +73,9 @@ impl Provider {
                 "debian_12_11_x64_20G_alibase_20250825.vhd",
                 "aliyun --set region=cn-hangzhou",
             ),
+            Self::Ibmcloud => {
+                (include_str!("ibmcloud.yaml"), "r010-replace-this", "ibmcloud --set region=eu-de")
+            }
         }
     }
 }
