@@ -6,8 +6,9 @@ from .digitalocean import DigitalOcean
 from .google import Google
 from .hetzner import Hetzner
 from .ibmcloud import IbmCloud
+from .ionos import Ionos
 from .maas import Maas
 from .redfish import Redfish
 from .vsphere import VSphere
 
-FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish, Aliyun, IbmCloud]
+FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish, Aliyun, IbmCloud, Ionos]

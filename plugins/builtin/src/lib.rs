@@ -7,6 +7,8 @@ pub const KINDS: &[&Kind] = include!(concat!(env!("OUT_DIR"), "/kinds.rs"));
 
 /// The kind of this name, if it is built in.
 pub fn kind(name: &str) -> Option<&'static Kind> {
+    // 1&1 has become IONOS.
+    let name = if name == "oneandone" { "ionos" } else { name };
     KINDS.iter().copied().find(|kind| kind.name == name)
 }
 

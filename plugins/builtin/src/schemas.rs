@@ -205,6 +205,7 @@ fn cases(kind: &str) -> Option<Case> {
             &[r#"{"Profile": "a", "Image": "b", "Zone": "c", "Subnet": "d", "Spot": true}"#],
             NOT_PROPERTIES,
         ),
+        "ionos" => ("ionos", &[r#"{"Image": "a", "FixedServerSize": "M", "SSHKey": "b"}"#], NOT_PROPERTIES),
         _ => return None,
     })
 }

@@ -22,6 +22,7 @@ pub(super) enum Provider {
     Redfish,
     Aliyun,
     Ibmcloud,
+    Ionos,
 }
 
 pub(super) const UBUNTU_AMI: &str =
@@ -75,6 +76,9 @@ impl Provider {
             ),
             Self::Ibmcloud => {
                 (include_str!("ibmcloud.yaml"), "r010-replace-this", "ibmcloud --set region=eu-de")
+            }
+            Self::Ionos => {
+                (include_str!("ionos.yaml"), "debian:12", "ionos --set datacenter=my-datacenter-id")
             }
         }
     }
