@@ -9,6 +9,7 @@ from .ibmcloud import IbmCloud
 from .ionos import Ionos
 from .maas import Maas
 from .redfish import Redfish
+from .sakuracloud import SakuraCloud
 from .vsphere import VSphere
 
-FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish, Aliyun, IbmCloud, Ionos]
+FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish, Aliyun, IbmCloud, Ionos, SakuraCloud]

@@ -206,6 +206,9 @@ fn cases(kind: &str) -> Option<Case> {
             NOT_PROPERTIES,
         ),
         "ionos" => ("ionos", &[r#"{"Image": "a", "FixedServerSize": "M", "SSHKey": "b"}"#], NOT_PROPERTIES),
+        "sakuracloud" => {
+            ("sakuracloud", &[r#"{"OSType": "ubuntu", "Core": 2, "SSHKeyIDs": [1]}"#], NOT_PROPERTIES)
+        }
         _ => return None,
     })
 }

@@ -23,6 +23,7 @@ pub(super) enum Provider {
     Aliyun,
     Ibmcloud,
     Ionos,
+    Sakuracloud,
 }
 
 pub(super) const UBUNTU_AMI: &str =
@@ -80,6 +81,7 @@ impl Provider {
             Self::Ionos => {
                 (include_str!("ionos.yaml"), "debian:12", "ionos --set datacenter=my-datacenter-id")
             }
+            Self::Sakuracloud => (include_str!("sakuracloud.yaml"), "ubuntu", "sakuracloud --set zone=is1a"),
         }
     }
 }

@@ -1,0 +1,180 @@
+//! The calls of the Sakura Cloud API.
+
+use cloud::json::{compact, items, strings, text};
+use cloud::paging::{Numbered, array};
+use cloud::tags::pack;
+use cloud::{
+    Api, Created, Dialect, Machine, Order, Phase, Power, Progress, Provider, Request, async_trait, refused,
+    segment,
+};
+use model::tags::Tags;
+use serde_json::{Value, json};
+use spi::Error;
+
+use crate::documents::{self, MAX_DESCRIPTION, OWN_DISK, machine, reference};
+use crate::properties::{DiskMode, ServerProperties};
+
+const SERVERS: Numbered = Numbered { size: 100, items: "/Servers", total: Some("/Total"), id: "ID" };
+const CLOUD_INIT: &str = "cloud-init";
+
+pub(crate) const DIALECT: Dialect = Dialect {
+    throttled: &["too_many_request"],
+    quota: &[
+        "limit_count_in_account",
+        "limit_count_in_zone",
+        "limit_memory_in_account",
+        "limit_size_in_account",
+    ],
+    capacity: &["hosts_runs_out", "storage_runs_out", "ip_pool_is_empty"],
+    conflict: &["still_creating", "busy"],
+    ..Dialect::new(|reply| {
+        Some((reply.body["error_code"].as_str()?.to_owned(), text(&reply.body["error_msg"])))
+    })
+};
+
+pub(crate) struct Servers(pub(crate) Api);
+
+/// The whole query is a JSON document.
+fn search(collection: &str, conditions: &Value) -> Request {
+    Request::get(format!("/{collection}?{}", segment(&conditions.to_string())))
+}
+
+impl Servers {
+    /// The ID of the archive for the new disk, or 0. Only an archive with cloud-init reads boot data.
+    async fn archive(&self, order: &Order, properties: &ServerProperties) -> Result<u64, Error> {
+        let has_data = documents::user_data(order, properties)?.is_some();
+        let (field, filter) = match (properties.source_archive, properties.os_type.as_str()) {
+            (0, "") => return Ok(0),
+            (0, name) => (
+                "OSType",
+                json!({"Tags.Name": [[format!("distro-{name}"), (if has_data { CLOUD_INIT } else { "current-stable" })]]}),
+            ),
+            (id, _) => ("SourceArchiveID", json!({"ID": [id.to_string()]})),
+        };
+        let found = array(
+            &self.0.json(search("archive", &json!({"Filter": filter, "Sort": ["-ID"]}))).await?,
+            "/Archives",
+        )?;
+        let usable =
+            found.iter().find(|it| !has_data || strings(&it["Tags"]).iter().any(|it| it == CLOUD_INIT));
+        usable.and_then(|it| text(&it["ID"]).parse().ok()).ok_or_else(|| match has_data {
+            true => refused(
+                field,
+                "there is no such archive with the tag `cloud-init`, which boot data needs",
+                "see `usacloud archive list --tags cloud-init`",
+            ),
+            false => refused(field, "there is no such archive", "see `usacloud archive list`"),
+        })
+    }
+
+    /// The next request for a new server whose disks are ready. The last one starts it.
+    async fn next_step(&self, order: &Order, machine: &Machine) -> Result<Request, Error> {
+        let (properties, server, id) = (order.properties::<ServerProperties>()?, &machine.raw, &machine.id);
+        let (has_disk, interface) = (!items(&server["Disks"]).is_empty(), &server["Interfaces"][0]);
+        Ok(if !has_disk && properties.disk_mode == DiskMode::Create {
+            Request::post("/disk").json(&documents::disk(
+                order,
+                &properties,
+                id,
+                self.archive(order, &properties).await?,
+            ))
+        } else if !has_disk && properties.disk_mode == DiskMode::Connect {
+            Request::put(format!("/disk/{}/to/server/{id}", properties.disk))
+        } else if properties.iso_image > 0 && server["Instance"]["CDROM"].is_null() {
+            Request::put(format!("/server/{id}/cdrom"))
+                .json(&json!({"CDROM": reference(properties.iso_image)}))
+        } else if properties.packet_filter > 0 && interface.is_object() && interface["PacketFilter"].is_null()
+        {
+            Request::put(format!(
+                "/interface/{}/to/packetfilter/{}",
+                segment(&text(&interface["ID"])),
+                properties.packet_filter
+            ))
+        } else {
+            let variables =
+                documents::user_data(order, &properties)?.map(|it| json!({"CloudInit": {"UserData": it}}));
+            Request::put(format!("/server/{id}/power"))
+                .json(&compact(json!({"UserBootVariables": variables})))
+        })
+    }
+}
+
+#[async_trait]
+impl Provider for Servers {
+    fn check(&self, order: &Order) -> Result<(), Error> {
+        let properties = order.properties()?;
+        documents::server(order, &properties).and(documents::user_data(order, &properties)).map(drop)
+    }
+
+    async fn create(&self, order: &Order) -> Result<Created, Error> {
+        let properties = order.properties()?;
+        self.archive(order, &properties).await?;
+        let reply =
+            self.0.json(Request::post("/server").json(&documents::server(order, &properties)?)).await?;
+        Ok(Created::with_steps(Created::complete(&reply["Server"]["ID"])?.id))
+    }
+
+    async fn find(&self, order: &Order) -> Result<Option<Machine>, Error> {
+        let filter =
+            json!({"Filter": {"Name": order.name(&order.properties::<ServerProperties>()?.name_prefix)}});
+        Ok(array(&self.0.json(search("server", &filter)).await?, SERVERS.items)?
+            .into_iter()
+            .map(machine)
+            .find(|it| it.has_token(&order.token)))
+    }
+
+    async fn advance(&self, order: &Order, _: &str, machine: Option<&Machine>) -> Result<Progress, Error> {
+        let Some(machine) = machine else { return Ok(Progress::Pending) };
+        let disks = items(&machine.raw["Disks"]);
+        if !documents::is_new(&machine.raw) {
+            Ok(Progress::Done)
+        } else if disks.iter().any(|it| it["Availability"] == "failed") {
+            Ok(Progress::Failed(Error::internal("the copy of the disk has failed")))
+        } else if disks.iter().any(|it| it["Availability"] != "available") {
+            Ok(Progress::Pending)
+        } else {
+            Progress::after(async { self.0.send(self.next_step(order, machine).await?).await }.await)
+        }
+    }
+
+    async fn list(&self) -> Result<Vec<Machine>, Error> {
+        let page = |number| {
+            search("server", &json!({"From": number * SERVERS.size, "Count": SERVERS.size, "Sort": ["ID"]}))
+        };
+        Ok(SERVERS.read(&self.0, page).await?.into_iter().map(machine).collect())
+    }
+
+    async fn get(&self, id: &str) -> Result<Option<Machine>, Error> {
+        let Ok(id) = id.parse::<u64>() else { return Ok(None) };
+        Ok(self.0.item(Request::get(format!("/server/{id}")), "/Server", "ID").await?.map(machine))
+    }
+
+    async fn label(&self, machine: &Machine, added: &Tags) -> Result<(), Error> {
+        let body = json!({"Server": {"Description": pack(&machine.tags_with(added), MAX_DESCRIPTION)?}});
+        self.0.json(Request::put(format!("/server/{}", machine.id)).json(&body)).await.map(drop)
+    }
+
+    async fn delete(&self, machine: &Machine) -> Result<Progress, Error> {
+        let (path, server) = (format!("/server/{}", machine.id), &machine.raw);
+        let has_own_disk = strings(&server["Tags"]).iter().any(|it| it == OWN_DISK);
+        let own_disks =
+            items(&server["Disks"]).iter().filter(|it| has_own_disk && it["Name"] == server["Name"]);
+        let request = match machine.phase {
+            Phase::Stopping => return Ok(Progress::Pending),
+            Phase::Running => Request::delete(path + "/power").json(&json!({"Force": true})),
+            _ => Request::delete(path)
+                .json(&json!({"WithDisk": own_disks.map(|it| &it["ID"]).collect::<Vec<_>>()})),
+        };
+        self.0.json(request).await.map(|_| Progress::Pending)
+    }
+
+    async fn power(&self, machine: &Machine, change: Power) -> Result<(), Error> {
+        let path = |rest: &str| format!("/server/{}/{rest}", machine.id);
+        let request = change.named(
+            Request::put(path("power")),
+            Request::delete(path("power")),
+            Request::put(path("reset")),
+        );
+        self.0.json(request).await.map(drop)
+    }
+}
