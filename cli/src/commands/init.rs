@@ -103,6 +103,15 @@ fn spec(
             return Err(Failure::usage("there is no Kubernetes starter for this provider")
                 .remedy("write the one for --provider aws, and replace its Instance sections and the manager's plugin"));
         }
+        (_, Flavor::Vanilla) if !provider.takes_boot_data() => {
+            return one_group(include_str!("init/vanilla-plain.yaml"), "vanilla");
+        }
+        _ if !provider.takes_boot_data() => {
+            return Err(Failure::usage(
+                "this flavor needs boot data, which this provider cannot pass to a machine",
+            )
+            .remedy("use --flavor vanilla, or --provider redfish or maas"));
+        }
         (Provider::Docker, Flavor::Vanilla) if image.is_none() => {
             return one_group(include_str!("init/vanilla-http.yaml"), "vanilla");
         }
@@ -186,8 +195,11 @@ mod tests {
             .flat_map(|p| Flavor::value_variants().iter().map(move |f| (p, f)))
         {
             let text = spec("007", *provider, *flavor, None, || Ok("0".into()));
-            let has_starter =
-                *flavor != Flavor::Kubernetes || matches!(provider, Provider::Docker | Provider::Aws);
+            let has_starter = match flavor {
+                Flavor::Vanilla => true,
+                Flavor::Kubernetes => matches!(provider, Provider::Docker | Provider::Aws),
+                Flavor::Swarm | Flavor::Zookeeper => provider.takes_boot_data(),
+            };
             assert_eq!(text.is_ok(), has_starter);
             let Ok(text) = text else { continue };
             let draft = model::draft::read("x.yaml", text.as_bytes(), model::draft::Yaml::Unsaid);

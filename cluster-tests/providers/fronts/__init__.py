@@ -8,8 +8,9 @@ from .hetzner import Hetzner
 from .ibmcloud import IbmCloud
 from .ionos import Ionos
 from .maas import Maas
+from .oneview import OneView
 from .redfish import Redfish
 from .sakuracloud import SakuraCloud
 from .vsphere import VSphere
 
-FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish, Aliyun, IbmCloud, Ionos, SakuraCloud]
+FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish, Aliyun, IbmCloud, Ionos, SakuraCloud, OneView]

@@ -209,6 +209,7 @@ fn cases(kind: &str) -> Option<Case> {
         "sakuracloud" => {
             ("sakuracloud", &[r#"{"OSType": "ubuntu", "Core": 2, "SSHKeyIDs": [1]}"#], NOT_PROPERTIES)
         }
+        "oneview" => ("oneview", &[r#"{"TemplateName": "a"}"#], NOT_PROPERTIES),
         _ => return None,
     })
 }

@@ -24,12 +24,18 @@ pub(super) enum Provider {
     Ibmcloud,
     Ionos,
     Sakuracloud,
+    Oneview,
 }
 
 pub(super) const UBUNTU_AMI: &str =
     "resolve:ssm:/aws/service/canonical/ubuntu/server/24.04/stable/current/amd64/hvm/ebs-gp3/ami-id";
 
 impl Provider {
+    /// Whether its plugin can pass a flavor's boot data to a machine.
+    pub(super) fn takes_boot_data(self) -> bool {
+        !matches!(self, Self::Oneview)
+    }
+
     /// Its `Instance` section, an example of an image, and the arguments with which its plugin starts.
     pub(super) fn parts(self) -> (&'static str, &'static str, &'static str) {
         const DISK: &str = "/var/lib/images/debian-12-generic-amd64.qcow2";
@@ -82,6 +88,7 @@ impl Provider {
                 (include_str!("ionos.yaml"), "debian:12", "ionos --set datacenter=my-datacenter-id")
             }
             Self::Sakuracloud => (include_str!("sakuracloud.yaml"), "ubuntu", "sakuracloud --set zone=is1a"),
+            Self::Oneview => (include_str!("oneview.yaml"), "my-template", "oneview"),
         }
     }
 }
