@@ -9,8 +9,9 @@ from .ibmcloud import IbmCloud
 from .ionos import Ionos
 from .maas import Maas
 from .oneview import OneView
+from .rackhd import RackHd
 from .redfish import Redfish
 from .sakuracloud import SakuraCloud
 from .vsphere import VSphere
 
-FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish, Aliyun, IbmCloud, Ionos, SakuraCloud, OneView]
+FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish, Aliyun, IbmCloud, Ionos, SakuraCloud, OneView, RackHd]

@@ -210,6 +210,11 @@ fn cases(kind: &str) -> Option<Case> {
             ("sakuracloud", &[r#"{"OSType": "ubuntu", "Core": 2, "SSHKeyIDs": [1]}"#], NOT_PROPERTIES)
         }
         "oneview" => ("oneview", &[r#"{"TemplateName": "a"}"#], NOT_PROPERTIES),
+        "rackhd" => (
+            "rackhd",
+            &[r#"{"SKUName": "a", "Workflow": {"name": "b", "options": {"defaults": {"c": 1}}}}"#],
+            NOT_PROPERTIES,
+        ),
         _ => return None,
     })
 }

@@ -25,6 +25,7 @@ pub(super) enum Provider {
     Ionos,
     Sakuracloud,
     Oneview,
+    Rackhd,
 }
 
 pub(super) const UBUNTU_AMI: &str =
@@ -33,7 +34,7 @@ pub(super) const UBUNTU_AMI: &str =
 impl Provider {
     /// Whether its plugin can pass a flavor's boot data to a machine.
     pub(super) fn takes_boot_data(self) -> bool {
-        !matches!(self, Self::Oneview)
+        !matches!(self, Self::Oneview | Self::Rackhd)
     }
 
     /// Its `Instance` section, an example of an image, and the arguments with which its plugin starts.
@@ -89,6 +90,11 @@ impl Provider {
             }
             Self::Sakuracloud => (include_str!("sakuracloud.yaml"), "ubuntu", "sakuracloud --set zone=is1a"),
             Self::Oneview => (include_str!("oneview.yaml"), "my-template", "oneview"),
+            Self::Rackhd => (
+                include_str!("rackhd.yaml"),
+                "Graph.InstallUbuntu",
+                "rackhd --set endpoint=http://rackhd.example:9090",
+            ),
         }
     }
 }
