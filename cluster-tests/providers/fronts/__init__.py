@@ -9,9 +9,10 @@ from .ibmcloud import IbmCloud
 from .ionos import Ionos
 from .maas import Maas
 from .oneview import OneView
+from .packet import Packet
 from .rackhd import RackHd
 from .redfish import Redfish
 from .sakuracloud import SakuraCloud
 from .vsphere import VSphere
 
-FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish, Aliyun, IbmCloud, Ionos, SakuraCloud, OneView, RackHd]
+FRONTS = [Google, DigitalOcean, Hetzner, Azure, VSphere, Maas, Redfish, Aliyun, IbmCloud, Ionos, SakuraCloud, OneView, RackHd, Packet]

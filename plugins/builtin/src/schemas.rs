@@ -215,6 +215,9 @@ fn cases(kind: &str) -> Option<Case> {
             &[r#"{"SKUName": "a", "Workflow": {"name": "b", "options": {"defaults": {"c": 1}}}}"#],
             NOT_PROPERTIES,
         ),
+        "packet" => {
+            ("packet", &[r#"{"plan": "a", "facility": "b", "operating_system": "c"}"#], NOT_PROPERTIES)
+        }
         _ => return None,
     })
 }
@@ -239,6 +242,7 @@ async fn every_kind_accepts_and_refuses_what_its_schema_does() {
         ("selector", "spread", "file".to_owned()),
         ("redfish", "dir", path("claims")),
         ("redfish", "machines", path("machines.yaml")),
+        ("packet", "endpoint", "http://127.0.0.1:9".to_owned()),
         ("qemu", "dir", path("virtual")),
         ("incus", "socket", path("no-incus")),
         ("terraform", "dir", path("machines")),

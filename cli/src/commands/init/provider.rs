@@ -26,6 +26,7 @@ pub(super) enum Provider {
     Sakuracloud,
     Oneview,
     Rackhd,
+    Packet,
 }
 
 pub(super) const UBUNTU_AMI: &str =
@@ -94,6 +95,11 @@ impl Provider {
                 include_str!("rackhd.yaml"),
                 "Graph.InstallUbuntu",
                 "rackhd --set endpoint=http://rackhd.example:9090",
+            ),
+            Self::Packet => (
+                include_str!("packet.yaml"),
+                "ubuntu_24_04",
+                "packet --set endpoint=https://metal.example/metal/v1",
             ),
         }
     }
