@@ -3,6 +3,7 @@
 //! Each is a directory and a process of its own ([`machine`]), so that it goes on when the plugin ends, and is found by the next one. It is
 //! named after its token (class A).
 
+mod boot_source;
 mod machine;
 mod network;
 mod properties;
@@ -21,6 +22,7 @@ use serde_json::json;
 use spi::{Call, Error, InstanceSpec, Instances, Kind, KindOption, NotMade, Plugin, Schema, Setup};
 use tokio::sync::{Mutex, MutexGuard};
 
+use boot_source::BootSources;
 use machine::{Machine, Qemu};
 
 /// The kind of this plugin.
@@ -44,11 +46,17 @@ pub const KIND: Kind = Kind {
                       always available [default: kvm:tcg]",
             variable: None,
         },
+        images::IMAGE_DIR,
+        images::IMAGE_RETENTION,
+        images::netboot::LISTEN,
+        images::netboot::URL,
+        images::netboot::ROUTED,
     ],
-    schema: Schema::of::<properties::Written>("1.0.0")
+    schema: Schema::of::<properties::Written>("1.1.0")
         // The files that the properties name are on the plugin's host, so only the fields can be checked.
         .with_check(|it, _| {
-            spi::properties::read_opaque::<properties::Written>("qemu", it).map(|_| Vec::new())
+            let written: properties::Written = spi::properties::read_opaque("qemu", it)?;
+            written.boot.map_or(Ok(()), |boot| boot.check("qemu")).map(|()| Vec::new())
         }),
     make: |setup| Box::pin(async move { make(&setup) }),
 };
@@ -65,8 +73,11 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         program: options.get("program").map_or(program, Clone::clone).into(),
         accel: options.get("accel").map_or("kvm:tcg", String::as_str).to_owned(),
     };
-    let machines = Machines::open(dir.into(), qemu).map_err(|error| NotMade::Failed(error.message))?;
+    let sources = BootSources::open(setup, dir.as_ref())?;
+    let machines =
+        Machines::open(dir.into(), qemu, sources).map_err(|error| NotMade::Failed(error.message))?;
     Ok(Plugin::default()
+        .with_preflight(Arc::new(machines.sources.images.clone()))
         .with_instances("", Arc::new(machines))
         .knowing_tokens()
         .starting()
@@ -78,6 +89,7 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
 struct Machines {
     home: PathBuf,
     qemu: Qemu,
+    sources: BootSources,
     /// Held while a machine is made, changed, started or ended; and so is the lock of the file, by which processes take turns.
     changing: Mutex<File>,
 }
@@ -99,7 +111,7 @@ impl Drop for Turn<'_> {
 }
 
 impl Machines {
-    fn open(home: PathBuf, qemu: Qemu) -> Result<Self, Error> {
+    fn open(home: PathBuf, qemu: Qemu, sources: BootSources) -> Result<Self, Error> {
         let home = state::open(&home)?;
         let lock = home.join("lock");
         let lock = File::create(&lock).map_err(|error| state::failed(&lock, error))?;
@@ -114,7 +126,7 @@ impl Machines {
             }
             lock.unlock().map_err(|error| state::failed(&home, error))?;
         }
-        Ok(Self { home, qemu, changing: Mutex::new(lock) })
+        Ok(Self { home, qemu, sources, changing: Mutex::new(lock) })
     }
 
     async fn turn(&self) -> Result<Turn<'_>, Error> {
@@ -149,25 +161,28 @@ impl Machines {
         }
         Ok(all)
     }
-}
 
-#[async_trait]
-impl Instances for Machines {
-    async fn validate(&self, properties: &Opaque) -> Result<(), Error> {
-        properties::read(properties).map(drop)
+    /// Starts a machine, unless it runs. The caller has the turn.
+    async fn run(&self, machine: &Machine) -> Result<(), Error> {
+        if machine.process().is_some() {
+            return Ok(());
+        }
+        let properties = properties::read(&machine.spec.properties)?;
+        let source = self.sources.acquire(&machine.id, &machine.spec, &properties).await?;
+        machine.start(&self.home, &self.qemu, &properties, &source).await
     }
 
-    async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
-        let _turn = self.turn().await?;
-        let id = spec.name(call);
-        if let Some(known) = self.find(&id)? {
-            return known.start(&self.home, &self.qemu).await.map(|()| id).map_err(Error::unsure);
-        }
+    /// Creates and starts a machine. The caller has the turn.
+    async fn create(&self, id: &InstanceId, spec: &InstanceSpec) -> Result<(), Error> {
+        // A spec that no manager has resolved has no digest yet, and the machine must start with the same image every time.
+        let spec =
+            InstanceSpec { properties: self.sources.images.pin(&spec.properties).await?, ..spec.clone() };
         let properties = properties::read(&spec.properties)?;
+        let source = self.sources.acquire(id, &spec, &properties).await?;
         let others = self.all()?.into_iter().filter_map(|(_, it)| it.ok());
         let taken = others.flat_map(|it| it.ports.into_values()).collect();
-        let (made, has_new_disk) = Machine::make(&id, &self.home, spec, &properties, &taken).await?;
-        match made.start(&self.home, &self.qemu).await {
+        let (made, has_new_disk) = Machine::make(id, &self.home, &spec, &properties, &source, &taken).await?;
+        match made.start(&self.home, &self.qemu, &properties, &source).await {
             Err(error) if error.class.is_refusal() => {
                 let disk = made.disk(&self.home)?;
                 made.forget().map_err(Error::unsure)?;
@@ -176,8 +191,28 @@ impl Instances for Machines {
                 }
                 Err(error)
             }
-            started => started.map(|()| id),
+            started => started,
         }
+    }
+}
+
+#[async_trait]
+impl Instances for Machines {
+    async fn validate(&self, properties: &Opaque) -> Result<(), Error> {
+        self.sources.check(&properties::read(properties)?).await
+    }
+
+    async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
+        let _turn = self.turn().await?;
+        let id = spec.name(call);
+        if let Some(known) = self.find(&id)? {
+            return self.run(&known).await.map(|()| id).map_err(Error::unsure);
+        }
+        let created = self.create(&id, spec).await;
+        if created.as_ref().is_err_and(|error| error.class.is_refusal()) {
+            self.sources.release(&id)?;
+        }
+        created.map(|()| id)
     }
 
     async fn label(&self, instance: &InstanceId, labels: &Tags, _: &Call) -> Result<(), Error> {
@@ -195,24 +230,26 @@ impl Instances for Machines {
         let _turn = self.turn().await?;
         let Some(machine) = self.find(instance)? else {
             // Whoever destroyed it may have been killed before its end.
+            self.sources.release(instance)?;
             let left = instance.as_str().replace('/', "");
             return state::remove(&self.home.join(format!("{}{left}", state::PARTIAL)));
         };
         machine.stop().await?;
+        self.sources.release(instance).map_err(Error::unsure)?;
         machine.forget().map_err(Error::unsure)
     }
 
     async fn start(&self, instance: &InstanceId) -> Result<(), Error> {
         let _turn = self.turn().await?;
-        self.known(instance)?.start(&self.home, &self.qemu).await
+        self.run(&self.known(instance)?).await
     }
 
     async fn restart(&self, instance: &InstanceId) -> Result<(), Error> {
         let _turn = self.turn().await?;
         let machine = self.known(instance)?;
-        properties::read(&machine.spec.properties)?;
+        self.sources.check(&properties::read(&machine.spec.properties)?).await?;
         machine.stop().await?;
-        machine.start(&self.home, &self.qemu).await.map_err(Error::unsure)
+        self.run(&machine).await.map_err(Error::unsure)
     }
 
     async fn stop(&self, instance: &InstanceId) -> Result<(), Error> {

@@ -3,6 +3,8 @@
 //! ```text
 //! instance-N/machine.json   what was asked for, and which ports of the host lead to it
 //! instance-N/seed/          user-data and meta-data for cloud-init, and `config`, as HyperKit's machines had it
+//! instance-N/seed.iso       the same as ISO 9660, in place of `seed/`, for a machine with the property `boot`
+//! instance-N/root           an overlay of `boot.disk`
 //! instance-N/disk           unless it has a logical id: then its disk is `disks/LOGICAL-ID`, and stays
 //! instance-N/console        what it prints
 //! instance-N/qmp            a socket of QEMU's monitor
@@ -26,6 +28,7 @@ use spi::{Class, Error, InstanceSpec};
 use tokio::process::Command;
 use tokio::time::Instant;
 
+use crate::boot_source::BootSource;
 use crate::properties::{self, Properties};
 use crate::qmp;
 
@@ -84,19 +87,16 @@ impl Machine {
         home: &Path,
         spec: &InstanceSpec,
         properties: &Properties,
+        source: &BootSource,
         taken: &BTreeSet<u16>,
     ) -> Result<(Self, bool), Error> {
         let dir = home.join(id.as_str());
         let part = state::partial(&dir);
         state::remove(&part)?;
-        state::open(&part.join("seed"))?;
-        let name = spec.logical_id.as_ref().map_or(id.as_str(), LogicalId::as_str);
-        for (file, text) in [
-            ("seed/user-data", boot::user_data(&spec.init)),
-            ("seed/config", spec.init.clone()),
-            ("seed/meta-data", boot::meta_data(id.as_str(), name)),
-        ] {
-            fs::write(part.join(file), text).map_err(|error| failed(&part.join(file), error))?;
+        write_seed(&state::open(&part)?, id, spec, properties)?;
+        if let Some(base) = &source.disk {
+            let (file, root) = (base.path.display().to_string(), part.join("root").display().to_string());
+            image(&["create", "-q", "-f", "qcow2", "-F", base.format, "-b", &file, &root]).await?;
         }
         let ports = free_ports(&properties.ports, taken).map_err(Error::internal)?;
         let made = Self { id: id.clone(), dir: part.clone(), spec: spec.clone(), ports };
@@ -146,15 +146,17 @@ impl Machine {
         self.dir.join("console").exists()
     }
 
-    /// Starts it, unless it runs.
-    pub(crate) async fn start(&self, home: &Path, qemu: &Qemu) -> Result<(), Error> {
-        if self.process().is_some() {
-            return Ok(());
-        }
-        let properties = properties::read(&self.spec.properties)?;
+    /// Starts a machine that is not running.
+    pub(crate) async fn start(
+        &self,
+        home: &Path,
+        qemu: &Qemu,
+        properties: &Properties,
+        source: &BootSource,
+    ) -> Result<(), Error> {
         let mut command = Command::new(&qemu.program);
         command
-            .args(self.words(&properties, &self.disk(home)?, &qemu.accel))
+            .args(self.words(properties, source, &self.disk(home)?, &qemu.accel))
             // A socket has a short path.
             .current_dir(&self.dir);
         // The command returns when the guest runs, as a daemon.
@@ -168,7 +170,7 @@ impl Machine {
         Err(Error::new(Class::Exhausted, format!("qemu: {}", ended.stderr)))
     }
 
-    fn words(&self, properties: &Properties, disk: &Path, accel: &str) -> Vec<String> {
+    fn words(&self, properties: &Properties, source: &BootSource, disk: &Path, accel: &str) -> Vec<String> {
         // Without ACPI, a small machine tells the kernel itself where its devices are.
         let (bus, machine) = match properties.machine.as_str() {
             "microvm" => ("device", "microvm,acpi=off"),
@@ -187,22 +189,30 @@ impl Machine {
         let mut add = |name: &str, value: String| words.extend([name.to_owned(), value]);
         add("-name", self.id.to_string());
         add("-pidfile", self.dir.join("pid").display().to_string());
-        // The first disk is `vda`, where images expect their root.
-        if disk.exists() {
-            add("-drive", format!("if=none,id=disk,format=qcow2,file={}", quoted(disk)));
-            // A kernel comes first.
-            add("-device", format!("virtio-blk-{bus},drive=disk,bootindex=1"));
+        // The first disk is `vda`, where images expect their root. A kernel or the network comes before it in the boot order.
+        let root = self.dir.join("root");
+        let disks = [("root", root.as_path()), ("disk", disk)].into_iter().filter(|(_, file)| file.exists());
+        for ((name, file), order) in disks.zip([",bootindex=1", ""]) {
+            add("-drive", format!("if=none,id={name},format=qcow2,file={}", quoted(file)));
+            add("-device", format!("virtio-blk-{bus},drive={name}{order}"));
         }
-        // cloud-init finds the seed disk by its label. The path must be absolute: QEMU 7.2 opens the files of a vvfat disk on
-        // first read, after `-daemonize` has changed to `/`. With a relative path the guest sees empty files and no error.
-        let seed = quoted(&self.dir.join("seed"));
-        let driver = format!("file.driver=vvfat,file.dir={seed},file.label=cidata");
-        add("-drive", format!("if=none,id=seed,format=raw,read-only=on,{driver}"));
-        add("-device", format!("virtio-blk-{bus},drive=seed"));
-        if let Some(iso) = &properties.iso {
-            add("-drive", format!("if=none,id=iso,format=raw,read-only=on,file={}", quoted(iso)));
+        if properties.boot.is_none() {
+            // cloud-init finds the seed disk by its label. The path must be absolute: QEMU 7.2 opens the files of a vvfat disk
+            // on first read, after `-daemonize` has changed to `/`. With a relative path the guest sees empty files and no error.
+            let seed = quoted(&self.dir.join("seed"));
+            let driver = format!("file.driver=vvfat,file.dir={seed},file.label=cidata");
+            add("-drive", format!("if=none,id=seed,format=raw,read-only=on,{driver}"));
+            add("-device", format!("virtio-blk-{bus},drive=seed"));
+        }
+        // LinuxKit's ISO images expect to be the first CD.
+        let seed = Some(self.dir.join("seed.iso")).filter(|it| it.exists());
+        if source.iso.is_some() || seed.is_some() {
             add("-device", format!("virtio-scsi-{bus}"));
-            add("-device", "scsi-cd,drive=iso,bootindex=2".to_owned());
+        }
+        for (name, file, order) in [("iso", &source.iso, ",bootindex=2"), ("seed", &seed, "")] {
+            let Some(file) = file else { continue };
+            add("-drive", format!("if=none,id={name},format=raw,read-only=on,file={}", quoted(file)));
+            add("-device", format!("scsi-cd,drive={name}{order}"));
         }
         let hash = blake3::hash(self.id.as_str().as_bytes());
         add("-uuid", properties.uuid.clone().unwrap_or_else(|| uuid(&hash.to_hex())));
@@ -212,20 +222,25 @@ impl Machine {
             let number = u32::from_be_bytes([0, *a, *b, *c]) + 3;
             add("-device", format!("vhost-vsock-{bus},guest-cid={number}"));
         }
-        if let Some(kernel) = &properties.kernel {
-            add("-kernel", kernel.display().to_string());
-            add("-append", properties.cmdline.clone());
+        if let Some(firmware) = &properties.firmware {
+            add("-bios", firmware.display().to_string());
         }
-        if let Some(initrd) = &properties.initrd {
+        if let Some(kernel) = &source.kernel {
+            add("-kernel", kernel.display().to_string());
+            add("-append", source.cmdline.clone());
+        }
+        if let Some(initrd) = &source.initrd {
             add("-initrd", initrd.display().to_string());
         }
         let forwards = self.ports.iter().map(|(to, from)| format!(",hostfwd=tcp:127.0.0.1:{from}-:{to}"));
+        let script = source.script_url.as_ref().map(|url| format!(",bootfile={url}")).unwrap_or_default();
         let net = match &properties.bridge {
             Some(bridge) => format!("bridge,id=net,br={bridge}"),
-            None => format!("user,id=net{}", forwards.collect::<String>()),
+            None => format!("user,id=net{script}{}", forwards.collect::<String>()),
         };
         add("-netdev", net);
-        add("-device", format!("virtio-net-{bus},netdev=net,mac={}", crate::network::mac(&self.id)));
+        let order = if properties.network_boot { ",bootindex=0" } else { "" };
+        add("-device", format!("virtio-net-{bus},netdev=net,mac={}{order}", crate::network::mac(&self.id)));
         words
     }
 
@@ -282,6 +297,32 @@ impl Machine {
     pub(crate) fn forget(&self) -> Result<(), Error> {
         state::remove_atomically(&self.dir)
     }
+}
+
+/// Writes the boot data into a machine's directory. A machine that boots over the network fetches it instead.
+fn write_seed(
+    dir: &Path,
+    id: &InstanceId,
+    spec: &InstanceSpec,
+    properties: &Properties,
+) -> Result<(), Error> {
+    let name = spec.logical_id.as_ref().map_or(id.as_str(), LogicalId::as_str);
+    let files = match &properties.boot {
+        Some(_) if properties.network_boot => Vec::new(),
+        Some(_) => vec![("seed.iso", images::iso::user_data(id.as_str(), name, &spec.init)?)],
+        // Guests that were built for these properties may expect FAT.
+        None => {
+            state::open(&dir.join("seed"))?;
+            vec![
+                ("seed/user-data", boot::user_data(&spec.init).into()),
+                ("seed/config", spec.init.clone().into()),
+                ("seed/meta-data", boot::meta_data(id.as_str(), name).into()),
+            ]
+        }
+    };
+    files.into_iter().try_for_each(|(file, bytes)| {
+        fs::write(dir.join(file), bytes).map_err(|error| failed(&dir.join(file), error))
+    })
 }
 
 /// A UUID of version 8 from a hash, so that a machine has the same one after every start. Without one, all guests have the
@@ -369,7 +410,7 @@ mod tests {
         let words = |id: &str| {
             let machine =
                 Machine { id: id.into(), dir: "/m".into(), spec: spec.clone(), ports: BTreeMap::new() };
-            machine.words(&properties, Path::new("/dev/null"), "tcg")
+            machine.words(&properties, &BootSource::default(), Path::new("/dev/null"), "tcg")
         };
         let disks: Vec<String> = words("a").into_iter().filter(|it| it.starts_with("virtio-blk")).collect();
         assert_eq!(disks, ["virtio-blk-pci,drive=disk,bootindex=1", "virtio-blk-pci,drive=seed"]);

@@ -2,15 +2,28 @@
 
 use std::path::PathBuf;
 
+use images::Boot;
 use model::{Opaque, Problem};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::Error;
 
-/// The virtual machine to create for each instance. At least one of `image`, `kernel` and `iso` is required.
-/// All paths are absolute paths on the plugin's host.
+/// The virtual machine to create for each instance. At least one of `boot`, `image`, `kernel` and `iso` is
+/// required. All paths are absolute paths on the plugin's host.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Written {
+    /// A boot image whose content is part of the group's revision. The machine gets its boot data on a CD-ROM.
+    /// Cannot be combined with `image`, `kernel`, `initrd`, `cmdline` or `iso`.
+    #[serde(default)]
+    pub(crate) boot: Option<Boot>,
+    /// Whether the machine loads `boot` and its boot data over the network, with iPXE. Requires the plugin's
+    /// option `netboot-listen`.
+    #[serde(default)]
+    network_boot: bool,
+    /// The absolute path of the firmware, such as `/usr/share/ovmf/OVMF.fd` for images that need UEFI. By
+    /// default, the machine has QEMU's BIOS.
+    #[serde(default)]
+    firmware: Option<PathBuf>,
     /// The absolute path of a disk image, in any format that QEMU supports. Each machine gets a copy-on-write
     /// disk backed by this image, so the image must stay in place. If the member has a fixed identity
     /// (`Allocation.LogicalIDs`), the disk is retained and reused by its replacement.
@@ -91,6 +104,9 @@ const LARGEST_DISK: u64 = 1 << 40;
 /// Properties that are right by themselves.
 #[derive(Debug)]
 pub(crate) struct Properties {
+    pub(crate) boot: Option<Boot>,
+    pub(crate) network_boot: bool,
+    pub(crate) firmware: Option<PathBuf>,
     pub(crate) image: Option<PathBuf>,
     pub(crate) kernel: Option<PathBuf>,
     pub(crate) initrd: Option<PathBuf>,
@@ -116,14 +132,30 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
     let mut problem = |path: &str, what: String, remedy: &str| {
         problems.push(Problem { place: None, path: path.to_owned(), what, remedy: remedy.to_owned() });
     };
-    if written.image.is_none() && written.kernel.is_none() && written.iso.is_none() {
-        problem("", "there is nothing to boot".to_owned(), "set `image`, `kernel` or `iso`");
+    let names_file = written.image.is_some() || written.kernel.is_some() || written.iso.is_some();
+    if written.boot.is_none() && !names_file {
+        problem("", "there is nothing to boot".to_owned(), "set `boot`, `image`, `kernel` or `iso`");
+    }
+    if written.boot.is_some() && (names_file || !written.cmdline.is_empty()) {
+        let what = "`boot` cannot be combined with `image`, `kernel`, `cmdline` or `iso`";
+        problem("boot", what.to_owned(), "move them into `boot`, where `image` is called `disk`");
+    }
+    if written.network_boot && written.boot.is_none() {
+        problem("network_boot", "`network_boot` requires `boot`".to_owned(), "name the image in `boot`");
+    }
+    if written.network_boot && written.machine.as_deref() == Some("microvm") {
+        problem(
+            "network_boot",
+            "a microvm has no network boot firmware".to_owned(),
+            "set `machine` to pc or q35",
+        );
     }
     let files = [
         ("image", &written.image),
         ("kernel", &written.kernel),
         ("initrd", &written.initrd),
         ("iso", &written.iso),
+        ("firmware", &written.firmware),
     ];
     for (name, path) in files {
         let Some(path) = path else { continue };
@@ -193,6 +225,9 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
         return Err(Error::in_properties("qemu", problems));
     }
     Ok(Properties {
+        boot: written.boot,
+        network_boot: written.network_boot,
+        firmware: written.firmware,
         image: written.image,
         kernel: written.kernel,
         initrd: written.initrd,
@@ -221,7 +256,10 @@ mod tests {
     #[test]
     fn what_is_wrong_is_said_with_its_place_before_anything_is_made() {
         for (properties, said) in [
-            ("{}", "there is nothing to boot; set `image`, `kernel` or `iso`"),
+            ("{}", "there is nothing to boot; set `boot`, `image`, `kernel` or `iso`"),
+            (r#"{"boot": {"prefix": "/os"}, "image": "/dev/null"}"#, "boot: `boot` cannot be combined"),
+            (r#"{"boot": {"prefx": "/os"}}"#, "boot.prefx: unknown field `prefx`; did you mean `prefix`?"),
+            (r#"{"image": "/dev/null", "network_boot": true}"#, "`network_boot` requires `boot`"),
             (r#"{"kernel": "vmlinuz"}"#, "kernel: `vmlinuz` is not an absolute path"),
             (r#"{"image": "/nosuch.img"}"#, "image: /nosuch.img: No such file"),
             (r#"{"image": "/dev/null", "cpus": 0}"#, "cpus: 0 is not allowed"),

@@ -8,14 +8,20 @@ use tempfile::TempDir;
 
 use super::*;
 
+fn open(home: PathBuf) -> Machines {
+    let program = format!("qemu-system-{}", std::env::consts::ARCH).into();
+    let setup = Setup { name: "qemu".to_owned(), directory: home.clone(), options: Default::default() };
+    let sources = BootSources::open(&setup, &home).expect("there are no options");
+    Machines::open(home, Qemu { program, accel: "tcg".into() }, sources).expect("a directory")
+}
+
 fn bed() -> (TempDir, Machines, String) {
     let dir = TempDir::new().expect("a directory");
     let image = dir.path().join("empty, and odd.img");
     std::fs::File::create(&image).and_then(|it| it.set_len(1 << 20)).expect("an image");
-    let program = format!("qemu-system-{}", std::env::consts::ARCH).into();
-    let machines = Machines::open(dir.path().join("machines"), Qemu { program, accel: "tcg".into() });
+    let machines = open(dir.path().join("machines"));
     let properties = json!({"image": image, "iso": image, "memory": 16, "ports": [22]}).to_string();
-    (dir, machines.expect("a directory"), properties)
+    (dir, machines, properties)
 }
 
 fn spec(properties: &str, token: &str, logical_id: Option<&str>) -> InstanceSpec {
@@ -59,9 +65,7 @@ async fn a_machine_runs_without_its_plugin_and_is_started_again() {
     let process = || machines.find(&id).expect("it can be read").expect("it is there").process();
     let first = process().expect("it runs");
     // Another plugin process on the same directory, at the same time.
-    let program = machines.qemu.program.clone();
-    let next =
-        Machines::open(machines.home.clone(), Qemu { program, accel: "tcg".into() }).expect("a directory");
+    let next = open(machines.home.clone());
     assert_eq!(next.provision(&spec, &Call::default()).await, Ok(id.clone()));
     assert_eq!((process(), status(&next).await), (Some(first), vec![RunStatus::Running]));
     kill_process(first, Signal::KILL).expect("it is there");
@@ -188,4 +192,60 @@ async fn a_kernel_is_booted_directly_on_every_kind_of_machine() {
         machines.destroy(&id, "terminate", &Call::default()).await.expect("it goes");
         booted.unwrap_or_else(|_| panic!("the kernel says nothing on a {machine}"));
     }
+}
+
+/// A disk whose boot sector prints a line to the serial port.
+#[cfg(target_arch = "x86_64")]
+fn disk_that_says(line: &str) -> Vec<u8> {
+    // mov dx, 0x3f8; for each byte: mov al, BYTE; out dx, al; and then hlt for ever.
+    let mut disk = vec![0xba, 0xf8, 0x03];
+    disk.extend(line.bytes().flat_map(|byte| [0xb0, byte, 0xee]));
+    disk.extend([0xf4, 0xeb, 0xfd]);
+    disk.resize(1 << 20, 0);
+    disk[510..512].copy_from_slice(b"\x55\xaa");
+    disk
+}
+
+#[cfg(target_arch = "x86_64")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs QEMU: ./deploy/test qemu"]
+async fn a_machine_keeps_its_boot_image_and_its_successor_gets_the_new_one() {
+    let (dir, machines, _) = bed();
+    let (file, call) = (dir.path().join("os"), Call::default());
+    let printed = async |id: &InstanceId| {
+        let began = std::time::Instant::now();
+        loop {
+            let text = machines.logs(id, "").await.expect("a console").text;
+            if text.ends_with('\n') || began.elapsed() > Duration::from_secs(60) {
+                return text;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    for (field, build) in [("disk", disk_that_says as fn(&str) -> Vec<u8>), ("kernel", kernel_that_says)] {
+        let properties = json!({"boot": {field: file}, "disk_size": 1, "memory": 32}).to_string();
+        std::fs::write(&file, build("old\n")).expect("a file");
+        let first = machines.provision(&spec(&properties, "t-1", Some("db")), &call).await.expect(field);
+        std::fs::write(&file, build("new\n")).expect("a file");
+        machines.restart(&first).await.expect("it is restarted");
+        let before = printed(&first).await;
+        machines.known(&first).expect("it exists").stop().await.expect("it stops");
+        machines.destroy(&first, "rolling_update", &call).await.expect("it is destroyed");
+        let second = machines.provision(&spec(&properties, "t-2", Some("db")), &call).await.expect(field);
+        let after = printed(&second).await;
+        machines.known(&second).expect("it exists").stop().await.expect("it stops");
+        machines.destroy(&second, "terminate", &call).await.expect("it is destroyed");
+        assert_eq!((before.as_str(), after.as_str()), ("old\n", "new\n"), "{field}");
+    }
+    assert_eq!(state::names(&machines.home.join("images/holds")), Ok(vec![]));
+}
+
+#[tokio::test]
+async fn no_machine_is_created_from_a_missing_boot_image() {
+    let (dir, machines, _) = bed();
+    let properties = json!({"boot": {"prefix": dir.path().join("os")}}).to_string();
+    let error =
+        machines.provision(&spec(&properties, "t-1", None), &Call::default()).await.expect_err("no image");
+    assert!(error.class.is_refusal() && error.message.contains("os-kernel does not exist"), "{error}");
+    assert_eq!(state::names(&machines.home), Ok(vec!["lock".to_owned()]));
 }
