@@ -3,6 +3,7 @@
 //! A machine is named after its token, and libvirt has no two of one name (class A). It is there and runs at once, or not at all, and is made
 //! permanent then.
 
+mod boot_volumes;
 mod console;
 mod converted;
 mod domain;
@@ -14,6 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use images::{Image, Images};
 use model::tags::Tags;
 use model::{Description, InstanceId, InstanceState, LogicalId, Opaque, RunStatus};
 use serde_json::json;
@@ -23,10 +25,10 @@ use virt::domain::Domain;
 use virt::error::ErrorNumber;
 use virt::storage_pool::StoragePool;
 use virt::storage_vol::StorageVol;
-use virt::stream::Stream;
 use virt_sys as sys;
 use xmltree::{Element, XMLNode};
 
+use boot_volumes::Part;
 use domain::{Drive, Kept, MISSPELLED, OURS, VolumePath};
 use host::{Host, told};
 use properties::{Disk, Properties, Written};
@@ -35,19 +37,25 @@ use properties::{Disk, Properties, Written};
 pub const KIND: Kind = Kind {
     name: "libvirt",
     summary: "runs instances as virtual machines, using libvirt",
-    options: &[KindOption {
-        key: "uris",
-        summary: "libvirt connection URI, or several hosts as NAME=URI,NAME=URI; each named host is \
+    options: &[
+        KindOption {
+            key: "uris",
+            summary: "libvirt connection URI, or several hosts as NAME=URI,NAME=URI; each named host is \
                   served as the plugin libvirt/NAME [default: default=qemu:///session]",
-        variable: Some("INFRAKIT_LIBVIRT_URIS"),
-    }],
-    schema: Schema::of::<Written>("1.0.0"),
+            variable: Some("INFRAKIT_LIBVIRT_URIS"),
+        },
+        images::IMAGE_DIR,
+        images::IMAGE_RETENTION,
+    ],
+    schema: Schema::of::<Written>("1.1.0"),
     make: |setup| Box::pin(async move { make(&setup) }),
 };
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     let uris = setup.options.get("uris").map_or("default=qemu:///session", String::as_str);
-    let mut plugin = Plugin::default().knowing_tokens().starting().restarting().stopping().with_logs();
+    let images = Images::open(setup, None)?;
+    let plugin = Plugin::default().knowing_tokens().starting().restarting().stopping().with_logs();
+    let mut plugin = plugin.with_preflight(Arc::new(images.clone()));
     let mut names = BTreeSet::new();
     for entry in uris.split(',').map(str::trim) {
         // What a URI has before its first `=` is no name.
@@ -61,13 +69,15 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
             return wrong("duplicate host name; give each host a unique name with NAME=URI");
         }
         let host = Host::new(uri.to_owned());
-        plugin = plugin.with_instances(name, Arc::new(Machines { host, making: Making::default() }));
+        let machines = Machines { host, images: images.clone(), making: Making::default() };
+        plugin = plugin.with_instances(name, Arc::new(machines));
     }
     Ok(plugin)
 }
 
 struct Machines {
     host: Arc<Host>,
+    images: Images,
     /// The machines that are being made.
     making: Making,
 }
@@ -155,24 +165,6 @@ fn disk_of(id: &InstanceId, logical_id: Option<&LogicalId>) -> (String, bool) {
     logical_id.map_or_else(|| (format!("{id}-disk"), false), |it| (format!("infrakit-{it}-disk"), true))
 }
 
-/// Writes the disk with the boot script, in place of any that is there.
-fn write_seed(host: &Connect, pool: &StoragePool, name: &str, image: &[u8]) -> Result<(), Error> {
-    remove(pool, name)?;
-    let size = image.len();
-    let xml = format!(
-        "<volume><name>{name}</name><capacity>{size}</capacity><target><format type='raw'/></target></volume>"
-    );
-    let volume = StorageVol::create_xml(pool, &xml, 0).map_err(told)?;
-    let stream = Stream::new(host, 0).map_err(told)?;
-    volume.upload(&stream, 0, size as u64, 0).map_err(told)?;
-    let mut left = image;
-    while !left.is_empty() {
-        let sent = stream.send(left).map_err(told)?;
-        left = &left[sent..];
-    }
-    stream.finish().map_err(told)
-}
-
 /// Makes a disk.
 fn make_disk(pool: &StoragePool, name: &str, disk: &Disk) -> Result<(), Error> {
     let text = |text: String| vec![XMLNode::Text(text)];
@@ -217,12 +209,18 @@ fn make_permanent(host: &Connect, domain: &Domain) -> Result<(), Error> {
     Domain::define_xml(host, &xml).map(drop).map_err(told)
 }
 
-fn provision(host: &Connect, id: &InstanceId, spec: &InstanceSpec, tags: Tags) -> Result<(), Error> {
+fn provision(
+    host: &Connect,
+    id: &InstanceId,
+    spec: &InstanceSpec,
+    tags: Tags,
+    image: Option<&Image>,
+) -> Result<(), Error> {
     if let Some((domain, _)) = find(host, id)? {
         return make_permanent(host, &domain).map_err(Error::unsure);
     }
     let mut new = Vec::new();
-    let made = prepare(host, id, spec, tags, &mut new)
+    let made = prepare(host, id, spec, tags, image, &mut new)
         .and_then(|xml| Domain::create_xml(host, &xml, sys::VIR_DOMAIN_START_VALIDATE).map_err(told));
     match made {
         Ok(made) => make_permanent(host, &made).map_err(Error::unsure),
@@ -245,9 +243,10 @@ fn prepare(
     id: &InstanceId,
     spec: &InstanceSpec,
     tags: Tags,
+    image: Option<&Image>,
     new: &mut Vec<(StoragePool, String)>,
 ) -> Result<String, Error> {
-    let Properties { mut domain, disk, pool: seeds, console_log } = properties::read(&spec.properties)?;
+    let Properties { mut domain, disk, pool: seeds, console_log, .. } = properties::read(&spec.properties)?;
     let logical_id = spec.logical_id.as_ref();
     if let Some(odd) = logical_id.filter(|it| it.as_str().contains('/')) {
         return Err(Error::invalid(format!(
@@ -257,6 +256,36 @@ fn prepare(
     let (seed, (own, stays)) = (seed_of(id), disk_of(id, logical_id));
     let mut kept = Kept { tags, logical_id: logical_id.map(LogicalId::to_string), volumes: Vec::new() };
     let mut drives = Vec::new();
+    let parts = Part::ALL.map(|part| (part, part.volume(id)));
+    if let Some(image) = image {
+        let pool = pool(host, &seeds)?;
+        for (part, volume) in &parts {
+            let Some(file) = part.file(image) else { continue };
+            remove(&pool, volume)?;
+            new.push((pool.clone(), volume.clone()));
+            boot_volumes::upload_file(host, &pool, volume, file)?;
+            kept.volumes.push((seeds.clone(), volume.clone()));
+            match (part, path_of(&pool, volume)?) {
+                (Part::Iso, path) => drives.push(Drive { pool: &seeds, volume, path, format: None }),
+                (Part::Root, path) => {
+                    drives.push(Drive {
+                        pool: &seeds,
+                        volume,
+                        path,
+                        format: image.disk.as_ref().map(|it| it.format),
+                    });
+                }
+                (_, Some(VolumePath::File(path))) => boot_volumes::set_os(&mut domain, part.name(), &path),
+                (_, _) => {
+                    return Err(Error::invalid(format!(
+                        "libvirt: a kernel must be a file, but the storage pool `{seeds}` has no files; set \
+                         MetadataStoragePool to a pool of the type dir"
+                    )));
+                }
+            }
+        }
+        boot_volumes::set_boot_options(&mut domain, image);
+    }
     if let Some(disk) = &disk {
         let pool = pool(host, &disk.pool)?;
         let is_there = StorageVol::lookup_by_name(&pool, &own).is_ok();
@@ -281,7 +310,8 @@ fn prepare(
         let name = logical_id.map_or(id.as_str(), LogicalId::as_str);
         let image = images::iso::user_data(id.as_str(), name, &spec.init)?;
         new.push((pool.clone(), seed.clone()));
-        write_seed(host, &pool, &seed, &image)?;
+        remove(&pool, &seed)?;
+        boot_volumes::upload(host, &pool, &seed, image.len() as u64, image.as_slice())?;
         kept.volumes.push((seeds.clone(), seed.clone()));
         drives.push(Drive { pool: &seeds, volume: &seed, path: path_of(&pool, &seed)?, format: None });
     }
@@ -333,7 +363,8 @@ fn destroy(host: &Connect, id: &InstanceId) -> Result<(), Error> {
         return Ok(());
     }
     for pool in host.list_all_storage_pools(sys::VIR_CONNECT_LIST_STORAGE_POOLS_ACTIVE).map_err(told)? {
-        for volume in [seed_of(id), disk_of(id, None).0, console::volume_of(id)] {
+        let own = [seed_of(id), disk_of(id, None).0, console::volume_of(id)];
+        for volume in own.into_iter().chain(Part::ALL.map(|part| part.volume(id))) {
             remove(&pool, &volume)?;
         }
     }
@@ -444,7 +475,10 @@ fn interfaces(domain: &Domain) -> serde_json::Value {
 #[async_trait]
 impl Instances for Machines {
     async fn validate(&self, properties: &Opaque) -> Result<(), Error> {
-        properties::read(properties).map(drop)
+        match properties::read(properties)?.boot {
+            Some(boot) => self.images.get(&boot).await.map(drop),
+            None => Ok(()),
+        }
     }
 
     async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
@@ -453,15 +487,35 @@ impl Instances for Machines {
         if let Some(token) = spec.token(call) {
             tags.entry(model::tags::INTENT.to_owned()).or_insert_with(|| token.clone());
         }
-        let making = self.making.clone();
+        let (making, key) = (self.making.clone(), id.clone());
+        let image = match properties::read(&spec.properties).ok().and_then(|it| it.boot) {
+            Some(boot) => match self.images.acquire(id.as_str(), &boot).await {
+                Ok(image) => Some(image),
+                Err(error) => {
+                    // An earlier call may have created the machine, and a refusal would deny that.
+                    let finish = move |host: &Connect| match find(host, &id)? {
+                        Some((domain, _)) => {
+                            make_permanent(host, &domain).map(|()| id).map_err(Error::unsure)
+                        }
+                        None => Err(error),
+                    };
+                    return self.host.ask(finish).await;
+                }
+            },
+            None => None,
+        };
         let make = move |host: &Connect| {
             // A repeated call would write the volumes of the first one, which may go on after its caller has left.
             let Some(_turn) = Turn::of(&making, &id) else {
                 return Err(Error::unsure(format!("libvirt: {id} is still being created")));
             };
-            provision(host, &id, &spec, tags).map(|()| id.clone())
+            provision(host, &id, &spec, tags, image.as_ref()).map(|()| id.clone())
         };
-        self.host.ask(make).await
+        let made = self.host.ask(make).await;
+        if made.as_ref().is_err_and(|error| error.class.is_refusal()) {
+            self.images.release(key.as_str())?;
+        }
+        made
     }
 
     async fn label(&self, instance: &InstanceId, labels: &Tags, _: &Call) -> Result<(), Error> {
@@ -473,7 +527,8 @@ impl Instances for Machines {
 
     async fn destroy(&self, instance: &InstanceId, _: &str, _: &Call) -> Result<(), Error> {
         let id = instance.clone();
-        self.host.ask(move |host| destroy(host, &id).map_err(Error::unsure)).await
+        self.host.ask(move |host| destroy(host, &id).map_err(Error::unsure)).await?;
+        self.images.release(instance.as_str()).map_err(Error::unsure)
     }
 
     async fn start(&self, instance: &InstanceId) -> Result<(), Error> {

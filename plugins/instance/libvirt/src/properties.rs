@@ -1,5 +1,6 @@
 //! The properties of a virtual machine.
 
+use images::Boot;
 use model::{Opaque, Problem};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -20,6 +21,10 @@ pub(crate) struct Written {
     /// Docker's InfraKit. Cannot be combined with `XML`.
     #[serde(rename = "Domain", default)]
     domain: Option<Map<String, Value>>,
+    /// A boot image whose content is part of the group's revision. Each machine gets its own copy in
+    /// `MetadataStoragePool`. Requires the plugin's option `image-dir`.
+    #[serde(rename = "Boot", default)]
+    boot: Option<Boot>,
     /// A qcow2 disk to create for each machine. If the member has a fixed identity (`Allocation.LogicalIDs`),
     /// the disk is retained when the machine is destroyed and is reused by its replacement. By default, no
     /// disk is created.
@@ -60,6 +65,7 @@ fn default_pool() -> String {
 #[derive(Debug)]
 pub(crate) struct Properties {
     pub(crate) domain: Element,
+    pub(crate) boot: Option<Boot>,
     pub(crate) disk: Option<Disk>,
     /// The storage pool for boot scripts.
     pub(crate) pool: String,
@@ -107,6 +113,7 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
     }
     Ok(Properties {
         domain,
+        boot: written.boot,
         disk: written.disk,
         pool: written.pool.unwrap_or_else(default_pool),
         console_log: written.console_log,

@@ -81,7 +81,13 @@ fn spec(properties: &Opaque, token: &str, logical_id: Option<&str>) -> InstanceS
 }
 
 fn machines(uri: &str) -> Machines {
-    Machines { host: Host::new(uri.to_owned()), making: Making::default() }
+    machines_with_images(uri, None)
+}
+
+fn machines_with_images(uri: &str, image_dir: Option<std::path::PathBuf>) -> Machines {
+    let setup = Setup { name: "libvirt".to_owned(), directory: "/".into(), options: Default::default() };
+    let images = Images::open(&setup, image_dir).expect("there are no options");
+    Machines { host: Host::new(uri.to_owned()), images, making: Making::default() }
 }
 
 async fn status(machines: &Machines) -> Vec<RunStatus> {
@@ -375,4 +381,62 @@ async fn the_console_log_can_be_read_and_goes_with_its_machine() {
     }
     machines.destroy(&id, "terminate", &Call::default()).await.expect("it is destroyed");
     assert_eq!(lab.volumes(), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_boot_image_requires_a_directory_for_images() {
+    let properties = Opaque::from_json(json!({"XML": MACHINE, "Boot": {"prefix": "/os"}}).to_string());
+    let error = machines("test:///default").validate(&properties).await.expect_err("there is none");
+    assert!(error.message.contains("--set image-dir=DIRECTORY"), "{error}");
+}
+
+#[cfg(target_arch = "x86_64")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs libvirt and QEMU: ./deploy/test libvirt"]
+async fn a_boot_image_is_uploaded_for_each_machine_and_deleted_with_it() {
+    let lab = Lab::start();
+    let machines = machines_with_images(&lab.uri(), Some(lab.dir.path().join("images")));
+    let file = |name: &str, mut content: Vec<u8>| {
+        content.resize(1 << 20, 0);
+        std::fs::write(lab.dir.path().join(name), content).expect("a file");
+        lab.dir.path().join(name)
+    };
+    // Both programs write `!` to the serial port and halt. The kernel has a Multiboot header.
+    let (magic, flags, at) = (0x1bad_b002_u32, 1 << 16, 1 << 20);
+    let header = [magic, flags, 0u32.wrapping_sub(magic + flags), at, at, 0, 0, at + 32];
+    let program = b"\xba\xf8\x03\xb0!\xee\xf4\xeb\xfd";
+    let kernel = file("kernel", [&header.map(u32::to_le_bytes).concat(), &b"\x66"[..], program].concat());
+    let disk = file("disk", [&program[..], &[0; 501], b"\x55\xaa"].concat());
+    let (host, console) =
+        (Connect::open(Some(&lab.uri())).expect("a connection"), lab.dir.path().join("console"));
+    let serial = format!(
+        "<devices><serial type='file'><source path='{}'/></serial></devices></domain>",
+        console.display()
+    );
+    for (token, boot, expected, boots) in [
+        (
+            "t-1",
+            json!({"kernel": kernel, "initrd": disk, "cmdline": "a<b"}),
+            "<cmdline>a&lt;b</cmdline>",
+            true,
+        ),
+        ("t-2", json!({"disk": disk}), "-root'", true),
+        ("t-3", json!({"iso": disk}), "<boot dev='cdrom'/>", false),
+    ] {
+        let properties =
+            json!({"XML": MACHINE.replace("</domain>", &serial), "Boot": boot, "Disk": {"Size": 1}});
+        let spec = spec(&Opaque::from_json(properties.to_string()), token, None);
+        let id = machines.provision(&spec, &Call::default()).await.expect(token);
+        let xml =
+            Domain::lookup_by_name(&host, id.as_str()).and_then(|it| it.get_xml_desc(0)).expect("its XML");
+        assert!(xml.contains(expected), "{xml}");
+        let began = Instant::now();
+        while boots && !std::fs::read(&console).is_ok_and(|it| it.ends_with(b"!")) {
+            assert!(began.elapsed() < Duration::from_secs(60), "it does not boot: {xml}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        machines.destroy(&id, "terminate", &Call::default()).await.expect("it is destroyed");
+        std::fs::remove_file(&console).expect("the machine had a console");
+        assert_eq!(lab.volumes(), [""; 0]);
+    }
 }
