@@ -27,8 +27,10 @@ pub(super) fn add_to(planned: &mut pb::Planned, mut written: pb::Spec, item: &De
 
 fn describe(written: &Value, resolved: &Value, lines: &mut Vec<String>) {
     match (written, resolved) {
-        (Value::Object(fields), Value::Object(_)) => {
-            fields.iter().for_each(|(key, it)| describe(it, &resolved[key], lines))
+        (Value::Object(fields), Value::Object(all)) => {
+            fields.iter().for_each(|(key, it)| describe(it, &resolved[key], lines));
+            let added = all.iter().filter(|(key, _)| !fields.contains_key(*key));
+            lines.extend(added.map(|(key, it)| format!("{key} now resolves to {it}")));
         }
         _ if written != resolved => lines.push(format!("{written} now resolves to {resolved}")),
         _ => {}
