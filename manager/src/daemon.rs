@@ -108,11 +108,17 @@ pub async fn start_with(
     let address = network.address.clone();
     names.extend(network.loopback_names());
     let parts = Parts::new(&config, replica.clone(), tls, dial, me);
-    let probe = parts.probe();
+    let (probe, service) = (parts.probe(), parts.service());
     let bootstrap = new_authority
         .map(|authority| bootstrap::command(replica.identity(), &parts.me, authority, parts.clock.now()));
-    let mut tasks =
-        tasks::spawn(&config, &parts, names, bootstrap, monitor.map(|listener| (listener, probe.clone())));
+    let mut tasks = tasks::spawn(
+        &config,
+        &parts,
+        &service,
+        names,
+        bootstrap,
+        monitor.map(|listener| (listener, probe.clone())),
+    );
     let mux = mux.map(|listener| {
         let mux = parts.mux(&config);
         tasks.spawn(mux::serve(listener, replica.clone(), parts.tls.clone(), mux.clone()));
@@ -122,7 +128,6 @@ pub async fn start_with(
         Some(published) => published,
         None => LocalSocket::publish(&config, &network)?,
     };
-    let service = parts.service();
     tasks.spawn(service.record_group_history());
     let endpoints = Endpoints { network, local: listener, certificates };
     let servers = Servers::start(&thread, &parts, &service, endpoints, mux).await?;

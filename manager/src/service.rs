@@ -11,6 +11,7 @@ mod flavor;
 mod forecast;
 mod forward;
 mod group;
+mod image_watch;
 mod instances;
 mod kept;
 mod legacy;

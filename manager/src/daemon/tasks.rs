@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::controllers::Assessments;
 use crate::monitor::Probe;
 use crate::plugins::Plugins;
+use crate::service::Service;
 use crate::{
     backup, bootstrap, controllers, http, keys, leadership, metrics, outage, restart_managers, tools,
 };
@@ -30,6 +31,7 @@ const ANNOUNCED_IN: Duration = Duration::from_secs(5);
 pub(super) fn spawn(
     config: &Config,
     parts: &Parts,
+    service: &Service,
     names: Vec<ServerName<'static>>,
     bootstrap: Option<Command>,
     monitor: Option<(TcpListener, Probe)>,
@@ -41,8 +43,8 @@ pub(super) fn spawn(
         tasks.spawn(restart_managers::keep(replica.clone(), world.clone(), outages.subscribe()));
     }
     tasks.spawn(leadership::while_leading(replica.watch_role(), {
-        let parts = parts.clone();
-        move |term| lead(term, parts.clone(), bootstrap.clone())
+        let (parts, service) = (parts.clone(), service.clone());
+        move |term| lead(term, parts.clone(), service.clone(), bootstrap.clone())
     }));
     tasks.spawn(keys::keep(tls.clone(), replica.clone(), me.address.clone(), names, metrics.clone()));
     tasks.spawn(metrics::count(replica.clone(), metrics.clone()));
@@ -116,7 +118,7 @@ impl Drop for Observations {
 }
 
 /// The work of the leader, for as long as it leads in `term`.
-async fn lead(term: Term, parts: Parts, bootstrap: Option<Command>) {
+async fn lead(term: Term, parts: Parts, service: Service, bootstrap: Option<Command>) {
     let Parts { replica, clock, world, assessments, gate, members, me, .. } = parts;
     let _observations = Observations(world.clone(), assessments.clone());
     if let Some(command) = bootstrap {
@@ -133,6 +135,7 @@ async fn lead(term: Term, parts: Parts, bootstrap: Option<Command>) {
         members.retire(term, &assessments),
         tell_duplicates(term, &replica, &clock, &me),
         keys::rotate(replica.clone(), clock.clone(), term),
+        service.watch_images(),
         controllers::run(term, replica.clone(), world, assessments.clone(), clock.clone(), gate),
     );
 }

@@ -1,0 +1,178 @@
+//! Commits a group's spec again when its boot image has changed, if the spec has `boot.watch`. It runs on the leader.
+//!
+//! The instance plugin computes the digest in `Preflight.Resolve`. The result is an ordinary commit, so the rollout follows the
+//! group's usual rules.
+
+mod decision;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{Error, proto as pb};
+use futures_util::future::join_all;
+use model::command::Origin;
+use model::rollout::Cause;
+use model::state::Lifecycle;
+use model::{Actor, Change, GroupId, GroupSpec, GroupState, Phase, RequestId, Revision, Spec, State};
+
+use super::Service;
+use super::commit::MAX_CONCURRENT_VALIDATIONS;
+use decision::{ACTOR, BootImage, Decision, Step};
+
+/// A check of an unchanged image costs the plugin one `stat` or one small request for each file.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The variable with this prefix and a group's name lists the digests that were rolled back. The group's history is too short to
+/// remember them.
+const VARIABLE_PREFIX: &str = "infrakit.rolled-back-images/";
+
+/// What this leader knows about one watched group.
+#[derive(Default)]
+struct Watch {
+    /// The digest at the source when this leader first saw it, or when it last matched the spec.
+    baseline: Option<String>,
+    /// The last warning, which is not repeated.
+    warning: Option<String>,
+}
+
+impl Service {
+    /// Runs until the future is dropped.
+    pub(crate) async fn watch_images(self) {
+        let (mut watches, mut before) = (BTreeMap::<GroupId, Watch>::new(), Arc::new(State::default()));
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let state = self.replica.published().state;
+            for id in state.groups.changed_since(&before.groups) {
+                if state.group(id).and_then(|it| BootImage::of(&it.spec)).is_some_and(|it| it.is_watched) {
+                    watches.entry(id.clone()).or_default();
+                } else {
+                    watches.remove(id);
+                }
+            }
+            self.remove_unused_variables(&state).await;
+            for batch in Vec::from_iter(&mut watches).chunks_mut(MAX_CONCURRENT_VALIDATIONS) {
+                join_all(batch.iter_mut().map(|(id, watch)| self.check_and_log(id, watch))).await;
+            }
+            before = state;
+        }
+    }
+
+    async fn check_and_log(&self, id: &GroupId, watch: &mut Watch) {
+        let warning = self.check_image(id, watch).await.unwrap_or_else(|error| {
+            Some(
+                [error.what, error.cause]
+                    .into_iter()
+                    .filter(|it| !it.is_empty())
+                    .collect::<Vec<_>>()
+                    .join(": "),
+            )
+        });
+        if let Some(why) = warning.as_ref().filter(|_| warning != watch.warning) {
+            tracing::warn!(group = %id, why, "the image watch starts no rollout");
+        }
+        watch.warning = warning;
+    }
+
+    /// Returns why the image at the source is not rolled out, if that needs attention.
+    async fn check_image(&self, id: &GroupId, watch: &mut Watch) -> Result<Option<String>, Error> {
+        let state = self.replica.published().state;
+        let Some(group) = state.group(id).filter(|it| it.lifecycle == Lifecycle::Managed) else {
+            return Ok(None);
+        };
+        let Some(current) = BootImage::of(&group.spec).filter(|it| it.is_watched) else { return Ok(None) };
+        let history: Vec<Step> = group.revisions.values().map(Step::of).collect();
+        let rolled_back = self.record_rollbacks(&state, id, &history).await?;
+
+        let mut spec = current.unpinned(&group.spec);
+        if let Some(rejection) = self.world.resolve_references(&mut spec).await {
+            return Ok(Some(rejection.message));
+        }
+        let Some(found) = BootImage::of(&spec).and_then(|it| it.digest) else {
+            return Ok(Some(format!(
+                "plugin `{}` is not running, or reports no digest",
+                spec.template.instance.plugin
+            )));
+        };
+        let has_seen_change = *watch.baseline.get_or_insert_with(|| found.clone()) != found;
+        let held =
+            |why: &str| Ok(Some(format!("the image {found} {why}; to use it, commit the group's spec")));
+        match decision::decide(&found, &history, &rolled_back, has_seen_change) {
+            Decision::UpToDate => {}
+            Decision::RolledBack => return held("was rolled back"),
+            Decision::PossiblyStale => {
+                return held("is that of an earlier revision, and may be an outdated copy");
+            }
+            Decision::RollOut if is_paused_by_operator(group) => return Ok(None),
+            Decision::RollOut => self.commit_image(group.revision, &spec, &found).await?,
+        }
+        watch.baseline = Some(found);
+        Ok(None)
+    }
+
+    /// The digests that were rolled back. New ones are stored before anything is decided.
+    async fn record_rollbacks(
+        &self,
+        state: &State,
+        id: &GroupId,
+        history: &[Step],
+    ) -> Result<Vec<String>, Error> {
+        let key = format!("{VARIABLE_PREFIX}{id}");
+        let stored = state.variables.get(&key).map_or("", |it| &*it.value);
+        let digests = decision::rolled_back(stored, history);
+        let value = digests.join(" ");
+        if value != stored {
+            let change = if value.is_empty() {
+                Change::RemoveVariable { key }
+            } else {
+                Change::SetVariable { key, value }
+            };
+            self.propose(RequestId(raft::unique()), &Actor(ACTOR.to_owned()), change).await?;
+        }
+        Ok(digests)
+    }
+
+    async fn remove_unused_variables(&self, state: &State) {
+        let keys = state.variables.range(VARIABLE_PREFIX.to_owned()..).map(|(key, _)| key);
+        let groups: Vec<&str> = keys.map_while(|key| key.strip_prefix(VARIABLE_PREFIX)).collect();
+        for group in groups.into_iter().filter(|it| state.group(&(*it).into()).is_none()) {
+            let change = Change::RemoveVariable { key: format!("{VARIABLE_PREFIX}{group}") };
+            if let Err(error) =
+                self.propose(RequestId(raft::unique()), &Actor(ACTOR.to_owned()), change).await
+            {
+                tracing::debug!(
+                    group,
+                    error = error.what,
+                    "cannot remove the list of rolled-back images yet"
+                );
+            }
+        }
+    }
+
+    /// Commits `spec`, unless the group has had another revision since `revision`.
+    async fn commit_image(&self, revision: Revision, spec: &GroupSpec, digest: &str) -> Result<(), Error> {
+        let item = pb::CommitItem { spec: Some(api::spec(spec, Revision(0))), if_revision: Some(revision.0) };
+        let (mut items, waits) = self.commits(vec![item], false).await?;
+        // The plugins may have taken seconds. A resize or a pause in that time is no new revision, and must not be undone.
+        let _resizing = self.resizing.write().await;
+        let state = self.read().await?.state;
+        let Some(group) = state.group(&spec.id) else { return Ok(()) };
+        if group.lifecycle != Lifecycle::Managed || is_paused_by_operator(group) {
+            return Ok(());
+        }
+        for item in &mut items {
+            let Spec::Group(spec) = &mut item.spec;
+            spec.allocation = group.spec.allocation.clone();
+        }
+        let origin = Origin { note: format!("the boot image changed to {digest}"), apply_set: String::new() };
+        self.store(RequestId(raft::unique()), &Actor(ACTOR.to_owned()), (items, waits), origin).await?;
+        tracing::info!(group = %spec.id, digest, "the boot image has changed; starting a rollout");
+        Ok(())
+    }
+}
+
+/// A commit would end the pause of a rollout. A rollout that failures have paused may be replaced by a corrected image.
+fn is_paused_by_operator(group: &GroupState) -> bool {
+    group.paused.is_some()
+        || matches!((group.phase, &group.rollout.cause), (Phase::Paused { .. }, Some(Cause::Operator(_))))
+}
