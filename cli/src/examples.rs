@@ -149,6 +149,8 @@ const EXAMPLES: &[&str] = &[
     "util track --instance simulator/compute --tag infrakit.group=web",
     "util fileserver --listen 10.0.0.1:8080 scripts",
     "x maxlife web 720h",
+    #[cfg(feature = "remoteboot")]
+    "x remoteboot --enableDHCP --adapter eth1 --startAddress 10.0.0.100 images/os",
     "util mux --listen 127.0.0.1:24864",
     "completion bash --dynamic > ~/.local/share/bash-completion/completions/infrakit",
     "man man1",

@@ -1,4 +1,7 @@
-//! `infrakit x`: what Docker's InfraKit had under this name, as far as it is of use.
+//! `infrakit x`: the experimental commands of Docker's InfraKit.
+
+#[cfg(feature = "remoteboot")]
+mod remoteboot;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,6 +25,12 @@ pub(crate) enum XVerb {
     /// that the group's availability limits are respected. Protected members are skipped.
     #[command(visible_alias = "max-age")]
     Maxlife(MaxlifeArgs),
+    /// Boot machines over the network with iPXE
+    ///
+    /// Runs until interrupted, and needs no cluster. It serves a copy of the image as it is at the start. Either
+    /// let your DHCP server give the printed URL to iPXE, or pass --enableDHCP to run dnsmasq.
+    #[cfg(feature = "remoteboot")]
+    Remoteboot(Box<remoteboot::RemotebootArgs>),
 }
 
 #[derive(Args)]
@@ -38,7 +47,14 @@ fn pause(limit: Duration) -> Duration {
 }
 
 pub(crate) async fn run(verb: XVerb, global: &Global) -> Result<u8, Failure> {
-    let XVerb::Maxlife(args) = verb;
+    match verb {
+        XVerb::Maxlife(args) => maxlife(args, global).await,
+        #[cfg(feature = "remoteboot")]
+        XVerb::Remoteboot(args) => remoteboot::run(*args, global).await,
+    }
+}
+
+async fn maxlife(args: MaxlifeArgs, global: &Global) -> Result<u8, Failure> {
     let limit = duration(&args.age)?;
     if limit.is_zero() {
         return Err(Failure::usage(format!(
