@@ -75,6 +75,12 @@ suite_terraform() {
 
 suite_qemu() {
     need_qemu
+    # The guests of the image tests get Debian's kernel through apt, and boot over the network.
+    if [ "$(uname -m)" = x86_64 ]; then
+        command -v apt-get >/dev/null || skip "needs apt, to download Debian's kernel"
+        install_packages ipxe-qemu dnsmasq-base iproute2 curl
+        [ "$(id -u)" != 0 ] || apt-get update -qq
+    fi
     run_ignored_tests qemu
 }
 

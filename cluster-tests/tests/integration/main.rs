@@ -12,6 +12,7 @@ mod failover;
 mod half_made;
 mod hostile;
 mod identity;
+mod images;
 mod inspection;
 mod members;
 mod mux;
