@@ -58,8 +58,8 @@ def check(condition, message):
 class Front:
     # The kind of the plugin, and the class that the conformance tests must measure.
     KIND, CLASS = "", ""
-    # The provider's rate limit in requests per second.
-    RATE = 5
+    # The provider's documented rate limit in requests per second, if it has one.
+    RATE = None
     # The shortages that the provider reports.
     SHORTAGES = ("quota", "capacity")
     HAS_POWER, HAS_USER_DATA, HAS_CONSOLE, HAS_ADDRESSES = True, True, False, True

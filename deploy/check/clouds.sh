@@ -32,6 +32,37 @@ need_tofu_aws() {
         || micromamba create --quiet --yes --prefix "$INFRAKIT_TEST_TOFU" --channel conda-forge opentofu terraform-provider-aws >/dev/null
 }
 
+need_vendor_sdks() {
+    local packages
+    mapfile -t packages <"${top:?}/cluster-tests/providers/requirements.txt"
+    need_python_packages "$cache/vendor-sdks" "${packages[@]}"
+}
+
+# Builds govmomi's vCenter simulator from Debian's packages. Without optimisation, that takes half the time.
+need_vcsim() {
+    export INFRAKIT_TEST_VCSIM=$cache/vcsim
+    [ ! -x "$INFRAKIT_TEST_VCSIM" ] || return 0
+    install_packages openssl golang-go golang-github-vmware-govmomi-dev
+    GO111MODULE=off CGO_ENABLED=0 GOPATH=/usr/share/gocode GOCACHE=$cache/go \
+        go build -gcflags='all=-N -l' -o "$INFRAKIT_TEST_VCSIM" "$top/cluster-tests/providers/vcsim/main.go"
+}
+
+run_provider_tests() { # arguments of pytest
+    need_vendor_sdks
+    # The tests mostly wait for other processes.
+    PYTHONPYCACHEPREFIX=$cache/vendor-sdks/bytecode "$cache/vendor-sdks/bin/python" -m pytest --quiet -p no:cacheprovider --tb=short \
+        -rs --numprocesses 6 "$top/cluster-tests/providers" "$@"
+}
+
+suite_cloud_plugins() {
+    run_provider_tests -k 'not vcsim and not moto'
+}
+
+suite_vcsim() {
+    need_vcsim
+    run_provider_tests -k vcsim
+}
+
 suite_aws() {
     need_moto
     run_ignored_tests aws

@@ -31,7 +31,7 @@ def tags_of(query):
 
 
 class Aliyun(Front):
-    KIND, CLASS, RATE = "aliyun", "A", None
+    KIND, CLASS = "aliyun", "A"
     HAS_CONSOLE = True
 
     def __init__(self, *args):

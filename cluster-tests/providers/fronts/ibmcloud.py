@@ -23,7 +23,7 @@ def valid(tags):
 
 
 class IbmCloud(Front):
-    KIND, CLASS, RATE = "ibmcloud", "B", None
+    KIND, CLASS = "ibmcloud", "B"
     HAS_SESSIONS = True
 
     def properties(self):

@@ -26,7 +26,7 @@ def leaves(value, path=()):
 
 
 class Ionos(Front):
-    KIND, CLASS, RATE, NUMBERED_PAGES = "ionos", "C", None, 100
+    KIND, CLASS, NUMBERED_PAGES = "ionos", "C", 100
 
     def __init__(self, *args):
         super().__init__(*args)

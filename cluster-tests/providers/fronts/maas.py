@@ -20,7 +20,7 @@ def fields(request):
 
 
 class Maas(Front):
-    KIND, CLASS, RATE = "maas", "C", None
+    KIND, CLASS = "maas", "C"
     SHORTAGES, IS_BARE_METAL = ("capacity",), True
 
     def __init__(self, *args):

@@ -20,7 +20,7 @@ TEMPLATE = {"name": "my-template", "uri": "/rest/server-profile-templates/1"}
 
 
 class OneView(Front):
-    KIND, CLASS, RATE, NUMBERED_PAGES = "oneview", "B", None, 100
+    KIND, CLASS, NUMBERED_PAGES = "oneview", "B", 100
     SHORTAGES, HAS_SESSIONS, IS_BARE_METAL, HAS_USER_DATA, HAS_ADDRESSES = ("capacity",), True, True, False, False
 
     def __init__(self, *args):

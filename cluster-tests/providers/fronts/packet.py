@@ -16,7 +16,7 @@ ERRORS = {
 
 
 class Packet(Front):
-    KIND, CLASS, RATE, NUMBERED_PAGES = "packet", "C", None, 100
+    KIND, CLASS, NUMBERED_PAGES = "packet", "C", 100
     IS_BARE_METAL = True
 
     def properties(self):

@@ -10,7 +10,7 @@ EFFECTS = {"Graph.PowerOff.Node": "stopping", "Graph.PowerOn.Node": "starting", 
 
 
 class RackHd(Front):
-    KIND, CLASS, RATE = "rackhd", "C", None
+    KIND, CLASS = "rackhd", "C"
     SHORTAGES, HAS_SESSIONS, IS_BARE_METAL, HAS_USER_DATA, HAS_ADDRESSES = ("capacity",), True, True, False, False
 
     def __init__(self, *args):

@@ -42,7 +42,7 @@ def boot_from(url):
 
 
 class Redfish(Front):
-    KIND, CLASS, RATE = "redfish", "B", None
+    KIND, CLASS = "redfish", "B"
     SHORTAGES, IS_BARE_METAL, HAS_ADDRESSES = (), True, False
 
     def __init__(self, *args):
