@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use aws_session::{Session, Sessions};
 use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningSettings, sign};
 use aws_sigv4::sign::v4::SigningParams;
 use kit::http::{self, Bytes, Request};
@@ -15,7 +16,6 @@ use serde_json::Value;
 use spi::{Class, Error, Shortage};
 use tokio::time::{Instant, timeout_at};
 
-use crate::credentials::{Session, Sessions};
 use crate::errors::Failure;
 use crate::{shapes, wire};
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aws_session::RENEW;
 use serde_json::Value;
 use spi::{Class, Error, Shortage};
 
@@ -38,8 +39,6 @@ const UNAUTHENTICATED: [&str; 5] = [
 /// The account's limits rarely change within seconds.
 const QUOTA_DELAY: Duration = Duration::from_secs(15);
 
-pub(crate) const RENEW: &str =
-    "renew the credentials, for example with `aws sso login`, and check the clock of the plugin's machine";
 pub(crate) const ALLOW: &str = "add the permission to the plugin's IAM policy; see docs/plugins/aws.md";
 
 /// A failed call.

@@ -3,7 +3,6 @@
 mod account;
 mod api;
 mod balancers;
-mod credentials;
 mod errors;
 mod instances;
 mod preflight;
@@ -17,13 +16,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_session::Sessions;
 use kit::http;
 use kit::listing::Freshness;
 use spi::{Events, Kind, KindOption, NotMade, Plugin, Schema, Setup};
 
 use account::Account;
 use api::Api;
-use credentials::Sessions;
 use instances::{Ec2, InstanceType};
 use resources::Resources;
 

@@ -18,7 +18,9 @@ use kit::http;
 use spi::Error;
 use tokio::time::Instant;
 
-use crate::errors::RENEW;
+/// The remedy for credentials that have expired or are rejected.
+pub const RENEW: &str =
+    "renew the credentials, for example with `aws sso login`, and check the clock of the plugin's machine";
 
 /// Credentials are renewed this long before they expire, and at least this often, because their files may change.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(300);
@@ -28,15 +30,15 @@ const MIN_AGE: Duration = Duration::from_secs(3);
 
 /// What signs a request.
 #[derive(Clone)]
-pub(crate) struct Session {
-    pub(crate) region: String,
-    pub(crate) credentials: Credentials,
+pub struct Session {
+    pub region: String,
+    pub credentials: Credentials,
     /// From `AWS_ENDPOINT_URL` or the profile.
-    pub(crate) endpoint: Option<String>,
+    pub endpoint: Option<String>,
 }
 
 /// Nothing is searched before the first call, so a plugin that is not used contacts no metadata service.
-pub(crate) struct Sessions {
+pub struct Sessions {
     region: Option<String>,
     profile: Option<String>,
     http: http::Client,
@@ -50,11 +52,11 @@ struct Found {
 }
 
 impl Sessions {
-    pub(crate) fn new(region: Option<String>, profile: Option<String>, http: http::Client) -> Self {
+    pub fn new(region: Option<String>, profile: Option<String>, http: http::Client) -> Self {
         Self { region, profile, http, latest: Default::default() }
     }
 
-    pub(crate) async fn current(&self) -> Result<Session, Error> {
+    pub async fn current(&self) -> Result<Session, Error> {
         let mut latest = self.latest.lock().await;
         if let Some(found) = latest.as_ref().filter(|it| Instant::now() < it.renew_at) {
             return found.session.clone();
@@ -71,7 +73,7 @@ impl Sessions {
     }
 
     /// AWS has rejected the credentials, and the user may have replaced them.
-    pub(crate) async fn renew_soon(&self) {
+    pub async fn renew_soon(&self) {
         self.latest.lock().await.iter_mut().for_each(|it| it.renew_at = it.at + MIN_AGE);
     }
 
