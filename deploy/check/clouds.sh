@@ -66,6 +66,7 @@ suite_vcsim() {
 suite_aws() {
     need_moto
     run_ignored_tests aws
+    run_provider_tests -k moto
 }
 
 suite_aws_swarm() {

@@ -218,6 +218,9 @@ fn cases(kind: &str) -> Option<Case> {
         "packet" => {
             ("packet", &[r#"{"plan": "a", "facility": "b", "operating_system": "c"}"#], NOT_PROPERTIES)
         }
+        "image" => {
+            ("image", &[r#"{"Sources": {"disk": "/a"}, "Register": {"Source": "disk"}}"#], NOT_PROPERTIES)
+        }
         _ => return None,
     })
 }
@@ -243,6 +246,8 @@ async fn every_kind_accepts_and_refuses_what_its_schema_does() {
         ("redfish", "dir", path("claims")),
         ("redfish", "machines", path("machines.yaml")),
         ("packet", "endpoint", "http://127.0.0.1:9".to_owned()),
+        ("image", "store", "s3".to_owned()),
+        ("image", "container", "images".to_owned()),
         ("qemu", "dir", path("virtual")),
         ("incus", "socket", path("no-incus")),
         ("terraform", "dir", path("machines")),
@@ -279,7 +284,7 @@ async fn every_kind_accepts_and_refuses_what_its_schema_does() {
             let properties = Opaque::from_json(text);
             let valid = match hello.serves(interface::INSTANCE, name.subtype()) {
                 // Their validation would contact a cloud, or read an image.
-                true if ["aws", "openstack", "redfish"].contains(&kind.name) => {
+                true if ["aws", "image", "openstack", "redfish"].contains(&kind.name) => {
                     kind.schema.check().expect("it has an offline check")(&properties, &members).map(drop)
                 }
                 true => client.instances(name.subtype()).validate(&properties).await,

@@ -40,8 +40,11 @@ impl Api {
         Self { client, endpoint, auth: Box::new(auth), dialect, reads, changes }
     }
 
-    fn url(&self, target: &str) -> Result<String, Error> {
-        let endpoint = self.endpoint.as_ref().map_err(Clone::clone)?;
+    async fn url(&self, target: &str) -> Result<String, Error> {
+        let endpoint = &match self.endpoint.clone() {
+            Ok(endpoint) => endpoint,
+            missing => self.auth.default_endpoint().await.unwrap_or(missing)?,
+        };
         if target.starts_with('/') || target.is_empty() {
             return Ok(format!("{endpoint}{target}"));
         }
@@ -61,7 +64,7 @@ impl Api {
     ///
     /// The request is repeated only when the provider has certainly not acted on it: after throttling, and once after a new login.
     pub async fn send(&self, request: Request) -> Result<Reply, Error> {
-        let url = self.url(&request.target)?;
+        let url = self.url(&request.target).await?;
         let limiter = if request.changes { &self.changes } else { &self.reads };
         let (what, mut may_renew) = (request.what(), true);
         loop {

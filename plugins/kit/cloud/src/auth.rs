@@ -23,6 +23,11 @@ pub trait Auth: Send + Sync {
     /// The request with its credentials. Its target is a whole URL.
     async fn sign(&self, client: &http::Client, request: Request) -> Result<Request, Error>;
 
+    /// The endpoint, if none is configured and it follows from the credentials.
+    async fn default_endpoint(&self) -> Option<Result<String, Error>> {
+        None
+    }
+
     /// The provider has rejected the credentials of `signed`. Returns whether signing again can help.
     async fn renew(&self, _signed: &Request) -> bool {
         false

@@ -1,0 +1,103 @@
+//! A bucket, through the XML API that S3 and Google Cloud Storage have in common.
+
+use std::path::Path;
+
+use cloud::{Api, Request, paging, segment, unless_missing};
+use serde_json::Value;
+use spi::{Class, Error};
+use tokio::io::AsyncReadExt;
+
+use crate::xml;
+
+/// The least that the stores accept. A request has 12 s, so the network must carry 4 Mbit/s.
+const PART_SIZE: u64 = 5 << 20;
+pub(crate) const MAX_FILE_SIZE: u64 = 10_000 * PART_SIZE;
+const PART_ATTEMPTS: u32 = 5;
+
+pub(crate) struct Bucket {
+    pub(crate) api: Api,
+    pub(crate) name: String,
+    /// The scheme of an object's address, such as `s3`.
+    pub(crate) scheme: &'static str,
+    /// The header with which a write fails if the object exists.
+    pub(crate) only_new: (&'static str, &'static str),
+}
+
+impl Bucket {
+    fn path(&self, key: &str) -> String {
+        format!("/{}/{}", segment(&self.name), key.split('/').map(segment).collect::<Vec<_>>().join("/"))
+    }
+
+    pub(crate) async fn keys(&self, prefix: &str) -> Result<Vec<String>, Error> {
+        let first =
+            Request::get(format!("/{}", segment(&self.name))).query("list-type", 2).query("prefix", prefix);
+        paging::by_marker(|marker| async {
+            let page = self.api.send(first.clone().optional_query("continuation-token", marker)).await?;
+            let keys = xml::texts(&page, "ListBucketResult", "Key")
+                .ok_or_else(|| first.unanswered("the reply is not a list of objects"))?;
+            Ok((keys, xml::text(&page, "NextContinuationToken")))
+        })
+        .await
+    }
+
+    /// A JSON object that has the field `tags`.
+    pub(crate) async fn read(&self, key: &str) -> Result<Option<Value>, Error> {
+        self.api.item(Request::get(self.path(key)), "", "tags").await
+    }
+
+    pub(crate) async fn write(&self, key: &str, document: &Value, must_be_new: bool) -> Result<(), Error> {
+        let request = Request::put(self.path(key)).json(document);
+        self.api
+            .send(if must_be_new { request.header(self.only_new.0, self.only_new.1) } else { request })
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn delete(&self, key: &str) -> Result<(), Error> {
+        unless_missing(self.api.send(Request::delete(self.path(key))).await).map(drop)
+    }
+
+    /// Uploads a file in parts. The object appears only when it is complete.
+    pub(crate) async fn upload(&self, key: &str, file: &Path) -> Result<(), Error> {
+        let begin =
+            Request::post(self.path(key) + "?uploads=").header("content-type", "application/octet-stream");
+        let other = begin.unanswered("the reply has no upload ID");
+        let id = xml::text(&self.api.send(begin).await?, "UploadId").ok_or(other)?;
+        let result = self.upload_parts(key, &id, file).await;
+        if result.is_err() {
+            // The parts are billed until they are removed, here or by a lifecycle rule of the bucket.
+            let _ = self.api.send(Request::delete(self.path(key)).query("uploadId", &id)).await;
+        }
+        result
+    }
+
+    async fn upload_parts(&self, key: &str, id: &str, path: &Path) -> Result<(), Error> {
+        let failed = |error| kit::state::failed(path, error);
+        let (mut file, mut parts) = (tokio::fs::File::open(path).await.map_err(failed)?, String::new());
+        for number in 1.. {
+            let mut data = Vec::new();
+            if (&mut file).take(PART_SIZE).read_to_end(&mut data).await.map_err(failed)? == 0 {
+                break;
+            }
+            let request = Request::put(self.path(key))
+                .query("partNumber", number)
+                .query("uploadId", id)
+                .body("application/octet-stream", data);
+            let mut reply = self.api.send(request.clone()).await;
+            for _ in 1..PART_ATTEMPTS {
+                if reply.as_ref().is_err_and(|it| matches!(it.class, Class::Unsure | Class::Unavailable)) {
+                    reply = self.api.send(request.clone()).await;
+                }
+            }
+            let tag = reply?.header("etag").replace('&', "&amp;").replace('<', "&lt;");
+            parts += &format!("<Part><PartNumber>{number}</PartNumber><ETag>{tag}</ETag></Part>");
+        }
+        let body = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
+        let request = Request::post(self.path(key)).query("uploadId", id).body("application/xml", body);
+        let incomplete = request.unanswered("the store could not join the parts");
+        // S3 can report a failure with the status 200.
+        xml::texts(&self.api.send(request).await?, "CompleteMultipartUploadResult", "Key")
+            .map(drop)
+            .ok_or(incomplete)
+    }
+}

@@ -1,0 +1,30 @@
+//! Where an uploaded disk becomes an image from which machines can boot.
+
+use cloud::async_trait;
+use spi::Error;
+
+use crate::properties::Register;
+
+/// A disk in the bucket.
+pub(crate) struct Upload<'a> {
+    /// The instance ID, which is also the name of the registered image.
+    pub(crate) name: &'a str,
+    /// Follows from the token.
+    pub(crate) uuid: String,
+    pub(crate) bucket: &'a str,
+    pub(crate) key: String,
+    /// By QEMU's name.
+    pub(crate) format: &'a str,
+}
+
+#[async_trait]
+pub(crate) trait Registry: Send + Sync {
+    /// Refuses a disk that cannot be registered. `header` is the beginning of the file.
+    fn check(&self, format: &str, header: &[u8]) -> Result<(), Error>;
+
+    /// Takes the next step, and returns the image's ID once it is ready. Every step can be repeated.
+    async fn register(&self, upload: &Upload<'_>, settings: &Register) -> Result<Option<String>, Error>;
+
+    /// Takes the next step of removing the image with this name. Returns whether it is gone.
+    async fn deregister(&self, name: &str) -> Result<bool, Error>;
+}
