@@ -97,7 +97,7 @@ impl Service {
         let has_seen_change = *watch.baseline.get_or_insert_with(|| found.clone()) != found;
         let held =
             |why: &str| Ok(Some(format!("the image {found} {why}; to use it, commit the group's spec")));
-        match decision::decide(&found, &history, &rolled_back, has_seen_change) {
+        match decision::decide(&found, current.digest.as_deref(), &history, &rolled_back, has_seen_change) {
             Decision::UpToDate => {}
             Decision::RolledBack => return held("was rolled back"),
             Decision::PossiblyStale => {

@@ -56,10 +56,10 @@ pub(super) async fn run(args: RemotebootArgs, global: &Global) -> Result<u8, Fai
     let dir = tempfile::Builder::new().prefix("infrakit-remoteboot-").tempdir();
     let dir =
         dir.map_err(|error| Failure::new("cannot create a temporary directory").cause(error.to_string()))?;
-    let netboot = start(SocketAddr::new(address, args.port), args.routed, dir.path().to_owned())?;
+    let (images, netboot) = start(SocketAddr::new(address, args.port), args.routed, dir.path().to_owned())?;
     let boot = args.boot()?;
     tokio::select! {
-        registered = register(&netboot, &boot, &machines) => registered?,
+        registered = register(&images, &netboot, boot, &machines) => registered?,
         () = &mut stopped => return Ok(0),
     }
     let url = netboot.entry_url()?;
@@ -109,7 +109,7 @@ fn machine(argument: &str) -> Result<(Mac, String), Failure> {
     Ok((mac, String::from_utf8(bytes).map_err(|error| unusable(error.to_string()))?))
 }
 
-fn start(address: SocketAddr, routed: bool, dir: PathBuf) -> Result<Netboot, Failure> {
+fn start(address: SocketAddr, routed: bool, dir: PathBuf) -> Result<(Images, Netboot), Failure> {
     if address.ip().is_unspecified() {
         let what = format!("machines cannot connect to the address {}", address.ip());
         return Err(Failure::usage(what).remedy("set --addressHTTP to this host's address on their network"));
@@ -117,17 +117,25 @@ fn start(address: SocketAddr, routed: bool, dir: PathBuf) -> Result<Netboot, Fai
     let options = [(netboot::LISTEN, address.to_string()), (netboot::ROUTED, routed.to_string())];
     let options = BTreeMap::from(options.map(|(option, value)| (option.key.to_owned(), value)));
     let setup = spi::Setup { name: "remoteboot".to_owned(), directory: dir.clone(), options };
-    let started = Images::open(&setup, Some(dir)).and_then(|images| Netboot::start(&setup, &images));
+    let started = Images::open(&setup, Some(dir))
+        .and_then(|images| Netboot::start(&setup, &images).map(|it| (images, it)));
     started.map_err(|error| Failure::new(error.to_string()))
 }
 
-async fn register(netboot: &Netboot, boot: &Boot, machines: &[(Mac, String)]) -> Result<(), spi::Error> {
+async fn register(
+    images: &Images,
+    netboot: &Netboot,
+    boot: Boot,
+    machines: &[(Mac, String)],
+) -> Result<(), spi::Error> {
     // Each call waits for some seconds, and a large image takes longer to copy.
-    while let Err(error) = netboot.check(boot).await {
-        if !error.message.ends_with(spi::STILL_RUNNING) {
-            return Err(error);
+    let image = loop {
+        match images.get(&boot).await {
+            Err(error) if error.message.ends_with(spi::STILL_RUNNING) => {}
+            result => break result?,
         }
-    }
+    };
+    let boot = &Boot { digest: Some(image.digest.to_string()), ..boot };
     for (mac, user_data) in machines {
         let name = mac.to_string().replace(':', "-");
         let macs = &[mac.to_string()];

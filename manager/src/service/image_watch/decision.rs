@@ -90,15 +90,16 @@ pub(super) fn rolled_back(stored: &str, history: &[Step]) -> Vec<String> {
     digests.split_off(digests.len().saturating_sub(MAX_ROLLED_BACK))
 }
 
-/// `found` is the digest at the source, and `history` ends with the current revision.
+/// `found` is the digest at the source, and `current` that of the spec. A group from feature level 1 has no history.
 pub(super) fn decide(
     found: &str,
+    current: Option<&str>,
     history: &[Step],
     rolled_back: &[String],
     has_seen_change: bool,
 ) -> Decision {
     let has_it = |step: &Step| step.digest.as_deref() == Some(found);
-    if history.last().is_some_and(has_it) {
+    if current == Some(found) {
         Decision::UpToDate
     } else if rolled_back.iter().any(|it| it == found) {
         Decision::RolledBack
@@ -145,7 +146,12 @@ mod tests {
             ("a", false, Decision::PossiblyStale),
             ("a", true, Decision::RollOut),
         ] {
-            assert_eq!(decide(found, &history, &rolled_back, has_seen_change), expected, "{found}");
+            assert_eq!(
+                decide(found, Some("b"), &history, &rolled_back, has_seen_change),
+                expected,
+                "{found}"
+            );
         }
+        assert_eq!(decide("b", Some("b"), &[], &[], false), Decision::UpToDate);
     }
 }

@@ -34,8 +34,8 @@ pub const IMAGE_RETENTION: KindOption = KindOption {
 };
 
 const DEFAULT_RETENTION: Duration = Duration::from_secs(720 * 3600);
-/// With more origins than this, the cache of digests starts again. That costs one more copy of each image.
-const MAX_CACHED_ORIGINS: usize = 1024;
+/// With more sources than this, the cache of digests starts again. That costs one more copy of each image.
+const MAX_CACHED_SOURCES: usize = 1024;
 
 /// The boot images of a plugin. Clones share their state.
 #[derive(Clone)]
@@ -49,7 +49,7 @@ struct Shared {
     cache: Arc<Cache>,
 }
 
-/// For each origin, the versions of its files at the last import, and the result. A watch thus reads no unchanged file.
+/// For each set of sources, the versions of its files at the last import, and the result. A watch thus reads no unchanged file.
 #[derive(Default)]
 struct Cache(Mutex<BTreeMap<String, (String, Verdict)>>);
 
@@ -58,17 +58,22 @@ impl Cache {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn get(&self, origin: &str, versions: &str) -> Option<Verdict> {
-        self.lock().get(origin).filter(|(cached, _)| cached == versions).map(|(_, verdict)| verdict.clone())
+    fn get(&self, key: &str, versions: &str) -> Option<Verdict> {
+        self.lock().get(key).filter(|(cached, _)| cached == versions).map(|(_, verdict)| verdict.clone())
     }
 
-    fn insert(&self, origin: String, versions: String, verdict: Verdict) {
+    fn insert(&self, key: String, versions: String, verdict: Verdict) {
         let mut all = self.lock();
-        if all.len() >= MAX_CACHED_ORIGINS {
+        if all.len() >= MAX_CACHED_SOURCES {
             all.clear();
         }
-        all.insert(origin, (versions, verdict));
+        all.insert(key, (versions, verdict));
     }
+}
+
+/// Unlike an origin, it includes the queries of URLs.
+fn cache_key(sources: &[Source]) -> String {
+    sha256(&format!("{sources:?}"))
 }
 
 impl Images {
@@ -106,6 +111,15 @@ impl Images {
     /// Sets `boot.digest` to the digest of the image as it is now. A digest that is already set stays, because a rollback or a
     /// saved plan must get its own image. Invalid properties are returned unchanged, and left to the validation.
     pub async fn pin(&self, properties: &Opaque) -> Result<Opaque, Error> {
+        // The validation sees the value of a secret, and would accept it.
+        if let Some(boot) = pin::boot_of(properties)
+            && [&boot.prefix, &boot.kernel, &boot.initrd, &boot.iso, &boot.disk]
+                .into_iter()
+                .flatten()
+                .any(|it| it.contains("secret://"))
+        {
+            boot.check(self.plugin())?;
+        }
         let is_unpinned = |boot: &Boot| boot.wanted("").is_ok_and(|it| it.digest.is_none());
         let Some(boot) = pin::boot_of(properties).filter(is_unpinned) else { return Ok(properties.clone()) };
         Ok(pin::with_digest(properties, &self.get(&boot).await?.digest))
@@ -161,7 +175,7 @@ impl Images {
             Some(file) if is_watched => return Err(sources[file].refused(self.plugin(), Defect::Unversioned)),
             Some(_) => {}
             None => {
-                if let Some(digest) = self.0.cache.get(&origin, &versions).transpose()?
+                if let Some(digest) = self.0.cache.get(&cache_key(&sources), &versions).transpose()?
                     && store.touch(&digest)?
                 {
                     return Ok(digest);
@@ -186,7 +200,6 @@ impl Images {
             let copy = store.partial()?;
             let verdict = importer.import(&sources, &stamps, copy.path()).await?;
             if let Ok(digest) = verdict.clone() {
-                let origin = origin.clone();
                 let add = move || {
                     store.add(copy, &digest, &origin)?;
                     if let Err(error) = store.prune() {
@@ -196,7 +209,7 @@ impl Images {
                 };
                 tokio::task::spawn_blocking(add).await.map_err(Error::internal)??;
             }
-            cache.insert(origin, versions, verdict.clone());
+            cache.insert(cache_key(&sources), versions, verdict.clone());
             verdict
         }
     }

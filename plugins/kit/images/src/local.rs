@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 use crate::source::{Defect, Stamp};
 
@@ -22,7 +23,9 @@ pub(crate) async fn stamp(path: &Path) -> Result<Stamp, Defect> {
     // Reproducible builds give every output the same modification time, so the version includes the inode's change time.
     let version =
         format!("{:?}", (it.ino(), it.len(), it.mtime(), it.mtime_nsec(), it.ctime(), it.ctime_nsec()));
-    let age = it.modified().ok().and_then(|at| at.elapsed().ok()).unwrap_or_default();
+    // For the same reason the age is that of the inode's change, which a rename also is.
+    let changed = UNIX_EPOCH + Duration::new(it.ctime().unsigned_abs(), it.ctime_nsec() as u32);
+    let age = changed.elapsed().unwrap_or_default();
     Ok(Stamp { version: Some(version), age })
 }
 

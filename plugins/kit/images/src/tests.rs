@@ -31,7 +31,7 @@ impl Lab {
         self.write("os-cmdline", b"console=ttyS0\n");
     }
 
-    /// Writes a file with an old modification time, so that nothing waits for it to settle.
+    /// Writes a file with an old modification time, as reproducible builds do.
     pub(crate) fn write(&self, name: &str, content: &[u8]) -> PathBuf {
         let path = self.0.path().join(name);
         let mut file = File::create(&path).expect("a file");
@@ -287,6 +287,40 @@ async fn a_url_is_downloaded_once_for_each_version() {
         }
         assert_eq!(server.state.lock().expect("no thread panics").2, 1);
     }
+}
+
+#[tokio::test]
+async fn urls_that_differ_in_their_query_are_each_downloaded_once() {
+    let (lab, server) = (Lab::with_build("1"), WebServer::start());
+    let images = lab.images();
+    server.publish("ETag: \"one\"\r\nContent-Length: 3", "one");
+    for path in ["disk?a", "disk?b", "disk?a", "disk?b"] {
+        images.get(&server.boot(path)).await.expect("an image");
+    }
+    assert_eq!(server.state.lock().expect("no thread panics").2, 2);
+}
+
+#[tokio::test]
+async fn files_that_are_renamed_one_after_the_other_are_never_mixed() {
+    let lab = Lab::with_build("1");
+    let next = [lab.write("next-kernel", b"next"), lab.write("next-initrd", b"build 2")];
+    let images = lab.images();
+    fs::rename(&next[0], lab.path("os-kernel")).expect("it is renamed");
+    let (boot, rename) = (lab.boot(), async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        fs::rename(&next[1], lab.path("os-initrd.img")).expect("it is renamed");
+    });
+    match tokio::join!(images.get(&boot), rename).0 {
+        Ok(image) => assert_eq!(initrd(&image), "build 2"),
+        Err(error) => assert!(error.message.contains("still being written"), "{error}"),
+    }
+}
+
+#[tokio::test]
+async fn a_secret_as_a_location_is_refused_instead_of_left_unpinned() {
+    let properties = Opaque::from_json(json!({"boot": {"prefix": "secret://place"}}).to_string());
+    let error = Lab::with_build("1").images().pin(&properties).await.expect_err("it is refused");
+    assert_eq!(error.class, Class::InvalidSpec);
 }
 
 #[tokio::test]
