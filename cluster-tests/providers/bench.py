@@ -39,7 +39,7 @@ def is_settled(front, cluster, plugin, size):
     """Every machine at the provider runs, and is a member."""
     if [it.state for it in front.cloud.own()] != ["running"] * size:
         return False
-    return cluster.attempt("wait", "web", "--timeout", "5s").returncode == 0 and len(plugin.instances()) == size
+    return cluster.attempt("group", "scale", "web", size, "--wait", "--timeout", "5s").returncode == 0 and len(plugin.instances()) == size
 
 
 def kills(kind):
@@ -55,7 +55,7 @@ def kills(kind):
         vars(cloud.faults).update(lose=0.2, throttle=0.02, delay=0.1, lag=1, shift=True, page_size=20)
         for number, size in enumerate(sizes):
             before, deadline = cloud.counts["changes"], time.monotonic() + 20
-            until("the manager accepts the size", lambda size=size: cluster.attempt("group", "scale", "web", size, "--yes").returncode == 0)
+            until("the manager accepts the size", lambda size=size: cluster.attempt("group", "scale", "web", size).returncode == 0)
             while cloud.counts["changes"] == before and time.monotonic() < deadline:
                 time.sleep(0.01)
             timely += cloud.counts["changes"] > before
@@ -67,7 +67,7 @@ def kills(kind):
                 cluster.start_manager("m1")
         vars(cloud.faults).update(lose=0, throttle=0)
         began = time.monotonic()
-        until("the group has settled", lambda: time.sleep(1) or is_settled(front, cluster, plugin, sizes[-1]), timeout=900)
+        until("the group has settled", lambda: is_settled(front, cluster, plugin, sizes[-1]), timeout=900, pause=1)
         settled = time.monotonic() - began
         cluster.run("group", "destroy", "web", "--yes", "--wait")
         until("nothing is left", lambda: not cloud.own())
@@ -83,7 +83,7 @@ def idle(kind):
     with running(kind, FAST_LISTINGS | {"listing-interval": "2s", "listing-lag": "5s"}, hardware=IDLE_SIZE * (1 if kind.KIND == "redfish" else 2)) as (front, cluster, plugin):
         front.cloud.faults.page_size = 1000
         cluster.apply(spec(front, IDLE_SIZE), wait=False)
-        until("all are ready", lambda: time.sleep(2) or is_settled(front, cluster, plugin, IDLE_SIZE), timeout=1500)
+        until("all are ready", lambda: is_settled(front, cluster, plugin, IDLE_SIZE), timeout=1500, pause=2)
         # From here on, the plugin has its default settings.
         plugin.options = front.options()
         plugin.restart()

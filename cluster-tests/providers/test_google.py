@@ -60,7 +60,7 @@ def test_spot_gpus_and_target_pools(front, plugin):
     assert [it.rsplit("/")[-1] for it in front.pool] == [instance]
     with pytest.raises(PluginError, match="there is no target pool `nosuch`"):
         plugin.provision("token-2", {"TargetPools": ["nosuch"]})
-    assert len(front.cloud.own()) == 1
+    assert len(front.cloud.created) == 1
 
 
 def test_an_image_family_resolves_to_its_latest_image(front, plugin):

@@ -60,6 +60,11 @@ def test_a_dead_bmc_is_skipped_and_does_not_hide_its_member(front):
             plugin.provision("token-3")
 
 
+def test_a_logical_id_does_not_take_a_machine_of_another_pool(front, plugin):
+    with pytest.raises(PluginError, match="is declared with the pool ``"):
+        plugin.provision(properties={"pool": "workers"}, LogicalID="node1")
+
+
 def test_a_missing_image_claims_no_machine(front, plugin):
     with pytest.raises(PluginError, match="nosuch"):
         plugin.provision(properties={"boot": {"prefix": str(front.directory / "nosuch")}})

@@ -17,11 +17,11 @@ PROGRAM = os.environ.get("INFRAKIT_BIN", "infrakit")
 TIMEOUT = 60
 
 
-def until(what, probe, timeout=TIMEOUT):
+def until(what, probe, timeout=TIMEOUT, pause=0.05):
     deadline = time.monotonic() + timeout
     while not (result := probe()):
         assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(0.05)
+        time.sleep(pause)
     return result
 
 

@@ -222,6 +222,10 @@ class Google(Front):
     def family(self, _):
         return {"kind": "compute#image", "name": self.latest_image}
 
+    @route("GET", "/compute/v1/projects/test/regions/europe-west1/targetPools/pool")
+    def get_pool(self, _):
+        return {"kind": "compute#targetPool", "name": "pool"}
+
     @route("POST", "/compute/v1/projects/test/regions/europe-west1/targetPools/pool/addInstance")
     def add_to_pool(self, request):
         self.pool += [it["instance"] for it in request.json["instances"]]

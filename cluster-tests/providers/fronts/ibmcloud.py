@@ -1,4 +1,4 @@
-"""IBM Cloud VPC, which reports a lack of capacity late."""
+"""IBM Cloud VPC, which reports a lack of capacity late, and gives such an instance no volume."""
 
 import re
 
@@ -67,7 +67,7 @@ class IbmCloud(Front):
             "name": machine.name,
             "status": machine.state,
             "status_reasons": [{"code": "cannot_start_capacity", "message": "no capacity"}] * (machine.state == "failed"),
-            "boot_volume_attachment": {"volume": {"id": str(machine.number)}},
+            "boot_volume_attachment": {} if machine.state == "failed" else {"volume": {"id": str(machine.number)}},
             "primary_network_interface": {"primary_ip": {"address": "0.0.0.0" if machine.state == "starting" else address}},
         }
 

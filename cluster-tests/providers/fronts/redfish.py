@@ -1,14 +1,14 @@
 """A rack of BMCs. A machine counts as created from when it is set to boot from the network until that is undone."""
 
 import json
-import os
 import re
 import threading
+import time
 from base64 import b64encode
 from urllib.parse import urljoin
 
 import requests
-from cloud import Refusal
+from cloud import TRANSITION, Refusal
 from front import Front, Reply, check, route
 from lab import free_address
 
@@ -22,7 +22,6 @@ def image(directory):
     for name in ("kernel", "initrd.img", "cmdline"):
         if not (path := directory / f"os-{name}").exists():
             path.write_text(f"the {name}")
-            os.utime(path, (1, 1))
     return str(directory / "os")
 
 
@@ -73,6 +72,7 @@ class Redfish(Front):
         return Reply(ERRORS[kind], {"error": {"code": "Base.1.0.GeneralError", "message": message}})
 
     def firmware(self, machine):
+        time.sleep(TRANSITION)
         url = f"http://{self.netboot}/{self.mac(int(machine.name.removeprefix('node'))).replace(':', '-')}.ipxe"
         try:
             machine.user_data = boot_from(url)

@@ -114,7 +114,8 @@ pub(crate) fn machine(document: Value, view: &Value, addresses: Vec<String>) -> 
         ("Creating", _) | (_, "starting") => Phase::Starting,
         // `Failed` describes the latest operation, such as the update of an extension. Such a machine can be running.
         (_, "running") => Phase::Running,
-        ("Failed", "") => Phase::Failed(status(view, "ProvisioningState/failed").unwrap_or_default().1),
+        ("Failed", "") => status(view, "ProvisioningState/failed")
+            .map_or_else(|| Phase::Unknown(state.clone()), |it| Phase::Failed(it.1)),
         (_, "stopping" | "deallocating") => Phase::Stopping,
         (_, "stopped" | "deallocated") => Phase::Stopped,
         _ => Phase::Unknown(state.clone()),

@@ -62,6 +62,12 @@ impl Compute {
         self.in_zone(&format!("instances/{}{rest}", segment(name))).await
     }
 
+    async fn target_pool(&self, name: &str) -> Result<String, Error> {
+        let (project, zone) = self.place().await?;
+        let [project, region, name] = [project, instance::region_of(zone), name].map(segment);
+        Ok(format!("/projects/{project}/regions/{region}/targetPools/{name}"))
+    }
+
     async fn operation(&self, name: &str) -> Result<Progress, Error> {
         let operation = self
             .api
@@ -124,6 +130,19 @@ impl Provider for Compute {
 
     async fn create(&self, order: &Order) -> Result<Created, Error> {
         let properties: InstanceProperties = order.properties()?;
+        for pool in &properties.target_pools {
+            let missing = || {
+                refused(
+                    "TargetPools",
+                    format!("there is no target pool `{pool}` in the region"),
+                    "create it first",
+                )
+            };
+            self.api
+                .item(Request::get(self.target_pool(pool).await?), "", "name")
+                .await?
+                .ok_or_else(missing)?;
+        }
         let mut existing = Vec::new();
         for at in (0..properties.disks.len()).filter(|at| properties.disks[*at].reuse_existing) {
             let path =
@@ -156,21 +175,14 @@ impl Provider for Compute {
         let Some(machine) = machine.filter(|it| it.phase != Phase::Starting || pools.is_empty()) else {
             return Ok(Progress::Pending);
         };
-        let (project, zone) = self.place().await?;
         for pool in pools {
-            let [project, region, pool] = [project, instance::region_of(zone), &pool].map(segment);
-            let request =
-                Request::post(format!("/projects/{project}/regions/{region}/targetPools/{pool}/addInstance"));
+            let request = Request::post(self.target_pool(&pool).await? + "/addInstance");
             let added = self
                 .api
                 .json(request.json(&json!({"instances": [{"instance": machine.raw["selfLink"]}]})))
                 .await;
-            if unless_missing(added)?.is_none() {
-                return Ok(Progress::Failed(refused(
-                    "TargetPools",
-                    format!("there is no target pool `{pool}` in {region}"),
-                    "create it first",
-                )));
+            if let failed @ Progress::Failed(_) = Progress::after(added)? {
+                return Ok(failed);
             }
         }
         Ok(Progress::Done)

@@ -36,7 +36,7 @@ pub(crate) const DIALECT: Dialect = Dialect {
         "cannot_start_ip_address",
         "insufficient_capacity",
     ],
-    conflict: &["validation_unique_failed", "already in use"],
+    conflict: &["validation_unique_failed"],
     ..Dialect::new(|reply| {
         Some((
             reply.body["errors"][0]["code"].as_str()?.to_owned(),
@@ -160,8 +160,14 @@ impl Provider for Instances {
             .await?
             .pop()
         {
-            // An instance whose volume is not shown yet is not known to be another's.
-            Some(instance) => Ok(Some(self.with_tags(instance).await?).filter(|it| !it.tags.is_empty())),
+            Some(instance) => Ok(match self.with_tags(instance).await? {
+                // It has failed before it had a volume, and only its name shows whose it is.
+                it if it.tags.is_empty() && matches!(it.phase, Phase::Failed(_)) => {
+                    Some(Machine { tags: order.tags.clone(), ..it })
+                }
+                // An instance whose volume is not shown yet is not known to be another's.
+                it => Some(it).filter(|it| !it.tags.is_empty()),
+            }),
             None => Ok(None),
         }
     }

@@ -172,10 +172,7 @@ impl Provider for Machines {
 
     async fn advance(&self, order: &Order, _: &str, machine: Option<&Machine>) -> Result<Progress, Error> {
         let Some(machine) = machine.filter(|it| is_undeployed(it)) else { return Ok(Progress::Done) };
-        match operate(&self.api, &path(&machine.id), "deploy", &deployment(order)?).await {
-            Ok(_) => Ok(Progress::Done),
-            refused => Progress::after(refused),
-        }
+        Progress::after_last(operate(&self.api, &path(&machine.id), "deploy", &deployment(order)?).await)
     }
 
     async fn list(&self) -> Result<Vec<Machine>, Error> {

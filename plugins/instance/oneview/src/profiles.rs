@@ -171,7 +171,7 @@ impl Provider for Profiles {
         // The profile decides before the task does: the task of a repeated call fails although the profile is fine.
         let failure = match machine.map(|it| (it, &it.phase)) {
             Some((it, Phase::Stopped)) if !stays_off => {
-                return Progress::after(self.power(it, Power::Start).await);
+                return Progress::after_last(self.power(it, Power::Start).await);
             }
             Some((_, Phase::Starting)) => return Ok(Progress::Pending),
             Some((_, Phase::Failed(why))) => Some(Error::internal(why)),

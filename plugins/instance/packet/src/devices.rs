@@ -170,19 +170,23 @@ impl Provider for Devices {
 
     /// Does not wait, because deprovisioning takes long, and a successor needs nothing of the device.
     async fn delete(&self, machine: &Machine) -> Result<Progress, Error> {
-        self.netboot.forget(token(machine))?;
-        if machine.phase != Phase::Deleting {
-            self.api.send(Request::delete(path(&machine.id))).await?;
+        let deleted = match machine.phase {
+            Phase::Deleting => Ok(()),
+            _ => self.api.send(Request::delete(path(&machine.id))).await.map(drop),
+        };
+        // A device that stays must be able to boot.
+        if !deleted.as_ref().is_err_and(|it| it.class.is_refusal()) {
+            self.netboot.forget(token(machine))?;
         }
-        Ok(Progress::Done)
+        deleted.map(|()| Progress::Done)
     }
 
     async fn power(&self, machine: &Machine, change: Power) -> Result<(), Error> {
-        if change != Power::Stop && machine.raw["always_pxe"] == true {
-            self.netboot.offer_again(token(machine))?;
-        }
         let action = json!({"type": change.named("power_on", "power_off", "reboot")});
-        self.api.send(Request::post(path(&machine.id) + "/actions").json(&action)).await.map(drop)
+        let sent = async {
+            self.api.send(Request::post(path(&machine.id) + "/actions").json(&action)).await.map(drop)
+        };
+        if change == Power::Stop { sent.await } else { self.netboot.restarting(token(machine), sent).await }
     }
 
     async fn resolve(&self, properties: &Opaque) -> Result<Opaque, Error> {

@@ -69,7 +69,15 @@ impl Machines {
             order.logical_id().is_some_and(|id| id == it.machine.name || id == it.machine.address)
         };
         if let Some(named) = self.bmcs.iter().find(is_named) {
-            return Ok(vec![named]);
+            let what = format!(
+                "the machine `{}` is declared with the pool `{}`",
+                named.machine.name, named.machine.pool
+            );
+            return if named.machine.pool == pool {
+                Ok(vec![named])
+            } else {
+                Err(refused("pool", what, "name that pool, or another machine"))
+            };
         }
         if let Some(address) = order.address() {
             return Err(refused(
@@ -126,14 +134,11 @@ impl Machines {
         })
     }
 
-    /// Powers the machine off, and then on with the member's image.
+    /// Powers a machine that is off on, with the member's image.
     async fn boot(&self, order: &Order, machine: &Machine) -> Result<(), Error> {
         let (bmc, properties) = (self.bmc(&machine.id)?, order.properties::<MachineProperties>()?);
         let user_data =
             &order.user_data("user_data", &properties.user_data, MAX_USER_DATA)?.unwrap_or_default();
-        if machine.raw["PowerState"] != "Off" {
-            return bmc.reset(&machine.raw, "ForceOff").await;
-        }
         let macs = std::slice::from_ref(&bmc.machine.mac);
         self.netboot
             .register(netboot::Machine {
@@ -211,7 +216,10 @@ impl Provider for Machines {
         let Some(machine) = machine else { return Ok(Progress::Done) };
         match self.claim(&machine.id).is_some_and(|it| it.is_reset) && machine.phase != Phase::Stopped {
             true => Ok(Progress::Done),
-            false => Progress::after(self.boot(order, machine).await),
+            false if machine.raw["PowerState"] != "Off" => {
+                Progress::after(self.bmc(&machine.id)?.reset(&machine.raw, "ForceOff").await)
+            }
+            false => Progress::after_last(self.boot(order, machine).await),
         }
     }
 
@@ -266,12 +274,14 @@ impl Provider for Machines {
     }
 
     async fn power(&self, machine: &Machine, change: Power) -> Result<(), Error> {
-        if change != Power::Stop {
-            self.netboot.offer_again(token(&machine.tags))?;
+        let reset = self
+            .bmc(&machine.id)?
+            .reset(&machine.raw, change.named("On", "GracefulShutdown", "ForceRestart"));
+        if change == Power::Stop {
+            reset.await
+        } else {
+            self.netboot.restarting(token(&machine.tags), reset).await
         }
-        self.bmc(&machine.id)?
-            .reset(&machine.raw, change.named("On", "GracefulShutdown", "ForceRestart"))
-            .await
     }
 
     async fn resolve(&self, properties: &Opaque) -> Result<Opaque, Error> {

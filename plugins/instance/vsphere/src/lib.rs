@@ -48,5 +48,9 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     let url = settings.required_endpoint()?.map(|it| format!("{}/sdk", it.trim_end_matches("/sdk")));
     let login = Session::new(soap::Password { url: url.clone(), settings: settings.clone() });
     let api = Api::new(settings.client()?, url, login, &soap::DIALECT, settings.rate(&PROFILE)?);
-    cloud::plugin(setup, &PROFILE, machines::Machines { vcenter: soap::Vcenter(api), settings })
+    cloud::plugin(
+        setup,
+        &PROFILE,
+        machines::Machines { vcenter: soap::Vcenter(api), settings, has_seen_folder: false.into() },
+    )
 }

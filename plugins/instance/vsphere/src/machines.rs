@@ -1,5 +1,7 @@
 //! The machines in the plugin's folder.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use cloud::{
     Created, Machine, Order, Phase, Power, Progress, Provider, Settings, async_trait, refused, unless_missing,
 };
@@ -33,6 +35,8 @@ const PLACES: [Wanted; 4] = [
 pub(crate) struct Machines {
     pub(crate) vcenter: Vcenter,
     pub(crate) settings: Settings,
+    /// Whether a listing has found the folder.
+    pub(crate) has_seen_folder: AtomicBool,
 }
 
 fn machine(content: &Xml) -> Machine {
@@ -89,6 +93,19 @@ impl Machines {
             None => self.datacenter().await.map(|_| None),
             found => Ok(found),
         }
+    }
+
+    /// A folder that was renamed or hidden must not look like the loss of all its machines.
+    async fn existing_folder(&self) -> Result<Option<Xml>, Error> {
+        let found = self.at(&self.folder_name()).await?;
+        if self.has_seen_folder.fetch_or(found.is_some(), Ordering::Relaxed) && found.is_none() {
+            let message = format!(
+                "the folder `{}` has disappeared; restore it, or restart the plugin if you deleted it",
+                self.folder_name()
+            );
+            return Err(Error::new(Class::Unavailable, message));
+        }
+        Ok(found)
     }
 
     async fn folder(&self) -> Result<Xml, Error> {
@@ -212,7 +229,7 @@ impl Provider for Machines {
     }
 
     async fn list(&self) -> Result<Vec<Machine>, Error> {
-        let Some(folder) = self.at(&self.folder_name()).await? else { return Ok(Vec::new()) };
+        let Some(folder) = self.existing_folder().await? else { return Ok(Vec::new()) };
         Ok(self.vcenter.read(&folder, Some("childEntity"), &[MACHINE]).await?.iter().map(machine).collect())
     }
 
@@ -220,7 +237,9 @@ impl Provider for Machines {
         if !id.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
             return Ok(None);
         }
-        let Some(found) = self.at(&format!("{}/{id}", self.folder_name())).await? else { return Ok(None) };
+        let Some(found) = self.at(&format!("{}/{id}", self.folder_name())).await? else {
+            return self.existing_folder().await.map(|_| None);
+        };
         Ok(unless_missing(self.vcenter.read(&found, None, &[MACHINE]).await)?
             .and_then(|it| it.first().map(machine)))
     }

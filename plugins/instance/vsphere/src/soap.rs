@@ -126,9 +126,12 @@ impl Vcenter {
                 self.call("ContinueRetrievePropertiesEx", &collector, vec![page.at("token").clone()]).await?;
             found.extend(page.all("objects").cloned());
         }
-        // After the end of a session, the collector succeeds, and lists every property as missing.
-        if found.iter().any(|it| it.at("missingSet/fault/fault").kind == "NotAuthenticated") {
-            return Err(unavailable("the session at vCenter has ended"));
+        // Without a session or a permission, the collector succeeds, and lists the properties as missing.
+        let faults = found.iter().flat_map(|it| it.all("missingSet")).map(|it| &it.at("fault/fault").kind);
+        if let Some(fault) = faults.into_iter().find(|it| *it != "ManagedObjectNotFound") {
+            return Err(unavailable(format!(
+                "vCenter cannot read an object ({fault}); check the account's permissions"
+            )));
         }
         Ok(found)
     }

@@ -78,6 +78,9 @@ impl Api {
             let reply = sent.exchange(&self.client, &url).await?;
             if reply.status.is_success() {
                 permit.accepted();
+                if request.changes {
+                    deadline::note_change();
+                }
                 return Ok(reply);
             }
             let error = self.dialect.error(&request, &reply);

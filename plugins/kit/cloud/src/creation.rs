@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kit::memo::Memo;
 use kit::operations::Operations;
 use model::InstanceId;
 use serde_json::Value;
@@ -22,31 +23,65 @@ const LOOKUP_TIME: Duration = Duration::from_secs(4);
 /// Longer than a disk copy or a firmware update. The group's `BootDeadline` usually ends a creation earlier.
 const MAX_CREATION_TIME: Duration = Duration::from_secs(3600);
 
-/// The creations that have further steps.
-#[derive(Default)]
-pub(crate) struct Creations(Operations<()>);
+/// An earlier request with the same token may still be on its way for this long.
+const OVERLAP_TIME: Duration = Duration::from_secs(30);
+
+/// The creations of a plugin. The memos are by token.
+pub(crate) struct Creations {
+    /// The remaining steps of each machine.
+    steps: Operations<()>,
+    /// The orders whose instance ID was returned before their last step.
+    announced: Memo<()>,
+    /// The failures that no call has reported yet.
+    refusals: Memo<Error>,
+    /// When the provider first reported a conflict with a machine that it does not show.
+    conflicts: Memo<Instant>,
+}
 
 impl Creations {
-    pub(crate) async fn provision(&self, fleet: &Arc<Fleet>, order: Order) -> Result<InstanceId, Error> {
+    pub(crate) fn new() -> Self {
+        let lifetime = MAX_CREATION_TIME;
+        Self {
+            steps: Operations::default(),
+            announced: Memo::new(lifetime),
+            refusals: Memo::new(lifetime),
+            conflicts: Memo::new(lifetime),
+        }
+    }
+
+    pub(crate) async fn provision(
+        self: &Arc<Self>,
+        fleet: &Arc<Fleet>,
+        order: Order,
+    ) -> Result<InstanceId, Error> {
         fleet.provider.check(&order)?;
         fleet.provider.check_sources(&order).await?;
+        if let Some(refusal) = self.refusals.get(&order.token) {
+            self.refusals.remove(&order.token);
+            return Err(refusal);
+        }
         if let Some(id) = fleet.listing.young_with(&order.token) {
             return Ok(id);
         }
-        let Created { id: own_id, operation } = begin(fleet, &order).await?;
+        let Created { id: own_id, operation } = self.begin(fleet, &order).await?;
         let id = fleet.instance_id(&own_id, &order.token);
         if let Some(operation) = operation {
+            // These may be about an earlier machine of the same name.
+            self.steps.discard_result(id.as_str());
+            fleet.doomed.remove(id.as_str());
             let until = (Instant::now() + WAIT_TIME).min(deadline::current() - LOOKUP_TIME);
-            let work = complete(Arc::clone(fleet), order.clone(), id.clone(), operation);
-            match self.0.run(id.as_str(), &format!("the creation of `{id}`"), until, work).await {
+            let work = Arc::clone(self).complete(Arc::clone(fleet), order.clone(), id.clone(), operation);
+            match self.steps.run(id.as_str(), &format!("the creation of `{id}`"), until, work).await {
                 Err(error) if error.class == Class::Unsure => {
                     // The managers follow a machine that exists through the listings.
+                    let _turn = fleet.turn(&id).await.map_err(Error::unsure)?;
                     let machine =
                         fleet.lookup(&id).await.ok().flatten().filter(|it| it.has_token(&order.token));
-                    fleet.record(&machine.ok_or(error)?);
+                    fleet.record(&machine.filter(|_| fleet.doomed.get(id.as_str()).is_none()).ok_or(error)?);
+                    self.announced.insert(&order.token, ());
                     return Ok(id);
                 }
-                result => result?,
+                result => result.inspect_err(|_| self.refusals.remove(&order.token))?,
             }
         }
         fleet.record(&Machine {
@@ -60,85 +95,111 @@ impl Creations {
         });
         Ok(id)
     }
-}
 
-/// Asks for the machine, or finds the one that an earlier call asked for.
-async fn begin(fleet: &Fleet, order: &Order) -> Result<Created, Error> {
-    let provider = &fleet.provider;
-    let resumed = |machine: Machine| Created::with_steps(machine.id);
-    if !fleet.profile.class.dedupes() {
-        return match provider
-            .find(order)
-            .await?
-            .filter(|it| it.has_token(&order.token) && it.phase != Phase::Deleting)
-        {
-            Some(machine) => Ok(resumed(machine)),
-            None => provider.create(order).await.map_err(retryable),
-        };
-    }
-    let refusal = match provider.create(order).await {
-        // The first machine may have used up the quota, which some providers check before the name.
-        Err(error)
-            if error.class == Class::Conflict
-                || matches!(error.shortage(), Some(Shortage::Quota | Shortage::Capacity)) =>
-        {
-            error
+    /// Asks for the machine, or finds the one that an earlier call asked for.
+    async fn begin(&self, fleet: &Fleet, order: &Order) -> Result<Created, Error> {
+        let provider = &fleet.provider;
+        if !fleet.profile.class.dedupes() {
+            return match provider
+                .find(order)
+                .await?
+                .filter(|it| it.has_token(&order.token) && it.phase != Phase::Deleting)
+            {
+                Some(machine) => Ok(Created::with_steps(machine.id)),
+                None => provider.create(order).await.map_err(retryable),
+            };
         }
-        result => return result.map_err(retryable),
-    };
-    match provider.find(order).await {
-        Ok(Some(machine)) if machine.has_token(&order.token) => Ok(resumed(machine)),
-        Ok(Some(other)) => Err(Error::internal(format!(
-            "{refusal}; the machine `{}` was not created for this request",
-            other.id
-        ))),
-        Ok(None) if refusal.class == Class::Conflict => Err(Error::unsure(refusal)),
-        Ok(None) => Err(refusal),
-        Err(error) => Err(Error::unsure(format!("{refusal}; {error}"))),
+        let refusal = match provider.create(order).await {
+            // The first machine may have used up the quota, which some providers check before the name.
+            Err(error)
+                if error.class == Class::Conflict
+                    || matches!(error.shortage(), Some(Shortage::Quota | Shortage::Capacity)) =>
+            {
+                error
+            }
+            result => return result.map_err(retryable),
+        };
+        match provider.find(order).await {
+            Ok(Some(machine)) if machine.has_token(&order.token) => Ok(Created::with_steps(machine.id)),
+            Ok(Some(other)) => Err(Error::internal(format!(
+                "{refusal}; the machine `{}` was not created for this request",
+                other.id
+            ))),
+            Ok(None) if refusal.class == Class::Conflict => {
+                let since = self.conflicts.get(&order.token).unwrap_or_else(Instant::now);
+                self.conflicts.insert(&order.token, since);
+                // A machine with this name would be shown by now, so the conflict is about something else, such as an address.
+                Err(if since.elapsed() > fleet.listing.lag() + OVERLAP_TIME {
+                    retryable(refusal)
+                } else {
+                    Error::unsure(refusal)
+                })
+            }
+            Ok(None) => Err(refusal),
+            Err(error) => Err(Error::unsure(format!("{refusal}; {error}"))),
+        }
+    }
+
+    /// Takes the remaining steps.
+    async fn complete(
+        self: Arc<Self>,
+        fleet: Arc<Fleet>,
+        order: Order,
+        id: InstanceId,
+        operation: String,
+    ) -> Result<(), Error> {
+        let (began, mut polling, mut was_seen) = (Instant::now(), Polling::new(), false);
+        while began.elapsed() < MAX_CREATION_TIME {
+            let turn = as_one_call(fleet.turn(&id)).await;
+            if fleet.doomed.get(id.as_str()).is_some() {
+                break;
+            }
+            let step = as_one_call(async {
+                turn.as_ref().map_err(Clone::clone)?;
+                let machine = fleet.lookup(&id).await?;
+                was_seen |= machine.is_some();
+                match machine {
+                    Some(it) if it.phase == Phase::Deleting && operation.is_empty() => Ok(Progress::Done),
+                    None if was_seen && operation.is_empty() => Ok(Progress::Done),
+                    _ => fleet.provider.advance(&order, &operation, machine.as_ref()).await,
+                }
+            });
+            match step.await {
+                Ok(Progress::Done) => return Ok(()),
+                Ok(Progress::Pending) => {}
+                Ok(Progress::Failed(error)) => {
+                    return Err(as_one_call(self.fail(&fleet, &order, &id, error)).await);
+                }
+                Err(error) => tracing::debug!(%id, %error, "a step of the creation failed; retrying"),
+            }
+            drop(turn);
+            polling.pause().await;
+        }
+        Err(Error::unsure(format!("the creation of `{id}` was abandoned")))
+    }
+
+    /// Lists a machine that the managers know as failed. Deletes any other, so that the error means that nothing was created.
+    async fn fail(&self, fleet: &Fleet, order: &Order, id: &InstanceId, error: Error) -> Error {
+        tracing::warn!(%id, %error, "cannot create the machine");
+        if self.announced.get(&order.token).is_some() {
+            fleet.failures.insert(id.as_str(), error.message.clone());
+            return Error::unsure(error);
+        }
+        // A machine can fail before it has the part that holds its tags.
+        let is_own = |it: &Machine| {
+            it.has_token(&order.token) || it.tags.is_empty() && matches!(it.phase, Phase::Failed(_))
+        };
+        match async { fleet.delete(id, fleet.lookup(id).await?.filter(is_own)).await }.await {
+            Ok(()) => {
+                self.refusals.insert(&order.token, retryable(error.clone()));
+                retryable(error)
+            }
+            Err(other) => Error::unsure(format!("{error}; {other}")),
+        }
     }
 }
 
 /// To the managers, `Conflict` means a newer leader and `NotFound` a missing instance. Here both are about something else.
 pub(crate) fn retryable(error: Error) -> Error {
     if matches!(error.class, Class::Conflict | Class::NotFound) { Error::internal(error) } else { error }
-}
-
-/// Takes the remaining steps. If one fails for good, the machine is deleted, so that the error means that nothing was created.
-async fn complete(fleet: Arc<Fleet>, order: Order, id: InstanceId, operation: String) -> Result<(), Error> {
-    let (began, mut polling, mut was_seen) = (Instant::now(), Polling::new(), false);
-    while began.elapsed() < MAX_CREATION_TIME && !(was_seen && fleet.listing.was_destroyed(&id)) {
-        let step = as_one_call(async {
-            let machine = fleet.lookup(&id).await?;
-            was_seen |= machine.is_some();
-            match machine {
-                Some(it) if it.phase == Phase::Deleting && operation.is_empty() => Ok(Progress::Done),
-                None if was_seen && operation.is_empty() => Ok(Progress::Done),
-                _ => fleet.provider.advance(&order, &operation, machine.as_ref()).await,
-            }
-        });
-        match step.await {
-            Ok(Progress::Done) => return Ok(()),
-            Ok(Progress::Pending) => {}
-            Ok(Progress::Failed(error)) => {
-                tracing::warn!(%id, %error, "cannot create the machine; deleting what exists of it");
-                return Err(match as_one_call(discard(&fleet, &order, &id)).await {
-                    Ok(()) => retryable(error),
-                    Err(other) => Error::unsure(format!("{error}; {other}")),
-                });
-            }
-            Err(error) => tracing::debug!(%id, %error, "a step of the creation failed; retrying"),
-        }
-        polling.pause().await;
-    }
-    Err(Error::unsure(format!("the creation of `{id}` was abandoned")))
-}
-
-async fn discard(fleet: &Fleet, order: &Order, id: &InstanceId) -> Result<(), Error> {
-    match fleet.lookup(id).await? {
-        Some(machine) if machine.has_token(&order.token) => fleet.destroy(id).await,
-        Some(_) | None => {
-            fleet.listing.record(id, None);
-            Ok(())
-        }
-    }
 }

@@ -4,11 +4,13 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use kit::operations::CALL_TIMEOUT;
+use spi::Error;
 use tokio::time::Instant;
 
 tokio::task_local! {
     static UNTIL: Instant;
     static REQUESTS: Cell<u32>;
+    static HAS_CHANGED: Cell<bool>;
 }
 
 /// Runs `work`, whose requests end by `until`.
@@ -38,4 +40,15 @@ pub(crate) async fn counting<T>(work: impl Future<Output = T>) -> (T, u32) {
 pub(crate) fn count_request() {
     // Most requests are not part of a listing.
     let _ = REQUESTS.try_with(|it| it.set(it.get() + 1));
+}
+
+/// Runs a change of several requests. Once the provider has accepted one of them, a failure no longer means that nothing has changed.
+pub(crate) async fn as_one_change<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let unsure_if_changed =
+        |error: Error| if HAS_CHANGED.with(Cell::get) { Error::unsure(error.message) } else { error };
+    HAS_CHANGED.scope(Cell::new(false), async { work.await.map_err(unsure_if_changed) }).await
+}
+
+pub(crate) fn note_change() {
+    let _ = HAS_CHANGED.try_with(|it| it.set(true));
 }

@@ -9,7 +9,7 @@ use kit::tags::has_all;
 use model::tags::{self, Tags};
 use model::{Description, InstanceId, Opaque};
 use spi::{
-    Call, Class, Error, Finding, InstanceSpec, Instances, LogChunk, NotMade, Plugin, Preflight, Setup, Turns,
+    Call, Class, Error, Finding, InstanceSpec, Instances, LogChunk, NotMade, Plugin, Preflight, Setup,
 };
 use tokio::time::{Instant, timeout};
 
@@ -27,17 +27,8 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(3500);
 /// The plugin for a provider.
 pub fn plugin(setup: &Setup, profile: &'static Profile, provider: impl Provider) -> Result<Plugin, NotMade> {
     let schedule = Schedule::new(setup, profile)?;
-    let fleet = Fleet {
-        provider: Box::new(provider),
-        profile,
-        namespace: kit::tags::namespace(setup)?,
-        listing: Listing::new(schedule),
-    };
-    let driver = Arc::new(Driver {
-        fleet: Arc::new(fleet),
-        creations: Creations::default(),
-        labelling: Turns::default(),
-    });
+    let fleet = Fleet::new(Box::new(provider), profile, kit::tags::namespace(setup)?, Listing::new(schedule));
+    let driver = Arc::new(Driver { fleet: Arc::new(fleet), creations: Arc::new(Creations::new()) });
     let mut plugin =
         schedule.declare(Plugin::default().with_instances("", driver.clone()).with_preflight(driver.clone()));
     if profile.serves_compute {
@@ -54,9 +45,7 @@ pub fn plugin(setup: &Setup, profile: &'static Profile, provider: impl Provider)
 
 struct Driver {
     fleet: Arc<Fleet>,
-    creations: Creations,
-    /// Most providers replace all tags at once, so two changes of one machine must not overlap.
-    labelling: Turns,
+    creations: Arc<Creations>,
 }
 
 impl Driver {
@@ -76,10 +65,7 @@ impl Driver {
     }
 
     async fn set_tags(&self, id: &InstanceId, added: &Tags) -> Result<(), Error> {
-        let turn = self.labelling.turn(id.as_str(), deadline::current()).await;
-        let _turn = turn.ok_or_else(|| {
-            Error::internal(format!("another change of the tags of `{id}` has not finished"))
-        })?;
+        let _turn = self.fleet.turn(id).await?;
         let mut polling = Polling::new();
         loop {
             let machine = self.fleet.existing(id).await?;
@@ -91,7 +77,7 @@ impl Driver {
                     tags::INTENT
                 )));
             }
-            match self.fleet.provider.label(&machine, added).await {
+            match deadline::as_one_change(self.fleet.provider.label(&machine, added)).await {
                 // The machine is busy, or something else has changed its tags since they were read.
                 Err(error) if error.class == Class::Conflict => {
                     polling.pause_in_call("").await.map_err(|_| retryable(error))?
@@ -115,6 +101,7 @@ impl Driver {
     }
 
     async fn shut_down(&self, id: &InstanceId) -> Result<(), Error> {
+        let _turn = self.fleet.turn(id).await?;
         let (mut machine, mut polling) = (self.fleet.existing(id).await?, Polling::new());
         if !matches!(machine.phase, Phase::Stopped | Phase::Stopping) {
             self.power(machine.clone(), Power::Stop).await?;
@@ -158,6 +145,7 @@ impl Instances for Driver {
 
     async fn start(&self, id: &InstanceId) -> Result<(), Error> {
         as_one_call(async {
+            let _turn = self.fleet.turn(id).await?;
             match self.fleet.existing(id).await? {
                 machine if matches!(machine.phase, Phase::Running | Phase::Starting) => Ok(()),
                 machine => self.power(machine, Power::Start).await,
@@ -168,6 +156,7 @@ impl Instances for Driver {
 
     async fn restart(&self, id: &InstanceId) -> Result<(), Error> {
         as_one_call(async {
+            let _turn = self.fleet.turn(id).await?;
             let machine = self.fleet.existing(id).await?;
             let change = if matches!(machine.phase, Phase::Stopped | Phase::Paused) {
                 Power::Start

@@ -78,6 +78,11 @@ impl Listing {
         self.changes().insert(id.clone(), (Instant::now(), after));
     }
 
+    /// How long the provider may take to list a change.
+    pub(crate) fn lag(&self) -> Duration {
+        self.schedule.lag
+    }
+
     /// Whether the instance existed so recently that the provider's denial of it proves nothing.
     pub(crate) fn is_young(&self, id: &InstanceId) -> bool {
         self.changes().get(id).is_some_and(|(at, after)| after.is_some() && at.elapsed() < self.schedule.lag)
@@ -96,15 +101,12 @@ impl Listing {
     }
 
     /// Whether this process has destroyed the instance recently.
-    pub(crate) fn was_destroyed(&self, id: &InstanceId) -> bool {
+    fn was_destroyed(&self, id: &InstanceId) -> bool {
         self.changes().get(id).is_some_and(|(_, after)| after.is_none())
     }
 
-    /// All instances. `fetch` gets the IDs of the previous listing, and runs only if that listing has expired.
-    pub(crate) async fn instances<F>(
-        &self,
-        fetch: impl FnOnce(Vec<InstanceId>) -> F,
-    ) -> Result<Instances, Error>
+    /// All instances. `fetch` gets the previous listing, and runs only if that listing has expired.
+    pub(crate) async fn instances<F>(&self, fetch: impl FnOnce(Instances) -> F) -> Result<Instances, Error>
     where
         F: Future<Output = Result<Instances, Error>>,
     {
@@ -114,13 +116,10 @@ impl Listing {
         let snapshot = match &mut *latest {
             Some(fresh) if Instant::now() < fresh.expires => fresh,
             stale => {
-                let before = stale
-                    .iter()
-                    .flat_map(|it| it.instances.keys())
-                    .filter(|id| !self.was_destroyed(id))
-                    .cloned();
+                let mut before = stale.as_ref().map(|it| it.instances.clone()).unwrap_or_default();
+                before.retain(|id, _| !self.was_destroyed(id));
                 let began = Instant::now();
-                let (instances, requests) = deadline::counting(fetch(before.collect())).await;
+                let (instances, requests) = deadline::counting(fetch(before)).await;
                 let Schedule { per_request, shortest, longest, .. } = self.schedule;
                 stale.insert(Snapshot {
                     began,

@@ -90,6 +90,11 @@ pub enum Progress {
 }
 
 impl Progress {
+    /// Like [`after`](Self::after), for the request that completes a change. Sending it a second time could be refused.
+    pub fn after_last<T>(result: Result<T, Error>) -> Result<Self, Error> {
+        if result.is_ok() { Ok(Self::Done) } else { Self::after(result) }
+    }
+
     /// The progress after a request that began a step. A refusal that will not pass by itself fails the whole change.
     pub fn after<T>(result: Result<T, Error>) -> Result<Self, Error> {
         match result {
@@ -147,7 +152,7 @@ pub trait Provider: Send + Sync + 'static {
     }
 
     /// Takes the next step of a creation. `machine` is none while the provider does not show it. The driver repeats this after errors,
-    /// also when the plugin call has ended, and deletes the machine after [`Progress::Failed`].
+    /// also when the plugin call has ended, and deletes the machine or lists it as failed after [`Progress::Failed`].
     async fn advance(
         &self,
         _order: &Order,

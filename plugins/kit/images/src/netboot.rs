@@ -182,6 +182,21 @@ impl Netboot {
             .map(drop)
     }
 
+    /// Runs the restart of a machine with its boot data on offer. If the restart is refused, the offer is withdrawn.
+    pub async fn restarting(
+        &self,
+        key: &str,
+        restart: impl Future<Output = Result<(), Error>>,
+    ) -> Result<(), Error> {
+        let was_fetched = self.fetched(key)?;
+        self.offer_again(key)?;
+        let result = restart.await;
+        if was_fetched && result.as_ref().is_err_and(|it| it.class.is_refusal()) {
+            Registry(self.images.store()?).update(&self.images.id_of(key), |it| it.fetched = true)?;
+        }
+        result
+    }
+
     /// Removes a machine's registration, if it has one, and releases its image.
     pub fn forget(&self, key: &str) -> Result<(), Error> {
         let Ok(store) = self.images.store() else { return Ok(()) };

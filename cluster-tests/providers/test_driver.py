@@ -1,0 +1,123 @@
+"""The shared driver in rare sequences, each with a provider at which the sequence can occur."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from cloud import Refusal
+from fronts import Azure, DigitalOcean, Hetzner, Maas, Packet, Redfish, SakuraCloud, VSphere
+from lab import until
+from plugin import PluginError
+from test_contract import failure
+
+
+def at(kind):
+    return pytest.mark.parametrize("front", [kind], ids=[kind.KIND], indirect=True)
+
+
+def refuse(front, kind, condition):
+    """Makes the front refuse the requests for which the condition holds."""
+    admit = front.admit
+
+    def refusing(request):
+        admit(request)
+        if condition(request):
+            raise Refusal(kind)
+
+    front.admit = refusing
+
+
+@at(SakuraCloud)
+def test_a_failure_after_the_id_was_returned_is_listed_with_its_reason(front, plugin):
+    returned = []
+    refuse(front, "conflict", lambda it: it.path.endswith("/power") and not returned)
+    instance = plugin.provision()
+    front.cloud.faults.shortage = "capacity"
+    returned.append(instance)
+    assert "hosts_runs_out" in str(plugin.wait_for(instance, "Failed")["State"])
+    plugin.destroy(instance)
+    assert (front.cloud.own(), front.disks) == ([], {})
+
+
+@at(VSphere)
+def test_a_failure_after_the_call_is_reported_once_and_orders_nothing(front, plugin):
+    front.cloud.faults.shortage, is_slow = "capacity", [True]
+    refuse(front, "invalid", lambda it: is_slow and b">task-" in it.body)
+    assert failure(plugin.provision).error_class == "Unsure"
+    is_slow.clear()
+    until("the failure is noticed", lambda: "cannot create the machine" in plugin.log.read_text())
+    front.cloud.faults.shortage = None
+    assert (failure(plugin.provision).error_class, front.cloud.created) == ("Exhausted", [])
+    plugin.wait_for(plugin.provision())
+
+
+@at(Maas)
+def test_a_destroyed_machine_gets_no_further_step(front, plugin):
+    refuse(front, "conflict", lambda it: it.query.get("op") == "deploy")
+    with ThreadPoolExecutor() as pool:
+        creation = pool.submit(plugin.provision)
+        [instance] = until("it is listed", plugin.instances)
+        front.cloud.faults.delay = 0.5
+        plugin.destroy(instance)
+        assert isinstance(creation.exception(), PluginError)
+    assert front.changes()[-1].query["op"] == "release"
+
+
+@at(Azure)
+def test_a_conflict_about_something_else_ends_as_a_refusal(front, plugin):
+    refuse(front, "deleting", lambda it: it.method == "PUT")
+    assert failure(plugin.provision).error_class == "Unsure"
+    until("it is refused", lambda: failure(plugin.provision).error_class == "Internal", pause=1)
+
+
+@at(Azure)
+def test_a_failed_update_without_a_power_state_is_not_a_failed_machine(front, plugin):
+    instance = plugin.provision()
+    shown = front.shown
+    front.shown = lambda machine, has_view=False: shown(machine) | {"properties": {"provisioningState": "Failed"}}
+    plugin.wait_for(instance, "Unknown")
+
+
+@at(VSphere)
+def test_a_member_stays_listed_without_its_tags_or_its_folder(front, plugin):
+    instance = plugin.provision()
+    plugin.wait_for(instance)
+    front.cloud.own()[0].tags = None
+    assert plugin.wait_for(instance, "Unknown")["Tags"]["infrakit.group"] == "web"
+    front.FindByInventoryPath = lambda _, inventoryPath: None if "infrakit" in inventoryPath else front.paths.get(inventoryPath)
+    until("the listing fails", lambda: any("has disappeared" in it["What"] for it in plugin.findings()))
+    assert failure(plugin.destroy, instance).error_class == "Unavailable"
+
+
+@at(Hetzner)
+def test_a_refusal_to_show_a_deleted_machine_does_not_block_listings(front, plugin):
+    plugin.wait_for(plugin.provision())
+    refuse(front, "invalid", lambda it: it.path == "/v1/servers/1")
+    front.cloud.machines.clear()
+    until("it is no longer listed", lambda: plugin.instances() == {})
+
+
+@at(DigitalOcean)
+def test_a_change_that_is_refused_halfway_is_unsure(front, plugin):
+    instance = plugin.provision()
+    plugin.wait_for(instance)
+    refuse(front, "invalid", lambda it: it.method == "DELETE")
+    assert failure(plugin.call, "Label", Instance=instance, Labels={"infrakit.group": "db"}).error_class == "Unsure"
+
+
+@at(Redfish)
+def test_a_refused_restart_leaves_the_member_running(front, plugin):
+    instance = plugin.provision()
+    plugin.wait_for(instance)
+    refuse(front, "invalid", lambda it: it.method == "POST")
+    failure(plugin.call, "Restart", Instance=instance)
+    plugin.restart()
+    assert plugin.instances()[instance]["State"]["Status"] == "Running"
+
+
+@at(Packet)
+def test_a_new_machine_that_is_not_shown_yet_does_not_count_as_destroyed(front, plugin):
+    plugin.options = plugin.options | {"listing-lag": "1m"}
+    plugin.restart()
+    instance = plugin.provision()
+    refuse(front, "missing", lambda it: it.path == "/devices/1")
+    assert "does not show the new machine" in str(failure(plugin.destroy, instance))
