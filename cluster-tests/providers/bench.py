@@ -39,7 +39,8 @@ def is_settled(front, cluster, plugin, size):
     """Every machine at the provider runs, and is a member."""
     if [it.state for it in front.cloud.own()] != ["running"] * size:
         return False
-    return cluster.attempt("group", "scale", "web", size, "--wait", "--timeout", "5s").returncode == 0 and len(plugin.instances()) == size
+    listed = [it for it in plugin.instances().values() if (it["Tags"] or {}).get("infrakit.group") == "web"]
+    return len(listed) == size and cluster.attempt("group", "scale", "web", size, "--wait", "--timeout", "5s").returncode == 0
 
 
 def kills(kind):
@@ -50,8 +51,8 @@ def kills(kind):
     with running(kind, FAST_LISTINGS | {"listing-lag": "2s", "listing-interval": "500ms"}, hardware=100) as (front, cluster, plugin):
         cloud = front.cloud
         cloud.add_foreign((front.NUMBERED_PAGES or 20) - 10)
-        # A member whose creation was interrupted between two steps is replaced by healing.
-        cluster.apply(spec(front, 0, Healing={"BootDeadline": "60s", "UnhealthyFor": "30s"}))
+        # A member whose creation was interrupted between two steps is replaced by healing, and so many kills interrupt many.
+        cluster.apply(spec(front, 0, Healing={"BootDeadline": "60s", "UnhealthyFor": "30s", "MaxUnhealthy": "100%"}))
         vars(cloud.faults).update(lose=0.2, throttle=0.02, delay=0.1, lag=1, shift=True, page_size=20)
         for number, size in enumerate(sizes):
             before, deadline = cloud.counts["changes"], time.monotonic() + 20

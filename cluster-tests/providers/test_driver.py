@@ -38,6 +38,13 @@ def test_a_failure_after_the_id_was_returned_is_listed_with_its_reason(front, pl
     assert (front.cloud.own(), front.disks) == ([], {})
 
 
+@at(SakuraCloud)
+def test_a_creation_continues_after_a_lost_reply_without_another_call(front, plugin):
+    front.cloud.faults.lose = 1
+    plugin.wait_for(plugin.provision())
+    assert (len(front.cloud.created), len(front.disks)) == (1, 1)
+
+
 @at(VSphere)
 def test_a_failure_after_the_call_is_reported_once_and_orders_nothing(front, plugin):
     front.cloud.faults.shortage, is_slow = "capacity", [True]

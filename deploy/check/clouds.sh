@@ -49,13 +49,13 @@ need_vcsim() {
 
 run_provider_tests() { # arguments of pytest
     need_vendor_sdks
-    # The tests mostly wait for other processes.
     PYTHONPYCACHEPREFIX=$cache/vendor-sdks/bytecode "$cache/vendor-sdks/bin/python" -m pytest --quiet -p no:cacheprovider --tb=short \
-        -rs --numprocesses 6 "$top/cluster-tests/providers" "$@"
+        -rs --numprocesses "${jobs:-0}" "$top/cluster-tests/providers" "$@"
 }
 
 suite_cloud_plugins() {
-    run_provider_tests -k 'not vcsim and not moto'
+    # The tests mostly wait for other processes.
+    jobs=10 run_provider_tests -k 'not vcsim and not moto'
 }
 
 suite_vcsim() {

@@ -4,7 +4,7 @@
 # To add one: list it in PROVIDERS, write suite_NAME, and mark its tests `#[ignore]`. See ignored_tests_of in cargo.sh.
 
 # shellcheck disable=SC2034 # deploy/test reads it.
-PROVIDERS=(cloud-plugins docker haproxy traefik aws vcsim terraform qemu libvirt swarm zookeeper incus vagrant aws-swarm kubernetes)
+PROVIDERS=(docker haproxy traefik aws vcsim terraform qemu libvirt swarm zookeeper incus vagrant aws-swarm kubernetes)
 
 need_docker() {
     if [ ! -S /var/run/docker.sock ] || ! docker version >/dev/null 2>&1; then skip "no Docker engine answers"; fi

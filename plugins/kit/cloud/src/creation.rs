@@ -100,13 +100,20 @@ impl Creations {
     async fn begin(&self, fleet: &Fleet, order: &Order) -> Result<Created, Error> {
         let provider = &fleet.provider;
         if !fleet.profile.class.dedupes() {
-            return match provider
-                .find(order)
-                .await?
-                .filter(|it| it.has_token(&order.token) && it.phase != Phase::Deleting)
-            {
-                Some(machine) => Ok(Created::with_steps(machine.id)),
-                None => provider.create(order).await.map_err(retryable),
+            let earlier = async || {
+                let found = provider
+                    .find(order)
+                    .await?
+                    .filter(|it| it.has_token(&order.token) && it.phase != Phase::Deleting);
+                Ok::<_, Error>(found.map(|it| Created::with_steps(it.id)))
+            };
+            if let Some(created) = earlier().await? {
+                return Ok(created);
+            }
+            return match provider.create(order).await {
+                // The managers would adopt a machine that is listed without repeating the call, and its other steps would be lost.
+                Err(error) if error.class == Class::Unsure => earlier().await.ok().flatten().ok_or(error),
+                result => result.map_err(retryable),
             };
         }
         let refusal = match provider.create(order).await {
