@@ -66,13 +66,17 @@ class Plugin:
         self.kill()
         self.start()
 
-    def call(self, method, **params):
+    def send(self, method, **params):
         connection = http.client.HTTPConnection("plugin")
         connection.sock = socket.socket(socket.AF_UNIX)
         connection.sock.settimeout(30)
         connection.sock.connect(str(self.socket))
         body = {"jsonrpc": "2.0", "id": 1, "method": method if "." in method else f"Instance.{method}", "params": {"Type": ""} | params}
         connection.request("POST", "/", json.dumps(body), {"Content-Type": "application/json"})
+        return connection
+
+    def call(self, method, **params):
+        connection = self.send(method, **params)
         reply = json.load(connection.getresponse())
         connection.close()
         if reply.get("error"):

@@ -1,5 +1,6 @@
 """The shared driver in rare sequences, each with a provider at which the sequence can occur."""
 
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -41,8 +42,21 @@ def test_a_failure_after_the_id_was_returned_is_listed_with_its_reason(front, pl
 @at(SakuraCloud)
 def test_a_creation_continues_after_a_lost_reply_without_another_call(front, plugin):
     front.cloud.faults.lose = 1
-    plugin.wait_for(plugin.provision())
+    assert failure(plugin.provision).error_class == "Unsure"
+    plugin.wait_for("1")
     assert (len(front.cloud.created), len(front.disks)) == (1, 1)
+
+
+@at(SakuraCloud)
+def test_a_creation_continues_after_its_caller_has_gone(front, plugin):
+    is_gone = threading.Event()
+    refuse(front, "invalid", lambda it: it.path == "/server" and it.method == "POST" and not is_gone.wait(30))
+    connection = plugin.send("Provision", Spec={"Properties": front.properties(), "Tags": {"infrakit.intent": "a"}})
+    until("the request has arrived", front.changes)
+    connection.close()
+    plugin.call("Validate", Properties=front.properties())
+    is_gone.set()
+    plugin.wait_for("1")
 
 
 @at(VSphere)

@@ -15,6 +15,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("infrakit-spi", &["infrakit-model", "infrakit-template", "infrakit-http"]),
     ("infrakit-kit", &["infrakit-model", "infrakit-http", "infrakit-spi"]),
     ("infrakit-images", &["infrakit-model", "infrakit-spi", "infrakit-kit"]),
+    ("infrakit-aws-session", &["infrakit-spi", "infrakit-kit"]),
     ("infrakit-cloud", &["infrakit-model", "infrakit-spi", "infrakit-kit"]),
     (
         PLUGIN,
@@ -23,6 +24,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-template",
             "infrakit-spi",
             "infrakit-kit",
+            "infrakit-aws-session",
             "infrakit-cloud",
             "infrakit-images",
         ],

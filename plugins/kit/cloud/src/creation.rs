@@ -8,6 +8,7 @@ use kit::operations::Operations;
 use model::InstanceId;
 use serde_json::Value;
 use spi::{Class, Error, Shortage};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::deadline::{self, as_one_call};
@@ -63,7 +64,12 @@ impl Creations {
         if let Some(id) = fleet.listing.young_with(&order.token) {
             return Ok(id);
         }
-        let Created { id: own_id, operation } = self.begin(fleet, &order).await?;
+        // The recovery also starts if this future is dropped, as it is when the manager gives up on the call.
+        let (known, outcome) = oneshot::channel();
+        tokio::spawn(Arc::clone(self).recover(Arc::clone(fleet), order.clone(), outcome));
+        let begun = self.begin(fleet, &order).await;
+        let _ = known.send(!begun.as_ref().is_err_and(|it| it.class == Class::Unsure));
+        let Created { id: own_id, operation } = begun?;
         let id = fleet.instance_id(&own_id, &order.token);
         if let Some(operation) = operation {
             // These may be about an earlier machine of the same name.
@@ -100,20 +106,9 @@ impl Creations {
     async fn begin(&self, fleet: &Fleet, order: &Order) -> Result<Created, Error> {
         let provider = &fleet.provider;
         if !fleet.profile.class.dedupes() {
-            let earlier = async || {
-                let found = provider
-                    .find(order)
-                    .await?
-                    .filter(|it| it.has_token(&order.token) && it.phase != Phase::Deleting);
-                Ok::<_, Error>(found.map(|it| Created::with_steps(it.id)))
-            };
-            if let Some(created) = earlier().await? {
-                return Ok(created);
-            }
-            return match provider.create(order).await {
-                // The managers would adopt a machine that is listed without repeating the call, and its other steps would be lost.
-                Err(error) if error.class == Class::Unsure => earlier().await.ok().flatten().ok_or(error),
-                result => result.map_err(retryable),
+            return match earlier(fleet, order).await? {
+                Some(machine) => Ok(Created::with_steps(machine.id)),
+                None => provider.create(order).await.map_err(retryable),
             };
         }
         let refusal = match provider.create(order).await {
@@ -144,6 +139,25 @@ impl Creations {
             }
             Ok(None) => Err(refusal),
             Err(error) => Err(Error::unsure(format!("{refusal}; {error}"))),
+        }
+    }
+
+    /// Continues a creation whose first reply was lost. The managers adopt a machine that is listed, and do not repeat the call.
+    async fn recover(self: Arc<Self>, fleet: Arc<Fleet>, order: Order, is_known: oneshot::Receiver<bool>) {
+        if is_known.await == Ok(true) {
+            return;
+        }
+        let (began, mut polling) = (Instant::now(), Polling::new());
+        while began.elapsed() < fleet.listing.lag() + OVERLAP_TIME {
+            polling.pause().await;
+            if let Ok(Some(machine)) = as_one_call(earlier(&fleet, &order)).await {
+                let id = fleet.instance_id(&machine.id, &order.token);
+                self.announced.insert(&order.token, ());
+                let work = Arc::clone(&self).complete(fleet, order, id.clone(), String::new());
+                // No call waits for the result.
+                let _ = self.steps.run(id.as_str(), "", Instant::now(), work).await;
+                return;
+            }
         }
     }
 
@@ -204,6 +218,15 @@ impl Creations {
             Err(other) => Error::unsure(format!("{error}; {other}")),
         }
     }
+}
+
+/// The machine of an earlier call with this token.
+async fn earlier(fleet: &Fleet, order: &Order) -> Result<Option<Machine>, Error> {
+    Ok(fleet
+        .provider
+        .find(order)
+        .await?
+        .filter(|it| it.has_token(&order.token) && it.phase != Phase::Deleting))
 }
 
 /// To the managers, `Conflict` means a newer leader and `NotFound` a missing instance. Here both are about something else.
