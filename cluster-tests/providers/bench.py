@@ -81,7 +81,9 @@ def kills(kind):
 
 
 def idle(kind):
-    with running(kind, FAST_LISTINGS | {"listing-interval": "2s", "listing-lag": "5s"}, hardware=IDLE_SIZE * (1 if kind.KIND == "redfish" else 2)) as (front, cluster, plugin):
+    with running(
+        kind, FAST_LISTINGS | {"listing-interval": "2s", "listing-lag": "5s"}, hardware=IDLE_SIZE * (1 if kind.KIND == "redfish" else 2)
+    ) as (front, cluster, plugin):
         front.cloud.faults.page_size = 1000
         cluster.apply(spec(front, IDLE_SIZE), wait=False)
         until("all are ready", lambda: is_settled(front, cluster, plugin, IDLE_SIZE), timeout=1500, pause=2)

@@ -120,7 +120,9 @@ class Front:
         cloud, faults = self.cloud, self.cloud.faults
         if faults.gateway:
             return Reply(*faults.gateway)
-        matches = ((it, pattern.fullmatch(request.path), is_login) for method, pattern, is_login, it in self.routes if method == request.method)
+        matches = (
+            (it, pattern.fullmatch(request.path), is_login) for method, pattern, is_login, it in self.routes if method == request.method
+        )
         handler, match, is_login = next((it for it in matches if it[1]), (None, None, False))
         is_change = self.is_change(request) and not is_login
         if is_change:
@@ -178,7 +180,9 @@ class Handler(BaseHTTPRequestHandler):
         is_json = not isinstance(reply.body, bytes | None)
         content = json.dumps(reply.body).encode() if is_json else reply.body or b""
         self.send_response(reply.status)
-        for name, value in ({"Content-Type": "application/json" if is_json else "text/plain", "Content-Length": len(content)} | reply.headers).items():
+        for name, value in (
+            {"Content-Type": "application/json" if is_json else "text/plain", "Content-Length": len(content)} | reply.headers
+        ).items():
             self.send_header(name, str(value))
         self.end_headers()
         self.wfile.write(content)

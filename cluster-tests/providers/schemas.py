@@ -50,11 +50,17 @@ def check_openapi(path, requests, prefix=""):
     assert any(it.body for it in requests)
     for request in requests:
         method, own_path = request.method.lower(), request.path.removeprefix(prefix)
-        items = [item for template, item in document["paths"].items() if re.fullmatch(re.sub(r"\{\w+\}", "[^/]+", template), own_path) and method in item]
+        items = [
+            item
+            for template, item in document["paths"].items()
+            if re.fullmatch(re.sub(r"\{\w+\}", "[^/]+", template), own_path) and method in item
+        ]
         assert items, f"the API has no {request.method} {own_path}"
         operation = items[0][method]
         parameters = [resolved(it) for it in operation.get("parameters", []) + items[0].get("parameters", [])]
         assert set(request.query) <= {it["name"] for it in parameters if it["in"] == "query"}, request
-        body = resolved(operation.get("requestBody", {})).get("content", {}).get("application/json") or next((it for it in parameters if it["in"] == "body"), None)
+        body = resolved(operation.get("requestBody", {})).get("content", {}).get("application/json") or next(
+            (it for it in parameters if it["in"] == "body"), None
+        )
         if request.body:
             validate(document, body["schema"], request.json)

@@ -14,16 +14,28 @@ FRONT = Aliyun
 
 def test_the_vendors_sdk_runs_a_life_cycle(front, plugin):
     def connect(secret):
-        return Client(Config(access_key_id="key", access_key_secret=secret, endpoint=front.url.removeprefix("http://"), protocol="http", no_proxy="127.0.0.1"))
+        return Client(
+            Config(
+                access_key_id="key",
+                access_key_secret=secret,
+                endpoint=front.url.removeprefix("http://"),
+                protocol="http",
+                no_proxy="127.0.0.1",
+            )
+        )
 
     def statuses():
         return [it.status for it in client.describe_instances(models.DescribeInstancesRequest(region_id="a")).body.instances.instance]
 
     client = connect(front.secret)
-    request = models.RunInstancesRequest(region_id="a", client_token="a", instance_name="a", tag=[models.RunInstancesRequestTag(key="a b", value="ü")])
+    request = models.RunInstancesRequest(
+        region_id="a", client_token="a", instance_name="a", tag=[models.RunInstancesRequestTag(key="a b", value="ü")]
+    )
     [instance] = {client.run_instances(request).body.instance_id_sets.instance_id_set[0] for _ in range(2)}
     assert plugin.wait_for(instance)["Tags"] == {"a b": "ü"}
-    output = client.get_instance_console_output(models.GetInstanceConsoleOutputRequest(region_id="a", instance_id=instance)).body.console_output
+    output = client.get_instance_console_output(
+        models.GetInstanceConsoleOutputRequest(region_id="a", instance_id=instance)
+    ).body.console_output
     assert base64.b64decode(output) == b"a login:\n"
     client.stop_instance(models.StopInstanceRequest(instance_id=instance))
     until("it is off", lambda: statuses() == ["Stopped"])

@@ -17,7 +17,10 @@ def test_the_vendors_sdk_runs_a_life_cycle(front, plugin):
     machines = ComputeManagementClient(object(), "sub", base_url=front.url, authentication_policy=policy).virtual_machines
     front.cloud.add_foreign(11)
     body, if_missing = {"location": "westeurope", "tags": {"infrakit.group": "web"}}, {"match_condition": MatchConditions.IfMissing}
-    assert machines.begin_create_or_update("my-group", "a", body, polling_interval=0.1, **if_missing).result().provisioning_state == "Succeeded"
+    assert (
+        machines.begin_create_or_update("my-group", "a", body, polling_interval=0.1, **if_missing).result().provisioning_state
+        == "Succeeded"
+    )
     with pytest.raises(HttpResponseError, match="PreconditionFailed"):
         machines.begin_create_or_update("my-group", "a", body, **if_missing)
     assert len(list(machines.list("my-group"))) == 12
@@ -35,7 +38,12 @@ def test_only_attached_disks_outlive_the_machine(front, plugin):
     assert plugin.wait_for(instance)["Properties"]["Addresses"] == ["10.0.0.1", "203.0.113.9"]
     document = front.cloud.own()[0].document
     assert json.dumps(document).count('"deleteOption": "Delete"') == 4
-    attached = {"lun": 1, "createOption": "Attach", "deleteOption": "Detach", "managedDisk": {"id": f"{GROUP}/providers/Microsoft.Compute/disks/data"}}
+    attached = {
+        "lun": 1,
+        "createOption": "Attach",
+        "deleteOption": "Detach",
+        "managedDisk": {"id": f"{GROUP}/providers/Microsoft.Compute/disks/data"},
+    }
     assert document["properties"]["storageProfile"]["dataDisks"][1] == attached
 
 

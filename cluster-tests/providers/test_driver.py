@@ -5,7 +5,16 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from cloud import Refusal
-from fronts import Azure, DigitalOcean, Hetzner, Maas, Packet, Redfish, SakuraCloud, VSphere
+from fronts import (
+    Azure,
+    DigitalOcean,
+    Hetzner,
+    Maas,
+    Packet,
+    Redfish,
+    SakuraCloud,
+    VSphere,
+)
 from lab import until
 from plugin import PluginError
 from test_contract import failure

@@ -25,7 +25,11 @@ def test_the_vendors_sdk_runs_a_life_cycle(front, plugin):
 
     front.cloud.add_foreign(11)
     # As Docker's InfraKit stored tags.
-    items = [{"key": "infrakit--group", "value": "web"}, {"key": "infrakit-logical-id", "value": "a"}, {"key": "startup-script", "value": "x"}]
+    items = [
+        {"key": "infrakit--group", "value": "web"},
+        {"key": "infrakit-logical-id", "value": "a"},
+        {"key": "startup-script", "value": "x"},
+    ]
     body = {"name": "old", "disks": [{"boot": True}], "metadata": {"items": items}}
     wait(instances.insert(body=body, **place))
     with pytest.raises(HttpError, match="already exists"):

@@ -111,7 +111,10 @@ properties:
 
 
 def test_an_upload_to_moto(front):
-    program, address = os.environ.get("INFRAKIT_TEST_MOTO") or pytest.skip("needs the program INFRAKIT_TEST_MOTO"), free_address("127.0.0.1")
+    program, address = (
+        os.environ.get("INFRAKIT_TEST_MOTO") or pytest.skip("needs the program INFRAKIT_TEST_MOTO"),
+        free_address("127.0.0.1"),
+    )
     session = requests.Session()
     session.trust_env, session.headers["Authorization"] = False, "AWS4-HMAC-SHA256 Credential=key/20260101/us-east-1/s3/aws4_request"
 
@@ -122,7 +125,9 @@ def test_an_upload_to_moto(front):
             return False
 
     front.file(DISK)
-    with subprocess.Popen([program, "-H", "127.0.0.1", "-p", address.split(":")[1]], env=front.environment(), stderr=subprocess.DEVNULL) as process:
+    with subprocess.Popen(
+        [program, "-H", "127.0.0.1", "-p", address.split(":")[1]], env=front.environment(), stderr=subprocess.DEVNULL
+    ) as process:
         try:
             until("moto has the bucket", has_bucket)
             with Plugin(front, options=FAST_LISTINGS | {"endpoint": f"http://{address}"}) as plugin:

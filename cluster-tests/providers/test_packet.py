@@ -12,7 +12,9 @@ FRONT = Packet
 def test_the_vendors_sdk_runs_a_life_cycle(front, plugin, monkeypatch):
     # The SDK has no setting for plain HTTP.
     send = requests.Session.request
-    monkeypatch.setattr(requests.Session, "request", lambda self, method, url, **rest: send(self, method, url.replace("https:", "http:"), **rest))
+    monkeypatch.setattr(
+        requests.Session, "request", lambda self, method, url, **rest: send(self, method, url.replace("https:", "http:"), **rest)
+    )
     manager = packet.Manager(auth_token=front.secret)
     manager.end_point = front.url.removeprefix("http://")
     device = manager.create_device("p", "a", "c3.small.x86", facility="fr2", operating_system="debian_12", tags=["infrakit.intent:b"])

@@ -23,7 +23,9 @@ def test_a_life_cycle_in_sushy_tools(front):
         except requests.ConnectionError:
             return None
 
-    with subprocess.Popen([*command, "-p", address.split(":")[1]], env={"TMPDIR": str(front.directory)}, stderr=subprocess.DEVNULL) as process:
+    with subprocess.Popen(
+        [*command, "-p", address.split(":")[1]], env={"TMPDIR": str(front.directory)}, stderr=subprocess.DEVNULL
+    ) as process:
         try:
             path = until("the emulator listens", lambda: get("/redfish/v1/Systems"))["Members"][0]["@odata.id"]
             (front.directory / "one.json").write_text(json.dumps([{"name": "one", "bmc": f"http://{address}{path}", "mac": front.mac(0)}]))

@@ -44,7 +44,13 @@ def vcsim(tmp_path):
 )
 def test_a_life_cycle_in_vcsim(front, vcsim, properties):
     address, content = vcsim
-    environment = {"GOVC_URL": address, "GOVC_USERNAME": "me", "GOVC_PASSWORD": "dummy-secret", "GOVC_INSECURE": "1", "GOVC_DATACENTER": "DC0"}
+    environment = {
+        "GOVC_URL": address,
+        "GOVC_USERNAME": "me",
+        "GOVC_PASSWORD": "dummy-secret",
+        "GOVC_INSECURE": "1",
+        "GOVC_DATACENTER": "DC0",
+    }
     properties = properties | {"Datastore": "LocalDS_0"}
     with Plugin(front, environment=environment) as plugin:
         assert plugin.instances() == {}

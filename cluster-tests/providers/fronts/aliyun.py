@@ -26,7 +26,10 @@ ERRORS = {
 
 def tags_of(query):
     tags = {value: query.get(key.replace("Key", "Value"), "") for key, value in query.items() if re.fullmatch(r"Tag\.\d+\.Key", key)}
-    check(len(tags) <= 20 and not any(len(it) > 128 or re.search("https?://|^acs:", it) for it in [*tags, *tags.values()]), "a tag is not valid")
+    check(
+        len(tags) <= 20 and not any(len(it) > 128 or re.search("https?://|^acs:", it) for it in [*tags, *tags.values()]),
+        "a tag is not valid",
+    )
     return tags
 
 
@@ -39,27 +42,53 @@ class Aliyun(Front):
         self.tokens = {}
 
     def properties(self):
-        return {"CreateInstanceArgs": {"ImageId": "debian", "InstanceType": "ecs.g6.large", "VSwitchId": "vsw-1", "SecurityGroupId": "sg-1"}}
+        return {
+            "CreateInstanceArgs": {"ImageId": "debian", "InstanceType": "ecs.g6.large", "VSwitchId": "vsw-1", "SecurityGroupId": "sg-1"}
+        }
 
     def all_properties(self):
-        texts = ["ZoneId", "InstanceName", "Description", "KeyPairName", "Password", "RamRoleName", "ResourceGroupId", "InternetChargeType", "IoOptimized", "SpotStrategy"]
+        texts = [
+            "ZoneId",
+            "InstanceName",
+            "Description",
+            "KeyPairName",
+            "Password",
+            "RamRoleName",
+            "ResourceGroupId",
+            "InternetChargeType",
+            "IoOptimized",
+            "SpotStrategy",
+        ]
         disk = {"Size": 40, "Category": "cloud_essd", "DiskName": "a", "Description": "b"}
         others = {"InternetMaxBandwidthIn": 1, "InternetMaxBandwidthOut": 1, "SpotPriceLimit": 0.5, "SystemDisk": disk}
-        others |= {"DataDisk": [disk | {"SnapshotId": "s", "DeleteWithInstance": False}], "RegionId": "cn-hangzhou", "InstanceChargeType": "PostPaid"}
-        return {"CreateInstanceArgs": self.properties()["CreateInstanceArgs"] | dict.fromkeys(texts, "a b*~ü+") | others, "Tags": {"url": "https://a"}}
+        others |= {
+            "DataDisk": [disk | {"SnapshotId": "s", "DeleteWithInstance": False}],
+            "RegionId": "cn-hangzhou",
+            "InstanceChargeType": "PostPaid",
+        }
+        return {
+            "CreateInstanceArgs": self.properties()["CreateInstanceArgs"] | dict.fromkeys(texts, "a b*~ü+") | others,
+            "Tags": {"url": "https://a"},
+        }
 
     def options(self):
         return {"endpoint": self.url, "region": "cn-hangzhou", "sts-endpoint": f"{self.url}/sts", "metadata-endpoint": self.url}
 
     def environment(self):
-        return {"ALIBABA_CLOUD_ACCESS_KEY_ID": "key", "ALIBABA_CLOUD_ACCESS_KEY_SECRET": self.secret, "ALIBABA_CLOUD_ECS_METADATA_DISABLED": "true"}
+        return {
+            "ALIBABA_CLOUD_ACCESS_KEY_ID": "key",
+            "ALIBABA_CLOUD_ACCESS_KEY_SECRET": self.secret,
+            "ALIBABA_CLOUD_ECS_METADATA_DISABLED": "true",
+        }
 
     def check_requests(self, requests):
         document = schemas.load("aliyun/ecs-requests.json")
         # The description lacks this action, which the test with the SDK covers.
         for request in [it for it in requests if it.headers["x-acs-action"] != "GetInstanceConsoleOutput"]:
             parameters = document[request.headers["x-acs-action"]]["parameters"]
-            known = {it["name"] for it in parameters} | {f"{it['name']}.{inner['name']}" for it in parameters for inner in it.get("sub_parameters", [])}
+            known = {it["name"] for it in parameters} | {
+                f"{it['name']}.{inner['name']}" for it in parameters for inner in it.get("sub_parameters", [])
+            }
             given = {re.sub(r"\.\d+", "", it) for it in request.query | request.form}
             assert given <= known
             assert {it["name"] for it in parameters if it["required"]} <= {it.split(".")[0] for it in given}
@@ -70,7 +99,11 @@ class Aliyun(Front):
     def is_authorized(self, request):
         given = request.headers.get("Authorization", "")
         signed = re.search("SignedHeaders=(.*?),|$", given)[1] or ""
-        headers = {name.lower(): value for name, value in request.headers.items() if name.lower().startswith(("x-acs-", "host")) or name.lower() in signed}
+        headers = {
+            name.lower(): value
+            for name, value in request.headers.items()
+            if name.lower().startswith(("x-acs-", "host")) or name.lower() in signed
+        }
         key = "temporary" if headers.get("x-acs-security-token") == "session" else "key"
         canonical = SimpleNamespace(method=request.method, pathname=request.path, query=request.query, headers=headers)
         return given == Utils.get_authorization(canonical, "ACS3-HMAC-SHA256", hashlib.sha256(request.body).hexdigest(), key, self.secret)
@@ -105,9 +138,12 @@ class Aliyun(Front):
     def shown(self, machine):
         tags = [{"TagKey": key, "TagValue": value} for key, value in (machine.tags or {}).items()]
         addresses = {"PrivateIpAddress": {"IpAddress": [machine.document.get("PrivateIpAddress", machine.address)]}}
-        return {"InstanceId": f"i-{machine.number}", "InstanceName": machine.name, "Status": STATUS[machine.state], "VpcAttributes": addresses} | (
-            {"Tags": {"Tag": tags}} if tags else {}
-        )
+        return {
+            "InstanceId": f"i-{machine.number}",
+            "InstanceName": machine.name,
+            "Status": STATUS[machine.state],
+            "VpcAttributes": addresses,
+        } | ({"Tags": {"Tag": tags}} if tags else {})
 
     def run(self, query):
         token = query["ClientToken"]
@@ -142,9 +178,13 @@ class Aliyun(Front):
                 machine = self.machine(query["ResourceId.1"])
                 self.cloud.change(machine, tags=(machine.tags or {}) | tags_of(query))
             case "DeleteInstance":
-                self.cloud.change(self.machine(query["InstanceId"], "stopped", *["running"] * (query.get("Force", "").lower() == "true")), "deleting")
+                self.cloud.change(
+                    self.machine(query["InstanceId"], "stopped", *["running"] * (query.get("Force", "").lower() == "true")), "deleting"
+                )
             case "StartInstance":
                 self.cloud.change(self.machine(query["InstanceId"], "stopped"), "starting")
             case action:
-                self.cloud.change(self.machine(query["InstanceId"], "running"), {"StopInstance": "stopping", "RebootInstance": "restarting"}[action])
+                self.cloud.change(
+                    self.machine(query["InstanceId"], "running"), {"StopInstance": "stopping", "RebootInstance": "restarting"}[action]
+                )
         return {"RequestId": "a"}

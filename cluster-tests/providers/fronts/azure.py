@@ -31,7 +31,10 @@ ERRORS = {
 
 
 def valid(tags):
-    check(len(tags) <= 50 and not any(re.search(r"[<>%&\\?/]", key) or len(value) > 256 for key, value in tags.items()), "the tags are not valid")
+    check(
+        len(tags) <= 50 and not any(re.search(r"[<>%&\\?/]", key) or len(value) > 256 for key, value in tags.items()),
+        "the tags are not valid",
+    )
     return {key.lower().strip(): value.strip() for key, value in tags.items()}
 
 
@@ -40,17 +43,37 @@ class Azure(Front):
     HAS_CONSOLE = HAS_SESSIONS = True
 
     def properties(self):
-        return {"Location": "westeurope", "Size": "Standard_B2s", "Image": "a:b:c:1", "Subnet": "net/default", "SSHPublicKeys": ["ssh-ed25519 A"]}
+        return {
+            "Location": "westeurope",
+            "Size": "Standard_B2s",
+            "Image": "a:b:c:1",
+            "Subnet": "net/default",
+            "SSHPublicKeys": ["ssh-ed25519 A"],
+        }
 
     def all_properties(self):
         disk = {"SizeGb": 40, "Type": "Premium_LRS"}
-        return {"Zone": "1", "PublicIP": True, "SecurityGroup": "web", "Identities": ["id"], "Spot": True, "MaxPrice": 0.1, "OSDisk": disk, "DataDisks": [disk]}
+        return {
+            "Zone": "1",
+            "PublicIP": True,
+            "SecurityGroup": "web",
+            "Identities": ["id"],
+            "Spot": True,
+            "MaxPrice": 0.1,
+            "OSDisk": disk,
+            "DataDisks": [disk],
+        }
 
     def options(self):
         return {"endpoint": self.url, "subscription": "sub", "resource-group": "my-group"}
 
     def environment(self):
-        return {"AZURE_AUTHORITY_HOST": self.url, "AZURE_TENANT_ID": "tenant", "AZURE_CLIENT_ID": "client", "AZURE_CLIENT_SECRET": self.secret}
+        return {
+            "AZURE_AUTHORITY_HOST": self.url,
+            "AZURE_TENANT_ID": "tenant",
+            "AZURE_CLIENT_ID": "client",
+            "AZURE_CLIENT_SECRET": self.secret,
+        }
 
     def check_requests(self, requests):
         document = schemas.load("azure/virtual-machine.schema.json")
@@ -64,7 +87,11 @@ class Azure(Front):
 
     def error(self, kind, message):
         status, code = ERRORS[kind]
-        message = "Operation could not be completed as it results in exceeding approved Total Regional Cores quota." if kind == "quota" else message
+        message = (
+            "Operation could not be completed as it results in exceeding approved Total Regional Cores quota."
+            if kind == "quota"
+            else message
+        )
         return Reply(status, {"error": {"code": code, "message": message}})
 
     @route("POST", "/tenant/oauth2/v2.0/token", is_login=True)
@@ -80,10 +107,23 @@ class Azure(Front):
 
     def shown(self, machine, has_view=False):
         state, power = STATES[machine.state]
-        statuses = [{"code": f"PowerState/{power}"} if power else {"code": "ProvisioningState/failed/ZonalAllocationFailed", "message": "no capacity"}]
-        properties = {"provisioningState": state, "networkProfile": {"networkInterfaces": [{"id": f"{NETWORK}/networkInterfaces/{machine.name}"}]}}
+        statuses = [
+            {"code": f"PowerState/{power}"}
+            if power
+            else {"code": "ProvisioningState/failed/ZonalAllocationFailed", "message": "no capacity"}
+        ]
+        properties = {
+            "provisioningState": state,
+            "networkProfile": {"networkInterfaces": [{"id": f"{NETWORK}/networkInterfaces/{machine.name}"}]},
+        }
         properties |= {"instanceView": {"statuses": statuses}} if has_view else {}
-        return {"id": f"{GROUP}{MACHINES}/{machine.name}", "name": machine.name, "location": "westeurope", "tags": machine.tags or {}, "properties": properties}
+        return {
+            "id": f"{GROUP}{MACHINES}/{machine.name}",
+            "name": machine.name,
+            "location": "westeurope",
+            "tags": machine.tags or {},
+            "properties": properties,
+        }
 
     def network_resource(self, kind, machine):
         configuration = {"privateIPAddress": machine.address}
@@ -127,7 +167,11 @@ class Azure(Front):
 
     @route("GET", NETWORK + "/(networkInterfaces|publicIPAddresses)(?:/(.+))?")
     def network(self, request, kind, name):
-        return self.network_resource(kind, self.cloud.find(name)) if name else self.page(request, 1000, lambda it: self.network_resource(kind, it))
+        return (
+            self.network_resource(kind, self.cloud.find(name))
+            if name
+            else self.page(request, 1000, lambda it: self.network_resource(kind, it))
+        )
 
     @route("GET", GROUP + MACHINES + "/([^/]+)")
     def get(self, request, name):

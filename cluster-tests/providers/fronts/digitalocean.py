@@ -32,7 +32,15 @@ class DigitalOcean(Front):
 
     def all_properties(self):
         flags = dict.fromkeys(["backups", "ipv6", "private_networking", "monitoring"], True)
-        return flags | {"image": {"ID": 7}, "NamePrefix": "a", "SSHKeyNames": ["ops"], "ssh_keys": ["3b:16"], "vpc_uuid": "v", "volumes": ["x"], "tags": ["Web"]}
+        return flags | {
+            "image": {"ID": 7},
+            "NamePrefix": "a",
+            "SSHKeyNames": ["ops"],
+            "ssh_keys": ["3b:16"],
+            "vpc_uuid": "v",
+            "volumes": ["x"],
+            "tags": ["Web"],
+        }
 
     def options(self):
         return {"endpoint": self.url}
@@ -88,7 +96,11 @@ class DigitalOcean(Front):
     @route("GET", "/v2/droplets")
     def list(self, request):
         query, has_gpus = request.query, request.query.get("type") == "gpus"
-        found = [it for it in self.cloud.listed() if it.document.get("size", "").startswith("gpu-") == has_gpus and query.get("name", it.name) == it.name]
+        found = [
+            it
+            for it in self.cloud.listed()
+            if it.document.get("size", "").startswith("gpu-") == has_gpus and query.get("name", it.name) == it.name
+        ]
         size = min(int(query.get("per_page", 20)), 200)
         page = found[(int(query.get("page", 1)) - 1) * size :][:size]
         return {"droplets": [self.shown(it) for it in page], "links": {}, "meta": {"total": len(found)}}

@@ -101,7 +101,10 @@ class Google(Front):
         methods = [it for resource in discovery()["resources"].values() for it in resource["methods"].values()]
         for request in requests:
             [method] = [
-                it for it in methods if it["httpMethod"] == request.method and re.fullmatch("/compute/v1/" + re.sub(r"\{.*?\}", "[^/]+", it["path"]), request.path)
+                it
+                for it in methods
+                if it["httpMethod"] == request.method
+                and re.fullmatch("/compute/v1/" + re.sub(r"\{.*?\}", "[^/]+", it["path"]), request.path)
             ]
             assert set(request.query) <= set(method["parameters"]), request
             if request.body:
@@ -167,7 +170,9 @@ class Google(Front):
         scheduling = body.get("scheduling", {})
         if scheduling.get("provisioningModel") == "SPOT" or scheduling.get("preemptible"):
             check(not scheduling.get("automaticRestart"), "a preemptible instance cannot restart automatically")
-        check(not body.get("guestAccelerators") or scheduling.get("onHostMaintenance") == "TERMINATE", "an instance with GPUs cannot migrate")
+        check(
+            not body.get("guestAccelerators") or scheduling.get("onHostMaintenance") == "TERMINATE", "an instance with GPUs cannot migrate"
+        )
         check(body["disks"][0].get("boot"), "the first disk must be the boot disk")
         if self.cloud.named(body["name"]):
             raise Refusal("conflict", "the resource already exists")

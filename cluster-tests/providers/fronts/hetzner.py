@@ -33,7 +33,15 @@ class Hetzner(Front):
         return {"server_type": "cx23", "image": "debian-12"}
 
     def all_properties(self):
-        return {"location": "fsn1", "name_prefix": "a", "ssh_keys": ["ops"], "networks": [1], "firewalls": [2], "placement_group": 3, "public_net": {"enable_ipv4": False}}
+        return {
+            "location": "fsn1",
+            "name_prefix": "a",
+            "ssh_keys": ["ops"],
+            "networks": [1],
+            "firewalls": [2],
+            "placement_group": 3,
+            "public_net": {"enable_ipv4": False},
+        }
 
     def environment(self):
         return {"HCLOUD_TOKEN": self.secret, "HCLOUD_ENDPOINT": f"{self.url}/v1"}
@@ -77,7 +85,12 @@ class Hetzner(Front):
         query = request.query
         found = [it for it in self.cloud.listed() if query.get("name", it.name) == it.name]
         page, size = int(query.get("page", 1)), min(int(query.get("per_page", 25)), 50)
-        pagination = {"page": page, "per_page": size, "total_entries": len(found), "next_page": page + 1 if page * size < len(found) else None}
+        pagination = {
+            "page": page,
+            "per_page": size,
+            "total_entries": len(found),
+            "next_page": page + 1 if page * size < len(found) else None,
+        }
         return {"servers": [self.shown(it) for it in found[(page - 1) * size :][:size]], "meta": {"pagination": pagination}}
 
     @route("GET", r"/v1/servers/(\d+)")

@@ -40,7 +40,10 @@ class IbmCloud(Front):
 
     def check_requests(self, requests):
         """The SDK's models drop what they do not know."""
-        models = {"POST /v1/instances": sdk.InstancePrototypeInstanceByImageInstanceByImageInstanceByNetworkInterface, "PATCH /v1/volumes/1": sdk.VolumePatch}
+        models = {
+            "POST /v1/instances": sdk.InstancePrototypeInstanceByImageInstanceByImageInstanceByNetworkInterface,
+            "PATCH /v1/volumes/1": sdk.VolumePatch,
+        }
         checked = [(it.json, models[key]) for it in requests if (key := f"{it.method} {it.path}") in models]
         assert [model.from_dict(body).to_dict() == body for body, model in checked] == [True, True]
 
@@ -85,8 +88,12 @@ class IbmCloud(Front):
     @route("GET", "/v1/(instances|volumes)")
     def list(self, request, kind):
         query = request.query
-        page, marker = self.cloud.page_after(query.get("start"), query.get("limit", 50), [it for it in self.cloud.listed() if query.get("name", it.name) == it.name])
-        return {kind: [self.shown(kind, it) for it in page]} | ({"next": {"href": f"{self.url}/v1/{kind}?limit=5&start={marker}"}} if marker else {})
+        page, marker = self.cloud.page_after(
+            query.get("start"), query.get("limit", 50), [it for it in self.cloud.listed() if query.get("name", it.name) == it.name]
+        )
+        return {kind: [self.shown(kind, it) for it in page]} | (
+            {"next": {"href": f"{self.url}/v1/{kind}?limit=5&start={marker}"}} if marker else {}
+        )
 
     @route("GET", r"/v1/(instances|volumes)/(?:02b7_)?(\d+)")
     def get(self, _, kind, number):
@@ -107,5 +114,7 @@ class IbmCloud(Front):
 
     @route("POST", r"/v1/instances/02b7_(\d+)/actions")
     def act(self, request, number):
-        self.cloud.change(self.cloud.find(number=number), {"start": "starting", "stop": "stopping", "reboot": "restarting"}[request.json["type"]])
+        self.cloud.change(
+            self.cloud.find(number=number), {"start": "starting", "stop": "stopping", "reboot": "restarting"}[request.json["type"]]
+        )
         return Reply(201, request.json)

@@ -5,12 +5,19 @@ from front import Reply, check, route
 
 from .google import Google
 
-ERRORS = {"missing": (404, "NoSuchKey"), "invalid": (400, "InvalidArgument"), "conflict": (412, "PreconditionFailed"), "unauthorized": (403, "InvalidAccessKeyId")}
+ERRORS = {
+    "missing": (404, "NoSuchKey"),
+    "invalid": (400, "InvalidArgument"),
+    "conflict": (412, "PreconditionFailed"),
+    "unauthorized": (403, "InvalidAccessKeyId"),
+}
 IMAGES = "/compute/v1/projects/test/global/images"
 
 
 def xml(root, **fields):
-    inner = "".join(f"<{name}>{it}</{name}>" for name, values in fields.items() for it in (values if isinstance(values, list) else [values]) if it)
+    inner = "".join(
+        f"<{name}>{it}</{name}>" for name, values in fields.items() for it in (values if isinstance(values, list) else [values]) if it
+    )
     return f'<?xml version="1.0"?><{root} xmlns="urn:a">{inner}</{root}>'.encode()
 
 
@@ -35,10 +42,22 @@ class Image(Google):
 
     def options(self):
         compute = f"{self.url}/compute/v1" if self.store == "google" else self.url
-        return {"store": self.store, "container": "bucket", "project": "test", "endpoint": self.url, "compute-endpoint": compute, "image-dir": self.directory / "copies"}
+        return {
+            "store": self.store,
+            "container": "bucket",
+            "project": "test",
+            "endpoint": self.url,
+            "compute-endpoint": compute,
+            "image-dir": self.directory / "copies",
+        }
 
     def environment(self):
-        keys = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": self.secret, "AWS_REGION": "us-east-1", "AWS_EC2_METADATA_DISABLED": "true"}
+        keys = {
+            "AWS_ACCESS_KEY_ID": "key",
+            "AWS_SECRET_ACCESS_KEY": self.secret,
+            "AWS_REGION": "us-east-1",
+            "AWS_EC2_METADATA_DISABLED": "true",
+        }
         return super().environment() | keys
 
     def is_authorized(self, request):
@@ -54,7 +73,9 @@ class Image(Google):
 
     @route("GET", "/bucket")
     def list_objects(self, request):
-        keys = [it for it in sorted(self.objects) if it.startswith(request.query["prefix"]) and it > request.query.get("continuation-token", "")]
+        keys = [
+            it for it in sorted(self.objects) if it.startswith(request.query["prefix"]) and it > request.query.get("continuation-token", "")
+        ]
         return xml("ListBucketResult", Contents=[f"<Key>{it}</Key>" for it in keys[:2]], NextContinuationToken=keys[2:] and keys[1])
 
     @route("GET", "/bucket/(.+)")
@@ -81,7 +102,9 @@ class Image(Google):
             self.uploads[upload := str(len(self.requests))] = {}
             return xml("InitiateMultipartUploadResult", UploadId=upload)
         parts = [it for _, it in sorted(self.uploads.pop(request.query["uploadId"]).items())]
-        check(request.body.count(b"<ETag>") == len(parts) and all(len(it) >= 5 << 20 for it in parts[:-1]), "a part is missing or too small")
+        check(
+            request.body.count(b"<ETag>") == len(parts) and all(len(it) >= 5 << 20 for it in parts[:-1]), "a part is missing or too small"
+        )
         self.objects[key] = b"".join(parts)
         return xml("CompleteMultipartUploadResult", Key=key)
 

@@ -37,7 +37,16 @@ class Ionos(Front):
         return {"Image": "debian:12"}
 
     def all_properties(self):
-        return {"Image": "a-b", "FixedServerSize": "L", "Cores": 3, "DiskType": "HDD", "AvailabilityZone": "ZONE_1", "LAN": 2, "Password": "a", "SSHKey": "b"}
+        return {
+            "Image": "a-b",
+            "FixedServerSize": "L",
+            "Cores": 3,
+            "DiskType": "HDD",
+            "AvailabilityZone": "ZONE_1",
+            "LAN": 2,
+            "Password": "a",
+            "SSHKey": "b",
+        }
 
     def options(self):
         return {"datacenter": "dc"}
@@ -62,7 +71,12 @@ class Ionos(Front):
         names = machine.tags or {"volumes": "disk", "nics": None}
         parts = {kind: {"items": [{"id": str(machine.number), "properties": {"name": name}}]} for kind, name in names.items()}
         parts["nics"]["items"][0]["properties"] |= {"lan": 1, "ips": [machine.address]}
-        return {"id": str(machine.number), "metadata": {"state": state}, "properties": {"name": machine.name, "vmState": power}, "entities": parts}
+        return {
+            "id": str(machine.number),
+            "metadata": {"state": state},
+            "properties": {"name": machine.name, "vmState": power},
+            "entities": parts,
+        }
 
     def is_shown(self, machine):
         return time.monotonic() - machine.created > self.delay
@@ -96,7 +110,11 @@ class Ionos(Front):
     @route("GET", API + "/requests")
     def requests_in_queue(self, request):
         query = request.query
-        found = [it for due, it, _ in self.queue if it and time.monotonic() < due and query["filter.body"] in it.name and query["filter.status"] == "QUEUED"]
+        found = [
+            it
+            for due, it, _ in self.queue
+            if it and time.monotonic() < due and query["filter.body"] in it.name and query["filter.status"] == "QUEUED"
+        ]
         targets = [[{"target": {"id": "0", "type": "volume"}}, {"target": {"id": str(it.number), "type": "server"}}] for it in found]
         return {"items": [{"properties": {}, "metadata": {"requestStatus": {"metadata": {"targets": it}}}} for it in targets]}
 

@@ -16,7 +16,11 @@ def fields(request):
     if not request.headers.get("Content-Type", "").startswith("multipart"):
         return request.form
     message = email.message_from_bytes(f"Content-Type: {request.headers['Content-Type']}\n\n".encode() + request.body)
-    return {it.get_param("name", header="content-disposition"): it.get_payload(decode=True).decode() for it in message.walk() if it.get("content-disposition")}
+    return {
+        it.get_param("name", header="content-disposition"): it.get_payload(decode=True).decode()
+        for it in message.walk()
+        if it.get("content-disposition")
+    }
 
 
 class Maas(Front):
@@ -38,7 +42,11 @@ class Maas(Front):
         given = dict(re.findall(r'oauth_(\w+)="(.*?)"', request.headers.get("Authorization", "")))
         is_new = given.get("nonce") not in self.nonces
         self.nonces.add(given.get("nonce"))
-        return is_new and [given.get(it) for it in ("signature_method", "token", "signature")] == ["PLAINTEXT", "token", f"%26{self.secret}"]
+        return is_new and [given.get(it) for it in ("signature_method", "token", "signature")] == [
+            "PLAINTEXT",
+            "token",
+            f"%26{self.secret}",
+        ]
 
     def error(self, kind, message):
         return Reply(ERRORS[kind], ("No available machine matches constraints" if kind == "capacity" else message).encode())
@@ -60,7 +68,11 @@ class Maas(Front):
         def handler(name, path, params, operations):
             actions = [{"name": it, "method": "POST", "op": it, "restful": False, "doc": ""} for it in operations]
             actions.append({"name": "read", "method": "GET", "op": None, "restful": True, "doc": ""})
-            return {"name": name, "anon": None, "auth": {"name": name, "doc": "", "uri": self.url + API + path, "params": params, "actions": actions}}
+            return {
+                "name": name,
+                "anon": None,
+                "auth": {"name": name, "doc": "", "uri": self.url + API + path, "params": params, "actions": actions},
+            }
 
         one = handler("MachineHandler", "/machines/{system_id}/", ["system_id"], ["deploy", "release", "power_on", "power_off"])
         return {"resources": [handler("MachinesHandler", "/machines/", [], ["allocate"]), one]}

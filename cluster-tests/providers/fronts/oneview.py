@@ -57,7 +57,13 @@ class OneView(Front):
         due, uri, code = self.tasks[int(number)]
         state = "Running" if time.monotonic() < due else "Error" if code else "Completed"
         errors = [{"errorCode": code, "message": "it cannot be done"}] * (state == "Error")
-        task = {"type": "TaskResourceV3", "category": "tasks", "name": "Create" if uri else "Delete", "uri": request.path, "computedPercentComplete": 0}
+        task = {
+            "type": "TaskResourceV3",
+            "category": "tasks",
+            "name": "Create" if uri else "Delete",
+            "uri": request.path,
+            "computedPercentComplete": 0,
+        }
         return task | {"taskState": state, "taskErrors": errors, "associatedResource": {"resourceUri": uri}}
 
     def hardware_uri(self, machine):
@@ -65,7 +71,12 @@ class OneView(Front):
 
     def profile(self, machine):
         state = "Deleting" if machine.state == "deleting" else "Creating" if time.monotonic() - machine.created < TRANSITION else "Normal"
-        own = {"name": machine.name, "uri": f"/rest/server-profiles/{machine.number}", "description": machine.tags, "eTag": str(hash(machine.tags))}
+        own = {
+            "name": machine.name,
+            "uri": f"/rest/server-profiles/{machine.number}",
+            "description": machine.tags,
+            "eTag": str(hash(machine.tags)),
+        }
         return machine.document | own | {"state": state, "serverHardwareUri": self.hardware_uri(machine)}
 
     def hardware(self, machine):
@@ -95,7 +106,10 @@ class OneView(Front):
         check(request.query["serverHardwareTypeUri"] == "/rest/server-hardware-types/1", "the type is unknown")
         used = {self.hardware_uri(it) for it in self.cloud.machines.values()}
         free = [uri for it in range(self.size) if (uri := f"/rest/server-hardware/bay{it}") not in used and not self.cloud.faults.shortage]
-        others = [{"serverHardwareUri": "/rest/server-hardware/in-use", "powerState": "On"}, {"serverHardwareUri": None, "powerState": "Unknown"}]
+        others = [
+            {"serverHardwareUri": "/rest/server-hardware/in-use", "powerState": "On"},
+            {"serverHardwareUri": None, "powerState": "Unknown"},
+        ]
         return {"targets": others + [{"serverHardwareUri": it, "powerState": "Off"} for it in free]}
 
     @route("POST", "/rest/server-profiles")
@@ -136,5 +150,7 @@ class OneView(Front):
         body, machine = request.json, self.on_hardware(uri)
         if not machine or self.profile(machine)["state"] != "Normal":
             raise Refusal("conflict", "a profile is being applied")
-        self.cloud.change(machine, "restarting" if body["powerControl"] == "Reset" else {"On": "starting", "Off": "stopping"}[body["powerState"]])
+        self.cloud.change(
+            machine, "restarting" if body["powerControl"] == "Reset" else {"On": "starting", "Off": "stopping"}[body["powerState"]]
+        )
         return self.task(uri)

@@ -23,7 +23,15 @@ class Packet(Front):
         return {"plan": "c3.small.x86", "metro": "fr", "operating_system": "ubuntu_24_04"}
 
     def all_properties(self):
-        return {"metro": "", "facility": "fr2", "billing_cycle": "hourly", "project_id": "p", "hostname_prefix": "a", "tags": ["b"], "checksum": "c"}
+        return {
+            "metro": "",
+            "facility": "fr2",
+            "billing_cycle": "hourly",
+            "project_id": "p",
+            "hostname_prefix": "a",
+            "tags": ["b"],
+            "checksum": "c",
+        }
 
     def options(self):
         return {"endpoint": self.url}
@@ -43,8 +51,18 @@ class Packet(Front):
 
     def shown(self, machine):
         addresses = [{"address": "203.0.113.9", "public": True}, {"address": machine.address, "public": False}]
-        own = {"id": str(machine.number), "hostname": machine.name, "state": STATE[machine.state], "tags": machine.tags or [], "ip_addresses": addresses}
-        return machine.document | own | {"plan": {"slug": "c3.small.x86"}, "facility": {"code": "fr2"}, "operating_system": {}, "root_password": "a"}
+        own = {
+            "id": str(machine.number),
+            "hostname": machine.name,
+            "state": STATE[machine.state],
+            "tags": machine.tags or [],
+            "ip_addresses": addresses,
+        }
+        return (
+            machine.document
+            | own
+            | {"plan": {"slug": "c3.small.x86"}, "facility": {"code": "fr2"}, "operating_system": {}, "root_password": "a"}
+        )
 
     @route("POST", "/projects/p/devices")
     def create(self, request):
@@ -57,7 +75,10 @@ class Packet(Front):
         query = request.query
         found = [it for it in self.cloud.listed() if query.get("hostname", "") in it.name]
         size = int(query.get("per_page", 10))
-        return {"devices": [self.shown(it) for it in found[(int(query.get("page", 1)) - 1) * size :][:size]], "meta": {"total": len(found), "next": None}}
+        return {
+            "devices": [self.shown(it) for it in found[(int(query.get("page", 1)) - 1) * size :][:size]],
+            "meta": {"total": len(found), "next": None},
+        }
 
     @route("GET", r"/devices/(\d+)")
     def get(self, _, number):
@@ -76,5 +97,7 @@ class Packet(Front):
 
     @route("POST", r"/devices/(\d+)/actions")
     def act(self, request, number):
-        self.cloud.change(self.cloud.find(number=number), {"power_on": "starting", "power_off": "stopping", "reboot": "restarting"}[request.json["type"]])
+        self.cloud.change(
+            self.cloud.find(number=number), {"power_on": "starting", "power_off": "stopping", "reboot": "restarting"}[request.json["type"]]
+        )
         return Reply(202)

@@ -6,7 +6,12 @@ from front import Front, Reply, check, route
 
 API = "/api/2.0"
 ERRORS = {"missing": 404, "invalid": 400, "throttled": 429, "unauthorized": 401}
-EFFECTS = {"Graph.PowerOff.Node": "stopping", "Graph.PowerOn.Node": "starting", "Graph.Reboot.Node": "restarting", "Graph.InstallUbuntu": "starting"}
+EFFECTS = {
+    "Graph.PowerOff.Node": "stopping",
+    "Graph.PowerOn.Node": "starting",
+    "Graph.Reboot.Node": "restarting",
+    "Graph.InstallUbuntu": "starting",
+}
 
 
 class RackHd(Front):
@@ -24,7 +29,10 @@ class RackHd(Front):
         return {"Workflow": {"name": "Graph.InstallUbuntu", "options": {"defaults": {"version": "xenial"}}}}
 
     def environment(self):
-        return {f"INFRAKIT_INSTANCE_RACKHD_{key}": value for key, value in [("ENDPOINT", self.url), ("USERNAME", "me"), ("PASSWORD", self.secret)]}
+        return {
+            f"INFRAKIT_INSTANCE_RACKHD_{key}": value
+            for key, value in [("ENDPOINT", self.url), ("USERNAME", "me"), ("PASSWORD", self.secret)]
+        }
 
     def check_requests(self, requests):
         # The schema gives this request the body of a tag rule, but RackHD reads the field `tags`.

@@ -55,9 +55,17 @@ class Redfish(Front):
         return spec.replace("/var/lib/images/os", image(self.directory))
 
     def options(self):
-        machines = [{"name": f"node{it}", "bmc": f"{self.url}{SYSTEMS}node{it}", "mac": self.mac(it), "address": f"10.1.{it >> 8}.{it & 255}"} for it in range(self.size)]
+        machines = [
+            {"name": f"node{it}", "bmc": f"{self.url}{SYSTEMS}node{it}", "mac": self.mac(it), "address": f"10.1.{it >> 8}.{it & 255}"}
+            for it in range(self.size)
+        ]
         (self.directory / "machines.json").write_text(json.dumps(machines))
-        return {"machines": self.directory / "machines.json", "dir": self.directory / "state", "netboot-listen": self.netboot, "netboot-routed": "true"}
+        return {
+            "machines": self.directory / "machines.json",
+            "dir": self.directory / "state",
+            "netboot-listen": self.netboot,
+            "netboot-routed": "true",
+        }
 
     def mac(self, number):
         return f"52:54:00:00:{number >> 8:02x}:{number & 255:02x}"

@@ -49,12 +49,24 @@ class SakuraCloud(Front):
 
     def disks_of(self, machine):
         found = [(key, it) for key, it in self.disks.items() if it.get("Server") == {"ID": str(machine.number)}]
-        return [{"ID": key, "Name": it["Name"], "Availability": "available" if time.monotonic() > it["ready"] else "migrating"} for key, it in found]
+        return [
+            {"ID": key, "Name": it["Name"], "Availability": "available" if time.monotonic() > it["ready"] else "migrating"}
+            for key, it in found
+        ]
 
     def shown(self, machine):
         document = machine.document
-        instance = {"Status": STATUS.get(machine.state, "down"), "StatusChangedAt": None if machine.state == "new" else "2026", "CDROM": document.get("CDROM")}
-        interface = {"ID": str(machine.number), "IPAddress": machine.address, "UserIPAddress": None, "PacketFilter": document.get("PacketFilter")}
+        instance = {
+            "Status": STATUS.get(machine.state, "down"),
+            "StatusChangedAt": None if machine.state == "new" else "2026",
+            "CDROM": document.get("CDROM"),
+        }
+        interface = {
+            "ID": str(machine.number),
+            "IPAddress": machine.address,
+            "UserIPAddress": None,
+            "PacketFilter": document.get("PacketFilter"),
+        }
         fields = {"ID": str(machine.number), "Name": machine.name, "Description": machine.tags or "", "Tags": document.get("Tags", [])}
         return fields | {"Availability": "available", "Instance": instance, "Interfaces": [interface], "Disks": self.disks_of(machine)}
 
@@ -67,7 +79,13 @@ class SakuraCloud(Front):
     @route("GET", "/archive")
     def archives(self, request):
         wanted = conditions(request)["Filter"]
-        return {"Archives": [it for it in ARCHIVES if it["ID"] in wanted.get("ID", [it["ID"]]) and set(wanted.get("Tags.Name", [[]])[0]) <= set(it["Tags"])]}
+        return {
+            "Archives": [
+                it
+                for it in ARCHIVES
+                if it["ID"] in wanted.get("ID", [it["ID"]]) and set(wanted.get("Tags.Name", [[]])[0]) <= set(it["Tags"])
+            ]
+        }
 
     @route("POST", "/server")
     def create(self, request):

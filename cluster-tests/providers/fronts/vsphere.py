@@ -31,11 +31,17 @@ NAMESPACES = SoapAdapter.SOAP_NSMAP | {"urn:vim25": ""}
 
 
 def envelope(status, body):
-    return Reply(status, f"{SoapAdapter.SOAP_ENVELOPE_START}<soapenv:Body>{body}</soapenv:Body></soapenv:Envelope>".encode(), {"Content-Type": "text/xml"})
+    return Reply(
+        status,
+        f"{SoapAdapter.SOAP_ENVELOPE_START}<soapenv:Body>{body}</soapenv:Body></soapenv:Envelope>".encode(),
+        {"Content-Type": "text/xml"},
+    )
 
 
 def written(value, name, kind):
-    return SoapAdapter.SerializeToStr(value, VmomiSupport.Object(name=name, type=kind, version=VERSION, flags=VmomiSupport.F_OPTIONAL), VERSION, NAMESPACES)
+    return SoapAdapter.SerializeToStr(
+        value, VmomiSupport.Object(name=name, type=kind, version=VERSION, flags=VmomiSupport.F_OPTIONAL), VERSION, NAMESPACES
+    )
 
 
 def names(xml):
@@ -58,7 +64,9 @@ def arguments(body):
             value = SoapAdapter.Deserialize(ElementTree.tostring(element), parameter.type.Item if is_list else parameter.type)
             found[parameter.name] = [*found.get(parameter.name, []), value] if is_list else value
         if parameter.name in found or not parameter.flags & VmomiSupport.F_OPTIONAL:
-            canonical += written(parameter.type(found[parameter.name]) if is_list else found[parameter.name], parameter.name, parameters[parameter.name].type)
+            canonical += written(
+                parameter.type(found[parameter.name]) if is_list else found[parameter.name], parameter.name, parameters[parameter.name].type
+            )
     assert names(text)[2:] == names(canonical), (text, canonical)
     return method, call[0].text, found
 
@@ -75,7 +83,16 @@ class VSphere(Front):
         return {"Datastore": "datastore1", "Hostname": "esx1", "Template": "debian-12"}
 
     def all_properties(self):
-        return {"Template": "", "isoPath": "os.iso", "Network": "VM Network", "persistantSZ": 9, "CPUs": 2, "Memory": 64, "Annotation": "<&>", "vmPrefix": "a"}
+        return {
+            "Template": "",
+            "isoPath": "os.iso",
+            "Network": "VM Network",
+            "persistantSZ": 9,
+            "CPUs": 2,
+            "Memory": 64,
+            "Annotation": "<&>",
+            "vmPrefix": "a",
+        }
 
     def environment(self):
         return {"GOVC_URL": self.url.replace("//", f"//me%40vsphere.local:{self.secret}@"), "GOVC_DATACENTER": "DC0"}
@@ -93,16 +110,23 @@ class VSphere(Front):
         if kind == "throttled":
             return Reply(429, b"")
         detail = f'<{FAULTS[kind]}Fault xmlns="urn:vim25" xsi:type="{FAULTS[kind]}"/>'
-        return envelope(500, f"<soapenv:Fault><faultcode>ServerFaultCode</faultcode><faultstring>{message}</faultstring><detail>{detail}</detail></soapenv:Fault>")
+        return envelope(
+            500,
+            f"<soapenv:Fault><faultcode>ServerFaultCode</faultcode><faultstring>{message}</faultstring><detail>{detail}</detail></soapenv:Fault>",
+        )
 
     @route("POST", "/sdk")
     def call(self, request):
         method, this, given = arguments(request.body)
         if method.wsdlName == "Login":
             ticket = self.new_ticket((given["userName"], given["password"]) == ("me@vsphere.local", self.secret))
-            return Reply(200, envelope(200, '<LoginResponse xmlns="urn:vim25"/>').body, {"Set-Cookie": f"vmware_soap_session={ticket}; Path=/"})
+            return Reply(
+                200, envelope(200, '<LoginResponse xmlns="urn:vim25"/>').body, {"Set-Cookie": f"vmware_soap_session={ticket}; Path=/"}
+            )
         result = getattr(self, method.wsdlName)(this, **given)
-        return envelope(200, f'<{method.wsdlName}Response xmlns="urn:vim25">{written(result, "returnval", method.result)}</{method.wsdlName}Response>')
+        return envelope(
+            200, f'<{method.wsdlName}Response xmlns="urn:vim25">{written(result, "returnval", method.result)}</{method.wsdlName}Response>'
+        )
 
     def task(self, fault=None):
         key = f"task-{len(self.tasks)}"
@@ -116,7 +140,9 @@ class VSphere(Front):
         return machine
 
     def content(self, reference, properties):
-        return COLLECTOR.ObjectContent(obj=reference, propSet=[vmodl.DynamicProperty(name=name, val=value) for name, value in properties.items()])
+        return COLLECTOR.ObjectContent(
+            obj=reference, propSet=[vmodl.DynamicProperty(name=name, val=value) for name, value in properties.items()]
+        )
 
     def shown(self, machine):
         properties = {"name": machine.name, "runtime.connectionState": "connected"}
@@ -155,7 +181,11 @@ class VSphere(Front):
         elif isinstance(start, vim.VirtualMachine):
             found = [self.shown(self.machine(start._moId))]
         else:
-            found = [self.shown(it) for it in self.cloud.listed()] if isinstance(start, vim.Folder) else [self.content(*it) for it in PLACES.items()]
+            found = (
+                [self.shown(it) for it in self.cloud.listed()]
+                if isinstance(start, vim.Folder)
+                else [self.content(*it) for it in PLACES.items()]
+            )
         self.results[token := str(len(self.requests))] = found, min(options.maxObjects, self.cloud.faults.page_size)
         return self.ContinueRetrievePropertiesEx(None, token) if found else None
 
