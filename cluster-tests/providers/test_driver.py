@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from cloud import Refusal
+from front import Reply
 from fronts import (
     Azure,
     DigitalOcean,
@@ -151,3 +152,12 @@ def test_a_new_machine_that_is_not_shown_yet_does_not_count_as_destroyed(front, 
     instance = plugin.provision()
     refuse(front, "missing", lambda it: it.path == "/devices/1")
     assert "does not show the new machine" in str(failure(plugin.destroy, instance))
+
+
+@at(Packet)
+def test_the_conformance_tests_repeat_a_call_that_is_throttled_beyond_its_deadline(front, plugin):
+    error, delays = front.error, [15]
+    refuse(front, "throttled", lambda it: delays and it.method == "POST")
+    front.error = lambda kind, message: Reply(429, {}, {"Retry-After": delays.pop()}) if kind == "throttled" else error(kind, message)
+    result = plugin.conformance()
+    assert (result.returncode, delays) == (0, []), result.stdout
