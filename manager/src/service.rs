@@ -58,7 +58,8 @@ use api::proto::terraform_states_server::TerraformStatesServer;
 use api::proto::variables_server::VariablesServer;
 use api::{Code, Error};
 use forward::Forward;
-use model::{Actor, Answer, Change, Command, RequestId};
+use model::access::TokenId;
+use model::{Actor, Answer, Change, Command, RequestId, State};
 use raft::{Published, Replica, Role};
 use tokio::sync::{RwLock, Semaphore, watch};
 use tonic::service::Routes;
@@ -217,6 +218,11 @@ impl Service {
             Ok(Err(error)) => Err(unavailable(&error)),
             Err(_) => Err(Error::new(Code::Unavailable, "could not reach a majority of the managers")),
         }
+    }
+
+    /// The local state by which to check the token of an anonymous caller.
+    async fn state_for_token(&self, token: &TokenId) -> Result<Arc<State>, Error> {
+        self.replica.state_for_token(token).await.map_err(|error| unavailable(&error))
     }
 }
 

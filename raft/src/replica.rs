@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use model::access::TokenId;
 use model::event::Event;
 use model::failpoints::{Protection, is_left_out};
-use model::{Answer, Command, NodeId, Term};
+use model::{Answer, Command, NodeId, State, Term};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::impls::{BasicNode, ProgressResponder};
@@ -35,6 +36,8 @@ use crate::{Identity, Profile, Published, codec};
 
 /// How long a read waits for an acknowledgement that openraft believed to have.
 const CONFIRMED_IN: Duration = Duration::from_secs(2);
+/// How long the check of an unknown token waits for entries that are not applied yet.
+const APPLIED_IN: Duration = Duration::from_secs(2);
 
 /// A member that has answered within this time is reachable.
 const FRESH: Duration = Duration::from_secs(2);
@@ -236,6 +239,22 @@ impl Replica {
     /// The current state of this replica, which may lag.
     pub fn published(&self) -> Published {
         self.published.borrow().clone()
+    }
+
+    /// The current state if it has this token, or else the state after the entries that the log holds now. A new leader
+    /// or a follower may not have applied the token yet. Causes no traffic, so anonymous callers may trigger it.
+    pub async fn state_for_token(&self, token: &TokenId) -> Result<Arc<State>, Error> {
+        let state = self.published().state;
+        if state.tokens.contains_key(token) {
+            return Ok(state);
+        }
+        let last = self.raft.metrics().borrow_watched().last_log_index;
+        match self.raft.wait(Some(APPLIED_IN)).applied_index_at_least(last, "a token").await {
+            Ok(_) => Ok(self.published().state),
+            Err(_) => {
+                Err(Error::Unavailable("this manager has not applied its latest log entries yet".into()))
+            }
+        }
     }
 
     /// The state after every batch.

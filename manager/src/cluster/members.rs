@@ -279,8 +279,9 @@ impl Members {
         self.has_moved(&manager).await?;
         if let Some(token) = &token {
             // An invalid token causes no write.
-            let whom = manager.newcomer();
-            let admitted = self.replica.published().state.admits(token, &whom);
+            let state =
+                self.replica.state_for_token(token).await.map_err(|error| (error.to_string(), false))?;
+            let admitted = state.admits(token, &manager.newcomer());
             admitted.map_err(|why| (why.to_string(), !why.may_pass_later()))?;
         }
         let command = Command {

@@ -112,7 +112,7 @@ impl Service {
 
     pub(super) async fn log_in(&self, request: pb::LoginRequest) -> Result<pb::LoginReply, Error> {
         let token = api::token_id(&request.secret);
-        let before = self.replica.published().state;
+        let before = self.state_for_token(&token).await?;
         if before.tokens.get(&token).is_some_and(|it| it.login_rules.session.is_some()) {
             return Err(Error::new(
                 Code::Forbidden,

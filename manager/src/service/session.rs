@@ -61,13 +61,14 @@ impl Sessions for Service {
 
     async fn open(&self, request: Request<pb::OpenSessionRequest>) -> Answered<pb::OpenedSession> {
         // An invalid secret causes no traffic between the managers.
-        let (secret, state) = (request.get_ref().secret.trim(), self.replica.published().state);
+        let secret = request.get_ref().secret.trim();
         let id = if let Ok(token) = secret.parse::<JoinToken>() {
-            self.open_with_token(&state, token.id()).await?
+            self.open_with_token(token.id()).await?
         } else if secret.contains('.') {
+            let state = self.replica.published().state;
             credential::session_of_ticket(&state, secret, credential::now()).ok_or_else(session_ended)?
         } else {
-            self.open_with_link(&state, api::token_id(secret.as_bytes())).await?
+            self.open_with_link(api::token_id(secret.as_bytes())).await?
         };
         let (state, now) = (self.read().await?.state, credential::now());
         let until = live_session(&state, &id, now).and_then(|it| it.until).ok_or_else(session_ended)?;
@@ -159,7 +160,8 @@ impl Service {
         self.propose_once(user, Change::Login { token: id.clone(), name, key: random_secret() }).await
     }
 
-    async fn open_with_link(&self, state: &State, id: TokenId) -> Result<TokenId, Error> {
+    async fn open_with_link(&self, id: TokenId) -> Result<TokenId, Error> {
+        let state = &self.state_for_token(&id).await?;
         let invalid = Error::new(Code::Forbidden, "the link or token is not valid")
             .cause("a link works once, and for five minutes")
             .remedy("run `infrakit ui` for a new link");
@@ -173,7 +175,8 @@ impl Service {
         }
     }
 
-    async fn open_with_token(&self, state: &State, id: TokenId) -> Result<TokenId, Error> {
+    async fn open_with_token(&self, id: TokenId) -> Result<TokenId, Error> {
+        let state = &self.state_for_token(&id).await?;
         state.admits(&id, &Newcomer::Person { key: "" }).map_err(|why| refused(&Refusal::Token(why)))?;
         let token = &state.tokens[&id];
         if token.expires.is_some_and(|end| credential::now() >= end) {

@@ -137,6 +137,36 @@ async fn a_stranger_needs_a_token_and_one_that_guesses_writes_nothing() {
     assert!(is_final && why.contains("`two`"), "{why}");
 }
 
+/// A new leader is in this position until it has applied the entries of its predecessor.
+#[tokio::test(start_paused = true)]
+async fn a_token_that_is_in_the_log_but_not_yet_applied_is_accepted() {
+    let door = opened().await;
+    let (secret, replica) = ("a new token", &door.manager.replica);
+    let id = api::token_id(secret.as_bytes());
+    let change = Change::CreateToken(NewToken {
+        id: id.clone(),
+        role: model::Role::Manager,
+        lasts: None,
+        once: true,
+        instance: None,
+        seat: None,
+        replaces: None,
+        login_rules: Default::default(),
+    });
+    let last = replica.metrics().last;
+    let join = async {
+        // The clock stands still meanwhile, so the simulated disk cannot sync the entry.
+        while replica.metrics().last == last {
+            tokio::task::yield_now().await;
+        }
+        assert!(!door.manager.state().tokens.contains_key(&id));
+        door.members.join(application("two", Some(secret)), PeerIdentity::Unknown).await
+    };
+    let (_, joined) = tokio::join!(door.manager.propose(change), join);
+    let joined = joined.expect("the token is valid");
+    assert!(door.manager.state().managers.contains_key(&joined.node));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_machine_that_is_ready_before_its_plugin_answers_may_ask_again() {
     let door = opened().await;
