@@ -193,12 +193,15 @@ async fn a_machine_that_is_no_member_makes_a_cluster_and_leaves_it() {
         &at,
         "--state-dir",
         &state,
+        "--timeout",
+        "60s",
     ];
     let ended = async |child: Child| {
-        let ended = tokio::time::timeout(Duration::from_secs(60), child.wait_with_output()).await;
+        let ended = tokio::time::timeout(Duration::from_secs(100), child.wait_with_output()).await;
         let output = ended.expect("it ends").expect("it can be waited for");
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        assert_eq!(output.status.code(), Some(0), "{said}");
+        let logs: Vec<String> = machines.addresses().keys().map(|id| machines.log(id)).collect();
+        assert_eq!(output.status.code(), Some(0), "{said}\n{}", logs.join("\n---\n"));
         said
     };
     let mut first = infrakit(&bootstrap);
@@ -224,6 +227,9 @@ async fn a_machine_that_is_no_member_makes_a_cluster_and_leaves_it() {
     // This user reaches the cluster from now on, and a second call makes nothing.
     let said = ended(infrakit(&["status"])).await;
     assert!(said.contains("managers"), "{said}");
+    ended(infrakit(&bootstrap)).await;
+    // A call that is killed while it deletes the temporary manager's data leaves this directory.
+    std::fs::create_dir(dir.path().join("state/manager")).expect("it was deleted");
     ended(infrakit(&bootstrap)).await;
     assert_eq!(machines.addresses(), there);
 }

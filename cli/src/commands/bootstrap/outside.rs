@@ -72,9 +72,8 @@ impl Outside {
         let _held = Boot::open(&self.state_dir, &mut steps).await?;
         let kept =
             LocalFiles { data: self.state_dir.join("manager"), login: self.state_dir.join("login.json") };
-        // A manager that is still here says itself whether it has left.
-        let before = if kept.data.exists() { None } else { kept.without_us(&seat).await };
-        let (client, context) = match before {
+        // Only the cluster can tell whether the manager has left: an interrupted call may have deleted part of its data.
+        let (client, context) = match kept.without_us(&seat).await {
             Some(there) => there,
             None => made(self, declared, &seat, &kept, until, &mut steps, global).await?,
         };
