@@ -14,7 +14,7 @@ use crate::time::{Millis, Timestamp};
 pub struct Care {
     /// By instance, as long as it is a member.
     pub marks: OrdMap<InstanceRef, Mark>,
-    /// The slots whose member was replaced because it was of no use.
+    /// How often healing has replaced the member of each slot. Since feature level 3, a rollout resets these counts.
     pub remedies: OrdMap<Slot, Remedies>,
     /// Instances that left their slots to be inspected, and since when: they are left as they are.
     pub preserved: OrdMap<InstanceRef, Timestamp>,

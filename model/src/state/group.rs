@@ -264,6 +264,7 @@ impl GroupState {
         }
         if group.target != target {
             group.keep_alike();
+            group.reset_replacement_limits(context);
         }
         let phase = group.phase.with_target(group.target);
         if context.level >= 2 && (before.is_none() || phase != group.phase || group.target != target) {

@@ -122,6 +122,7 @@ impl GroupState {
             (Steer::Resume, Phase::Paused { .. } | Phase::Failed { .. }) => {
                 let failed = self.rollout.failed.clone();
                 self.resume(context, id);
+                self.reset_replacement_limits(context);
                 if context.level >= 3 && !self.rollout.back {
                     failed.into_iter().for_each(|(slot, generation)| self.retry(slot, generation));
                 }
@@ -178,9 +179,20 @@ impl GroupState {
         (self.list_from, self.paid_until) = (context.log.index, Timestamp(0));
         self.phase = Phase::Running { to: self.target };
         self.rollout = Rollout { restart: true, stable, ..self.rollout.next(context.at) };
+        self.reset_replacement_limits(context);
         self.keep_revision(context);
         let what = format!("revision {} replaces every member without changing the template", self.revision);
         context.emit(Some(id), Kind::RolloutStarted, what);
+    }
+
+    /// Forgets how often healing has replaced each slot's member. Those failures may have belonged to another template, and
+    /// canaries tend to go to the same slot, so a few broken versions would otherwise block its healing for an hour.
+    ///
+    /// The limit still bounds a crash loop: it is reset only by a command, or once per rollout by an automatic rollback.
+    pub(super) fn reset_replacement_limits(&mut self, context: &Context<'_>) {
+        if context.level >= 3 {
+            self.care.remedies.clear();
+        }
     }
 
     fn resume(&mut self, context: &mut Context<'_>, id: &GroupId) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sim::{Moment, Plan, run};
+use sim::{Kind, Moment, Plan, run};
 
 #[test]
 fn a_seed_repeats_its_run_call_by_call() {
@@ -21,6 +21,17 @@ fn seeds_that_were_red_stay_green() {
         (180_916_672_388_177, "the check counted members whose drain was being refused"),
     ] {
         assert_eq!(run(seed, &Plan::default()).violations, Vec::<String>::new(), "seed {seed}: {what}");
+    }
+}
+
+#[test]
+fn ground_truth_seeds_that_found_a_defect_pass() {
+    let plan = Plan { story: Kind::GroundTruth, ..Plan::default() };
+    for (seed, what) in [
+        (40_527_652_592_255, "three broken canaries used up the replacements of their slot"),
+        (40_527_652_592_265, "the same kept a rollback from completing"),
+    ] {
+        assert_eq!(run(seed, &plan).violations, Vec::<String>::new(), "seed {seed}: {what}");
     }
 }
 

@@ -4,6 +4,7 @@ mod checklist;
 mod data;
 mod evidence;
 mod failures;
+mod healing_limit;
 mod restart;
 mod rules;
 mod trial;
