@@ -1,6 +1,7 @@
 //! What the operator does during a rollout, and the faults that happen meanwhile.
 
 use model::command::{Declaration, Steer, Verb};
+use model::limits::MOST_REMEDIES;
 use model::spec::Healing;
 use model::{Allocation, Answer, Change, GroupSpec, LogicalId, Millis, ObjectKey};
 use tokio::time::Instant;
@@ -142,7 +143,13 @@ impl Scenario {
         let (now, mut provider) = (Instant::now(), self.plugins.provider());
         let works = |it: &&Instance| it.behaviour == Behaviour::Works;
         let has_failed = provider.existing().filter(works).any(|it| it.fails_at.is_some());
-        let ids: Vec<_> = provider.existing().filter(works).map(|it| it.id.clone()).collect();
+        // Healing rightly waits for an hour in a slot that fails too often. One replacement is left for a broken version.
+        let can_be_healed = |member: &&Instance| {
+            let in_slot = provider.instances.iter().filter(works).filter(|it| it.slot == member.slot);
+            in_slot.filter(|it| it.fails_at.is_some()).count() < MOST_REMEDIES - 1
+        };
+        let ids: Vec<_> =
+            provider.existing().filter(works).filter(can_be_healed).map(|it| it.id.clone()).collect();
         if has_failed || ids.is_empty() {
             return;
         }
