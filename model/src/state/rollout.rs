@@ -188,7 +188,7 @@ impl GroupState {
     /// Forgets how often healing has replaced each slot's member. Those failures may have belonged to another template, and
     /// canaries tend to go to the same slot, so a few broken versions would otherwise block its healing for an hour.
     ///
-    /// The limit still bounds a crash loop: it is reset only by a command, or once per rollout by an automatic rollback.
+    /// The limit still bounds a crash loop: only a command, a new boot image or an automatic rollback resets it.
     pub(super) fn reset_replacement_limits(&mut self, context: &Context<'_>) {
         if context.level >= 3 {
             self.care.remedies.clear();
@@ -351,6 +351,7 @@ impl GroupState {
         let revision = Revision(self.revision.0 + 1);
         let mut after = GroupState::committed(Some(self), &spec, false, revision, context);
         after.keep_alike();
+        after.reset_replacement_limits(context);
         after.keep_revision(context);
         after.phase = Phase::RollingBack { to: after.target };
         let detail = if cause.is_failure() { self.rollout.detail.clone() } else { String::new() };

@@ -93,3 +93,16 @@ fn below_feature_level_3_a_rollout_keeps_the_counts() {
     }
     assert_eq!(story.group().care.remedies, counts);
 }
+
+/// This rollback keeps the template, and with it the target.
+#[test]
+fn aborting_a_restart_resets_the_limit() {
+    let mut story = Story::new(impatient("v1", 1)).settles();
+    story.steers(Steer::Restart);
+    assert_eq!(story.steers(Steer::Pause), Answer::Done);
+    assert!(is_healed(&mut story), "replacing the member from before the restart is not counted");
+    use_up_replacements(&mut story);
+    story.steers(Steer::Abort);
+    story.steps(20);
+    assert!(is_healed(&mut story), "{:?}", story.plan().waits);
+}
