@@ -55,12 +55,11 @@ impl GroupState {
     }
 
     /// The instances of the target that count against [`GroupState::trial_limit`]. A failed one does not: either it has stopped
-    /// the rollout, or the spec tolerates the failure and another member is tried.
+    /// the rollout, or the spec tolerates the failure and another member is tried. One that is being destroyed does, because its
+    /// drain or its destruction can be refused.
     pub fn instances_on_trial(&self) -> impl Iterator<Item = &Occupied> {
         let counts = |slot: &Slot, it: &Occupied| {
-            it.template == self.target
-                && it.terminating.is_none()
-                && !self.rollout.has_failed(slot, it.generation)
+            it.template == self.target && !self.rollout.has_failed(slot, it.generation)
         };
         let slots = self.roster.with_template(self.target);
         slots.flat_map(move |(slot, member)| member.instances().filter(move |it| counts(slot, it)))

@@ -29,6 +29,22 @@ fn healing_and_scaling_leave_one_canary() {
     story.settles().is_as_declared();
 }
 
+/// The drain or the destroy may be refused, and the group would then have both canaries.
+#[test]
+fn a_canary_that_scale_in_destroys_keeps_its_place_until_it_is_gone() {
+    let updating = Updating { max_surge: members(0), max_unavailable: members(1), ..manual_canary() };
+    let mut story = Story::new(updated("v1", 4, updating)).settles();
+    story.commit(updated("v2", 4, updating));
+    story.steps(6);
+    story.resize(3);
+    let mut chance = seeded(1);
+    (0..5).for_each(|_| story.pass(0, &mut chance));
+    let open: Vec<&Task> = story.group().intents.values().map(|it| &it.task).collect();
+    assert!(matches!(open[..], [Task::Destroy { reason: Reason::Terminate, .. }]), "{open:?}");
+    (0..9).for_each(|_| story.pass(9, &mut chance));
+    assert_eq!((story.of_image("v1"), story.of_image("v2")), (2, 1));
+}
+
 #[test]
 fn every_way_back_to_the_stable_template_is_a_rollback_without_a_promotion() {
     let ways: [fn(&mut Story); 2] =
