@@ -16,7 +16,7 @@ use std::time::Duration;
 use model::command::Steer;
 use model::rollout::Cause;
 use model::spec::{Amount, Canary, OnFailure};
-use model::{Allocation, GroupId, GroupState, Millis, Phase, Updating};
+use model::{Allocation, GroupId, GroupState, InstanceId, Millis, Phase, Updating};
 use tokio::time::Instant;
 
 pub(crate) use self::plugins::Plugins;
@@ -219,6 +219,8 @@ impl Scenario {
             if let Some(version) = broken {
                 provider.violations.insert(format!("the broken version {version} became stable"));
             }
+            let failed = failed_members(&group);
+            provider.instances.iter_mut().for_each(|it| it.failed_rollout |= failed.contains(&&it.id));
             if self.phase.replace(group.phase) != Some(group.phase) {
                 provider.note(format!("{:?} {:?}", group.phase, group.rollout.cause));
             }
@@ -238,6 +240,13 @@ impl Scenario {
         run.history = self.history.finish();
         run
     }
+}
+
+fn failed_members(group: &GroupState) -> Vec<&InstanceId> {
+    let failed = group.rollout.failed.iter().filter_map(|(slot, generation)| {
+        group.roster.get(slot)?.instances().find(|it| it.generation == *generation)
+    });
+    failed.map(|it| &it.instance.id).collect()
 }
 
 fn stable_version(group: &GroupState) -> Option<usize> {

@@ -168,6 +168,7 @@ impl Scenario {
             self.story.count("a full zone");
         } else if provider.outage.is_none() {
             provider.outage = Some((zone, Instant::now()));
+            provider.instances.iter_mut().filter(|it| it.zone == zone).for_each(|it| it.was_cut_off = true);
             self.story.count("a zone outage");
         }
         provider.note(format!("zone {zone} is broken"));

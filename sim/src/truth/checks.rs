@@ -41,7 +41,9 @@ impl Provider {
         }
         let canaries = updating.canary.map_or(0, |it| it.count as usize);
         let most = (canaries + updating.disruption(self.limits.allocation()).surge).max(1);
-        let count = self.existing().filter(|it| it.version == version && !it.is_doomed).count();
+        // The guarantee excludes failed members. They are replaced before the next one is tried, unless an outage is in the way.
+        let counts = |it: &&Instance| !(it.is_doomed || it.failed_rollout && it.was_cut_off);
+        let count = self.existing().filter(|it| it.version == version).filter(counts).count();
         if count > most {
             self.violate(format!(
                 "the unproven version {version} has {count} members where {most} are allowed"

@@ -48,6 +48,10 @@ pub(super) struct Instance {
     pub(super) gone_at: Option<Instant>,
     /// The managers have begun to destroy it.
     pub(super) is_doomed: bool,
+    /// Its zone has been down.
+    pub(super) was_cut_off: bool,
+    /// The managers have recorded it as a failure of the rollout.
+    pub(super) failed_rollout: bool,
 }
 
 impl Instance {
@@ -152,6 +156,8 @@ impl Provider {
             fails_at,
             gone_at: fails_at.filter(|_| behaviour == Behaviour::Vanishes),
             is_doomed: false,
+            was_cut_off: false,
+            failed_rollout: false,
         });
         self.by_token.insert(token.to_owned(), id.clone());
         self.check_unproven(version);

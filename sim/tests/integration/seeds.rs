@@ -30,6 +30,11 @@ fn ground_truth_seeds_that_found_a_defect_pass() {
     for (seed, what) in [
         (40_527_652_592_255, "three broken canaries used up the replacements of their slot"),
         (40_527_652_592_265, "the same kept a rollback from completing"),
+        (
+            2_000_233,
+            "a second canary was created while the first was being destroyed, which was then refused",
+        ),
+        (2_000_491, "the check counted a canary that had failed in a zone outage"),
     ] {
         assert_eq!(run(seed, &plan).violations, Vec::<String>::new(), "seed {seed}: {what}");
     }
