@@ -142,11 +142,15 @@ impl<W: World> Reconciler<W> {
         let (completion, inbox) = mpsc::unbounded_channel();
         // Calls of earlier leaders, and of a reconciler that panicked, began before this.
         let leading_since = shared.clock.now();
-        let patrolled_at = last_patrol(&shared.replica.published().state, &id, leading_since);
+        let state = shared.replica.published().state.clone();
+        let patrolled_at = last_patrol(&state, &id, leading_since);
+        // The previous leader may have known that these no longer answer. Only as many are awaited as can be checked at once.
+        let abandoned = state.group(&id).into_iter().flat_map(|it| it.abandoned_members());
+        let unchecked = abandoned.take(ASKED_AT_ONCE).cloned().collect();
         Self {
             id,
             shared,
-            observed: Observed { leading_since, patrolled_at, ..Observed::default() },
+            observed: Observed { leading_since, patrolled_at, unchecked, ..Observed::default() },
             listings: BTreeMap::new(),
             outcomes: Vec::new(),
             prepared: BTreeMap::new(),

@@ -40,7 +40,8 @@ pub struct Observed {
     pub awaited_listing: Option<PluginName>,
     /// When a zone was last listed again after an outage.
     pub outage_ended_at: Timestamp,
-    /// Members whose zone is back, and whose health has not been checked since. They may have failed during the outage.
+    /// Members that count only after a health check: their zone is back from an outage, or this leader has taken them over
+    /// from an abandoned rollout.
     pub unchecked: BTreeSet<InstanceRef>,
     /// Answers of the flavor.
     pub health: BTreeMap<InstanceRef, HealthSample>,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::context::Context;
 use super::group::{GroupState, TemplateRecord};
 use crate::failpoints::{Protection, is_left_out};
-use crate::ids::{Revision, Slot};
+use crate::ids::{InstanceRef, Revision, Slot};
 use crate::intent::Task;
 use crate::rollout::{Cause, Phase};
 use crate::spec::{Canary, Disruption};
@@ -80,6 +80,17 @@ impl GroupState {
     /// Whether members of the target are observed for a period: `Canary.Bake` or `Monitor`.
     pub fn observes_new_members(&self) -> bool {
         self.awaits_promotion() || self.spec.updating.monitor.0 > 0 && self.has_new_target()
+    }
+
+    /// The ready members that an abandoned rollout has left: they have neither the target nor the stable template.
+    pub fn abandoned_members(&self) -> impl Iterator<Item = &InstanceRef> {
+        let is_abandoned = |it: &Revision| {
+            *it != self.target && self.rollout.stable_template.is_some_and(|stable| stable != *it)
+        };
+        self.roster.templates().filter(is_abandoned).flat_map(|template| {
+            let instances = self.roster.with_template(template).flat_map(|(_, member)| member.instances());
+            instances.filter(move |it| it.template == template && it.is_ready()).map(|it| &it.instance)
+        })
     }
 
     /// Whether a rollout leads away from an earlier template, so that it can fail and be rolled back.

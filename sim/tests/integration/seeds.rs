@@ -35,6 +35,7 @@ fn ground_truth_seeds_that_found_a_defect_pass() {
             "a second canary was created while the first was being destroyed, which was then refused",
         ),
         (2_000_491, "the check counted a canary that had failed in a zone outage"),
+        (194_939_318_322_889, "a new leader relied on a canary that no longer answered"),
     ] {
         assert_eq!(run(seed, &plan).violations, Vec::<String>::new(), "seed {seed}: {what}");
     }

@@ -72,7 +72,7 @@ impl<'a> Planner<'a> {
                 }
                 let unreachable = noted
                     && (self.observed.zone_trouble(&occupied.instance).is_some()
-                        || self.check_after_outage(slot, &occupied.instance));
+                        || self.awaits_check(slot, &occupied.instance));
                 self.running.push(RunningMember {
                     incoming,
                     noted,
@@ -96,14 +96,14 @@ impl<'a> Planner<'a> {
         self.report_troubles();
     }
 
-    /// Whether the member's zone is back and its health has not been checked since. If so, a check is requested.
-    fn check_after_outage(&mut self, slot: &Slot, instance: &InstanceRef) -> bool {
+    /// Whether the member has not been checked since an outage of its zone or a change of leader. If so, a check is requested.
+    fn awaits_check(&mut self, slot: &Slot, instance: &InstanceRef) -> bool {
         if !self.observed.unchecked.contains(instance) || self.observed.health.contains_key(instance) {
             return false;
         }
         self.wake(self.now + HEALTH_EVERY);
         self.plan.ask.push((slot.clone(), instance.clone()));
-        let message = "it has not been checked since the outage of its zone".to_owned();
+        let message = "it has not been checked since a zone outage or a change of leader".to_owned();
         self.plan.waits.push(Wait::Health { slot: slot.clone(), instance: instance.id.clone(), message });
         true
     }

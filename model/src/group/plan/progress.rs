@@ -214,10 +214,11 @@ impl<'a> Planner<'a> {
         if applies { self.group.spec.updating.gate } else { HealthGate::Once }
     }
 
-    /// Whether the member serves and has been healthy for as long as the gate asks. An observed member whose health has become
-    /// unknown does not count, so that no other member is destroyed in reliance on it.
+    /// Whether the member serves and has been healthy for as long as the gate asks. An observed member whose health is
+    /// unknown does not count, so that no other member is destroyed in reliance on it. To a new leader it is unknown at first.
     pub(super) fn passes_gate(&self, member: &RunningMember<'_>) -> bool {
-        let is_unknown = self.is_silent(member) && !is_left_out(Protection::FreshHealth);
+        let is_unknown = (self.is_silent(member) || self.sample_of(member).is_none())
+            && !is_left_out(Protection::FreshHealth);
         self.serves(member)
             && !(is_unknown && self.group.observes_new_members())
             && match (self.gate(), self.sample_of(member).filter(|sample| sample.health == Health::Healthy)) {

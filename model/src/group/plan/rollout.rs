@@ -95,7 +95,10 @@ impl<'a> Planner<'a> {
         if is_active && self.present <= self.group.desired() {
             // Canaries bake outside the update windows too.
             let most = self.canaries_left(&census).min(self.batch_left(&census));
-            if replaces {
+            // An old member whose health check is awaited may be the next in line.
+            let is_awaited =
+                |it: &RunningMember<'_>| it.unreachable && self.observed.zone_trouble(it.instance).is_none();
+            if replaces && !census.outdated.iter().any(is_awaited) {
                 self.begin_replacements(census, most);
             }
         }

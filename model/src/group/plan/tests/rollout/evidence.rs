@@ -79,3 +79,40 @@ fn no_member_is_replaced_while_the_health_of_a_monitored_one_is_unknown() {
     story.steps(20);
     assert_eq!((story.of_image("v1"), story.of_image("v2")), (2, 1));
 }
+
+/// The previous leader may have known that the member no longer answers.
+#[test]
+fn a_new_leader_checks_observed_and_abandoned_members_before_it_relies_on_them() {
+    for (latest, unavailable, next) in [("v2", 1, "i002"), ("v3", 1, "i004"), ("v3", 2, "i004")] {
+        let updating =
+            Updating { max_surge: members(0), max_unavailable: members(unavailable), ..monitored() };
+        let mut story = with_one_new_member(updating);
+        story.look();
+        // The new member becomes ready, and the leader fails before it begins the next replacement.
+        let report = Report { claims: Vec::new(), ..story.report() };
+        story.apply(Change::Report(report));
+        story.commit(updated(latest, 3, updating));
+        story.look();
+        story.observed.health.clear();
+        story.observed.unchecked = story.group().abandoned_members().cloned().collect();
+        let plan = story.plan();
+        assert_eq!(story.told(), [""; 0], "{latest}");
+        assert!(plan.ask.iter().any(|(_, it)| it.id.as_str() == "i004"), "{plan:?}");
+        story.look();
+        assert_eq!(story.told(), [format!("destroy {next}: rolling_update")]);
+    }
+}
+
+/// A restart has no trial, so only the count of its canaries limits it.
+#[test]
+fn a_new_leader_adds_no_canary_to_a_restart_while_it_checks_the_first() {
+    let updating =
+        Updating { canary: Some(Canary { count: 1, bake: PERIOD, manual: true }), ..Updating::default() };
+    let mut story = Story::new(updated("v1", 3, updating)).settles();
+    story.steers(Steer::Restart);
+    story.steps(6);
+    assert_eq!(story.made, 4);
+    story.observed.health.clear();
+    story.observed.unchecked = story.group().abandoned_members().cloned().collect();
+    assert_eq!(story.told(), [""; 0]);
+}
