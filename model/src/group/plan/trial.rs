@@ -19,7 +19,8 @@ impl Planner<'_> {
         }
         let (mut ready, mut unready) = (0, 0);
         for it in self.group.instances_on_trial() {
-            if self.plan.gone.iter().all(|(_, gone)| *gone != it.instance) {
+            let is_destroyed = self.plan.outcomes.iter().any(|(intent, _)| it.terminating == Some(*intent));
+            if !is_destroyed && self.plan.gone.iter().all(|(_, gone)| *gone != it.instance) {
                 *(if it.is_ready() { &mut ready } else { &mut unready }) += 1;
             }
         }

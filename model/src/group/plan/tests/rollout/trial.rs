@@ -224,3 +224,21 @@ fn of_the_renamed_members_one_of_unknown_health_goes_first() {
     story.look();
     assert_eq!(story.told()[0], "destroy i002: terminate");
 }
+
+#[test]
+fn a_canary_whose_destruction_a_listing_confirms_leaves_its_place_to_the_next() {
+    let updating = Updating { max_surge: members(0), max_unavailable: members(1), ..manual_canary() };
+    let mut story = Story::new(updated("v1", 4, updating)).settles();
+    story.commit(updated("v2", 4, updating));
+    story.steps(6);
+    let (slot, template) = (Some(Slot::Ordinal(0)), story.group().target);
+    let destroy = Claim::Destroy { instance: "i005".into(), slot, template, reason: Reason::RollingUpdate };
+    let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_claims([destroy]);
+    story.apply(Change::Report(report));
+    story.provider.retain(|(id, ..)| id.as_str() != "i005");
+    let mut chance = seeded(1);
+    (0..600).for_each(|_| story.pass(0, &mut chance));
+    assert_eq!(story.group().pending_of_target(), 1, "{:?}", story.group().intents);
+    story.steps(6);
+    assert_eq!((story.of_image("v2"), story.made), (1, 6));
+}
