@@ -33,8 +33,8 @@ pub(crate) use state::{
     decode_events, decode_state, encode_snapshot, encode_state, guess_of_state, write_events, write_state,
 };
 
-/// The newest version of the written forms that this program reads.
-pub(crate) const FORMAT: u32 = 3;
+/// The newest serialization format that this program reads.
+pub(crate) const FORMAT: u32 = 4;
 
 /// The version that is written at a feature level: programs that do not know it refuse it by its number.
 pub(crate) fn format_at(level: u32) -> u32 {

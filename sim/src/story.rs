@@ -234,6 +234,7 @@ impl Story {
         match (self.plan.story, self.seed % 8) {
             (Kind::Everything, 0 | 4) => 1,
             (Kind::Everything, 2) => 2,
+            (Kind::Everything, 6) => 3,
             _ => LEVEL,
         }
     }
