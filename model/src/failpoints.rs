@@ -37,8 +37,6 @@ pub enum Protection {
     OwnTagsFirst,
     /// A member that lacks what it agreed to takes no part any more.
     WentBack,
-    /// A restarted leader does not continue in its old term.
-    NoRestore,
     /// Who is to found a cluster looks first whether there is one that takes it for a member.
     FounderAsks,
     /// Of a manager and a copy of it only one runs.
@@ -71,7 +69,7 @@ pub enum Protection {
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
 /// left out together with it.
-pub const PROTECTIONS: [(&str, &[Protection]); 18] = [
+pub const PROTECTIONS: [(&str, &[Protection]); 17] = [
     ("vote-sync", &[Protection::VoteSync]),
     ("barrier+admission", &[Protection::Barrier, Protection::Admission]),
     ("admission", &[Protection::Admission]),
@@ -88,7 +86,6 @@ pub const PROTECTIONS: [(&str, &[Protection]); 18] = [
     ("refused-drain", &[Protection::RefusedDrain]),
     ("own-tags-first", &[Protection::OwnTagsFirst]),
     ("went-back", &[Protection::WentBack]),
-    ("no-restore", &[Protection::NoRestore]),
     ("breaker", &[Protection::Breaker]),
 ];
 

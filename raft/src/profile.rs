@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use model::failpoints::{Protection, is_left_out};
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 
 use crate::identity::Identity;
@@ -25,7 +24,6 @@ impl Profile {
     /// for the longest after they heard their leader, and begin to count to their own timeout then.
     fn timing(self) -> (u64, u64, u64) {
         match self {
-            // openraft wakes up five times in each interval: at rest that is most of what a manager costs.
             Profile::Default => (200, 450, 600),
             Profile::Fast => (40, 135, 180),
             Profile::Wan => (500, 3750, 5000),
@@ -74,8 +72,8 @@ impl Profile {
             // Until `Replica::time_elections` allows them.
             enable_elect: false,
             enable_pre_vote: Some(true),
-            // A restarted leader must not lead on in its old term: its work is gone.
-            enable_leader_restore: Some(is_left_out(Protection::NoRestore)),
+            // A restarted leader would start an election immediately, without a pre-vote, and disturb its successor.
+            enable_leader_restore: Some(false),
             // It would end a leadership at the first late heartbeat; see `Replica::step_aside`.
             quorum_loss_probe_interval: None,
             // Leadership is transferred only by `give_lead_to`, which gives up the lease first.

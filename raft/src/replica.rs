@@ -29,7 +29,7 @@ use crate::line::Dial;
 use crate::log_store::{LogStore, Sync};
 use crate::machine::{History, Machine, Raft, Readers};
 use crate::peers::{self, Heard, Peers};
-use crate::store::{Blocking, Store};
+use crate::store::Blocking;
 use crate::types::Types;
 use crate::wire::LARGEST_ENTRY;
 use crate::{Identity, Profile, Published, codec};
@@ -82,8 +82,6 @@ pub struct Replica {
     digests: Digests,
     dial: Arc<dyn Dial>,
     open: Weak<()>,
-    /// Weak, so that the disk is closed when openraft stops.
-    store: Weak<dyn Store>,
     pub(crate) blocking: Blocking,
     sync_seconds: Histogram,
     pub(crate) peers: Heard,
@@ -104,7 +102,6 @@ impl Replica {
         let config = profile.config(&identity).validate().map_err(|error| stopped(&error))?;
         let digests = Digests::default();
         let (open, blocking) = (disk.db.is_open(), Blocking::beside(&disk.db));
-        let store = Arc::downgrade(&disk.db);
         let (machine, readers) =
             Machine::open(disk.db.clone(), digests.clone()).map_err(|error| stopped(&error))?;
         let log = LogStore::open(disk.db, sync).map_err(|error| stopped(&error))?;
@@ -134,7 +131,6 @@ impl Replica {
             digests,
             dial,
             open,
-            store,
             blocking,
             sync_seconds,
             peers: heard,

@@ -18,7 +18,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 /// Seeds that noticed what few notice, when these were last tried. They run first; one that is out of date costs a run.
-const NOTICED_BY: [(&str, u64); 13] = [
+const NOTICED_BY: [(&str, u64); 12] = [
     ("barrier+admission", 626),
     ("admission", 548),
     ("lease", 507),
@@ -28,7 +28,6 @@ const NOTICED_BY: [(&str, u64); 13] = [
     ("settling", 507),
     ("refused-drain", 513),
     ("own-tags-first", 530),
-    ("no-restore", 535),
     ("listed-running", 513),
     ("vanished-fails", 511),
     ("stop-first", 519),

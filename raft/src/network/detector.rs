@@ -80,7 +80,7 @@ impl Detector {
             return;
         }
         let gap = at - before.at;
-        // openraft sends at the first tick after the interval. The time of an election says nothing about a network.
+        // Leaders before 0.5.0 send up to a quarter of the interval late. The time of an election says nothing about a network.
         let overdue = if term == before.term {
             gap.saturating_sub(self.profile.heartbeat() * 5 / 4)
         } else {

@@ -8,7 +8,7 @@ use futures_util::{Stream, StreamExt};
 use model::NodeId;
 use model::access::Secret;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest};
 use tokio::time::Instant;
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
@@ -263,10 +263,10 @@ impl Peers for PeerService {
                 Ok(matching) => pb::append_reply::Result::Matching(pb::Matching {
                     log_id: matching.as_ref().map(codec::log_id),
                 }),
-                Err(StreamAppendError::Conflict(id)) => {
+                Err(AppendError::Conflict { log_id: id, .. }) => {
                     pb::append_reply::Result::Conflict(codec::log_id(&id))
                 }
-                Err(StreamAppendError::HigherVote(vote)) => {
+                Err(AppendError::HigherVote(vote)) => {
                     pb::append_reply::Result::HigherVote(codec::vote(&vote))
                 }
             };

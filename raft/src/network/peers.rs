@@ -18,7 +18,7 @@ use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable}
 use openraft::impls::BasicNode;
 use openraft::network::{RPCOption, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory};
@@ -124,6 +124,7 @@ impl Peers {
             progress: self.progress.clone(),
             applied: self.applied.clone(),
             blocking: self.blocking,
+            sends_heartbeats: false,
         }
     }
 }
@@ -154,10 +155,14 @@ impl RaftNetworkFactory<Types> for Peers {
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Peer {
         self.peer(target, node)
     }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> Peer {
+        Peer { sends_heartbeats: true, ..self.peer(target, node) }
+    }
 }
 
 /// The responses to a stream of requests, in order.
-type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
+type Answers<'s> = BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>;
 
 /// A peer, over one connection.
 pub(crate) struct Peer {
@@ -167,6 +172,7 @@ pub(crate) struct Peer {
     progress: Progress,
     applied: watch::Receiver<Published>,
     blocking: Blocking,
+    sends_heartbeats: bool,
 }
 
 /// The connection to a peer, which follows its address.
@@ -240,6 +246,16 @@ async fn within<T>(
     }
 }
 
+/// The reply to a stream that has a single request.
+async fn only_reply(
+    replies: impl Future<Output = Result<Answers<'_>, RPCError<Types>>>,
+    timeout: Duration,
+) -> Result<AppendResult<Types>, RPCError<Types>> {
+    let closed = || Err(unreachable(&Corrupt("the peer closed the stream without a response".into())));
+    let reply = async { replies.await?.next().await.unwrap_or_else(closed) };
+    tokio::time::timeout(timeout, reply).await.map_err(|late| unreachable(&late))?
+}
+
 fn append_request(
     header: pb::Header,
     request: &AppendEntriesRequest<Types>,
@@ -255,12 +271,12 @@ fn append_request(
     }
 }
 
-fn append_result(reply: pb::AppendReply) -> Result<StreamAppendResult<Types>, Corrupt> {
+fn append_result(reply: pb::AppendReply) -> Result<AppendResult<Types>, Corrupt> {
     Ok(match reply.result.ok_or_else(|| Corrupt::missing("append result"))? {
         pb::append_reply::Result::Matching(it) => Ok(it.log_id.map(codec::from_log_id)),
-        pb::append_reply::Result::Conflict(id) => Err(StreamAppendError::Conflict(codec::from_log_id(id))),
+        pb::append_reply::Result::Conflict(id) => Err(AppendError::Conflict { log_id: codec::from_log_id(id), hint: None }),
         pb::append_reply::Result::HigherVote(vote) => {
-            Err(StreamAppendError::HigherVote(codec::from_vote(vote)))
+            Err(AppendError::HigherVote(codec::from_vote(vote)))
         }
     })
 }
@@ -346,7 +362,7 @@ impl Peer {
                 // Refused is who asks for a vote. Whoever only follows does no harm, and is told of.
                 let _ = processes.hear(peer, reply.process.as_ref());
                 let result = append_result(reply).map_err(|corrupt| unreachable(&corrupt))?;
-                unanswered.is_answered(!matches!(result, Err(StreamAppendError::HigherVote(_))));
+                unanswered.is_answered(!matches!(result, Err(AppendError::HigherVote(_))));
                 match &result {
                     Ok(Some(matching)) => {
                         let before = matched.fetch_max(matching.index, Ordering::SeqCst);
@@ -360,7 +376,7 @@ impl Peer {
                         known.acknowledged(peer, matching.index, told.load(Ordering::SeqCst));
                     }
                     // openraft would not bear it.
-                    Err(StreamAppendError::Conflict(at)) if at.index <= known.of(peer) => {
+                    Err(AppendError::Conflict { log_id: at, .. }) if at.index <= known.of(peer) => {
                         let last = at.index.saturating_sub(1);
                         let why = went_back(peer, last, known.of(peer));
                         return Err(unreachable(&Corrupt(why)));
@@ -382,12 +398,9 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let mut replies = self.stream(stream::iter([rpc]), option).await?;
-        match replies.next().await {
-            Some(reply) => Ok(reply?.into()),
-            None => Err(unreachable(&Corrupt("the peer closed the stream without a response".into()))),
-        }
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let timeout = option.hard_ttl();
+        only_reply(self.stream(stream::iter([rpc]), option), timeout).await
     }
 
     fn stream_append<'s, S>(
@@ -398,7 +411,14 @@ impl RaftNetworkV2<Types> for Peer {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        self.stream(hold_back(input), option)
+        let timeout = option.hard_ttl();
+        let replies = self.stream(hold_back(input), option);
+        if !self.sends_heartbeats {
+            return replies;
+        }
+        // openraft sends no heartbeat while the previous one is unanswered, and sets no timeout. A follower that replies late
+        // would stop hearing its leader, and start an election.
+        only_reply(replies, timeout).map(|reply| Ok(stream::iter([reply]).boxed())).boxed()
     }
 
     async fn vote(

@@ -7,12 +7,7 @@ use crate::types::{Snapshot, Vote};
 impl Replica {
     /// Installs a snapshot and returns this replica's vote. Everything that the snapshot covers is durable by then.
     pub(crate) async fn install_snapshot(&self, leader: Vote, snapshot: Snapshot) -> Result<Vote, Error> {
-        let reply = self.raft.install_full_snapshot(leader, snapshot).await.map_err(fatal)?;
-        // If the committed log already covers the snapshot, openraft 0.10.0-alpha.37 replies without waiting for that log to
-        // be synced. The leader would count entries that a power failure can still remove.
-        let store = self.store.upgrade().ok_or_else(|| fatal("the manager's database is already closed"))?;
-        self.blocking.run(move || store.sync()).await.map_err(fatal)?;
-        Ok(reply.vote)
+        Ok(self.raft.install_full_snapshot(leader, snapshot).await.map_err(fatal)?.vote)
     }
 }
 

@@ -10,7 +10,6 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("infrakit-template", &[]),
     ("infrakit-playbook", &["infrakit-template"]),
     ("infrakit-raft", &["infrakit-model"]),
-    ("base2histogram", &[]),
     ("infrakit-http", &[]),
     ("infrakit-spi", &["infrakit-model", "infrakit-template", "infrakit-http"]),
     ("infrakit-kit", &["infrakit-model", "infrakit-http", "infrakit-spi"]),
