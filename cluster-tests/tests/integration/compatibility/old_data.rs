@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use api::proto as pb;
-use cluster_tests::{Cluster, History, Options, group, program, until};
+use cluster_tests::{Cluster, History, Options, free_ports, group, program, until};
 use futures_util::{FutureExt, StreamExt};
 use model::tags::{self, Tags};
 use serde_json::Value;
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 /// How many clusters are taken up at a time: their managers wait for looks most of the time.
 const AT_A_TIME: usize = 6;
 
-fn fixtures(release: &str) -> PathBuf {
+pub(super) fn fixtures(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(release)
 }
 
@@ -74,7 +74,7 @@ fn tag<'a>(tags: &'a Tags, name: &str) -> &'a str {
 }
 
 /// Unpacks what is in a fixture. What is private there is private here.
-fn unpack(release: &str, fixture: &str) -> TempDir {
+pub(super) fn unpack(release: &str, fixture: &str) -> TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let archive = fixtures(release).join(format!("{fixture}.tar.gz"));
     let mut tar = Command::new("tar");
@@ -261,6 +261,11 @@ async fn what_0_2_0_left_open_is_brought_to_its_end_and_nothing_is_made_or_destr
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn interrupted_rollouts_of_0_4_0_complete_without_extra_machines() {
+    data_directories_are_taken_up("0.4.0", 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_0_3_0_left_open_is_brought_to_its_end_and_nothing_is_made_or_destroyed_beyond_it() {
     data_directories_are_taken_up("0.3.0", 5).await;
 }
@@ -313,26 +318,22 @@ async fn a_backup_of_0_3_0_is_read_and_a_cluster_goes_on_from_it() {
 async fn backup_is_restored(release: &str) {
     let dir = unpack(release, "backup");
     let file = |name: &str| dir.path().join(name).display().to_string();
-    for name in ["backup.sealed", "backup.key"] {
+    for name in ["backup.sealed", "backup.key", "backup.check"] {
         std::fs::copy(fixtures(release).join(name), file(name)).expect("a copy");
         // A working copy does not remember who may read it.
         let private = std::os::unix::fs::PermissionsExt::from_mode(0o600);
         std::fs::set_permissions(file(name), private).expect("it is ours");
     }
-    let checked =
-        std::fs::read_to_string(fixtures(release).join("backup.check")).expect("what the release printed");
-    assert_eq!(said(&["backup", "--check", &file("backup.sealed")]), checked);
-    let (sealed, data) = (file("backup.sealed"), file("m1"));
-    said(&[
-        "restore",
-        &sealed,
-        "--data-dir",
-        &data,
-        "--name",
-        "m1",
-        "--advertise",
-        "127.0.0.1:7701",
-        "--yes",
-    ]);
+    restore(dir.path());
     is_brought_to_its_end(dir).await;
+}
+
+/// Checks `backup.sealed` in `dir`, and restores it to the data directory `m1`.
+pub(super) fn restore(dir: &Path) {
+    let [sealed, data] = ["backup.sealed", "m1"].map(|name| dir.join(name).display().to_string());
+    let checked = std::fs::read_to_string(dir.join("backup.check")).expect("what the release printed");
+    assert_eq!(said(&["backup", "--check", &sealed]), checked);
+    // The manager connects to its previous address when it starts, so that address must not belong to a real cluster.
+    let address = format!("127.0.0.1:{}", free_ports(1)[0]);
+    said(&["restore", &sealed, "--data-dir", &data, "--name", "m1", "--advertise", &address, "--yes"]);
 }
