@@ -129,6 +129,11 @@ impl Deployment {
         assert_eq!(code, 0, "{}", process.log());
     }
 
+    /// Stops a manager with SIGKILL, so that it cannot hand over its leadership.
+    pub(super) fn kill_manager(&mut self, i: usize) {
+        self.managers[i].take().expect("it runs").kill();
+    }
+
     /// The entries of `node ls`.
     pub(super) fn nodes(&self) -> Vec<Value> {
         self.cli.json("node ls")["items"].as_array().cloned().unwrap_or_default()

@@ -66,7 +66,13 @@ struct Upgrade {
 impl Upgrade {
     async fn replace(&mut self, i: usize, program: &Path, version: &str) {
         self.deployment.stop_manager(i).await;
+        self.start(i, program, version).await;
+    }
+
+    async fn start(&mut self, i: usize, program: &Path, version: &str) {
         self.deployment.start_manager(i, program, &[]);
+        let status = format!("-H 127.0.0.1:{} status", self.deployment.ports[i].api);
+        until("it serves", async || self.deployment.cli.run(&status).status.success().then_some(())).await;
         let is_back = |it: &serde_json::Value| it["name"] == format!("m{i}") && it["version"] == version;
         until("it reports its version", async || self.deployment.nodes().iter().any(is_back).then_some(()))
             .await;
@@ -78,6 +84,17 @@ impl Upgrade {
         self.deployment.cli.succeeds(&format!("node transfer-leadership m{i}"));
         assert_eq!(self.deployment.leader().await, i);
         self.keeps_working().await;
+    }
+
+    /// Kills manager `i` while it leads, and restarts it after its successor has acknowledged writes.
+    async fn kill_as_leader(&mut self, i: usize, program: &Path, version: &str) {
+        if self.deployment.leader().await != i {
+            self.transfer_leadership(i).await;
+        }
+        self.deployment.kill_manager(i);
+        self.writer.makes_progress().await;
+        assert_ne!(self.deployment.leader().await, i);
+        self.start(i, program, version).await;
     }
 
     async fn keeps_working(&mut self) {
@@ -109,10 +126,17 @@ async fn upgrade_from(version: &str, level: u64) {
     upgrade.replace(1, &new, current).await;
     upgrade.transfer_leadership(1).await;
     upgrade.transfer_leadership(0).await;
+    // One manager of each version survives, so the winner needs a vote from the other version.
+    upgrade.kill_as_leader(0, &old, version).await;
+    // Only old managers survive.
+    upgrade.kill_as_leader(1, &new, current).await;
     // Until the last manager is upgraded, one can return to the old release.
     upgrade.replace(1, &old, version).await;
     upgrade.replace(1, &new, current).await;
     upgrade.replace(2, &new, current).await;
+    // Only new managers survive.
+    upgrade.kill_as_leader(0, &old, version).await;
+    upgrade.transfer_leadership(0).await;
     assert_eq!(upgrade.feature_level(), Some(level));
     upgrade.deployment.cli.succeeds("backup before.backup");
     upgrade.deployment.start_plugins(&new).await;
@@ -125,6 +149,11 @@ async fn upgrade_from(version: &str, level: u64) {
     let acknowledged = writer.stop();
     let cli = deployment.cli.with_program(&new);
     cli.succeeds("backup --check before.backup");
+    // Clients from 0.4.0 on can back up a cluster at any feature level.
+    if level >= 3 {
+        deployment.cli.succeeds("backup after.backup");
+        cli.succeeds("backup --check after.backup");
+    }
     let variables = cli.json("var ls");
     let variables = variables["items"].as_array().expect("a list");
     for n in 1..=acknowledged {
@@ -146,4 +175,10 @@ async fn three_managers_upgrade_from_0_2_0_under_writes() {
 #[ignore = "builds the release from git: ./deploy/test upgrade"]
 async fn three_managers_upgrade_from_0_3_0_under_writes() {
     upgrade_from("0.3.0", 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds the release from git: ./deploy/test upgrade"]
+async fn three_managers_upgrade_from_0_4_0_under_writes() {
+    upgrade_from("0.4.0", 3).await;
 }
