@@ -23,6 +23,8 @@ pub struct MemberStatus {
     pub voter: bool,
     /// Its lag in entries; known to the leader only.
     pub lag: Option<u64>,
+    /// Whether its log has the current membership, and so the addresses of its peers; known to the leader only.
+    pub has_membership: bool,
     /// The time since its last acknowledgement; known to the leader only.
     pub last_ack: Option<Duration>,
     /// By how many milliseconds its wall clock is ahead of the leader's; known to the leader only.
@@ -94,6 +96,7 @@ impl Replica {
                     address: self.peers.addresses.of(&state, NodeId(*id), &node.addr),
                     voter: voters.contains(id),
                     lag: replicated.map(|at| last.saturating_sub(at.as_ref().map_or(0, |id| id.index))),
+                    has_membership: replicated.is_some_and(|at| at >= metrics.membership_config.log_id()),
                     last_ack: acked.map(|at| at.elapsed()),
                     clock_ahead_ms: self.peers.clocks.ahead(NodeId(*id)),
                     duplicated: duplicated.contains(&NodeId(*id)),

@@ -2,12 +2,15 @@
 
 mod elections;
 mod snapshots;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use model::access::TokenId;
 use model::event::Event;
 use model::failpoints::{Protection, is_left_out};
@@ -26,7 +29,7 @@ use crate::disk::Disk;
 use crate::divergence::{self, Digests, Verdict};
 use crate::error::Error;
 use crate::line::Dial;
-use crate::log_store::{LogStore, Sync};
+use crate::log_store::{LogStore, Sync, SyncTimer};
 use crate::machine::{History, Machine, Raft, Readers};
 use crate::peers::{self, Heard, Peers};
 use crate::store::Blocking;
@@ -83,7 +86,7 @@ pub struct Replica {
     dial: Arc<dyn Dial>,
     open: Weak<()>,
     pub(crate) blocking: Blocking,
-    sync_seconds: Histogram,
+    pub(crate) sync_timer: SyncTimer,
     pub(crate) peers: Heard,
     /// They end with the last clone; their own clones have none.
     _tasks: Arc<JoinSet<()>>,
@@ -91,7 +94,19 @@ pub struct Replica {
 
 impl Replica {
     /// Starts the replica, which connects to its peers by `dial`, and replays its log.
-    pub async fn start(
+    ///
+    /// The future is boxed so that openraft is compiled here, and not again in each crate that awaits it.
+    pub fn start(
+        disk: Disk,
+        identity: Identity,
+        profile: Profile,
+        sync: Sync,
+        dial: Arc<dyn Dial>,
+    ) -> BoxFuture<'static, Result<Self, Error>> {
+        Box::pin(Self::open(disk, identity, profile, sync, dial))
+    }
+
+    async fn open(
         disk: Disk,
         identity: Identity,
         profile: Profile,
@@ -105,7 +120,7 @@ impl Replica {
         let (machine, readers) =
             Machine::open(disk.db.clone(), digests.clone()).map_err(|error| stopped(&error))?;
         let log = LogStore::open(disk.db, sync).map_err(|error| stopped(&error))?;
-        let sync_seconds = log.sync_seconds();
+        let sync_timer = log.sync_timer();
         let agreed = Agreed::of_this(identity.node, log.last_index(), log.synced_index());
         let heard = Heard::nothing(agreed, profile);
         let network = Peers::new(identity.clone(), dial.clone(), &readers, heard.clone(), blocking);
@@ -132,7 +147,7 @@ impl Replica {
             dial,
             open,
             blocking,
-            sync_seconds,
+            sync_timer,
             peers: heard,
             _tasks: Arc::default(),
         };
@@ -418,7 +433,7 @@ impl Replica {
 
     /// The durations of syncs of the log.
     pub fn sync_seconds(&self) -> Histogram {
-        self.sync_seconds.clone()
+        self.sync_timer.seconds.clone()
     }
 
     /// After this long without a leader, it is not for an election that there is none.

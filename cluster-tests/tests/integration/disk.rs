@@ -141,3 +141,17 @@ async fn a_start_builds_on_no_log_that_a_power_cut_could_still_shorten() {
     assert!(cluster.disk(0).has_synced(&log));
     assert_eq!(get(&cluster.client(), "k").await, 7);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_whose_disk_is_stalled_does_not_count_as_reachable() {
+    let cluster = Cluster::with(3, Options { disks: true, ..Options::default() }).await;
+    let leader = cluster.leader().await;
+    let (stalled, client) = ((leader + 1) % 3, Cluster::client_of(&cluster.address(leader)));
+    cluster.disk(stalled).be(Mood::Slow(600_000));
+    set(&client, "key", 1).await.expect("the other two are a majority");
+    until("the leader reports it as unreachable", async || {
+        let nodes = client.status().await.ok()?.nodes;
+        nodes.into_iter().find(|it| it.address == cluster.address(stalled) && it.status == "Unreachable")
+    })
+    .await;
+}

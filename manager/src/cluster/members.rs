@@ -84,7 +84,6 @@ impl Members {
         let of = |fits: &dyn Fn(&MemberStatus) -> bool| {
             all.iter().filter(|member| fits(member)).map(|member| member.node).collect::<BTreeSet<_>>()
         };
-        let close = |member: &MemberStatus| member.lag.is_some_and(|lag| lag <= CAUGHT_UP);
         let patience = state.dead_manager_after().map(|it| Duration::from_millis(it.0));
         let watched = watched_since.map_or(Duration::ZERO, |since| since.elapsed());
         let silent = |member: &MemberStatus, patience: Duration| {
@@ -94,7 +93,7 @@ impl Members {
             sets: self.replica.voter_sets(),
             members: of(&|_| true),
             reached: of(&|member| member.node == me || is_fresh(member)),
-            ready: of(&|member| !member.voter && is_fresh(member) && close(member)),
+            ready: of(&|member| !member.voter && has_caught_up(member)),
             silent: of(&|member| {
                 // Who has no machine any more does not come back.
                 let is_gone = watched > FRESH && !is_fresh(member) && state.has_lost_its_machine(member.node);
@@ -394,6 +393,11 @@ fn cannot_take_it(others: &[&MemberStatus], among: &BTreeSet<NodeId>) -> &'stati
 /// Whether a member is reachable: it has answered lately.
 pub(crate) fn is_fresh(member: &MemberStatus) -> bool {
     member.last_ack.is_some_and(|age| age <= FRESH)
+}
+
+/// Whether a learner may become a voter. In a young cluster, even an empty log has a small lag.
+fn has_caught_up(member: &MemberStatus) -> bool {
+    is_fresh(member) && member.has_membership && member.lag.is_some_and(|lag| lag <= CAUGHT_UP)
 }
 
 fn list(nodes: &BTreeSet<NodeId>) -> String {

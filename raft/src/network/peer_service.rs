@@ -19,7 +19,7 @@ use crate::machine::Raft;
 use crate::proto::peers_server::{Peers, PeersServer};
 use crate::replica::Replica;
 use crate::snapshot::difference::Pieces;
-use crate::types::{Snapshot, Types};
+use crate::types::{Snapshot, Types, Vote};
 use crate::wire::{DIGESTED_BY, LARGEST_MESSAGE, VERSION};
 use crate::{Application, JoinHandler, PeerIdentity, proto as pb, snapshot};
 
@@ -100,6 +100,10 @@ impl PeerService {
         Ok(speaker)
     }
 
+    fn own_vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
+    }
+
     fn vote_reply(&self, reply: &openraft::raft::VoteResponse<Types>) -> pb::VoteReply {
         pb::VoteReply {
             vote: Some(codec::vote(&reply.vote)),
@@ -116,8 +120,7 @@ impl PeerService {
         if last >= self.replica.peers.agreed.of(from) {
             return None;
         }
-        let metrics = self.raft.server_metrics();
-        let vote = Some(codec::vote(&metrics.borrow_watched().vote));
+        let vote = Some(codec::vote(&self.own_vote()));
         Some(pb::VoteReply {
             vote,
             granted: false,
@@ -222,10 +225,13 @@ fn append_request(request: pb::AppendRequest) -> Result<AppendEntriesRequest<Typ
     })
 }
 
-fn vote_request(request: pb::VoteRequest) -> Result<VoteRequest<Types>, Corrupt> {
+/// `own` is this voter's current vote.
+fn vote_request(request: pb::VoteRequest, own: Vote) -> Result<VoteRequest<Types>, Corrupt> {
     let vote = codec::from_vote(request.vote.ok_or_else(|| Corrupt::missing("vote"))?);
     let mut asked = VoteRequest::new(vote, request.last_log_id.map(codec::from_log_id));
-    asked.leadership_transfer = request.leadership_transfer;
+    // The request does not name the leader that authorized a transfer. It is the only leader of the term before the candidate's.
+    let follows_that_leader = own.committed && vote.leader_id.term.checked_sub(1) == Some(own.leader_id.term);
+    asked.leadership_transfer_from = (request.leadership_transfer && follows_that_leader).then_some(own);
     Ok(asked)
 }
 
@@ -258,7 +264,13 @@ impl Peers for PeerService {
             .take_while(|request| std::future::ready(request.is_some()))
             .filter_map(std::future::ready);
         let processes = self.replica.peers.processes.clone();
+        let sync_timer = self.replica.sync_timer.clone();
         let replies = self.raft.stream_append(requests).map(move |result| {
+            // openraft acknowledges heartbeats while entries wait for the disk. The leader would count on a voter that cannot
+            // store anything, for example when it allows the removal of another.
+            if sync_timer.is_stalled() {
+                return Err(stopped("its disk is stalled"));
+            }
             let result = match result.map_err(stopped)? {
                 Ok(matching) => pb::append_reply::Result::Matching(pb::Matching {
                     log_id: matching.as_ref().map(codec::log_id),
@@ -287,7 +299,7 @@ impl Peers for PeerService {
             return Ok(Response::new(refused));
         }
         self.speaks(&speaker)?;
-        let reply = self.raft.vote(vote_request(request)?).await.map_err(stopped)?;
+        let reply = self.raft.vote(vote_request(request, self.own_vote())?).await.map_err(stopped)?;
         Ok(Response::new(self.vote_reply(&reply)))
     }
 
@@ -298,7 +310,7 @@ impl Peers for PeerService {
             return Ok(Response::new(refused));
         }
         self.speaks(&speaker)?;
-        let reply = self.raft.pre_vote(vote_request(request)?).await.map_err(stopped)?;
+        let reply = self.raft.pre_vote(vote_request(request, self.own_vote())?).await.map_err(stopped)?;
         Ok(Response::new(self.vote_reply(&reply)))
     }
 
@@ -401,5 +413,26 @@ impl Peers for PeerService {
             Err((why, true)) => Err(Status::failed_precondition(why)),
             Err((why, false)) => Err(Status::unavailable(why)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transfer_overrides_only_the_lease_of_the_leader_that_authorized_it() {
+        let overrides = |leadership_transfer, own| {
+            let request = pb::VoteRequest {
+                vote: Some(codec::vote(&Vote::new(5, 2))),
+                leadership_transfer,
+                ..Default::default()
+            };
+            vote_request(request, own).expect("it is complete").leadership_transfer_from == Some(own)
+        };
+        assert!(overrides(true, Vote::new_committed(4, 1)));
+        assert!(!overrides(false, Vote::new_committed(4, 1)));
+        assert!(!overrides(true, Vote::new_committed(3, 1)));
+        assert!(!overrides(true, Vote::new_committed(5, 3)));
     }
 }

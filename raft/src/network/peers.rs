@@ -18,8 +18,8 @@ use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable}
 use openraft::impls::BasicNode;
 use openraft::network::{RPCOption, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory};
 use rand::RngExt;
@@ -214,7 +214,7 @@ impl Peer {
             header: Some(self.header()),
             vote: Some(codec::vote(&request.vote)),
             last_log_id: request.last_log_id.as_ref().map(codec::log_id),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
             address: self.line.addresses.own(),
             agreed: self.heard.agreed.tell(),
         }
@@ -274,10 +274,10 @@ fn append_request(
 fn append_result(reply: pb::AppendReply) -> Result<AppendResult<Types>, Corrupt> {
     Ok(match reply.result.ok_or_else(|| Corrupt::missing("append result"))? {
         pb::append_reply::Result::Matching(it) => Ok(it.log_id.map(codec::from_log_id)),
-        pb::append_reply::Result::Conflict(id) => Err(AppendError::Conflict { log_id: codec::from_log_id(id), hint: None }),
-        pb::append_reply::Result::HigherVote(vote) => {
-            Err(AppendError::HigherVote(codec::from_vote(vote)))
+        pb::append_reply::Result::Conflict(id) => {
+            Err(AppendError::Conflict { log_id: codec::from_log_id(id), hint: None })
         }
+        pb::append_reply::Result::HigherVote(vote) => Err(AppendError::HigherVote(codec::from_vote(vote))),
     })
 }
 

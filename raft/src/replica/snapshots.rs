@@ -50,19 +50,21 @@ mod tests {
                 leader_commit: Some(id(last)),
             })
         };
-        append(None, 1).await.expect("the vote and the first entries are durable");
+        append(None, 1).await.expect("it runs").expect("the vote and the first entries are durable");
 
         // The paused clock stands still while there is work, so the simulated sync of this append stays pending.
         let meta = SnapshotMeta { last_log_id: Some(id(5)), ..SnapshotMeta::default() };
+        let began = tokio::time::Instant::now();
         let install = async {
             while replica.metrics().last < 5 {
                 tokio::task::yield_now().await;
             }
+            assert_eq!(began.elapsed(), std::time::Duration::ZERO, "the append is not synced yet");
             replica.install_snapshot(leader, Snapshot { meta, snapshot: Default::default() }).await
         };
         tokio::select! {
             biased;
-            _ = append(Some(1), 5) => panic!("the append was synced before the snapshot arrived"),
+            _ = futures_util::future::join(append(Some(1), 5), std::future::pending::<()>()) => unreachable!(),
             reply = install => assert_eq!(reply.expect("it is acknowledged"), leader),
         }
         memory.cut_power(|_| 0);

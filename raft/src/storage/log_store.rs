@@ -1,5 +1,6 @@
 //! The log and the vote on disk, and the thread that syncs them in groups.
 
+mod sync_timer;
 mod tail;
 
 use std::fmt::Debug;
@@ -13,7 +14,6 @@ use bytes::Bytes;
 use model::failpoints::{Protection, is_left_out};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
-use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prost::Message;
 use tokio::sync::oneshot;
 
@@ -21,6 +21,7 @@ use crate::meta::{COMMITTED, PURGED, VOTE};
 use crate::store::{Batch, Db, LOG, META};
 use crate::types::{Entry, LogId, Types, Vote};
 use crate::{codec, proto as pb, rng};
+pub(crate) use sync_timer::SyncTimer;
 use tail::Tail;
 
 /// One append to a follower carries at most about this many bytes: a quarter of what the peers'
@@ -51,7 +52,7 @@ pub(crate) struct LogStore {
     vote: Arc<Mutex<Option<Vote>>>,
     unwritten: Unwritten,
     tail: Arc<Mutex<Tail>>,
-    sync_seconds: Histogram,
+    sync_timer: SyncTimer,
     last: LastIndex,
     synced: LastIndex,
 }
@@ -113,17 +114,16 @@ impl LogStore {
             Some(bytes) => Some(codec::from_vote(codec::decode::<pb::Vote>(bytes)?)),
         };
         let (unwritten, synced) = (Unwritten::default(), LastIndex::default());
-        // From 50 µs to 1.6 s.
-        let sync_seconds = Histogram::new(exponential_buckets(0.000_05, 2.0, 16));
+        let sync_timer = SyncTimer::new();
         let syncer = match sync {
             Sync::Inline => Syncer::Inline,
             Sync::Grouped => {
                 let (waiters, queue) = mpsc::channel();
-                let (db, unwritten, seconds) = (db.clone(), unwritten.clone(), sync_seconds.clone());
+                let (db, unwritten, timer) = (db.clone(), unwritten.clone(), sync_timer.clone());
                 let synced = synced.clone();
                 std::thread::Builder::new()
                     .name("wal-sync".into())
-                    .spawn(move || sync_for_all(&db, &unwritten, &queue, &seconds, &synced))?;
+                    .spawn(move || sync_for_all(&db, &unwritten, &queue, &timer, &synced))?;
                 Syncer::Grouped(waiters)
             }
             Sync::Simulated => {
@@ -134,7 +134,7 @@ impl LogStore {
         };
         let vote = Arc::new(Mutex::new(vote));
         let last = LastIndex::default();
-        let store = Self { db, syncer, vote, unwritten, tail: Arc::default(), sync_seconds, last, synced };
+        let store = Self { db, syncer, vote, unwritten, tail: Arc::default(), sync_timer, last, synced };
         let last = store.last()?.max(store.purged()?);
         store.last.set(last.map_or(0, |id| id.index));
         Ok(store)
@@ -151,8 +151,8 @@ impl LogStore {
     }
 
     /// The durations of syncs, if a thread does them.
-    pub(crate) fn sync_seconds(&self) -> Histogram {
-        self.sync_seconds.clone()
+    pub(crate) fn sync_timer(&self) -> SyncTimer {
+        self.sync_timer.clone()
     }
 
     /// Waits until everything written so far is durable.
@@ -216,7 +216,7 @@ fn sync_for_all(
     db: &Db,
     unwritten: &Unwritten,
     queue: &mpsc::Receiver<Waiter>,
-    seconds: &Histogram,
+    timer: &SyncTimer,
     durable: &LastIndex,
 ) {
     // Since when it is not noted how far the log was synced.
@@ -230,9 +230,7 @@ fn sync_for_all(
             Ok(first) => {
                 let mut waiters = vec![first];
                 waiters.extend(queue.try_iter());
-                let began = Instant::now();
-                let synced = db.sync();
-                seconds.observe(began.elapsed().as_secs_f64());
+                let synced = timer.measure(|| db.sync());
                 serve(waiters, synced, durable);
                 unnoted = unnoted.or_else(|| Some(Instant::now()));
             }

@@ -79,7 +79,9 @@ impl Members {
     ) {
         while outages.wait_for(Option::is_some).await.is_ok() {
             let state = self.replica.published().state;
-            if let Some(known) = state.managers.get(&self.me()) {
+            // A manager that stopped right after it joined knows its peers, but may not have applied its own entry.
+            let has_joined = self.replica.members().len() > 1 && !state.removed.contains_key(&self.me());
+            if let Some(known) = state.managers.get(&self.me()).or(has_joined.then_some(me)) {
                 let current = as_recorded(me, known, state.level);
                 if let Err((error, _)) = self.announce_to_any(vouched_for(current)).await {
                     tracing::debug!(

@@ -225,3 +225,19 @@ async fn a_newcomer_that_is_never_heard_gets_the_log_and_no_vote_and_goes_when_i
         .expect_err("its disk is known");
     assert!(is_final, "{why}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_learner_that_has_answered_only_heartbeats_has_not_caught_up() {
+    let door = opened().await;
+    let node = door.takes_in_locally("two").await;
+    door.until_members(&[(NodeId(1), true), (node, false)]).await;
+    let heard = door
+        .manager
+        .replica
+        .members()
+        .into_iter()
+        .map(|it| MemberStatus { last_ack: Some(Duration::ZERO), ..it });
+    let heard: Vec<_> = heard.collect();
+    assert!(heard[1].lag.is_some_and(|lag| lag <= CAUGHT_UP) && !has_caught_up(&heard[1]), "{heard:?}");
+    assert!(has_caught_up(&MemberStatus { has_membership: true, ..heard[1].clone() }));
+}
