@@ -174,7 +174,7 @@ impl Client {
         &self,
         call: impl AsyncFn(Services) -> Result<tonic::Response<T>, tonic::Status>,
     ) -> Result<T, Error> {
-        self.is_one_cluster.get_or_try_init(async || self.check_clusters().await).await?;
+        self.check_clusters_once().await?;
         let mut last = Error::new(Code::Unavailable, "no manager is responding");
         let began = Instant::now();
         let mut pause = FIRST_PAUSE;
@@ -225,6 +225,10 @@ impl Client {
             Ok(answer) => answer,
             Err(_) => Err(self.in_vain(self.deadline, last)),
         }
+    }
+
+    async fn check_clusters_once(&self) -> Result<&(), Error> {
+        self.is_one_cluster.get_or_try_init(|| self.check_clusters()).await
     }
 
     /// Fails if managers at these addresses say that they are of different clusters: a change could go to the wrong one.

@@ -90,7 +90,22 @@ const MAX_CONCURRENT_DIAGNOSES: usize = 16;
 
 /// The service of one manager.
 #[derive(Clone)]
-pub(crate) struct Service {
+pub(crate) struct Service(
+    // A trait object, because rustc otherwise proves again in every gRPC method that each nested type is `Send` and `Sync`.
+    // That took a third of this crate's compile time.
+    Arc<dyn std::borrow::Borrow<ServiceParts> + Send + Sync>,
+);
+
+impl std::ops::Deref for Service {
+    type Target = ServiceParts;
+
+    fn deref(&self) -> &ServiceParts {
+        (*self.0).borrow()
+    }
+}
+
+/// What all clones of a [`Service`] share.
+pub(crate) struct ServiceParts {
     replica: Replica,
     role: watch::Receiver<Role>,
     world: Arc<Plugins>,
@@ -126,7 +141,7 @@ impl Service {
         let replica = about.replica().clone();
         let role = replica.watch_role();
         let forward = Forward::new(replica.clone(), role.clone(), dial);
-        Self {
+        Self(Arc::new(ServiceParts {
             replica,
             role,
             world,
@@ -142,7 +157,7 @@ impl Service {
             session_rate: Arc::default(),
             discovering: Arc::new(Semaphore::new(MAX_CONCURRENT_DIAGNOSES)),
             diagnosing: Arc::new(Semaphore::new(MAX_CONCURRENT_DIAGNOSES)),
-        }
+        }))
     }
 
     /// The services of the public API: one for each noun, the deprecated service of 0.2.0, and that for cluster-autoscaler.
