@@ -8,7 +8,7 @@ use virt::storage_vol::StorageVol;
 use virt::stream::Stream;
 use xmltree::{Element, XMLNode};
 
-use crate::host::told;
+use super::host::told;
 
 pub(crate) fn volume_of(id: &InstanceId) -> String {
     format!("{id}-console")

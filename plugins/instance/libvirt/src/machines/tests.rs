@@ -8,6 +8,7 @@ use spi::conformance;
 use tempfile::TempDir;
 
 use super::*;
+use crate::converted;
 
 /// A libvirt of its own, which ends with this.
 struct Lab {

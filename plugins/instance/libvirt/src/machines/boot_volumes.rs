@@ -15,8 +15,8 @@ use virt::storage_vol::StorageVol;
 use virt::stream::Stream;
 use xmltree::{Element, XMLNode};
 
-use crate::domain::child;
-use crate::host::told;
+use super::domain::child;
+use super::host::told;
 
 /// The limit of a stream message in older versions of libvirt is just below 256 KiB.
 const CHUNK_SIZE: usize = 128 << 10;
