@@ -106,6 +106,20 @@ fn every_crate_imports_only_what_its_room_may() {
     }
 }
 
+#[test]
+fn plain_cargo_test_covers_every_crate_that_needs_no_system_library() {
+    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+    let metadata = MetadataCommand::new().current_dir(root).no_deps().exec().expect("cargo metadata");
+    let omitted = metadata.packages.iter().filter(|it| !metadata.workspace_default_members.contains(&it.id));
+    assert_eq!(Vec::from_iter(omitted.map(|it| it.name.as_str())), ["infrakit-instance-libvirt"]);
+
+    let tree = ["tree", "--locked", "--prefix", "none"];
+    let tree =
+        std::process::Command::new(env!("CARGO")).args(tree).current_dir(root).output().expect("cargo tree");
+    let tree = String::from_utf8_lossy(&tree.stdout);
+    assert!(tree.contains("infrakit-cli") && !tree.contains("virt-sys"), "{tree}");
+}
+
 /// Named by no source of ours: by code that is generated, or by the list of kinds.
 const NAMED_ELSEWHERE: [&str; 1] = ["tonic-prost"];
 
