@@ -112,9 +112,6 @@ pub(crate) fn request_id() -> Vec<u8> {
     api::request_id_bytes(model::RequestId(rand::random()))
 }
 
-/// The default addresses: managers on this machine.
-const ON_THIS_MACHINE: &str = "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703";
-
 /// What scripts of Docker's InfraKit have in INFRAKIT_HOST.
 pub(crate) const LOCAL: &str = "local";
 
@@ -176,7 +173,8 @@ fn managers(global: &Global) -> Result<(Addresses, Option<contexts::Context>), F
         })?),
         None => contexts::load(contexts::DEFAULT)?,
     };
-    let host = context.as_ref().map_or(named.unwrap_or(ON_THIS_MACHINE), |context| &context.managers);
+    let local = crate::hosts::local_managers();
+    let host = context.as_ref().map_or(named.unwrap_or(&local), |context| &context.managers);
     let addresses = addresses(host)?;
     let context = match context {
         Some(context) => Some(context),

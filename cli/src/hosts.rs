@@ -32,6 +32,17 @@ pub(crate) fn file() -> Option<PathBuf> {
     set("INFRAKIT_HOSTS_FILE").or_else(|| Some(home()?.join("hosts")))
 }
 
+/// The addresses that commands use when no host or context is selected.
+pub(crate) fn local_managers() -> String {
+    let named = std::env::var("INFRAKIT_LOCAL_MANAGERS").ok().filter(|it| !it.is_empty());
+    named.unwrap_or_else(|| "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703".to_owned())
+}
+
+/// The address of the manager that `up` and `plugin start manager` run.
+pub(crate) fn first_local_manager() -> String {
+    local_managers().split(',').take(1).collect()
+}
+
 /// `INFRAKIT_HOME`, or `~/.infrakit`.
 pub(crate) fn home() -> Option<PathBuf> {
     let set = std::env::var_os("INFRAKIT_HOME").filter(|it| !it.is_empty()).map(PathBuf::from);

@@ -173,7 +173,7 @@ pub(crate) async fn init_of(group: &GroupSpec, sequence: u32, global: &Global) -
 
 /// The manager of this machine: another cluster may be the default one of this user.
 fn on_this_machine(global: &Global) -> Result<Client, Failure> {
-    let host = Some(named_host(global).unwrap_or("127.0.0.1:7701").to_owned());
+    let host = Some(named_host(global).map_or_else(crate::hosts::first_local_manager, str::to_owned));
     saved_client(&Global { host, plugins_dir: None, log_level: String::new(), ..*global })
 }
 

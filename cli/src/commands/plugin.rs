@@ -16,7 +16,6 @@ use super::{plugins_dir, start_logging};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
-pub(super) use single::MANAGER_AT;
 
 #[derive(Subcommand)]
 pub(crate) enum PluginVerb {

@@ -13,8 +13,8 @@ use super::group::Named;
 use super::{client, plugin, plugins_dir};
 use crate::files::Reading;
 use crate::global::Global;
-use crate::output;
 use crate::report::Failure;
+use crate::{hosts, output};
 
 const STARTS_WITHIN: Duration = Duration::from_secs(30);
 
@@ -50,7 +50,7 @@ pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
     let commit = async {
         wait_for_plugins(&directory, &kinds[1..]).await;
         // The manager of this process, whichever cluster is the default of this user.
-        let client = client(&Global { host: Some(plugin::MANAGER_AT.to_owned()), ..global.clone() }).await?;
+        let client = client(&Global { host: Some(hosts::first_local_manager()), ..global.clone() }).await?;
         let reply = declared.commit(&client, None).await?;
         let names: Vec<&str> = reply.committed.iter().map(|it| it.group.as_str()).collect();
         let said = format!(

@@ -11,8 +11,6 @@ use crate::commands::manager::configured;
 use crate::hosts;
 use crate::report::{self, Failure};
 
-/// Where it listens, which is where commands look by default.
-pub(crate) const MANAGER_AT: &str = "127.0.0.1:7701";
 /// Both mean the one manager.
 pub(super) const KINDS: [&str; 2] = ["manager", "group"];
 
@@ -54,8 +52,8 @@ pub(super) fn config(plugins: &Path) -> Result<Config, Failure> {
     for (variable, why) in WITHOUT_EFFECT.into_iter().filter(|(it, _)| var(it).is_some()) {
         report::warn(&format!("{variable} has no effect: {why}"));
     }
-    let data = home.join("manager");
-    let mut words = ["--bootstrap", "--name", &name, "--listen", MANAGER_AT].map(OsStr::new).to_vec();
+    let (data, listen) = (home.join("manager"), hosts::first_local_manager());
+    let mut words = ["--bootstrap", "--name", &name, "--listen", &listen].map(OsStr::new).to_vec();
     words.extend([
         OsStr::new("--plugins-dir"),
         plugins.as_os_str(),
