@@ -35,6 +35,13 @@ pub(crate) fn bind(directory: &Path, name: &str) -> io::Result<(UnixListener, Na
     // A foreign plugin takes no lock, and one that ends listens no more.
     match std::os::unix::net::UnixStream::connect(&socket) {
         Err(error) if matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound) => {}
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+            let why = format!(
+                "the socket path {} is longer than 107 bytes; use a shorter --plugins-dir",
+                socket.display()
+            );
+            return Err(io::Error::new(error.kind(), why));
+        }
         // Another user's, for one, which may well live.
         Ok(_) | Err(_) => return Err(taken()),
     }
@@ -115,5 +122,13 @@ mod tests {
         let _successor = std::os::unix::net::UnixListener::bind(old.socket()).expect("a foreign successor");
         drop(old);
         assert!(dir.path().join("web").exists());
+    }
+
+    #[test]
+    fn a_path_that_is_too_long_is_not_mistaken_for_a_running_plugin() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let error =
+            bind(&directory.path().join("a".repeat(108)), "simulator").map(drop).expect_err("it is refused");
+        assert!(error.to_string().contains("use a shorter --plugins-dir"), "{error}");
     }
 }
