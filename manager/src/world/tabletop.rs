@@ -521,7 +521,7 @@ impl World for Tabletop {
         if fate == Fate::Panics {
             panic!("told so: the caller has a defect");
         }
-        self.touch(|table| table.asked_with.push(instance.tags.clone()));
+        self.0.send_modify(|table| table.asked_with.push(instance.tags.clone()));
         let (health, message) = self.touch(|table| match table.script.next_health(&instance.id) {
             Some(told) => (told, "told so".into()),
             None => match table.living().find(|it| it.id == instance.id) {

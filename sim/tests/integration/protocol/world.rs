@@ -38,12 +38,15 @@ pub(crate) struct Budget {
 #[derive(Clone)]
 pub(crate) struct Agreed(Arc<(State, u64)>);
 
+/// The parts of the state that later steps depend on. The stored replies are not among them.
+fn compared_parts(state: &State) -> impl PartialEq + std::fmt::Debug {
+    (&state.groups, &state.managers, &state.learners, &state.removed, &state.lineages)
+}
+
 impl Agreed {
     pub(crate) fn new(state: State) -> Self {
         let mut hasher = std::hash::DefaultHasher::new();
-        // What was answered to whom is no part of what follows.
-        let parts = (&state.groups, &state.managers, &state.learners, &state.removed, &state.lineages);
-        format!("{parts:?}").hash(&mut hasher);
+        format!("{:?}", compared_parts(&state)).hash(&mut hasher);
         Self(Arc::new((state, hasher.finish())))
     }
 
@@ -291,6 +294,10 @@ impl World {
             if !goes_on {
                 self.break_promise("I12: a rollout went back");
             }
+        }
+        // Comparing is much faster than hashing, and many commands change nothing.
+        if compared_parts(&state) == compared_parts(self.state()) {
+            return answer;
         }
         let agreed = Agreed::new(state);
         if agreed == self.agreed {

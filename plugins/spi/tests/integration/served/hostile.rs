@@ -151,14 +151,14 @@ impl Target {
                 // With the head of the answer, the subscription is there.
                 stream.read_u8().await.expect("it is answered");
                 let message = "x".repeat(16 << 10);
+                // Encoded once, because encoding a gigabyte is slow in an unoptimised build.
+                let data = Opaque::from_json(json!(message).to_string());
                 for _ in 0..SENT / message.len() {
                     let message = message.clone();
-                    events.publish(Event {
-                        topic: "t".into(),
-                        kind: String::new(),
-                        id: String::new(),
-                        message,
-                    });
+                    events.publish_with_data(
+                        Event { topic: "t".into(), kind: String::new(), id: String::new(), message },
+                        data.clone(),
+                    );
                 }
                 (None, Some(stream))
             }
