@@ -10,7 +10,7 @@ use model::ids::{IntentId, LogicalId};
 use model::intent::Reason;
 use model::plugin::PluginClass;
 use model::tags::Tags;
-use model::{GroupId, InstanceId, InstanceRef, Millis, PluginName, Task};
+use model::{GroupId, InstanceId, InstanceRef, LogIndex, Millis, PluginName, Task};
 use tokio::time::Instant;
 
 use crate::balancer::Balancer;
@@ -107,8 +107,8 @@ pub(crate) struct Cloud {
     /// Whether flavors refuse to drain anybody; who has been drained, and since when whose drain is refused.
     pub(crate) drains_refused: bool,
     pub(crate) drained: BTreeSet<InstanceRef>,
-    /// The first claim under which each member was to be drained. After a refusal, its destruction is claimed again.
-    pub(crate) drain_claims: BTreeMap<InstanceRef, IntentId>,
+    /// Every claim to destroy an instance. A refused claim has the index of the log entry that closed it.
+    pub(crate) destroy_claims: BTreeMap<InstanceRef, BTreeMap<IntentId, Option<LogIndex>>>,
     pub(crate) undrained_since: BTreeMap<InstanceRef, (Instant, Option<Instant>)>,
     /// Instances that were not listed for a while, and until when.
     pub(crate) hidden: BTreeMap<InstanceRef, Instant>,
@@ -238,6 +238,12 @@ impl Cloud {
             }
             Task::Label { instance, .. } => instance.clone(),
         }
+    }
+
+    /// Whether a claim to destroy the instance was open at this place in the log.
+    pub(crate) fn was_terminating(&self, instance: &InstanceRef, at: IntentId) -> bool {
+        let mut claims = self.destroy_claims.get(instance).into_iter().flatten();
+        claims.any(|(claim, refused)| *claim < at && refused.is_none_or(|refused| at.index < refused))
     }
 
     /// Whether the flavor lets it go: drained is drained, whatever is refused later.

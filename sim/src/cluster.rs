@@ -127,7 +127,7 @@ impl Cluster {
         let work = match self.ground_truth.clone() {
             Some(plugins) => tokio::spawn(reconcile_while_leading(replica.clone(), Arc::new(plugins), clock)),
             None => {
-                let sight = Sight::new(self.cloud.clone(), node);
+                let sight = Sight::new(self.cloud.clone(), node, replica.watch_state());
                 tokio::spawn(reconcile_while_leading(replica.clone(), Arc::new(sight), clock))
             }
         };

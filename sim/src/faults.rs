@@ -23,8 +23,12 @@ impl Story {
         let leader = cluster.leader().unwrap_or(any);
         let back = soon(200, 10_000);
         let heal = soon(1000, 20_000);
+        let kind = match self.plan.only_faults {
+            [] => raft::between(0, 22),
+            only => only[raft::between(0, only.len() as u64 - 1) as usize],
+        };
         let mut fault = Fault { story: self, cluster, damage, back, heal };
-        match raft::between(0, 22) {
+        match kind {
             0 => fault.kill("a manager killed", any),
             1 => fault.kill("the leader killed", leader),
             2 => fault.doom_a_call(leader),

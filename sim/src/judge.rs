@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::ids::IntentId;
 use model::spec::Disruption;
 use model::spec::Healing;
 use model::{Allocation, GroupId, InstanceRef, LogIndex, Slot, State, Task, Updating, tags};
@@ -33,6 +32,23 @@ pub(crate) struct Group {
 }
 
 impl Group {
+    pub(crate) fn new(name: &'static str, plugin: &'static str, pets: bool, size: u32) -> Self {
+        Self {
+            name,
+            plugin,
+            other: None,
+            pets,
+            updating: Updating::default(),
+            healing: Healing::default(),
+            usual: size,
+            size,
+            version: 1,
+            most: size,
+            may_destroy: 0,
+            declared: Vec::new(),
+        }
+    }
+
     /// What its rollouts may do to it.
     pub(crate) fn may(&self) -> Disruption {
         self.updating.disruption(&self.allocation())
@@ -207,9 +223,10 @@ fn of_group(cloud: &Cloud, state: &State, group: &Group) -> Vec<String> {
     }
     let destroyed = cloud.instances.iter().filter(ours).filter(|it| it.ended_by.is_some()).count();
     // One that came back may take its slot again from one that was never ready.
-    let may_go = |it: &&Instance| is_given_up(cloud, it) || was_hidden(cloud, it) || it.is_interim;
+    let may_go = |it: &&Instance| is_given_up(cloud, it) || was_hidden(cloud, it);
     let surplus = cloud.instances.iter().filter(ours).filter(may_go).count();
-    if destroyed > group.may_destroy as usize + surplus {
+    let interim: usize = by_slot.values().map(|it| replaced_interim_members(it)).sum();
+    if destroyed > group.may_destroy as usize + surplus + interim {
         violations.push(format!(
             "{}: {destroyed} instances were destroyed where {} were to go",
             group.name, group.may_destroy
@@ -227,17 +244,17 @@ fn takes_over(cloud: &Cloud, new: &Instance, old: &Instance) -> bool {
         && (cloud.freed.is_some() || tag(new, tags::GENERATION) != tag(old, tags::GENERATION))
 }
 
-/// An instance that was claimed while as many as were ever wanted were there, or coming, and not going:
-/// whoever is to go does not count, though its end may take a while.
+/// How many interim members of one slot the rollout had to replace in addition. One that follows a member that the managers
+/// destroyed does not count, or a loop of creating and destroying would excuse itself.
+fn replaced_interim_members(slot: &[&Instance]) -> usize {
+    let predecessors = std::iter::once(None).chain(slot.iter().map(Some));
+    let replaced = slot.iter().zip(predecessors).filter(|(it, _)| it.is_interim && it.ended_by.is_some());
+    replaced.filter(|(_, before)| before.is_none_or(|it| it.ended_by.is_none())).count()
+}
+
+/// Reports each instance that was claimed while the group already had its largest size. An instance does not count while a
+/// claim to destroy it is open.
 fn too_many(cloud: &Cloud, group: &Group) -> Vec<String> {
-    let mut terminating: BTreeMap<&InstanceRef, IntentId> =
-        cloud.drain_claims.iter().map(|(it, claim)| (it, *claim)).collect();
-    for call in &cloud.calls {
-        if let Task::Destroy { instance, .. } = &call.task {
-            let first = terminating.entry(instance).or_insert(call.claim);
-            *first = call.claim.min(*first);
-        }
-    }
     let of_group = |it: &&Instance| {
         it.tags.get(tags::GROUP).map(String::as_str) == Some(group.name) && !cloud.half_made.contains(&it.at)
     };
@@ -248,7 +265,7 @@ fn too_many(cloud: &Cloud, group: &Group) -> Vec<String> {
             it.claim < instance.claim
                 && !is_given_up(cloud, it)
                 && !was_hidden(cloud, it)
-                && terminating.get(&it.at).is_none_or(|terminating| *terminating > instance.claim)
+                && !cloud.was_terminating(&it.at, instance.claim)
                 && it.gone.is_none_or(|gone| gone > instance.born)
         };
         let beside: Vec<&&Instance> = ours.iter().filter(counts).collect();
@@ -320,4 +337,71 @@ fn diverged(cluster: &Cluster) -> Vec<String> {
         }
     }
     violations
+}
+
+#[cfg(test)]
+mod tests {
+    use model::InstanceId;
+    use model::ids::IntentId;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    fn claim(index: u64) -> IntentId {
+        IntentId { index: LogIndex(index), offset: 0 }
+    }
+
+    fn instance(slot: &str, claimed_at: u64) -> Instance {
+        let now = Instant::now();
+        Instance {
+            at: InstanceRef::new(&"ours/a".into(), &InstanceId::new(format!("i-{claimed_at}"))),
+            tags: [(tags::GROUP, "web"), (tags::SLOT, slot)]
+                .into_iter()
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .collect(),
+            claim: claim(claimed_at),
+            is_interim: false,
+            born: now,
+            gone: None,
+            healthy_from: now,
+            listed_from: now,
+            tagged_from: now,
+            tags_at_first: Default::default(),
+            ended_by: None,
+        }
+    }
+
+    #[test]
+    fn a_member_counts_toward_the_size_again_after_its_destroy_is_refused() {
+        for (refused_at, violations) in [(None, 0), (Some(6), 0), (Some(5), 1), (Some(3), 1)] {
+            let mut cloud = Cloud { instances: vec![instance("0", 1), instance("1", 5)], ..Cloud::default() };
+            cloud
+                .destroy_claims
+                .insert(cloud.instances[0].at.clone(), [(claim(2), refused_at.map(LogIndex))].into());
+            assert_eq!(
+                too_many(&cloud, &Group::new("web", "ours/a", false, 1)).len(),
+                violations,
+                "{refused_at:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_loop_of_interim_members_excuses_one_destroy_at_most() {
+        let interim = |at| Instance {
+            is_interim: true,
+            gone: Some(Instant::now()),
+            ended_by: Some("token".into()),
+            ..instance("0", at)
+        };
+        for (rounds, is_reported) in [(1, false), (2, true)] {
+            let cloud = Cloud { instances: (0..rounds).map(interim).collect(), ..Cloud::default() };
+            let violations = of_group(&cloud, &State::default(), &Group::new("web", "ours/a", false, 1));
+            assert_eq!(
+                violations.iter().any(|it| it.contains("were destroyed")),
+                is_reported,
+                "{violations:?}"
+            );
+        }
+    }
 }

@@ -2,36 +2,21 @@
 
 #![allow(clippy::print_stdout)]
 
+mod failpoints;
+
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::process::ExitCode;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use model::failpoints::{OF_ROLLOUTS, PROTECTIONS};
 use sim::{Kind, Moment, Plan, Run, run};
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
-
-/// Seeds that noticed what few notice, when these were last tried. They run first; one that is out of date costs a run.
-const NOTICED_BY: [(&str, u64); 12] = [
-    ("barrier+admission", 626),
-    ("admission", 548),
-    ("lease", 507),
-    ("late-tags", 525),
-    ("late-evidence", 524),
-    ("returned", 531),
-    ("settling", 507),
-    ("refused-drain", 513),
-    ("own-tags-first", 530),
-    ("listed-running", 513),
-    ("vanished-fails", 511),
-    ("stop-first", 519),
-];
 
 /// A whole cluster in simulated time, attacked as a seed says
 #[derive(Parser)]
@@ -42,7 +27,7 @@ struct Args {
     /// How many seeds to run
     #[arg(long, default_value_t = 100)]
     runs: u64,
-    /// Begin no further one after so many seconds, once a quarter of them are begun
+    /// Start no further run after this time
     #[arg(long, value_name = "SECONDS", conflicts_with = "without")]
     within: Option<u64>,
     /// The first of them; without it, one that nobody has run before
@@ -51,8 +36,8 @@ struct Args {
     /// How many run beside each other
     #[arg(long, default_value_t = 2)]
     jobs: usize,
-    /// Leave out one protection (in a build with the feature `failpoints`), or `each` in turn: the run
-    /// must notice
+    /// Leave out one protection (in a build with the feature `failpoints`), or `each` in turn. A seed must
+    /// cause the expected violation without the protection, and none with it
     #[arg(long)]
     without: Option<String>,
     /// A group of five changes its template again and again while leaders die, and is never short of a member
@@ -107,7 +92,7 @@ fn main() -> ExitCode {
     }
     let first = args.first.unwrap_or_else(|| rand::random::<u64>() >> 1);
     if let Some(name) = &args.without {
-        return attack_the_harness(name, &plan, first, &args);
+        return failpoints::check(name, &plan, first..first + args.runs, args.jobs);
     }
     let began = Instant::now();
     let until = args.within.map(|seconds| began + Duration::from_secs(seconds));
@@ -147,7 +132,7 @@ fn run_all(
             scope.spawn(|| {
                 loop {
                     let at = next.fetch_add(1, Ordering::Relaxed);
-                    if at >= runs || at > runs / 4 && until.is_some_and(|until| Instant::now() >= until) {
+                    if at >= runs || at > 0 && until.is_some_and(|until| Instant::now() >= until) {
                         return;
                     }
                     let (seed, plan) = what(at);
@@ -183,56 +168,6 @@ fn tell_violations(seed: u64, plan: &Plan, violations: &[String]) {
             "seed {seed}{moment}: {violation}\n   repeat it with: sim --seed {seed}{moment}{faults}{story}"
         );
     }
-}
-
-/// Leaves out each protection of that name and says which seed notices first.
-fn attack_the_harness(name: &str, plan: &Plan, first: u64, args: &Args) -> ExitCode {
-    if cfg!(not(feature = "failpoints")) {
-        println!("this build cannot: build it with --features failpoints");
-        return ExitCode::FAILURE;
-    }
-    let all = || PROTECTIONS.iter().chain(&OF_ROLLOUTS);
-    let chosen: Vec<_> = all().filter(|(known, _)| name == "each" || name == *known).collect();
-    if chosen.is_empty() {
-        let known: Vec<&str> = all().map(|(known, _)| *known).collect();
-        println!("`{name}` is no protection; there are each, {}", known.join(", "));
-        return ExitCode::FAILURE;
-    }
-    println!("| left out | noticed by | how |\n|---|---|---|");
-    let next = AtomicUsize::new(0);
-    let unnoticed = AtomicUsize::new(0);
-    std::thread::scope(|scope| {
-        for _ in 0..args.jobs {
-            scope.spawn(|| {
-                while let Some((name, protection)) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let story = match *name {
-                        // No member becomes unhealthy in the default story.
-                        "breaker" => Kind::Healing,
-                        _ if OF_ROLLOUTS.iter().any(|(known, _)| known == name) => Kind::GroundTruth,
-                        _ => plan.story,
-                    };
-                    if !is_noticed(name, &Plan { without: protection, story, ..*plan }, first, args.runs) {
-                        unnoticed.fetch_add(1, Ordering::Relaxed);
-                    }
-                }
-            });
-        }
-    });
-    if unnoticed.load(Ordering::Relaxed) == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-fn is_noticed(name: &str, plan: &Plan, first: u64, runs: u64) -> bool {
-    let known = NOTICED_BY.iter().filter(|(it, _)| *it == name).map(|(_, seed)| *seed);
-    let mut seeds = known.chain(first..first + runs).zip(1..);
-    let caught = seeds.find_map(|(seed, nth)| Some((seed, nth, run(seed, plan).violations.first()?.clone())));
-    match &caught {
-        Some((seed, nth, violation)) => {
-            let short: String = violation.chars().take(110).collect();
-            println!("| {name} | seed {seed}, run {nth} | {short} |");
-        }
-        None => println!("| {name} | nobody in {runs} runs | |"),
-    }
-    caught.is_some()
 }
 
 fn report(runs: &[Run], took: Duration) -> ExitCode {

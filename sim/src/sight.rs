@@ -11,7 +11,8 @@ use model::{
     Description, GroupSpec, Health, InstanceId, InstanceRef, InstanceState, Opaque, Outcome, Part,
     PluginName, RunStatus,
 };
-use tokio::sync::Semaphore;
+use raft::Published;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -30,11 +31,12 @@ pub(crate) struct Sight {
     cloud: Arc<Mutex<Cloud>>,
     node: usize,
     turns: Arc<Semaphore>,
+    published: watch::Receiver<Published>,
 }
 
 impl Sight {
-    pub(crate) fn new(cloud: Arc<Mutex<Cloud>>, node: usize) -> Self {
-        Self { cloud, node, turns: Arc::new(Semaphore::new(TURNS)) }
+    pub(crate) fn new(cloud: Arc<Mutex<Cloud>>, node: usize, published: watch::Receiver<Published>) -> Self {
+        Self { cloud, node, turns: Arc::new(Semaphore::new(TURNS)), published }
     }
 
     pub(crate) fn cloud(&self) -> MutexGuard<'_, Cloud> {
@@ -84,6 +86,37 @@ impl Sight {
             task: work.intent.task.clone(),
         });
         (cloud.fate(&work.known.template.instance.plugin), Duration::from_millis(raft::between(20, 1500)))
+    }
+
+    /// Drains the instance if it is to be destroyed, and calls the provider.
+    async fn call(&self, work: &Work) -> Outcome {
+        self.fateful(false).await;
+        // As with the real plugins: a call waits for its turn, and then asks whether it may be made.
+        let _turn = self.turns.acquire().await;
+        self.awake().await;
+        if let model::Task::Destroy { instance, .. } = &work.intent.task {
+            tokio::time::sleep(Duration::from_millis(raft::between(1, 500))).await;
+            if !self.cloud().drain(instance) && work.stays_undrained(false) {
+                return Outcome::Refused { message: "simulated: not drained".into(), retryable: true };
+            }
+        }
+        self.awake().await;
+        work.lease.held().await;
+        let (fate, takes) = self.record(work);
+        let outcome = self.carry_out(work, fate, takes).await;
+        self.fateful(true).await;
+        self.awake().await;
+        outcome
+    }
+
+    /// Records the log entry that closes a refused destroy. From that entry on, the instance counts as a member again.
+    async fn record_refusal(mut self, work: Work, instance: InstanceRef) {
+        let claim = work.intent.id;
+        let is_closed = |it: &Published| {
+            it.state.group(&work.group).is_none_or(|group| !group.intents.contains_key(&claim))
+        };
+        let Ok(index) = self.published.wait_for(is_closed).await.map(|it| it.index) else { return };
+        self.cloud().destroy_claims.entry(instance).or_default().insert(claim, Some(index));
     }
 
     /// Carries a call out as its fate says.
@@ -230,23 +263,12 @@ impl World for Sight {
     }
 
     async fn perform(&self, work: &Work) -> Outcome {
-        self.fateful(false).await;
-        // As with the real plugins: a call waits for its turn, and then asks whether it may be made.
-        let _turn = self.turns.acquire().await;
-        self.awake().await;
-        if let model::Task::Destroy { instance, .. } = &work.intent.task {
-            self.cloud().drain_claims.entry(instance.clone()).or_insert(work.intent.id);
-            tokio::time::sleep(Duration::from_millis(raft::between(1, 500))).await;
-            if !self.cloud().drain(instance) && work.stays_undrained(false) {
-                return Outcome::Refused { message: "simulated: not drained".into(), retryable: true };
-            }
+        let model::Task::Destroy { instance, .. } = &work.intent.task else { return self.call(work).await };
+        self.cloud().destroy_claims.entry(instance.clone()).or_default().entry(work.intent.id).or_default();
+        let outcome = self.call(work).await;
+        if matches!(outcome, Outcome::Refused { .. }) {
+            tokio::spawn(self.clone().record_refusal(work.clone(), instance.clone()));
         }
-        self.awake().await;
-        work.lease.held().await;
-        let (fate, takes) = self.record(work);
-        let outcome = self.carry_out(work, fate, takes).await;
-        self.fateful(true).await;
-        self.awake().await;
         outcome
     }
 

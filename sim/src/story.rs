@@ -10,7 +10,7 @@ use model::command::{Declaration, LEVEL, Manager, Program, Verb};
 use model::failpoints::Protection;
 use model::limits::NAMED_GONE;
 use model::part::{Opaque, Part};
-use model::spec::{Amount, Healing, Template, Updating};
+use model::spec::{Amount, Template, Updating};
 use model::{
     Actor, Answer, Change, ClusterId, Command, GroupId, GroupSpec, ObjectKey, Refusal, RequestId, tags,
 };
@@ -48,6 +48,8 @@ pub struct Plan {
     /// Members of each of the three groups.
     pub size: u32,
     pub faults: u32,
+    /// Draws only these faults, by their numbers in `faults.rs`, to reach a rare situation sooner. Empty means all.
+    pub only_faults: &'static [u64],
     /// The simulated time over which the faults come.
     pub lasts: Duration,
     /// Tell what happens, as it happens.
@@ -65,6 +67,7 @@ impl Default for Plan {
             managers: 3,
             size: 20,
             faults: 10,
+            only_faults: &[],
             lasts: Duration::from_secs(240),
             loud: false,
             without: &[],
@@ -153,20 +156,7 @@ pub(crate) struct Story {
 
 impl Story {
     fn new(seed: u64, plan: Plan) -> Self {
-        let group = |name, plugin, pets| Group {
-            name,
-            plugin,
-            other: None,
-            pets,
-            updating: Updating::default(),
-            healing: Healing::default(),
-            usual: plan.size,
-            size: plan.size,
-            version: 1,
-            most: plan.size,
-            may_destroy: 0,
-            declared: Vec::new(),
-        };
+        let group = |name, plugin, pets| Group::new(name, plugin, pets, plan.size);
         let few = plan.size.div_ceil(4);
         Story {
             seed,

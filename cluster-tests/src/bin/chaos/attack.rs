@@ -6,12 +6,14 @@ mod networks;
 pub(crate) use faults::fault_against;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use api::{Client, proto as pb};
 use cluster_tests::{Cluster, Kind, Mood, Operation, Options, group, unexplained, until};
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use model::failpoints::VARIABLE;
 use model::tags::{self, Tags};
@@ -126,12 +128,18 @@ pub(crate) async fn run(schedule: Schedule) -> Outcome {
             let span = attack.between(500, 5000);
             attack.pass(Duration::from_millis(span)).await;
         }
-        let settled = attack.settle().await;
+        let settled = if attack.violations.is_empty() { Some(attack.settle().await) } else { None };
         registers.stop.set(true);
         settled
     };
-    let (_, converged) = tokio::join!(join_all(using), attacking);
-    attack.judge(converged, &registers, began).await
+    let ended = AssertUnwindSafe(async { tokio::join!(join_all(using), attacking).1 }).catch_unwind().await;
+    // After a violation the cluster may never recover. The timeout that follows must not hide the violation.
+    match ended {
+        Ok(Some(converged)) => return attack.judge(converged, &registers, began).await,
+        Err(panic) if attack.violations.is_empty() => std::panic::resume_unwind(panic),
+        Ok(None) | Err(_) => {}
+    }
+    Outcome { faults: attack.faults, violations: attack.violations, ..Outcome::default() }
 }
 
 fn short(cluster: &Cluster) -> Client {

@@ -95,24 +95,32 @@ async fn attack_the_harness(name: &str, schedule: Schedule, schedules: usize) ->
     println!("| left out | noticed by | how |\n|---|---|---|");
     let mut all_noticed = true;
     for (name, _) in chosen {
-        let only = attack::fault_against(name);
-        let mut noticed = None;
-        for seed in (schedule.seed..).take(schedules) {
-            let outcome = run(Schedule { seed, only, without: Some(name), ..schedule }).await;
-            if let Some(violation) = outcome.violations.into_iter().next() {
-                noticed = Some((seed, violation));
-                break;
-            }
-        }
-        match &noticed {
-            Some((seed, how)) => {
-                println!("| {name} | seed {seed}, schedule {} | {how} |", seed - schedule.seed + 1);
-            }
-            None => println!("| {name} | nobody in {schedules} schedules | |"),
-        }
-        all_noticed &= noticed.is_some();
+        all_noticed &= is_detected(name, schedule, schedules).await;
     }
     if all_noticed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Whether a schedule causes the expected violation without the protection, and its control run with the protection causes none.
+async fn is_detected(name: &'static str, first: Schedule, schedules: usize) -> bool {
+    let (fault, expected) = attack::fault_against(name);
+    for seed in (first.seed..).take(schedules) {
+        let control = Schedule { seed, only: Some(fault), ..first };
+        let violations = run(Schedule { without: Some(name), ..control }).await.violations;
+        let Some(violation) = violations.iter().find(|it| it.contains(expected)) else {
+            println!("| {name} | not seed {seed} | {violations:?} |");
+            continue;
+        };
+        let unrelated = run(control).await.violations;
+        match unrelated.first() {
+            Some(it) => {
+                println!("| {name} | seed {seed} | FAILED: the control run has a violation too: {it} |")
+            }
+            None => println!("| {name} | seed {seed} | {violation} |"),
+        }
+        return unrelated.is_empty();
+    }
+    println!("| {name} | none | FAILED: no schedule reported `{expected}` |");
+    false
 }
 
 fn report(all: &[Outcome], took: Duration) -> ExitCode {

@@ -24,15 +24,15 @@ const MOVED: u64 = 25;
 const WIPED: u64 = 26;
 const TOO_MUCH: u64 = 27;
 
-/// The kind of the faults that this protection is there for.
-pub(crate) fn fault_against(protection: &str) -> Option<u64> {
+/// The kind of fault that a protection guards against, and a part of the violation that the fault must cause without it.
+pub(crate) fn fault_against(protection: &str) -> (u64, &'static str) {
     match protection {
-        "went-back" => Some(DISK_BACK),
-        "one-of-copies" => Some(COPY),
-        "looks-elsewhere" => Some(MOVED),
-        "founder-asks" => Some(WIPED),
-        "too-large" => Some(TOO_MUCH),
-        _ => None,
+        "went-back" => (DISK_BACK, "whose disk was set back"),
+        "one-of-copies" => (COPY, "a copy of"),
+        "looks-elsewhere" => (MOVED, "do not find each other"),
+        "founder-asks" => (WIPED, "founds another cluster"),
+        "too-large" => (TOO_MUCH, "taken into the log"),
+        _ => panic!("the failpoint `{protection}` has no fault"),
     }
 }
 

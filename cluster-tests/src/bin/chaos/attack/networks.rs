@@ -231,7 +231,9 @@ impl Attack {
     /// What nobody could replicate is asked for, and listed.
     pub(super) async fn ask_too_much(&mut self) {
         self.count("hostile sizes");
-        let client = short(&self.cluster);
+        // Validating so much takes seconds, and a timeout would not show whether the request is refused.
+        let patient = self.cluster.client().with_deadline(Duration::from_secs(30));
+        let client = if self.is_well().await { patient } else { short(&self.cluster) };
         let large = "x".repeat(500 << 10);
         let text: Vec<String> =
             (0..30).map(|n| group(&format!("g{n}"), 1, "v1").replace("echo hi", &large)).collect();

@@ -1,0 +1,90 @@
+//! Proves that the simulation detects the loss of each protection.
+
+use std::ops::Range;
+use std::process::ExitCode;
+use std::sync::Mutex;
+
+use model::failpoints::{OF_ROLLOUTS, PROTECTIONS, Protection};
+use sim::Kind::{Everything, GroundTruth, Healing};
+use sim::{Kind, Plan, run};
+
+/// For each failpoint: the kind of run, its [`Plan::only_faults`], a seed to try first, and a part of the violation that the
+/// failpoint must cause. A seed that no longer causes the violation only costs time, because the search continues with others.
+const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUTS.len()] = [
+    ("vote-sync", Everything, &[11], 501, "accepted.committed_vote"),
+    ("barrier+admission", Everything, &[7, 12], 505, "were wanted by then"),
+    ("admission", Everything, &[7, 12], 505, "were wanted by then"),
+    ("token", Everything, &[], 504, "was made while"),
+    ("lease", Everything, &[3, 6, 10, 12], 504, "after a leader of term"),
+    ("listing-guard", Everything, &[], 503, "was made while"),
+    ("listed-is-there", Everything, &[], 507, "was made while"),
+    ("late-tags", Everything, &[8, 10, 21], 506, "instances were destroyed where"),
+    ("late-evidence", Everything, &[], 505, "was half made, and became a member"),
+    ("running-is-ready", Everything, &[], 501, "has stopped, and is called ready"),
+    ("returned", Everything, &[17], 501, "which had come back"),
+    ("settling", Everything, &[], 504, "was made while"),
+    ("instance-ref", Everything, &[], 510, "was made while"),
+    ("refused-drain", Everything, &[], 510, "without its drain"),
+    ("own-tags-first", Everything, &[21], 501, "was made while"),
+    ("went-back", Everything, &[], 501, "follower log reversion"),
+    ("breaker", Healing, &[], 502, "while many were ill at once"),
+    ("listed-running", GroundTruth, &[], 504, "must serve"),
+    ("fresh-health", GroundTruth, &[], 513, "became stable"),
+    ("vanished-fails", GroundTruth, &[], 504, "with Vanishes"),
+    ("stable-has-run", GroundTruth, &[], 503, "the unproven version"),
+    ("stable-template", GroundTruth, &[], 501, "the unproven version"),
+    ("return-is-rollback", GroundTruth, &[], 506, ": Baking"),
+    ("replaced-reason", GroundTruth, &[], 501, "was deleted while the slot exists"),
+    ("stop-first", GroundTruth, &[], 504, "got an empty disk"),
+    ("rename-in-turn", GroundTruth, &[], 505, "must serve"),
+];
+
+/// Checks the failpoint of this name, or `each`, and prints a table.
+pub(crate) fn check(name: &str, plan: &Plan, seeds: Range<u64>, jobs: usize) -> ExitCode {
+    if cfg!(not(feature = "failpoints")) {
+        println!("this build has no failpoints; build it with --features failpoints");
+        return ExitCode::FAILURE;
+    }
+    let chosen: Vec<_> =
+        PROTECTIONS.iter().chain(&OF_ROLLOUTS).filter(|it| name == "each" || name == it.0).collect();
+    if chosen.is_empty() {
+        println!("there is no failpoint `{name}`; choose from: each, {}", EXPECTED.map(|it| it.0).join(", "));
+        return ExitCode::FAILURE;
+    }
+    println!("| failpoint | seed | violation |\n|---|---|---|");
+    let queue = Mutex::new(chosen.into_iter());
+    let work = || {
+        let next = std::iter::from_fn(|| queue.lock().expect("the lock is not poisoned").next());
+        next.filter(|(name, without)| !is_detected(name, without, plan, seeds.clone())).count()
+    };
+    let undetected: usize = std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(work)).collect();
+        workers.into_iter().map(|it| it.join().expect("the worker does not panic")).sum()
+    });
+    if undetected == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Whether a seed causes the expected violation without the protection, and its control run with the protection causes none.
+fn is_detected(name: &str, without: &'static [Protection], plan: &Plan, seeds: Range<u64>) -> bool {
+    let (_, story, only_faults, known, expected) =
+        EXPECTED.into_iter().find(|it| it.0 == name).expect("every failpoint is listed");
+    let (control, mut other) = (Plan { story, only_faults, ..*plan }, None);
+    for seed in std::iter::once(known).chain(seeds) {
+        let mut violations = run(seed, &Plan { without, ..control }).violations;
+        let Some(violation) = violations.iter().find(|it| it.contains(expected)) else {
+            other = violations.pop().or(other);
+            continue;
+        };
+        if let Some(unrelated) = run(seed, &control).violations.first() {
+            println!(
+                "| {name} | {seed} | FAILED: the control run ({story:?}) has a violation too: {unrelated} |"
+            );
+            return false;
+        }
+        let hint = if seed == known { "" } else { " (new: update sim/src/failpoints.rs)" };
+        println!("| {name} | {seed}{hint} | {violation:.240} |");
+        return true;
+    }
+    println!("| {name} | none | FAILED: no run reported `{expected}`; last other violation: {other:?} |");
+    false
+}
