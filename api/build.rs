@@ -65,7 +65,7 @@ fn main() -> Result<(), Failed> {
     compile_legacy(&directory.join("legacy"))
 }
 
-/// Methods that were added to a service of 0.3.0, with the module of that service. List every further one here.
+/// Methods that were added to a released service, with the module of that service. List every further one here.
 const ADDED_METHODS: [(&str, &str); 7] = [
     ("cluster_server", "backup_key"),
     ("groups_server", "apply"),

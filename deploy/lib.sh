@@ -2,6 +2,7 @@
 # Sourced, not run.
 
 set -euo pipefail
+unset CDPATH
 
 top=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/infrakit
@@ -15,25 +16,9 @@ fail() { printf 'error: %s\n' "$1" >&2; [ $# -lt 2 ] || printf ' remedy: %s\n' "
 
 # RocksDB is C++ and wants clang, which compiles it in half of g++'s time, and whose library
 # reads its headers for Rust.
-packages="ca-certificates curl clang libclang-dev gcc g++ make git python3 procps"
+packages="ca-certificates curl clang libclang-dev gcc g++ make python3 procps"
 
-install_packages() {
-    local missing=()
-    for package in $packages "$@"; do
-        dpkg -s "$package" >/dev/null 2>&1 || missing+=("$package")
-    done
-    [ ${#missing[@]} -gt 0 ] || return 0
-    command -v apt-get >/dev/null || fail "these packages are missing: ${missing[*]}" \
-        "install them with your distribution's package manager"
-    local root=()
-    if [ "$(id -u)" != 0 ]; then
-        command -v sudo >/dev/null || fail "these packages are missing: ${missing[*]}" "install them as root"
-        root=(sudo)
-    fi
-    say "installing packages: ${missing[*]}"
-    "${root[@]}" apt-get update -qq
-    DEBIAN_FRONTEND=noninteractive "${root[@]}" apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
-}
+. "$top/deploy/check/packages.sh"
 
 need_rust() {
     [ ! -f "$HOME/.cargo/env" ] || . "$HOME/.cargo/env"
@@ -47,6 +32,17 @@ need_rust() {
     want=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$top/Cargo.toml")
     [ "$(printf '%s\n%s\n' "$want" "$have" | sort -V | head -n 1)" = "$want" ] \
         || fail "Rust $have is too old; $want or newer is needed" "run 'rustup update'"
+    claim_target_dir
+}
+
+# Clones share the build cache, but cargo recognises a change only by modification times. It would take another clone's newer
+# build for this one's, so the workspace's own crates are compiled again after a switch. Running tests lock the directory.
+claim_target_dir() {
+    [ "$(cat "$CARGO_TARGET_DIR/checkout" 2>/dev/null)" != "$top" ] || return 0
+    mkdir -p "$CARGO_TARGET_DIR"
+    flock --nonblock "$CARGO_TARGET_DIR" rm -rf "$CARGO_TARGET_DIR"/{*,*/*}/.fingerprint/infrakit-* \
+        || fail "the tests of another clone are using $CARGO_TARGET_DIR" "wait until they end, or set CARGO_TARGET_DIR"
+    echo "$top" >"$CARGO_TARGET_DIR/checkout"
 }
 
 # Tells cargo where the RocksDB library is, or will be. ROCKSDB_STATIC stays unset, so that the library is needed only for the
@@ -62,9 +58,8 @@ print(next(p["manifest_path"] for p in json.load(sys.stdin)["packages"] if p["na
     export ROCKSDB_LIB_DIR=$cache/$(basename "$rocksdb_source")$1
 }
 
-# Builds RocksDB once, in a few large pieces: its headers are most of what a compiler reads, so two pieces for each
-# processor are compiled, of up to ninety files. What tests and the first run need is not optimised, which takes a quarter of
-# the time; releases are, but for what no write and no read of ours passes through.
+# Builds RocksDB once. Its headers are most of what the compiler reads, so many files are compiled as one piece. Tests and the
+# quickstart use an unoptimised build, which takes a quarter of the time. Releases optimise what reads and writes pass through.
 need_rocksdb() { # optimisation
     local level=${1:--O0}
     locate_rocksdb "$level"
@@ -76,9 +71,11 @@ need_rocksdb() { # optimisation
     mkdir -p "$work"
     (
         cd "$work"
-        local files=$((360 / ($(nproc) * 2)))
-        [ "$files" -ge 12 ] || files=12
-        grep -v 'util/build_version.cc' "$source/rocksdb_lib_sources.txt" \
+        local files=$((280 / $(nproc)))
+        files=$((files < 12 ? 12 : files > 140 ? 140 : files))
+        # Only functions of the C API that we never call refer to these features, and the linker discards those functions.
+        local unused='agg_merge|backup|blob_db|cassandra|persistent_cache|simulator_cache|sorted_run_builder|transactions/[^s]'
+        grep -vE "^(util/build_version.cc|tools/|test_util/transaction|utilities/($unused))" "$source/rocksdb_lib_sources.txt" \
             | awk -v root="$source/rocksdb/" -v files="$files" '{
                 kind = $0 ~ /^(utilities|options|tools|trace_replay|test_util)\// ? "idle" : "busy"
                 printf "#include \"%s%s\"\n", root, $0 > sprintf("%s_%02d.cc", kind, (seen[kind]++) / files)

@@ -41,7 +41,6 @@ pub struct Options {
 
 /// A cluster on this machine, in a directory of its own.
 pub struct Cluster {
-    dir: TempDir,
     ports: Vec<u16>,
     options: Options,
     managers: Vec<Option<Process>>,
@@ -54,6 +53,8 @@ pub struct Cluster {
     files: Option<Process>,
     /// The simulator writes down what it is asked.
     recorded: bool,
+    /// Last, so that the processes stop before their files are removed.
+    dir: TempDir,
 }
 
 fn request_id() -> Vec<u8> {
@@ -309,6 +310,11 @@ impl Cluster {
         let known = [
             "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1",
             "/usr/lib/aarch64-linux-gnu/faketime/libfaketime.so.1",
+            "/usr/lib/faketime/libfaketime.so.1",
+            "/usr/lib64/faketime/libfaketime.so.1",
+            "/usr/lib64/libfaketime/libfaketime.so.1",
+            "/usr/lib64/libfaketime.so.1",
+            "/usr/local/lib/faketime/libfaketime.so.1",
         ];
         known.into_iter().find(|path| Path::new(path).exists())
     }

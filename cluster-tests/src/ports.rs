@@ -5,8 +5,9 @@ use std::ops::Range;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// Below the kernel's ephemeral range, where an outgoing connection could take a port before its manager does.
-const RANGE: Range<u16> = 12_000..32_000;
+/// Below the kernel's ephemeral range, where an outgoing connection could take a port before its manager does. Above the
+/// addresses that are stored in the fixtures, which their managers dial.
+const RANGE: Range<u16> = 18_000..32_000;
 
 /// Returns `n` unused ports, and reserves them against other tests until this process exits.
 pub fn free_ports(n: usize) -> Vec<u16> {

@@ -96,6 +96,16 @@ impl Drop for Process {
             let _ = self.child.wait();
         }
         self.kill();
+        #[allow(clippy::print_stderr, reason = "the log explains the failure, and is about to be removed")]
+        if std::thread::panicking() {
+            let log = self.log();
+            let lines: Vec<&str> = log.lines().collect();
+            eprintln!(
+                "--- {}\n{:.4000}",
+                self.log.display(),
+                lines[lines.len().saturating_sub(15)..].join("\n")
+            );
+        }
     }
 }
 

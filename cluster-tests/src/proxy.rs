@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::ports::free_ports;
 use crate::process::{Process, until};
 
-/// It also runs the `docker` plugin. Dropping it removes the containers.
+/// A load balancer and its plugin. Dropping it removes the containers behind it.
 pub struct Proxy {
     kind: &'static str,
     /// Ports that routes can listen on.
@@ -20,16 +20,27 @@ pub struct Proxy {
     server: Option<Child>,
     plugins: Process,
     client: spi::Client,
-    label: String,
+    /// The label of the containers, if the `docker` plugin runs.
+    label: Option<String>,
 }
 
 impl Proxy {
     /// `kind` is `haproxy` or `traefik`. `INFRAKIT_TEST_TRAEFIK` names Traefik's program.
     pub async fn start(kind: &'static str, cluster: &Cluster) -> Self {
+        Self::start_with(kind, cluster, Some(format!("infrakit.test={}", rand::random::<u64>()))).await
+    }
+
+    /// Like [`Proxy::start`], without the `docker` plugin.
+    pub async fn without_docker(kind: &'static str, cluster: &Cluster) -> Self {
+        Self::start_with(kind, cluster, None).await
+    }
+
+    async fn start_with(kind: &'static str, cluster: &Cluster, label: Option<String>) -> Self {
         let (directory, ports) = (cluster.path().join(kind), free_ports(3));
         std::fs::create_dir_all(directory.join("conf")).expect("a directory");
-        let (shown, label) = (directory.display(), format!("infrakit.test={}", rand::random::<u64>()));
-        let mut options = vec![format!("docker.namespace={label}"), format!("certificates={shown}")];
+        let shown = directory.display();
+        let mut options = vec![format!("certificates={shown}")];
+        options.extend(label.iter().map(|it| format!("docker.namespace={it}")));
         options.extend(match kind {
             "haproxy" => vec![
                 format!("config={shown}/conf/infrakit.cfg"),
@@ -42,14 +53,18 @@ impl Proxy {
             ],
         });
         let plugins_dir = cluster.plugins_dir().display().to_string();
-        let mut arguments = vec!["plugin", "start", "docker", kind, "--plugins-dir", &plugins_dir];
+        let mut arguments = vec!["plugin", "start", kind];
+        arguments.extend(label.iter().map(|_| "docker"));
+        arguments.extend(["--plugins-dir", &plugins_dir]);
         arguments.extend(options.iter().flat_map(|it| ["--set", it]));
         let plugins = Process::start(&arguments, &directory.join("plugins.log"));
         let find = async |name: &str| {
             let client = spi::Directory::new(&plugins_dir).find(&name.into()).ok()?.client();
             client.hello().await.ok().map(|_| client)
         };
-        until("the docker plugin answers", async || find("docker").await).await;
+        if label.is_some() {
+            until("the docker plugin answers", async || find("docker").await).await;
+        }
         let client = until("the plugin answers", async || find(kind).await).await;
         let mut proxy = Self {
             kind,
@@ -176,8 +191,9 @@ impl Drop for Proxy {
             let log = std::fs::read_to_string(self.directory.join("server.log")).unwrap_or_default();
             let _ = std::io::Write::write_all(&mut std::io::stderr(), log.as_bytes());
         }
+        let Some(label) = &self.label else { return };
         let remove = r#"docker ps -aqf "label=$0" | xargs -r docker rm -fv; for it in network volume; do docker $it ls -qf "label=$0" | xargs -r docker $it rm; done"#;
-        let _ = Command::new("sh").args(["-c", remove, &self.label]).output();
+        let _ = Command::new("sh").args(["-c", remove, label]).output();
     }
 }
 

@@ -1,4 +1,4 @@
-"""Debian's Chromium, which can reach loopback addresses only."""
+"""The system's Chromium, which can reach loopback addresses only."""
 
 import shutil
 from contextlib import contextmanager
@@ -13,7 +13,8 @@ def chromium():
     rules = "MAP * ~NOTFOUND, " + ", ".join(f"EXCLUDE 127.0.0.{n}" for n in (1, 2, 3))
     with sync_playwright() as playwright:
         arguments = [f"--host-resolver-rules={rules}", "--no-proxy-server"]
-        yield playwright.chromium.launch(executable_path=shutil.which("chromium"), args=arguments)
+        program = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
+        yield playwright.chromium.launch(executable_path=program, args=arguments)
 
 
 class Tab:

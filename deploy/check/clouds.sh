@@ -1,17 +1,6 @@
 # shellcheck shell=bash
 # The clouds that run on loopback addresses, and their suites. Sourced by deploy/test and deploy/bench, after lib.sh.
 
-need_python_packages() { # directory, packages
-    local directory=$1
-    shift
-    [ "$(cat "$directory/installed" 2>/dev/null)" != "$*" ] || return 0
-    say "installing $1 into $directory"
-    python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
-    python3 -m venv "$directory"
-    "$directory/bin/pip" install --quiet --no-compile "$@"
-    echo "$*" >"$directory/installed"
-}
-
 # The fault layer reads moto's state, so the version is pinned.
 need_moto() {
     need_python_packages "${cache:?}/moto" 'moto[ec2,server]==5.2.7'
@@ -27,28 +16,27 @@ need_openstack() {
 
 # OpenTofu and its AWS provider come from conda-forge, so this needs micromamba.
 need_tofu_aws() {
+    has_program micromamba || cannot_run "needs micromamba, to install OpenTofu and the AWS provider from conda-forge"
     export INFRAKIT_TEST_TOFU=$cache/conda-tofu-aws
     [ -x "$INFRAKIT_TEST_TOFU/bin/tofu" ] \
         || micromamba create --quiet --yes --prefix "$INFRAKIT_TEST_TOFU" --channel conda-forge opentofu terraform-provider-aws >/dev/null
 }
 
 need_vendor_sdks() {
-    local packages
-    mapfile -t packages <"${top:?}/cluster-tests/providers/requirements.txt"
-    need_python_packages "$cache/vendor-sdks" "${packages[@]}"
+    local requirements
+    mapfile -t requirements <"${top:?}/cluster-tests/providers/requirements.txt"
+    need_python_packages "$cache/vendor-sdks" "${requirements[@]}"
 }
 
 # Builds govmomi's vCenter simulator from Debian's packages. Without optimisation, that takes half the time.
 need_vcsim() {
     export INFRAKIT_TEST_VCSIM=$cache/vcsim
     [ ! -x "$INFRAKIT_TEST_VCSIM" ] || return 0
-    install_packages openssl golang-go golang-github-vmware-govmomi-dev
     GO111MODULE=off CGO_ENABLED=0 GOPATH=/usr/share/gocode GOCACHE=$cache/go \
         go build -gcflags='all=-N -l' -o "$INFRAKIT_TEST_VCSIM" "$top/cluster-tests/providers/vcsim/main.go"
 }
 
 run_provider_tests() { # arguments of pytest
-    need_vendor_sdks
     PYTHONPYCACHEPREFIX=$cache/vendor-sdks/bytecode "$cache/vendor-sdks/bin/python" -m pytest --quiet -p no:cacheprovider --tb=short \
         -rs --numprocesses "${jobs:-0}" "$top/cluster-tests/providers" "$@"
 }
@@ -59,32 +47,24 @@ suite_cloud_plugins() {
 }
 
 suite_vcsim() {
-    need_vcsim
     run_provider_tests -k vcsim
 }
 
 suite_aws() {
-    need_moto
     run_ignored_tests aws
     run_provider_tests -k moto
 }
 
 suite_aws_swarm() {
-    need_machine_images
-    need_moto
     deploy/machine-image infrakit-test:ec2 iptables curl docker.io
     run_ignored_tests aws-swarm
 }
 
-# Nova needs a core of its own. On a busy machine it misses the timeout of a plugin call, so this suite runs only on request.
+# Nova needs a core of its own. On a busy machine it misses the timeout of a plugin call.
 suite_openstack() {
-    need_openstack
     run_ignored_tests openstack
 }
 
 suite_terraform_aws() {
-    command -v micromamba >/dev/null || skip "needs micromamba, to install OpenTofu and the AWS provider from conda-forge"
-    need_tofu_aws
-    need_moto
     run_ignored_tests terraform-aws
 }

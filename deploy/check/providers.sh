@@ -1,20 +1,14 @@
 # shellcheck shell=bash
 # The suites that need a real provider. Sourced by deploy/test.
-#
-# To add one: list it in PROVIDERS, write suite_NAME, and mark its tests `#[ignore]`. See ignored_tests_of in cargo.sh.
-
-# shellcheck disable=SC2034 # deploy/test reads it.
-PROVIDERS=(docker haproxy traefik aws vcsim terraform qemu libvirt swarm zookeeper incus vagrant aws-swarm kubernetes)
 
 need_docker() {
-    if [ ! -S /var/run/docker.sock ] || ! docker version >/dev/null 2>&1; then skip "no Docker engine answers"; fi
+    if [ ! -S /var/run/docker.sock ] || ! docker version >/dev/null 2>&1; then cannot_run "no Docker engine answers"; fi
 }
 
 # Containers that act as machines are built with debootstrap.
 need_machine_images() {
     need_docker
-    if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then skip "building machine images needs root and apt"; fi
-    install_packages debootstrap
+    if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then cannot_run "building machine images needs root and apt"; fi
 }
 
 need_qemu() { # further programs
@@ -28,7 +22,11 @@ need_qemu() { # further programs
         DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends ${CI:+--allow-downgrades} \
             "$system" "qemu-utils$release" libvirt-daemon libvirt-daemon-driver-qemu >/dev/null
     fi
-    type "${programs[@]}" >/dev/null 2>&1 || skip "needs ${programs[*]}"
+    type "${programs[@]}" >/dev/null 2>&1 || cannot_run "needs ${programs[*]}"
+}
+
+need_libvirt() {
+    need_qemu libvirtd
 }
 
 need_busybox_image() {
@@ -44,64 +42,54 @@ need_busybox_image() {
 }
 
 suite_docker() {
-    need_docker
-    need_busybox_image
     run_ignored_tests docker
 }
 
 suite_haproxy() {
-    need_docker
-    need_busybox_image
-    install_packages haproxy openssl
     run_ignored_tests haproxy
 }
 
-suite_traefik() {
-    need_docker
-    need_busybox_image
-    install_packages openssl
+need_traefik() {
     if ! command -v traefik >/dev/null; then
-        command -v micromamba >/dev/null || skip "needs traefik, or micromamba to install it from conda-forge"
+        command -v micromamba >/dev/null || cannot_run "needs traefik, or micromamba to install it from conda-forge"
         export INFRAKIT_TEST_TRAEFIK=${cache:?}/conda-traefik/bin/traefik
         [ -x "$INFRAKIT_TEST_TRAEFIK" ] || micromamba create --quiet --yes --prefix "$cache/conda-traefik" --channel conda-forge traefik >/dev/null
     fi
+}
+
+suite_traefik() {
     run_ignored_tests traefik
 }
 
 suite_terraform() {
-    command -v terraform >/dev/null || skip "terraform is not installed"
+    command -v terraform >/dev/null || cannot_run "terraform is not installed"
     run_ignored_tests terraform
+    deploy/walk --terraform
 }
 
 suite_qemu() {
-    need_qemu
     # The guests of the image tests get Debian's kernel through apt, and boot over the network.
     if [ "$(uname -m)" = x86_64 ]; then
-        command -v apt-get >/dev/null || skip "needs apt, to download Debian's kernel"
-        install_packages ipxe-qemu dnsmasq-base iproute2 curl
+        command -v apt-get >/dev/null || cannot_run "needs apt, to download Debian's kernel"
         [ "$(id -u)" != 0 ] || apt-get update -qq
     fi
     run_ignored_tests qemu
 }
 
 suite_libvirt() {
-    need_qemu libvirtd
     run_ignored_tests libvirt
 }
 
 suite_swarm() {
-    need_machine_images
     deploy/machine-image infrakit-test:node iptables busybox-static docker.io
     run_ignored_tests swarm
 }
 
 suite_swarm_autoscale() {
-    need_machine_images
     python3 -B cluster-tests/autoscale/swarm.py
 }
 
 suite_zookeeper() {
-    need_machine_images
     deploy/machine-image infrakit-test:zookeeper zookeeperd
     run_ignored_tests zookeeper
     trap 'deploy/zookeeper-demo --stop' EXIT
@@ -110,28 +98,24 @@ suite_zookeeper() {
 }
 
 suite_incus() {
-    need_machine_images
     trap 'deploy/incus-lab --stop' EXIT
     local code=0
     INFRAKIT_TEST_INCUS=$(deploy/incus-lab) || code=$?
-    [ $code != 69 ] || skip "Incus does not run in a container on this machine"
+    [ $code != 69 ] || cannot_run "Incus does not run in a container on this machine"
     [ $code = 0 ] || return $code
     export INFRAKIT_TEST_INCUS
     run_ignored_tests incus
 }
 
 suite_vagrant() {
-    need_machine_images
-    install_packages vagrant openssh-client
     export INFRAKIT_TEST_VAGRANT=infrakit-test:vagrant
     deploy/vagrant-image "$INFRAKIT_TEST_VAGRANT"
     run_ignored_tests vagrant
 }
 
 kubernetes_trials() {
-    need_machine_images
-    command -v micromamba >/dev/null || skip "needs micromamba, to install Kubernetes from conda-forge"
-    [ "$(docker info --format '{{.CgroupVersion}}')" = 1 ] || skip "the containers that act as machines need cgroup v1"
+    command -v micromamba >/dev/null || cannot_run "needs micromamba, to install Kubernetes from conda-forge"
+    [ "$(docker info --format '{{.CgroupVersion}}')" = 1 ] || cannot_run "the containers that act as machines need cgroup v1"
     python3 -B cluster-tests/kubernetes/trials.py "$@"
 }
 

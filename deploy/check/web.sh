@@ -1,23 +1,23 @@
 # shellcheck shell=bash
 # The tests of the JSON API and the dashboard. Sourced by deploy/test and deploy/bench, after lib.sh.
 
-# Installs Debian's Chromium and the Python packages, and sets `web_python`.
+BROWSER_PACKAGES='chromium fonts-dejavu-core fonts-inter openssl python3-venv'
+
+# Installs Chromium and the Python packages, and sets `web_python`.
 need_browser() {
-    local requirements=${top:?}/cluster-tests/web/requirements.txt environment
-    environment=${cache:?}/python-web-$(sha256sum <"$requirements" | cut -c 1-12)
-    install_packages chromium fonts-dejavu-core fonts-inter openssl python3-venv
-    if [ ! -f "$environment/installed" ]; then
-        python3 -m venv "$environment"
-        "$environment/bin/pip" install --quiet --no-compile --requirement "$requirements"
-        touch "$environment/installed"
-    fi
-    web_python=$environment/bin/python
+    local requirements
+    # shellcheck disable=SC2086 # A list of words.
+    install_packages $BROWSER_PACKAGES
+    mapfile -t requirements <"${top:?}/cluster-tests/web/requirements.txt"
+    need_python_packages "${cache:?}/python-web" "${requirements[@]}"
+    web_python=$cache/python-web/bin/python
+}
+
+run_web_tests() { # arguments of pytest
+    PATH=${web_python%/*}:$PATH PYTHONPYCACHEPREFIX=$cache/python-web/bytecode \
+        "$web_python" -m pytest --quiet -p no:cacheprovider --tb=short "$@"
 }
 
 suite_web() {
-    need_browser
-    unpack_package prometheus
-    install_packages ansible-core
-    PATH=${web_python%/*}:$PATH:$cache/debian-prometheus/usr/bin PYTHONDONTWRITEBYTECODE=1 \
-        "$web_python" -m pytest --quiet -p no:cacheprovider --tb=short cluster-tests/web
+    run_web_tests cluster-tests/web
 }

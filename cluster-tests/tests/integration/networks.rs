@@ -348,7 +348,8 @@ async fn who_is_not_accepted_is_told_at_once_and_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clocks_that_are_set_right_heal_the_certificates_of_who_runs() {
+#[ignore = "needs libfaketime: ./deploy/test tests"]
+async fn faketime_clocks_that_are_set_right_heal_the_certificates_of_who_runs() {
     // Years ahead when the cluster was founded.
     let options = Options { clock: Some("+1000d".into()), ..Options::default() };
     let mut cluster = Cluster::with(3, options).await;
@@ -375,7 +376,8 @@ async fn clocks_that_are_set_right_heal_the_certificates_of_who_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clocks_that_differ_are_told_and_a_newcomer_whose_clock_is_far_off_does_not_join() {
+#[ignore = "needs libfaketime: ./deploy/test tests"]
+async fn faketime_clocks_that_differ_are_told_and_a_newcomer_whose_clock_is_far_off_does_not_join() {
     let options = Options { clock: Some("+0".into()), ..Options::default() };
     let mut cluster = Cluster::with(3, options).await;
     let other = (cluster.leader().await + 1) % 3;

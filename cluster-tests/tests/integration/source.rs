@@ -1,6 +1,6 @@
 //! Rules for the source tree.
 
 mod architecture;
+mod check_runner;
 mod circles;
 mod glossary;
-mod provider_selection;

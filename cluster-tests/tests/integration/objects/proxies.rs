@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cluster_tests::{Proxy, slow_page};
+use cluster_tests::{Proxy, free_ports, slow_page};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
 
 use super::*;
 
@@ -54,6 +56,57 @@ async fn haproxy_fails_no_request_in_a_rollout_whose_leader_is_killed() {
 #[ignore = "needs Docker and Traefik: ./deploy/test traefik"]
 async fn traefik_fails_no_request_in_a_rollout_whose_leader_is_killed() {
     rolls_without_a_failed_request("traefik").await;
+}
+
+/// A web server whose every page is its own IP address.
+async fn serve_own_address(ip: &'static str, port: u16) {
+    let listener = TcpListener::bind((ip, port)).await.expect("the port is free");
+    while let Ok((stream, _)) = listener.accept().await {
+        tokio::spawn(async move {
+            let mut lines = BufReader::new(stream).lines();
+            while lines.next_line().await?.is_some_and(|it| !it.is_empty()) {}
+            lines.get_mut().write_all(format!("HTTP/1.0 200 OK\r\n\r\n{ip}\n").as_bytes()).await
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy: ./deploy/test smoke"]
+async fn haproxy_sends_requests_to_the_current_members_only() {
+    let cluster = Cluster::of(1).await;
+    let proxy = Proxy::without_docker("haproxy", &cluster).await;
+    let (front, back, ips) = (proxy.ports[0], free_ports(1)[0], ["127.0.0.2", "127.0.0.3", "127.0.0.4"]);
+    for ip in ips {
+        tokio::spawn(serve_own_address(ip, back));
+    }
+    let ingress = format!(
+        r#"---
+kind: ingress
+metadata: {{name: web}}
+options: {{DrainTimeout: 1s, SourceKeySelector: "{{{{.LogicalID}}}}"}}
+properties:
+  - L4Plugin: haproxy
+    Routes: [{{LoadBalancerPort: {front}, LoadBalancerProtocol: http, Port: {back}, Protocol: http}}]
+    Backends: {{Groups: [web]}}
+"#
+    );
+    for members in ips.windows(2) {
+        apply(
+            &cluster,
+            &(group("web", 2, "v1").replace("Size: 2", &format!("LogicalIDs: {members:?}")) + &ingress),
+        );
+        let mut pages = std::collections::BTreeSet::new();
+        until("both members have answered", async || {
+            for _ in 0..6 {
+                pages.insert(slow_page(front).await.expect("no request fails"));
+            }
+            (pages.len() >= 2).then_some(())
+        })
+        .await;
+        assert_eq!(Vec::from_iter(pages), members);
+    }
+    run(&cluster, 0, "delete ingress/web --yes --wait", "");
+    until("the port no longer serves", async || slow_page(front).await.err()).await;
 }
 
 /// Terminates TLS, restarts without the plugin, and is left empty by a deletion.

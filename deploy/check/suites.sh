@@ -1,0 +1,51 @@
+# shellcheck shell=bash disable=SC2034 # deploy/test reads the variables.
+# The list of suites, and what each needs. docs/contributing/testing.md describes them.
+
+SUITES=() DEFAULT=()
+declare -A LANE PACKAGES TOOLS
+
+# The suites of a plain `deploy/test` run concurrently in three lanes: `rust` and `scripts`, which mostly wait, and `cpu`, which gets
+# the processor time that they leave. A suite in the lane `all` runs alone, and only with `--all` or by name.
+suite() { # name, lane, system packages, tools
+    SUITES+=("$1")
+    [ "$2" = all ] || DEFAULT+=("$1")
+    LANE[$1]=$2 PACKAGES[$1]=${3:-} TOOLS[$1]=${4:-}
+}
+
+suite lint              cpu     'shellcheck python3-venv' 'cargo-deny linters'
+suite doctests          cpu
+suite simulation        cpu
+suite tests             rust    'faketime bsdutils'
+suite cloud-plugins     scripts 'python3-venv openssl' vendor-sdks
+suite docs              scripts
+suite smoke             scripts "haproxy $BROWSER_PACKAGES" 'moto browser'
+
+suite web               all "ansible-core $BROWSER_PACKAGES" 'browser prometheus'
+suite cloud-init        all "$(echo python3-{configobj,jinja2,jsonpatch,jsonschema,requests,yaml})" cloud-init
+suite packaging         all '' prometheus
+suite prometheus        all '' prometheus
+suite inventory         all 'ansible-core openssh-client' prometheus
+suite quickstart        all
+suite upgrade           all git releases
+suite public-api        all git 'releases cargo-semver-checks'
+suite install           all git
+suite package           all dpkg-dev cargo-deb
+suite chaos             all 'iproute2 faketime'
+suite docker            all busybox-static 'docker busybox-image'
+suite haproxy           all 'busybox-static haproxy openssl' 'docker busybox-image'
+suite traefik           all 'busybox-static openssl' 'docker busybox-image traefik'
+suite aws               all python3-venv 'moto vendor-sdks'
+suite vcsim             all 'python3-venv openssl golang-go golang-github-vmware-govmomi-dev' 'vcsim vendor-sdks'
+suite terraform         all
+suite terraform-aws     all python3-venv 'tofu-aws moto'
+suite openstack         all python3-venv openstack
+suite qemu              all 'ipxe-qemu dnsmasq-base iproute2' qemu
+suite libvirt           all '' libvirt
+suite swarm             all debootstrap machine-images
+suite swarm-autoscale   all debootstrap machine-images
+suite aws-swarm         all 'debootstrap python3-venv' 'machine-images moto'
+suite zookeeper         all debootstrap machine-images
+suite incus             all 'debootstrap busybox-static' machine-images
+suite vagrant           all 'debootstrap vagrant openssh-client' machine-images
+suite kubernetes        all debootstrap machine-images
+suite kubernetes-trials all debootstrap machine-images
