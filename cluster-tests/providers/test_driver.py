@@ -81,6 +81,19 @@ def test_a_failure_after_the_call_is_reported_once_and_orders_nothing(front, plu
     plugin.wait_for(plugin.provision())
 
 
+@at(VSphere)
+def test_a_repeated_call_waits_for_the_outcome_of_the_first_order(front, plugin):
+    front.cloud.faults.shortage, is_slow = "capacity", [True]
+    refuse(front, "invalid", lambda it: is_slow and b">task-" in it.body)
+    assert failure(plugin.provision).error_class == "Unsure"
+    front.cloud.faults.shortage = None
+    assert (failure(plugin.provision).error_class, front.cloud.created) == ("Unsure", [])
+    is_slow.clear()
+    until("the failure is noticed", lambda: "cannot create the machine" in plugin.log.read_text())
+    assert (failure(plugin.provision).error_class, front.cloud.created) == ("Exhausted", [])
+    plugin.wait_for(plugin.provision())
+
+
 @at(Maas)
 def test_a_destroyed_machine_gets_no_further_step(front, plugin):
     refuse(front, "conflict", lambda it: it.query.get("op") == "deploy")

@@ -31,6 +31,9 @@ const OVERLAP_TIME: Duration = Duration::from_secs(30);
 pub(crate) struct Creations {
     /// The remaining steps of each machine.
     steps: Operations<()>,
+    /// The creations in progress whose instance ID no call has returned. A repeated call waits for the outcome instead of ordering
+    /// again: the failure of the first order would otherwise delete the second machine, or be reported although that one exists.
+    pending: Memo<Created>,
     /// The orders whose instance ID was returned before their last step.
     announced: Memo<()>,
     /// The failures that no call has reported yet.
@@ -44,6 +47,7 @@ impl Creations {
         let lifetime = MAX_CREATION_TIME;
         Self {
             steps: Operations::default(),
+            pending: Memo::new(lifetime),
             announced: Memo::new(lifetime),
             refusals: Memo::new(lifetime),
             conflicts: Memo::new(lifetime),
@@ -57,6 +61,8 @@ impl Creations {
     ) -> Result<InstanceId, Error> {
         fleet.provider.check(&order)?;
         fleet.provider.check_sources(&order).await?;
+        // In this order, because a creation records its failure before it stops being pending.
+        let pending = self.pending.get(&order.token);
         if let Some(refusal) = self.refusals.get(&order.token) {
             self.refusals.remove(&order.token);
             return Err(refusal);
@@ -64,17 +70,12 @@ impl Creations {
         if let Some(id) = fleet.listing.young_with(&order.token) {
             return Ok(id);
         }
-        // The recovery also starts if this future is dropped, as it is when the manager gives up on the call.
-        let (known, outcome) = oneshot::channel();
-        tokio::spawn(Arc::clone(self).recover(Arc::clone(fleet), order.clone(), outcome));
-        let begun = self.begin(fleet, &order).await;
-        let _ = known.send(!begun.as_ref().is_err_and(|it| it.class == Class::Unsure));
-        let Created { id: own_id, operation } = begun?;
+        let Created { id: own_id, operation } = match pending {
+            Some(created) => created,
+            None => self.start(fleet, &order).await?,
+        };
         let id = fleet.instance_id(&own_id, &order.token);
         if let Some(operation) = operation {
-            // These may be about an earlier machine of the same name.
-            self.steps.discard_result(id.as_str());
-            fleet.doomed.remove(id.as_str());
             let until = (Instant::now() + WAIT_TIME).min(deadline::current() - LOOKUP_TIME);
             let work = Arc::clone(self).complete(Arc::clone(fleet), order.clone(), id.clone(), operation);
             match self.steps.run(id.as_str(), &format!("the creation of `{id}`"), until, work).await {
@@ -85,6 +86,7 @@ impl Creations {
                         fleet.lookup(&id).await.ok().flatten().filter(|it| it.has_token(&order.token));
                     fleet.record(&machine.filter(|_| fleet.doomed.get(id.as_str()).is_none()).ok_or(error)?);
                     self.announced.insert(&order.token, ());
+                    self.pending.remove(&order.token);
                     return Ok(id);
                 }
                 result => result.inspect_err(|_| self.refusals.remove(&order.token))?,
@@ -100,6 +102,24 @@ impl Creations {
             raw: Value::Null,
         });
         Ok(id)
+    }
+
+    /// Begins a creation, and prepares for its remaining steps.
+    async fn start(self: &Arc<Self>, fleet: &Arc<Fleet>, order: &Order) -> Result<Created, Error> {
+        // The recovery also starts if this future is dropped, as it is when the manager gives up on the call.
+        let (known, outcome) = oneshot::channel();
+        tokio::spawn(Arc::clone(self).recover(Arc::clone(fleet), order.clone(), outcome));
+        let begun = self.begin(fleet, order).await;
+        let _ = known.send(!begun.as_ref().is_err_and(|it| it.class == Class::Unsure));
+        let created = begun?;
+        if created.operation.is_some() {
+            let id = fleet.instance_id(&created.id, &order.token);
+            // These may be about an earlier machine of the same name.
+            self.steps.discard_result(id.as_str());
+            fleet.doomed.remove(id.as_str());
+            self.pending.insert(&order.token, created.clone());
+        }
+        Ok(created)
     }
 
     /// Asks for the machine, or finds the one that an earlier call asked for.
@@ -169,27 +189,39 @@ impl Creations {
         id: InstanceId,
         operation: String,
     ) -> Result<(), Error> {
+        let result = self.take_steps(&fleet, &order, &id, &operation).await;
+        self.pending.remove(&order.token);
+        result
+    }
+
+    async fn take_steps(
+        &self,
+        fleet: &Fleet,
+        order: &Order,
+        id: &InstanceId,
+        operation: &str,
+    ) -> Result<(), Error> {
         let (began, mut polling, mut was_seen) = (Instant::now(), Polling::new(), false);
         while began.elapsed() < MAX_CREATION_TIME {
-            let turn = as_one_call(fleet.turn(&id)).await;
+            let turn = as_one_call(fleet.turn(id)).await;
             if fleet.doomed.get(id.as_str()).is_some() {
                 break;
             }
             let step = as_one_call(async {
                 turn.as_ref().map_err(Clone::clone)?;
-                let machine = fleet.lookup(&id).await?;
+                let machine = fleet.lookup(id).await?;
                 was_seen |= machine.is_some();
                 match machine {
                     Some(it) if it.phase == Phase::Deleting && operation.is_empty() => Ok(Progress::Done),
                     None if was_seen && operation.is_empty() => Ok(Progress::Done),
-                    _ => fleet.provider.advance(&order, &operation, machine.as_ref()).await,
+                    _ => fleet.provider.advance(order, operation, machine.as_ref()).await,
                 }
             });
             match step.await {
                 Ok(Progress::Done) => return Ok(()),
                 Ok(Progress::Pending) => {}
                 Ok(Progress::Failed(error)) => {
-                    return Err(as_one_call(self.fail(&fleet, &order, &id, error)).await);
+                    return Err(as_one_call(self.fail(fleet, order, id, error)).await);
                 }
                 Err(error) => tracing::debug!(%id, %error, "a step of the creation failed; retrying"),
             }
