@@ -12,7 +12,7 @@ use sim::{Kind, Plan, run};
 /// failpoint must cause. A seed that no longer causes the violation only costs time, because the search continues with others.
 const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUTS.len()] = [
     ("vote-sync", Everything, &[11], 501, "accepted.committed_vote"),
-    ("barrier+admission", Everything, &[7, 12], 505, "were wanted by then"),
+    ("barrier+admission", Everything, &[7, 12], 507, "were wanted by then"),
     ("admission", Everything, &[7, 12], 505, "were wanted by then"),
     ("token", Everything, &[], 504, "was made while"),
     ("lease", Everything, &[3, 6, 10, 12], 504, "after a leader of term"),

@@ -123,6 +123,10 @@ impl Attack {
         if self.cluster.manager_mut(i).ended().is_some() {
             self.broken("a manager ended because of a copy of it");
         }
+        // A copy that was admitted usually exits as well, once the leader notices that its log is outdated.
+        if second.ended().is_some() && !second.log().contains("already running") {
+            self.broken("a copy of a running manager was not recognised as one");
+        }
     }
 
     /// The same while the original is cut off from the others, who may take the copy for it. When the lines are whole,
