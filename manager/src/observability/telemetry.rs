@@ -6,6 +6,9 @@
 //! (or `OTEL_EXPORTER_OTLP_TRACES_ENDPOINT`) is set: a collector's gRPC port, without TLS. The other
 //! variables of the specification (headers, timeouts, batches, sampling, resource) apply too.
 
+#[cfg(feature = "otlp")]
+mod otlp;
+
 use std::cell::Cell;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -16,39 +19,22 @@ use opentelemetry::trace::{
     Span, SpanContext, SpanId, SpanKind, Status, TraceContextExt, TraceFlags, TraceId, TraceState, Tracer,
 };
 use opentelemetry::{Context, KeyValue, global};
-#[cfg(feature = "otlp")]
-use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator, SdkTracerProvider};
 use sha2::{Digest, Sha256};
 
 use crate::world::Work;
 
 /// The name of the tracer.
 const SCOPE: &str = "infrakit";
-/// How long a stopping manager waits for the export of the last spans.
-const FLUSHED_IN: Duration = Duration::from_secs(2);
 
 /// Exports spans until it is stopped.
-pub struct Telemetry(SdkTracerProvider);
+pub struct Telemetry {
+    #[cfg(feature = "otlp")]
+    exporter: otlp::Exporter,
+}
 
 thread_local! {
     /// The ids of the next span on this thread, if they are not random.
     static NEXT: Cell<Option<(TraceId, SpanId)>> = const { Cell::new(None) };
-}
-
-/// Random ids, except for spans whose ids are derived from a revision.
-#[derive(Debug, Default)]
-#[cfg_attr(not(feature = "otlp"), allow(dead_code))]
-struct Ids(RandomIdGenerator);
-
-impl IdGenerator for Ids {
-    fn new_trace_id(&self) -> TraceId {
-        NEXT.get().map_or_else(|| self.0.new_trace_id(), |(trace, _)| trace)
-    }
-
-    fn new_span_id(&self) -> SpanId {
-        NEXT.get().map_or_else(|| self.0.new_span_id(), |(_, span)| span)
-    }
 }
 
 impl Telemetry {
@@ -70,32 +56,13 @@ impl Telemetry {
 
     #[cfg(feature = "otlp")]
     fn exporting(is_named: bool) -> Option<Self> {
-        let exporter = match opentelemetry_otlp::SpanExporter::builder().with_tonic().build() {
-            Ok(exporter) => exporter,
-            Err(error) => {
-                tracing::error!(%error, "traces are not exported: invalid OTEL_EXPORTER_OTLP_* variables");
-                return None;
-            }
-        };
-        let mut resource = Resource::builder();
-        if !is_named {
-            resource = resource.with_service_name(SCOPE);
-        }
-        let resource = resource.with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")));
-        let provider = SdkTracerProvider::builder()
-            .with_id_generator(Ids::default())
-            .with_resource(resource.build())
-            .with_batch_exporter(exporter)
-            .build();
-        global::set_tracer_provider(provider.clone());
-        Some(Self(provider))
+        Some(Self { exporter: otlp::Exporter::start(is_named)? })
     }
 
     /// Exports the remaining spans. Blocks for a moment.
     pub fn stop(self) {
-        if let Err(error) = self.0.shutdown_with_timeout(FLUSHED_IN) {
-            tracing::debug!(%error, "the last spans were not exported");
-        }
+        #[cfg(feature = "otlp")]
+        self.exporter.stop();
     }
 }
 
