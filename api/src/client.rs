@@ -1,14 +1,16 @@
 //! A client of all managers: it tries the next address if one does not answer.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod attempts;
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io::{self, ErrorKind};
-use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::task::{Poll, ready};
+use std::time::Duration;
 
 use futures_util::future::join_all;
-use futures_util::stream::{self, FuturesUnordered, Stream as Answers, StreamExt};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -16,8 +18,9 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{Notify, OnceCell};
 use tonic::transport::{Channel, Endpoint};
 
+use self::attempts::Attempts;
 use crate::credentials::{Credentials, Subject};
-use crate::error::{Code, Error, is_unauthenticated};
+use crate::error::{Code, Error};
 use crate::proto as pb;
 use crate::services::Services;
 use crate::{local, tls};
@@ -25,15 +28,6 @@ use crate::{local, tls};
 /// Addresses of managers: `host:port` or paths of local sockets, one or more.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Addresses(Vec<String>);
-
-/// How long all addresses may refuse connections before the call fails, once one has answered: a restart takes less.
-const GONE: Duration = Duration::from_secs(4);
-/// The same before: nothing may be there, or a manager that was started a moment ago.
-const ABSENT: Duration = Duration::from_secs(1);
-
-/// Pauses between rounds: a leadership transfer takes milliseconds, an election longer.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// A running manager accepts a connection immediately; the next address is tried after this.
 const CONNECT: Duration = Duration::from_secs(1);
@@ -175,56 +169,28 @@ impl Client {
         call: impl AsyncFn(Services) -> Result<tonic::Response<T>, tonic::Status>,
     ) -> Result<T, Error> {
         self.check_clusters_once().await?;
-        let mut last = Error::new(Code::Unavailable, "no manager is responding");
-        let began = Instant::now();
-        let mut pause = FIRST_PAUSE;
-        let ask_all = async {
+        let mut attempts = Attempts::new(self);
+        let call = &call;
+        let ask = move |at: usize| async move { call(self.managers[at].services.clone()).await };
+        let mut open = Vec::new();
+        poll_fn(|context| {
+            let mut index = 0;
             loop {
-                let mut all_are_gone = true;
-                let mut unauthenticated = None;
-                let mut reachable = false;
-                let mut answers = pin!(in_turn(&self.managers, self.side_by_side, &call));
-                while let Some((manager, answer)) = answers.next().await {
-                    match answer {
-                        Ok(response) => {
-                            self.has_answered.store(true, Ordering::Relaxed);
-                            return Ok(response.into_inner());
-                        }
-                        Err(status) => {
-                            let gone = is_refused(&status);
-                            // One of another version may be beside others that know the call.
-                            let unknown = is_unauthenticated(&status) || is_not_supported(&status);
-                            all_are_gone &= gone;
-                            let mut error = Error::from(status);
-                            if unknown {
-                                // Another manager may accept the credentials.
-                                error.cause = format!("{}: {}", manager.address, error.cause);
-                                unauthenticated = Some(error);
-                                continue;
-                            }
-                            reachable |= !gone;
-                            if error.code != Code::Unavailable {
-                                return Err(error);
-                            }
-                            last = Error { cause: format!("{}: {}", manager.address, error.cause), ..error };
-                        }
+                if index == open.len() {
+                    let at = ready!(attempts.poll_next(context))?;
+                    open.push((at, Box::pin(ask(at))));
+                }
+                match open[index].1.as_mut().poll(context) {
+                    Poll::Ready(Ok(response)) => {
+                        self.has_answered.store(true, Ordering::Relaxed);
+                        return Poll::Ready(Ok(response.into_inner()));
                     }
+                    Poll::Ready(Err(status)) => attempts.record_failure(open.remove(index).0, status)?,
+                    Poll::Pending => index += 1,
                 }
-                if let Some(error) = unauthenticated.filter(|_| !reachable) {
-                    return Err(error);
-                }
-                let patience = if self.has_answered.load(Ordering::Relaxed) { GONE } else { ABSENT };
-                if all_are_gone && began.elapsed() > patience {
-                    return Err(self.in_vain(patience, last.clone()));
-                }
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(LONGEST_PAUSE);
             }
-        };
-        match tokio::time::timeout(self.deadline, ask_all).await {
-            Ok(answer) => answer,
-            Err(_) => Err(self.in_vain(self.deadline, last)),
-        }
+        })
+        .await
     }
 
     async fn check_clusters_once(&self) -> Result<&(), Error> {
@@ -296,44 +262,6 @@ impl Client {
             ..last
         }
     }
-}
-
-/// The answers of these managers, asked one after another: the next one when the one before has failed, or has not said
-/// anything for `side_by_side`. Whoever has is waited for, for its answer may take its time.
-fn in_turn<'a, T: 'a>(
-    managers: &'a [Manager],
-    side_by_side: Duration,
-    call: &'a impl AsyncFn(Services) -> Result<tonic::Response<T>, tonic::Status>,
-) -> impl Answers<Item = (&'a Manager, Result<tonic::Response<T>, tonic::Status>)> {
-    let ask = move |at: usize| async move { (at, call(managers[at].services.clone()).await) };
-    let begin = (0, BTreeSet::new(), FuturesUnordered::new());
-    stream::unfold(begin, move |(mut next, mut open, mut asked)| async move {
-        loop {
-            if open.is_empty() && next == managers.len() {
-                return None;
-            }
-            let late = async {
-                loop {
-                    tokio::time::sleep(side_by_side).await;
-                    if !open.iter().any(|at: &usize| managers[*at].is_connected.load(Ordering::Relaxed)) {
-                        return;
-                    }
-                }
-            };
-            tokio::select! {
-                biased;
-                Some((at, answer)) = asked.next() => {
-                    open.remove(&at);
-                    return Some(((&managers[at], answer), (next, open, asked)));
-                }
-                () = late, if next < managers.len() && !open.is_empty() => {}
-                () = std::future::ready(()), if open.is_empty() => {}
-            }
-            asked.push(ask(next));
-            open.insert(next);
-            next += 1;
-        }
-    })
 }
 
 /// Whether the program of the manager, or of the leader that it asked, does not know the call.
