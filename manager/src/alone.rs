@@ -17,6 +17,7 @@ use crate::call_gate::CallGate;
 use crate::clock::Clock;
 use crate::controllers::{self, Assessments};
 use crate::leadership::while_leading;
+use crate::task;
 use crate::world::World;
 
 pub(crate) const CLUSTER: &str = "0123456789abcdef0123456789abcdef";
@@ -120,7 +121,7 @@ impl Alone {
             let (replica, world, clock) = (replica.clone(), world.clone(), clock.clone());
             controllers::run(term, replica, world, assessments.clone(), clock, gate.clone())
         });
-        alone.work = Some(tokio::spawn(work));
+        alone.work = Some(task::spawn(work));
         alone
     }
 

@@ -35,6 +35,7 @@ use tokio::task::JoinSet;
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
 use crate::lease::Lease;
+use crate::task::SpawnBoxed;
 use crate::world::World;
 use caught::caught;
 use group::Reconciler;
@@ -79,16 +80,17 @@ pub(crate) async fn run<W: World>(
     });
     // Each is woken only by the changes that concern it.
     let mut running: BTreeMap<ObjectKey, Arc<Notify>> = BTreeMap::new();
-    let start = |tasks: &mut JoinSet<ObjectKey>, key: &ObjectKey| {
-        let (shared, changed) = (shared.clone(), Arc::new(Notify::new()));
-        match key.as_group() {
-            Some(id) => {
-                tasks.spawn(contained(key.clone(), Reconciler::new(id, shared, changed.clone()).run()))
-            }
-            None => tasks.spawn(contained(key.clone(), runner::run(key.clone(), shared, changed.clone()))),
+    let start =
+        |tasks: &mut JoinSet<ObjectKey>, key: &ObjectKey| {
+            let (shared, changed) = (shared.clone(), Arc::new(Notify::new()));
+            match key.as_group() {
+                Some(id) => tasks
+                    .spawn_boxed(contained(key.clone(), Reconciler::new(id, shared, changed.clone()).run())),
+                None => tasks
+                    .spawn_boxed(contained(key.clone(), runner::run(key.clone(), shared, changed.clone()))),
+            };
+            changed
         };
-        changed
-    };
     let mut known = Arc::new(State::default());
     loop {
         let latest = states.borrow_and_update().state.clone();

@@ -23,6 +23,7 @@ use crate::monitor::Probe;
 use crate::mux;
 use crate::pki::https::{Certificates, Https};
 use crate::replica_thread::ReplicaThread;
+use crate::task::SpawnBoxed;
 use listeners::{Listeners, LocalSocket};
 use parts::Parts;
 use replica::Started;
@@ -121,14 +122,14 @@ pub async fn start_with(
     );
     let mux = mux.map(|listener| {
         let mux = parts.mux(&config);
-        tasks.spawn(mux::serve(listener, replica.clone(), parts.tls.clone(), mux.clone()));
+        tasks.spawn_boxed(mux::serve(listener, replica.clone(), parts.tls.clone(), mux.clone()));
         mux
     });
     let (local, listener) = match local {
         Some(published) => published,
         None => LocalSocket::publish(&config, &network)?,
     };
-    tasks.spawn(service.record_group_history());
+    tasks.spawn_boxed(service.record_group_history());
     let endpoints = Endpoints { network, local: listener, certificates };
     let servers = Servers::start(&thread, &parts, &service, endpoints, mux).await?;
     let daemon = Daemon {

@@ -21,6 +21,7 @@ pub mod private_file;
 mod replica_thread;
 mod service;
 mod spec_template;
+mod task;
 mod world;
 
 use std::sync::Arc;

@@ -25,6 +25,7 @@ use tonic::transport::server::Connected;
 
 use super::credential::Credential;
 use crate::pki::https::{self, Certificates};
+use crate::task;
 
 /// How long a handshake may take.
 const HANDSHAKE: Duration = Duration::from_secs(2);
@@ -164,7 +165,7 @@ pub(crate) fn remote(
 ) -> io::Result<impl Stream<Item = io::Result<Connection<TlsStream<TcpStream>>>>> {
     let listener = socket.listen()?;
     let (ready, connections) = mpsc::channel(16);
-    tokio::spawn(async move {
+    task::spawn(async move {
         let places = Arc::new(Semaphore::new(HANDSHAKES));
         loop {
             let Ok(place) = places.clone().acquire_owned().await else { return };

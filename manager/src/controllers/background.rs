@@ -6,6 +6,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 
 use super::caught::{DEFECT, caught};
+use crate::task;
 
 /// Dropping it cancels the call.
 pub(super) struct Background<T> {
@@ -16,7 +17,7 @@ pub(super) struct Background<T> {
 impl<T: Send + 'static> Background<T> {
     pub(super) fn spawn(call: impl Future<Output = T> + Send + 'static, ended: Arc<Notify>) -> Self {
         let (sender, result) = oneshot::channel();
-        let task = tokio::spawn(async move {
+        let task = task::spawn(async move {
             let _ = sender.send(caught(call).await);
             ended.notify_one();
         });

@@ -39,6 +39,7 @@ use tokio::task::JoinSet;
 use super::caught::{DEFECT, caught};
 use super::observer::Latest;
 use super::shared::{Assessment, Shared};
+use crate::task::SpawnBoxed;
 use crate::world::{Notes, Rejection, Upkeep, Work, World};
 
 /// The maximal number of health checks of one group under way at once. Others may wait for them: they go on while a large
@@ -549,7 +550,7 @@ impl<W: World> Reconciler<W> {
         let (world, completion, gate) =
             (self.shared.world.clone(), self.completion.clone(), self.shared.gate.clone());
         let replica = self.shared.replica.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let has_waited = match &work.intent.task {
                 Task::Destroy { instance, .. } => holds::until_released(&replica, instance).await,
                 Task::Provision { .. } | Task::Label { .. } => false,

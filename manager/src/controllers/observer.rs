@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use super::caught::{DEFECT, caught};
 use crate::clock::Clock;
 use crate::lease::Lease;
+use crate::task;
 use crate::world::{InstanceEvent, ListingError, World};
 
 /// The time between two listings while any group is in motion: a lost instance is noticed within a second, and then
@@ -134,7 +135,7 @@ impl<W: World> Observers<W> {
         let observer = all.entry(plugin.clone()).or_insert_with(|| {
             let (latest, demand) = (watch::Sender::default(), Arc::new(Demand::default()));
             let work = observe(plugin.clone(), self.deps.clone(), latest.clone(), demand.clone());
-            Observer { latest, demand, task: tokio::spawn(work) }
+            Observer { latest, demand, task: task::spawn(work) }
         });
         observer.latest.subscribe()
     }

@@ -19,6 +19,7 @@ use crate::controllers::Assessments;
 use crate::monitor::Probe;
 use crate::plugins::Plugins;
 use crate::service::Service;
+use crate::task::SpawnBoxed;
 use crate::{
     backup, bootstrap, controllers, http, keys, leadership, metrics, outage, restart_managers, tools,
 };
@@ -38,28 +39,28 @@ pub(super) fn spawn(
 ) -> JoinSet<()> {
     let Parts { replica, tls, dial, clock, metrics, world, members, me, outages, .. } = parts;
     let mut tasks = JoinSet::new();
-    tasks.spawn(outage::keep(replica.clone(), dial.clone(), config.peers.clone(), outages.clone()));
+    tasks.spawn_boxed(outage::keep(replica.clone(), dial.clone(), config.peers.clone(), outages.clone()));
     if config.restart_managers {
-        tasks.spawn(restart_managers::keep(replica.clone(), world.clone(), outages.subscribe()));
+        tasks.spawn_boxed(restart_managers::keep(replica.clone(), world.clone(), outages.subscribe()));
     }
-    tasks.spawn(leadership::while_leading(replica.watch_role(), {
+    tasks.spawn_boxed(leadership::while_leading(replica.watch_role(), {
         let (parts, service) = (parts.clone(), service.clone());
         move |term| lead(term, parts.clone(), service.clone(), bootstrap.clone())
     }));
-    tasks.spawn(keys::keep(tls.clone(), replica.clone(), me.address.clone(), names, metrics.clone()));
-    tasks.spawn(metrics::count(replica.clone(), metrics.clone()));
+    tasks.spawn_boxed(keys::keep(tls.clone(), replica.clone(), me.address.clone(), names, metrics.clone()));
+    tasks.spawn_boxed(metrics::count(replica.clone(), metrics.clone()));
     if let Some((listener, probe)) = monitor {
-        tasks.spawn(http::serve(listener, probe));
+        tasks.spawn_boxed(http::serve(listener, probe));
     }
     if let Some(schedule) = config.backups.clone() {
-        tasks.spawn(backup::keep(schedule, replica.clone(), clock.clone(), metrics.clone()));
+        tasks.spawn_boxed(backup::keep(schedule, replica.clone(), clock.clone(), metrics.clone()));
     }
     if config.serves_tools {
         let plugins = Directory::new(&config.plugins_dir).with_deadline(config.plugin_deadline);
-        tasks.spawn(tools::keep(replica.clone(), config.local_socket(), plugins));
+        tasks.spawn_boxed(tools::keep(replica.clone(), config.local_socket(), plugins));
     }
     let (members, me, outages) = (members.clone(), me.clone(), outages.subscribe());
-    tasks.spawn(async move {
+    tasks.spawn_boxed(async move {
         tokio::join!(members.announce(&me), members.announce_while_missed(&me, outages));
     });
     tasks

@@ -15,6 +15,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
 use crate::monitor::Probe;
+use crate::task;
 
 /// Limit of open connections: some scrapers, and manual requests.
 const CONNECTIONS: usize = 64;
@@ -35,7 +36,7 @@ pub(crate) async fn serve(listener: TcpListener, probe: Probe) {
             continue;
         };
         let routes = routes.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let _place = place;
             // axum's own server knows neither of these limits.
             let mut server = http1::Builder::new();

@@ -16,6 +16,7 @@ use super::forward::marked;
 use super::{Answered, Service};
 use crate::members::is_fresh;
 use crate::outage::{Outage, votes};
+use crate::task;
 
 /// The size of one chunk of a backup.
 const BACKUP_CHUNK: usize = 1 << 20;
@@ -189,7 +190,7 @@ impl Service {
                 && (request.group.is_empty() || event.group.as_ref().is_some_and(of_group))
         };
         let (events, stream) = mpsc::channel(64);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let kept = kept.iter().filter(|event| desired(event)).map(|event| api::event(event));
             for event in gap.into_iter().chain(kept) {
                 if events.send(Ok(event)).await.is_err() {

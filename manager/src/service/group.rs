@@ -28,6 +28,7 @@ use super::pages::{self, Pages};
 use super::{Answered, Service, principal, role};
 use crate::controllers::Assessment;
 use crate::leadership::leads;
+use crate::task;
 
 /// The shortest time between two messages of a watched group.
 const WATCH_EVERY: Duration = Duration::from_millis(2);
@@ -322,7 +323,7 @@ impl Service {
         let (id, most) = (GroupId::new(&request.group), if request.brief { 0 } else { usize::MAX });
         let (groups, stream) = mpsc::channel(4);
         let service = self.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let (mut states, mut assessments) =
                 (service.replica.watch_declared(), service.assessments.watch());
             let mut last = None;

@@ -9,6 +9,7 @@ use http_body_util::Full;
 use hyper::{Request, Uri};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 use tokio::time::{Instant, timeout_at};
 
 use crate::call::Call;
@@ -129,9 +130,15 @@ impl Client {
         params: &P,
         call: &Call,
     ) -> Result<R, Fault> {
+        let params = serde_json::value::to_raw_value(params).map_err(crate::wire::not_written)?;
+        reply::read(&self.exchange(method, &params, call).await?.body)
+    }
+
+    /// Separate from `call`, so that it is compiled once and not for each method.
+    async fn exchange(&self, method: &str, params: &RawValue, call: &Call) -> Result<Answer, Failure> {
         let until = Instant::now() + self.deadline;
         let (form, socket) = (self.form(), self.transport.socket());
-        let mut answer = self.ask(form, method, params, call).await;
+        let mut answer = self.ask(form, method, &params, call).await;
         let is_foreign = match &answer {
             Ok(answer) => answer.is_foreign,
             Err(Failure::Unanswered(_)) => true,
@@ -143,11 +150,11 @@ impl Client {
             && !self.form().is_like(form)
             && self.transport.socket() == socket
         {
-            let again = timeout_at(until, self.ask(self.form(), method, params, call)).await;
+            let again = timeout_at(until, self.ask(self.form(), method, &params, call)).await;
             let late = || Failure::Broken(format!("no reply within {:?}", self.deadline));
             answer = again.unwrap_or_else(|_| Err(late()));
         }
-        reply::read(&answer?.body)
+        answer
     }
 }
 

@@ -117,7 +117,7 @@ fn written<P: Serialize>(
     serde_json::to_vec(&Outgoing { jsonrpc, method, params, id }).map_err(not_written)
 }
 
-fn not_written(error: impl std::fmt::Display) -> Failure {
+pub(crate) fn not_written(error: impl std::fmt::Display) -> Failure {
     Failure::Broken(format!("cannot serialize the request: {error}"))
 }
 

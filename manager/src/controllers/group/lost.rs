@@ -8,6 +8,7 @@ use spi::interface;
 
 use super::Reconciler;
 use crate::controllers::caught::caught;
+use crate::task::SpawnBoxed;
 use crate::world::World;
 
 /// Together they outlast an election in the system that has lost the member.
@@ -38,7 +39,7 @@ impl<W: World> Reconciler<W> {
                 continue;
             };
             let (shared, group) = (self.shared.clone(), self.id.clone());
-            self.tasks.spawn(async move {
+            self.tasks.spawn_boxed(async move {
                 for attempt in 1..=MAX_ATTEMPTS {
                     match caught(shared.world.lost(&flavor, &description, &shared.lease)).await {
                         Some(Err(_)) if attempt < MAX_ATTEMPTS => tokio::time::sleep(RETRY_INTERVAL).await,

@@ -18,6 +18,7 @@ use model::{
 
 use super::{Completion, FIRST_PAUSE, LAST_PAUSE, Reconciler, Refused, holder};
 use crate::members::is_fresh;
+use crate::task::SpawnBoxed;
 use crate::world::{Notes, Rejection, Upkeep, Verdict, World};
 
 impl<W: World> Reconciler<W> {
@@ -347,7 +348,7 @@ impl<W: World> Reconciler<W> {
             let change = Change::Object { key: ObjectKey::group(&self.id), verb };
             let (replica, command) = (self.shared.replica.clone(), self.command(change, now));
             let term = self.shared.term;
-            self.tasks.spawn(async move {
+            self.tasks.spawn_boxed(async move {
                 // If the proposal is lost, the group still waits, and is validated again.
                 let _ = replica.propose(&command, Some(term)).await;
             });

@@ -8,6 +8,7 @@ use spi::{Review, interface};
 
 use super::{Completion, Reconciler};
 use crate::controllers::caught::{DEFECT, caught};
+use crate::task::SpawnBoxed;
 use crate::world::World;
 
 const BUSY_INTERVAL: Millis = Millis::seconds(1);
@@ -40,7 +41,7 @@ impl<W: World> Reconciler<W> {
         if !std::mem::replace(&mut self.reviews.is_running, true) {
             let (shared, completion) = (self.shared.clone(), self.completion.clone());
             let (spec, target) = (group.spec.clone(), group.target);
-            self.tasks.spawn(async move {
+            self.tasks.spawn_boxed(async move {
                 let review = caught(shared.world.review(&spec, &shared.lease)).await;
                 let _ = completion
                     .send(Completion::Reviewed(target, review.unwrap_or_else(|| Err(DEFECT.into()))));
@@ -91,6 +92,6 @@ impl<W: World> Reconciler<W> {
         let (command, shared) =
             (Command { by, ..self.command(Change::Member(order), now) }, self.shared.clone());
         // If this fails, the next review asks again.
-        self.tasks.spawn(async move { drop(shared.lease.propose(&command).await) });
+        self.tasks.spawn_boxed(async move { drop(shared.lease.propose(&command).await) });
     }
 }

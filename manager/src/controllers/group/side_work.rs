@@ -7,6 +7,7 @@ use model::{GroupState, Health, InstanceRef, Millis, Plan, Revision, Slot, Times
 
 use super::{ASKED_AT_ONCE, Completion, Reconciler, holder};
 use crate::controllers::caught::{DEFECT, caught};
+use crate::task::SpawnBoxed;
 use crate::world::{Upkeep, Verdict, World};
 
 /// How often plugins are asked whether they still accept what is stored: they may have been replaced.
@@ -65,7 +66,7 @@ impl<W: World> Reconciler<W> {
             let (world, completion, instance) =
                 (self.shared.world.clone(), self.completion.clone(), instance.clone());
             let (asks, asked) = (self.asks.clone(), occupied.map(holder));
-            self.tasks.spawn(async move {
+            self.tasks.spawn_boxed(async move {
                 let _turn = asks.acquire().await;
                 let said = caught(world.health(&known.template.flavor, &description)).await;
                 let verdict = said.unwrap_or_else(|| Verdict::new(Health::Unknown, DEFECT.into()));
@@ -100,7 +101,7 @@ impl<W: World> Reconciler<W> {
             self.validated.1 = now;
             let (world, completion, spec, revision) =
                 (self.shared.world.clone(), self.completion.clone(), group.spec.clone(), group.revision);
-            self.tasks.spawn(async move {
+            self.tasks.spawn_boxed(async move {
                 let rejections = world.validate(&spec).await;
                 let _ = completion.send(Completion::Validated(revision, rejections));
             });
@@ -121,7 +122,7 @@ impl<W: World> Reconciler<W> {
         }
         let (old, new) = (group.template_of(from).clone(), group.template().clone());
         let (world, completion) = (self.shared.world.clone(), self.completion.clone());
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             let told = caught(world.can_update(&old.template.flavor, &new.template.flavor)).await;
             let _ =
                 completion.send(Completion::Compared(from, to, told.unwrap_or_else(|| Err(DEFECT.into()))));
@@ -166,7 +167,7 @@ impl<W: World> Reconciler<W> {
         let (world, completion) = (self.shared.world.clone(), self.completion.clone());
         let (lease, gate) = (self.shared.lease.clone(), self.shared.gate.clone());
         let (replica, id) = (self.shared.replica.clone(), self.id.clone());
-        self.tasks.spawn(async move {
+        self.tasks.spawn_boxed(async move {
             if disrupts {
                 super::holds::until_released(&replica, &instance).await;
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::task;
 use api::Error;
 use futures_util::{Stream, stream};
 use raft::Published;
@@ -49,7 +50,7 @@ impl<K: Ord + Clone + Send + 'static, T: Send + Sync + 'static> Feeds<K, T> {
         }
         let ((sender, receiver), feeds) = (watch::channel(None), self.0.clone());
         all.insert(key.clone(), sender.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             loop {
                 triggers.states.mark_unchanged();
                 triggers.assessments.mark_unchanged();
