@@ -101,7 +101,7 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
         let flavors = LocalFlavors::start(&declared.specs, &seat, known, &args.options, global).await?;
         flavors.validate().await?;
         let prepared = flavors.prepare(&seat, 0).await?;
-        boot.run(&prepared, &seat.peers(&args.peers)).await?;
+        boot.run(&prepared, &seat.peers(&args.peers, &format!("127.0.0.1:{}", seat::PORT))).await?;
         steps.done("the boot script finished");
     }
     let no_manager = || {

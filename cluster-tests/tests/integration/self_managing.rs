@@ -205,12 +205,12 @@ async fn a_machine_that_is_no_member_makes_a_cluster_and_leaves_it() {
         said
     };
     let mut first = infrakit(&bootstrap);
-    until("it makes a machine", async || {
-        let is_over = first.try_wait().expect("it can be waited for");
-        assert_eq!(is_over, None, "it ended before");
-        (!machines.addresses().is_empty()).then_some(())
+    let has_ended = until("it makes a machine", async || {
+        let has_ended = first.try_wait().expect("it can be waited for").is_some();
+        (has_ended || !machines.addresses().is_empty()).then_some(has_ended)
     })
     .await;
+    assert!(!has_ended, "it ended early: {}", ended(first).await);
     drop(first);
     // Another time when one of the others may lead: whoever is killed with it is not needed for the next attempt.
     let second = infrakit(&bootstrap);

@@ -181,7 +181,7 @@ async fn made(
         ("--name", NAME.as_ref()),
         ("--listen", listen.as_ref()),
         ("--advertise", advertise.as_ref()),
-        ("--peers", seat.peers(&of.peers).as_ref()),
+        ("--peers", seat.peers(&of.peers, &advertise).as_ref()),
         ("--data-dir", kept.data.as_ref()),
         ("--plugins-dir", plugins.directory().as_ref()),
     ]))?;

@@ -93,15 +93,15 @@ impl<'a> Seat<'a> {
         tags
     }
 
-    /// Where managers may be: as told, or where the members of the group will be.
-    pub(super) fn peers(&self, told: &[String]) -> String {
+    /// Where managers may be: as told, or where the members of the group will be. The list must not be empty, so the last resort
+    /// is the first manager's `own` address, at which no other cluster can answer.
+    pub(super) fn peers(&self, told: &[String], own: &str) -> String {
         if !told.is_empty() {
             return told.join(",");
         }
         let peers: Vec<String> =
             self.addresses().map(|ip| std::net::SocketAddr::new(ip, PORT).to_string()).collect();
-        // It has no effect for whoever is first, and has to be an address.
-        if peers.is_empty() { format!("127.0.0.1:{PORT}") } else { peers.join(",") }
+        if peers.is_empty() { own.to_owned() } else { peers.join(",") }
     }
 }
 
@@ -167,8 +167,8 @@ mod tests {
         let specs = specs("{LogicalIDs: ['203.0.113.1', '127.0.0.1', '203.0.113.3']}", "");
         let seat = Seat::of_this_machine(&specs, None).expect("it has this address");
         assert_eq!(seat.logical_id.map(|id| id.as_str()), Some("127.0.0.1"));
-        assert_eq!(seat.peers(&[]), "203.0.113.1:7701,127.0.0.1:7701,203.0.113.3:7701");
-        assert_eq!(seat.peers(&["a:1".into(), "b:2".into()]), "a:1,b:2");
+        assert_eq!(seat.peers(&[], "own:1"), "203.0.113.1:7701,127.0.0.1:7701,203.0.113.3:7701");
+        assert_eq!(seat.peers(&["a:1".into(), "b:2".into()], "own:1"), "a:1,b:2");
         assert_eq!(seat.tags()[tags::LOGICAL_ID], "127.0.0.1");
         let told = Seat::of_this_machine(&specs, Some("203.0.113.3")).expect("it is told");
         assert_eq!(told.logical_id.map(|id| id.as_str()), Some("203.0.113.3"));
@@ -179,7 +179,7 @@ mod tests {
         let specs = specs("{Size: 3}", "");
         let seat = Seat::of_this_machine(&specs, None).expect("any will do");
         assert_eq!((seat.logical_id, seat.tags().len()), (None, 2));
-        assert_eq!(seat.peers(&[]), "127.0.0.1:7701");
+        assert_eq!(seat.peers(&[], "own:1"), "own:1");
         assert!(Seat::of_this_machine(&specs, Some("a")).is_err());
     }
 
