@@ -2,6 +2,7 @@
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 from cloud import Refusal
@@ -92,6 +93,21 @@ def test_a_repeated_call_waits_for_the_outcome_of_the_first_order(front, plugin)
     until("the failure is noticed", lambda: "cannot create the machine" in plugin.log.read_text())
     assert (failure(plugin.provision).error_class, front.cloud.created) == ("Exhausted", [])
     plugin.wait_for(plugin.provision())
+
+
+@at(VSphere)
+def test_an_order_that_the_provider_has_lost_is_placed_again(front, plugin):
+    front.cloud.faults.shortage = "capacity"
+    refuse(front, "invalid", lambda it: b">task-0<" in it.body)
+    assert failure(plugin.provision).error_class == "Unsure"
+    front.cloud.faults.shortage = None
+
+    def provision():
+        with suppress(PluginError):
+            return plugin.provision()
+
+    plugin.wait_for(until("the order is placed again", provision, timeout=120))
+    assert len(front.cloud.created) == 1
 
 
 @at(Maas)

@@ -89,7 +89,10 @@ impl Creations {
                     self.pending.remove(&order.token);
                     return Ok(id);
                 }
-                result => result.inspect_err(|_| self.refusals.remove(&order.token))?,
+                result => {
+                    self.pending.remove(&order.token);
+                    result.inspect_err(|_| self.refusals.remove(&order.token))?;
+                }
             }
         }
         fleet.record(&Machine {
@@ -202,6 +205,7 @@ impl Creations {
         operation: &str,
     ) -> Result<(), Error> {
         let (began, mut polling, mut was_seen) = (Instant::now(), Polling::new(), false);
+        let mut confirmed = began;
         while began.elapsed() < MAX_CREATION_TIME {
             let turn = as_one_call(fleet.turn(id)).await;
             if fleet.doomed.get(id.as_str()).is_some() {
@@ -219,11 +223,16 @@ impl Creations {
             });
             match step.await {
                 Ok(Progress::Done) => return Ok(()),
+                Ok(Progress::Pending) if !operation.is_empty() => confirmed = Instant::now(),
                 Ok(Progress::Pending) => {}
                 Ok(Progress::Failed(error)) => {
                     return Err(as_one_call(self.fail(fleet, order, id, error)).await);
                 }
                 Err(error) => tracing::debug!(%id, %error, "a step of the creation failed; retrying"),
+            }
+            // The provider may have lost the order, so a repeated call may place it again.
+            if confirmed.elapsed() > fleet.listing.lag() + OVERLAP_TIME {
+                self.pending.remove(&order.token);
             }
             drop(turn);
             polling.pause().await;
