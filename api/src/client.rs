@@ -18,7 +18,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{Notify, OnceCell};
 use tonic::transport::{Channel, Endpoint};
 
-use self::attempts::Attempts;
+use self::attempts::{Attempts, Manager};
 use crate::credentials::{Credentials, Subject};
 use crate::error::{Code, Error};
 use crate::proto as pb;
@@ -97,14 +97,6 @@ pub struct Client {
     has_answered: Arc<AtomicBool>,
 }
 
-#[derive(Clone)]
-struct Manager {
-    address: String,
-    services: Services,
-    /// Whether it has said something on the present connection.
-    is_connected: Arc<AtomicBool>,
-}
-
 impl Client {
     /// The default deadline of a call, over all managers. It outlasts an election, so that callers need not
     /// retry.
@@ -169,7 +161,8 @@ impl Client {
         call: impl AsyncFn(Services) -> Result<tonic::Response<T>, tonic::Status>,
     ) -> Result<T, Error> {
         self.check_clusters_once().await?;
-        let mut attempts = Attempts::new(self);
+        let mut attempts =
+            Attempts::new(&self.managers, self.deadline, self.side_by_side, &self.has_answered);
         let call = &call;
         let ask = move |at: usize| async move { call(self.managers[at].services.clone()).await };
         let mut open = Vec::new();
@@ -251,36 +244,6 @@ impl Client {
         let newest = known.into_values().max_by_key(|status| status.applied_index);
         newest.filter(|_| failed.code == Code::Unavailable).ok_or(failed)
     }
-
-    fn in_vain(&self, waited: Duration, last: Error) -> Error {
-        let asked: Vec<&str> = self.managers.iter().map(|it| it.address.as_str()).collect();
-        Error {
-            what: format!("no manager answered within {waited:?}"),
-            cause: format!("tried {}; last error: {}", asked.join(", "), last.cause),
-            remedy: "start a majority of the managers, or pass the addresses of running managers with --host"
-                .into(),
-            ..last
-        }
-    }
-}
-
-/// Whether the program of the manager, or of the leader that it asked, does not know the call.
-fn is_not_supported(status: &tonic::Status) -> bool {
-    status.code() == tonic::Code::Unimplemented
-}
-
-/// Whether nothing listens at the address, or its name is not known.
-fn is_refused(status: &tonic::Status) -> bool {
-    let mut cause = std::error::Error::source(status);
-    while let Some(error) = cause {
-        if let Some(error) = error.downcast_ref::<std::io::Error>() {
-            let is_gone = matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::NotFound);
-            // The standard library has no kind for it.
-            return is_gone || error.to_string().starts_with("failed to lookup address information");
-        }
-        cause = error.source();
-    }
-    false
 }
 
 /// A byte stream to a manager.
@@ -297,7 +260,8 @@ pub async fn reach(address: &str, tls: Option<Arc<ClientConfig>>) -> io::Result<
     let mut absent = None;
     // Credentials identify the cluster, and an address in another namespace does not.
     let elsewhere = || local::socket_in_other_namespace(address).filter(|_| tls.is_none());
-    if let Some(socket) = local::socket_of(address).or_else(elsewhere) {
+    let published = || local::socket_of(address).or_else(elsewhere);
+    if let Some(socket) = published() {
         match UnixStream::connect(socket).await {
             Ok(stream) => return Ok(Box::new(tls::has_spoken(stream).await?)),
             Err(error) => absent = Some(error),
@@ -311,6 +275,10 @@ pub async fn reach(address: &str, tls: Option<Arc<ClientConfig>>) -> io::Result<
         None => {
             // If nothing listens there, that error is the better one.
             drop(TcpStream::connect(address).await?);
+            // The manager may have started since the first lookup. It publishes its socket before it listens.
+            if let Some(socket) = published() {
+                return Ok(Box::new(tls::has_spoken(UnixStream::connect(socket).await?).await?));
+            }
             Err(io::Error::new(ErrorKind::PermissionDenied, format!("no credentials for {address}")))
         }
     }
@@ -359,6 +327,28 @@ mod tests {
         for bad in ["", " , ", "host", "host:port", "a:1,b"] {
             assert!(parse(bad).is_err(), "{bad}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_local_manager_that_starts_during_the_connection_needs_no_credentials() {
+        use futures_util::FutureExt;
+        use tokio::io::AsyncWriteExt;
+
+        let tcp = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, dir) = (tcp.local_addr().unwrap().to_string(), tempfile::tempdir().unwrap());
+        let mut reaching = Box::pin(reach(&address, None));
+        assert!(reaching.as_mut().now_or_never().is_none());
+        let socket = dir.path().join("manager.sock");
+        let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+        local::publish(&address, &socket).unwrap();
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let _ = stream.write_all(b"hello").await;
+            }
+        });
+        let reached = reaching.await;
+        local::withdraw(&address, &socket);
+        reached.unwrap();
     }
 
     #[tokio::test]

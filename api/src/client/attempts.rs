@@ -1,16 +1,18 @@
 //! Decides which manager a call asks next, and when it gives up.
 //!
-//! Nothing here is generic, because [`Client::call`] is compiled again for each of its callers.
+//! Nothing here is generic, because `Client::call` is compiled again for each of its callers.
 
+use std::io::ErrorKind;
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::{Client, is_not_supported, is_refused};
 use crate::error::{Code, Error, is_unauthenticated};
+use crate::services::Services;
 
 /// How long all addresses may refuse connections before the call fails, once one has answered: a restart takes less.
 const GONE: Duration = Duration::from_secs(4);
@@ -21,10 +23,21 @@ const ABSENT: Duration = Duration::from_secs(1);
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
+#[derive(Clone)]
+pub(super) struct Manager {
+    pub(super) address: String,
+    pub(super) services: Services,
+    /// Whether it has said something on the present connection.
+    pub(super) is_connected: Arc<AtomicBool>,
+}
+
 /// The attempts of one call. Each round asks the managers in order. The next one is asked when the earlier ones have failed, or
 /// have not connected within `side_by_side`. A manager that is connected may take its time.
 pub(super) struct Attempts<'a> {
-    client: &'a Client,
+    managers: &'a [Manager],
+    timeout: Duration,
+    side_by_side: Duration,
+    has_answered: &'a AtomicBool,
     began: Instant,
     deadline: Pin<Box<Sleep>>,
     /// Delays the next attempt.
@@ -46,11 +59,19 @@ struct Round {
 }
 
 impl<'a> Attempts<'a> {
-    pub(super) fn new(client: &'a Client) -> Self {
+    pub(super) fn new(
+        managers: &'a [Manager],
+        timeout: Duration,
+        side_by_side: Duration,
+        has_answered: &'a AtomicBool,
+    ) -> Self {
         Self {
-            client,
+            managers,
+            timeout,
+            side_by_side,
+            has_answered,
             began: Instant::now(),
-            deadline: Box::pin(sleep(client.deadline)),
+            deadline: Box::pin(sleep(timeout)),
             delay: None,
             pause: FIRST_PAUSE,
             last_error: Error::new(Code::Unavailable, "no manager is responding"),
@@ -60,16 +81,16 @@ impl<'a> Attempts<'a> {
 
     /// The index of the manager to ask now. Fails when the deadline has passed.
     pub(super) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<usize, Error>> {
-        let Self { client, round, .. } = self;
         if self.deadline.as_mut().poll(context).is_ready() {
-            return Poll::Ready(Err(client.in_vain(client.deadline, self.last_error.clone())));
+            return Poll::Ready(Err(self.in_vain(self.timeout)));
         }
-        while round.asked < client.managers.len() {
+        let round = &mut self.round;
+        while round.asked < self.managers.len() {
             if let Some(delay) = &mut self.delay {
                 ready!(delay.as_mut().poll(context));
             }
-            self.delay = Some(Box::pin(sleep(client.side_by_side)));
-            if !round.open.iter().any(|at| client.managers[*at].is_connected.load(Ordering::Relaxed)) {
+            self.delay = Some(Box::pin(sleep(self.side_by_side)));
+            if !round.open.iter().any(|at| self.managers[*at].is_connected.load(Ordering::Relaxed)) {
                 let at = round.asked;
                 round.asked += 1;
                 round.open.push(at);
@@ -87,7 +108,7 @@ impl<'a> Attempts<'a> {
         if !is_rejection && error.code != Code::Unavailable {
             return Err(error);
         }
-        error.cause = format!("{}: {}", self.client.managers[at].address, error.cause);
+        error.cause = format!("{}: {}", self.managers[at].address, error.cause);
         if is_rejection {
             self.round.rejection = Some(error);
         } else {
@@ -97,7 +118,7 @@ impl<'a> Attempts<'a> {
         self.round.open.retain(|it| *it != at);
         if self.round.open.is_empty() {
             self.delay = None;
-            if self.round.asked == self.client.managers.len() {
+            if self.round.asked == self.managers.len() {
                 return self.end_round();
             }
         }
@@ -110,15 +131,46 @@ impl<'a> Attempts<'a> {
             if let Some(error) = round.rejection {
                 return Err(error);
             }
-            let limit = if self.client.has_answered.load(Ordering::Relaxed) { GONE } else { ABSENT };
+            let limit = if self.has_answered.load(Ordering::Relaxed) { GONE } else { ABSENT };
             if self.began.elapsed() > limit {
-                return Err(self.client.in_vain(limit, self.last_error.clone()));
+                return Err(self.in_vain(limit));
             }
         }
         self.delay = Some(Box::pin(sleep(self.pause)));
         self.pause = (self.pause * 2).min(LONGEST_PAUSE);
         Ok(())
     }
+
+    fn in_vain(&self, waited: Duration) -> Error {
+        let last = self.last_error.clone();
+        let asked: Vec<&str> = self.managers.iter().map(|it| it.address.as_str()).collect();
+        Error {
+            what: format!("no manager answered within {waited:?}"),
+            cause: format!("tried {}; last error: {}", asked.join(", "), last.cause),
+            remedy: "start a majority of the managers, or pass the addresses of running managers with --host"
+                .into(),
+            ..last
+        }
+    }
+}
+
+/// Whether the program of the manager, or of the leader that it asked, does not know the call.
+fn is_not_supported(status: &tonic::Status) -> bool {
+    status.code() == tonic::Code::Unimplemented
+}
+
+/// Whether nothing listens at the address, or its name is not known.
+fn is_refused(status: &tonic::Status) -> bool {
+    let mut cause = std::error::Error::source(status);
+    while let Some(error) = cause {
+        if let Some(error) = error.downcast_ref::<std::io::Error>() {
+            let is_gone = matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::NotFound);
+            // The standard library has no kind for it.
+            return is_gone || error.to_string().starts_with("failed to lookup address information");
+        }
+        cause = error.source();
+    }
+    false
 }
 
 #[cfg(test)]
@@ -128,7 +180,7 @@ mod tests {
     use tonic::{Response, Status};
 
     use super::*;
-    use crate::Addresses;
+    use crate::{Addresses, Client};
 
     fn client() -> Client {
         Client::new(&Addresses::parse("/none/a,/none/b").unwrap(), None)
