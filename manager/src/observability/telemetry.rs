@@ -56,7 +56,7 @@ impl Telemetry {
 
     #[cfg(feature = "otlp")]
     fn exporting(is_named: bool) -> Option<Self> {
-        Some(Self { exporter: otlp::Exporter::start(is_named)? })
+        Some(Self { exporter: otlp::Exporter::start((!is_named).then_some(SCOPE), || NEXT.get())? })
     }
 
     /// Exports the remaining spans. Blocks for a moment.

@@ -154,7 +154,7 @@ fn shortest_way(arrows: &Arrows, from: usize, to: usize) -> Option<Vec<usize>> {
         if way.len() > 1 && last == to {
             return Some(way);
         }
-        let next = arrows.keys().filter(|(it, _)| *it == last).map(|(_, next)| *next);
+        let next = arrows.range((last, 0)..(last + 1, 0)).map(|((_, next), _)| *next);
         ways.extend(next.filter(|it| seen.insert(*it)).map(|it| [&way[..], &[it]].concat()));
     }
     None

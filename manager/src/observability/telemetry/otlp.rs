@@ -7,29 +7,30 @@ use opentelemetry::{KeyValue, global};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator, SdkTracerProvider};
 
-use super::{NEXT, SCOPE};
+/// Returns the ids of the next span, if they are not random.
+type FixedIds = fn() -> Option<(TraceId, SpanId)>;
 
 /// How long a stopping manager waits for the export of the last spans.
 const FLUSHED_IN: Duration = Duration::from_secs(2);
 
 /// Random ids, except for spans whose ids are derived from a revision.
-#[derive(Debug, Default)]
-struct Ids(RandomIdGenerator);
+#[derive(Debug)]
+struct Ids(RandomIdGenerator, FixedIds);
 
 impl IdGenerator for Ids {
     fn new_trace_id(&self) -> TraceId {
-        NEXT.get().map_or_else(|| self.0.new_trace_id(), |(trace, _)| trace)
+        self.1().map_or_else(|| self.0.new_trace_id(), |(trace, _)| trace)
     }
 
     fn new_span_id(&self) -> SpanId {
-        NEXT.get().map_or_else(|| self.0.new_span_id(), |(_, span)| span)
+        self.1().map_or_else(|| self.0.new_span_id(), |(_, span)| span)
     }
 }
 
 pub(super) struct Exporter(SdkTracerProvider);
 
 impl Exporter {
-    pub(super) fn start(is_named: bool) -> Option<Self> {
+    pub(super) fn start(service: Option<&'static str>, fixed: FixedIds) -> Option<Self> {
         let exporter = match opentelemetry_otlp::SpanExporter::builder().with_tonic().build() {
             Ok(exporter) => exporter,
             Err(error) => {
@@ -38,12 +39,12 @@ impl Exporter {
             }
         };
         let mut resource = Resource::builder();
-        if !is_named {
-            resource = resource.with_service_name(SCOPE);
+        if let Some(service) = service {
+            resource = resource.with_service_name(service);
         }
         let resource = resource.with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")));
         let provider = SdkTracerProvider::builder()
-            .with_id_generator(Ids::default())
+            .with_id_generator(Ids(RandomIdGenerator::default(), fixed))
             .with_resource(resource.build())
             .with_batch_exporter(exporter)
             .build();
