@@ -199,7 +199,7 @@ impl Attack {
         for i in 0..3 {
             if self.mended.is_none()
                 && self.cluster.is_running(i)
-                && self.cluster.manager_mut(i).ended().is_some()
+                && let Some(code) = self.cluster.manager_mut(i).ended()
             {
                 let log = self.cluster.manager(i).log();
                 self.cluster.kill(i);
@@ -207,8 +207,10 @@ impl Attack {
                     || self.off_by_days.contains(&i)
                     || std::mem::take(&mut self.bad_disks[i]);
                 if !expected {
-                    let last: Vec<&str> = log.lines().rev().take(10).collect();
-                    self.violations.push(format!("m{} ended by itself: {}", i + 1, last.join("; ")));
+                    // The schedule may never fail again, so the whole log is needed now.
+                    eprintln!("the log of m{}:\n{log}", i + 1);
+                    self.violations
+                        .push(format!("m{} exited unexpectedly with code {code} (-1: a signal)", i + 1));
                 }
                 if self.removed == Some(i) {
                     self.removed = None;
