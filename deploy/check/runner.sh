@@ -45,6 +45,7 @@ run_suite() {
         set -e
         # With a trap, bash waits until the current command has stopped its own processes.
         trap 'exit 143' TERM
+        use_local_docker
         for tool in ${TOOLS[$suite]:-}; do "need_${tool//-/_}"; done
         isolate "$results/$suite"
         "suite_${suite//-/_}"
