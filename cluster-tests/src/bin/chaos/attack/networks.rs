@@ -23,6 +23,12 @@ fn copy(from: &Path, to: &Path) {
     assert!(done.success(), "{} is copied", from.display());
 }
 
+/// The size of the largest file in a directory, which may change meanwhile.
+fn largest_file(directory: &Path) -> u64 {
+    let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    files.filter_map(|it| it.metadata().ok()).map(|it| it.len()).max().unwrap_or(0)
+}
+
 /// Waits until a process ends by itself; false if it does not in time.
 async fn leaves(mut ended: impl FnMut() -> bool) -> bool {
     let began = Instant::now();
@@ -124,7 +130,7 @@ impl Attack {
             self.broken("a manager ended because of a copy of it");
         }
         // A copy that was admitted usually exits as well, once the leader notices that its log is outdated.
-        if second.ended().is_some() && !second.log().contains("already running") {
+        if second.ended().is_some() && !second.log().contains("uses a copy of") {
             self.broken("a copy of a running manager was not recognised as one");
         }
     }
@@ -242,7 +248,9 @@ impl Attack {
         let text: Vec<String> =
             (0..30).map(|n| group(&format!("g{n}"), 1, "v1").replace("echo hi", &large)).collect();
         let asked = Cluster::commit_all_by(&client, &text).await;
-        if asked.is_ok() {
+        // An accepted entry may never be acknowledged, because its replication times out.
+        let is_stored = |i| largest_file(&self.cluster.database(i)) >= (text.len() * large.len()) as u64;
+        if asked.is_ok() || (0..3).any(is_stored) {
             self.broken("fifteen megabytes were taken into the log");
         }
         let store = self.store.clone();
