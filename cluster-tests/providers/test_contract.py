@@ -37,7 +37,8 @@ def test_the_life_cycle_and_its_requests(front, plugin):
     listed = plugin.wait_for(instance)
     [machine] = front.cloud.own()
     assert listed["LogicalID"] == "db-1"
-    assert machine.user_data == (BOOT_SCRIPT if front.HAS_USER_DATA else "")
+    # A server that boots from the network fetches its boot data after it is listed as running.
+    until("the machine has its boot data", lambda: machine.user_data == (BOOT_SCRIPT if front.HAS_USER_DATA else ""))
     assert not front.HAS_ADDRESSES or listed["Properties"]["Addresses"][0] == machine.address
     assert "tee /x" not in json.dumps(listed)
     plugin.call("Label", Instance=instance, Labels={"infrakit.group": "db", "A.b/c": "::1"})
