@@ -88,6 +88,8 @@ need_rocksdb() { # optimisation
             -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT
             -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT -include cstdint
             -I"$source/rocksdb/include" -I"$source/rocksdb" -I"$source")
+        # Huge pages, as for rustc in .cargo/config.toml.
+        export GLIBC_TUNABLES=glibc.malloc.hugetlb=1
         local total
         total=$(ls ./*.cc | wc -l)
         # Each with its optimisation.
