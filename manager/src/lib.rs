@@ -61,3 +61,26 @@ pub async fn reconcile_while_leading<W: World>(replica: Replica, world: Arc<W>, 
     };
     leadership::while_leading(role, work).await;
 }
+
+/// Like [`reconcile_while_leading`], and also changes the Raft membership as managers join and retire.
+pub async fn manage_while_leading<W: World>(replica: Replica, world: Arc<W>, clock: Clock) {
+    let (gate, dial) = (CallGate::default(), dial::Secure::new(api::tls::Tls::default()));
+    let members =
+        members::Members::new(replica.clone(), replica.watch_role(), clock.clone(), gate.clone(), dial);
+    let members = &members;
+    let work = |term| {
+        let assessments = Assessments::default();
+        let controllers = controllers::run(
+            term,
+            replica.clone(),
+            world.clone(),
+            assessments.clone(),
+            clock.clone(),
+            gate.clone(),
+        );
+        async move {
+            tokio::join!(members.keep(term), members.retire(term, &assessments), controllers);
+        }
+    };
+    leadership::while_leading(replica.watch_role(), work).await;
+}

@@ -171,6 +171,9 @@ pub enum Refusal {
     /// The change conflicts with an object other than a group, or with the relations between objects. The
     /// message names the objects.
     Object { why: ObjectRefusal, message: String },
+    /// The command would have to destroy the machines of all voting managers. Add a manager on another machine
+    /// first, or release the group with `infrakit group free` and delete its machines at the provider.
+    LastManagers { group: GroupId },
 }
 
 /// The reasons of [`Refusal::Object`].
@@ -292,6 +295,12 @@ impl fmt::Display for Refusal {
             Refusal::Rollout { group, why } => write!(f, "group `{group}`: {why}"),
             Refusal::BadSetting { key, message } => write!(f, "`{key}`: {message}"),
             Refusal::Object { message, .. } => f.write_str(message),
+            Refusal::LastManagers { group } => {
+                write!(
+                    f,
+                    "group `{group}` runs the last managers, and they cannot destroy their own machines"
+                )
+            }
         }
     }
 }

@@ -65,11 +65,15 @@ pub enum Protection {
     StopFirst,
     /// Members whose logical IDs were removed are destroyed within `MaxUnavailable`.
     RenameInTurn,
+    /// The machine of a removed manager stays until Raft has committed the removal.
+    RemovalCommitted,
+    /// The failed first replacement in a quorum is replaced from the stable template.
+    QuorumRestored,
 }
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
 /// left out together with it.
-pub const PROTECTIONS: [(&str, &[Protection]); 17] = [
+pub const PROTECTIONS: [(&str, &[Protection]); 19] = [
     ("vote-sync", &[Protection::VoteSync]),
     ("barrier+admission", &[Protection::Barrier, Protection::Admission]),
     ("admission", &[Protection::Admission]),
@@ -87,6 +91,8 @@ pub const PROTECTIONS: [(&str, &[Protection]); 17] = [
     ("own-tags-first", &[Protection::OwnTagsFirst]),
     ("went-back", &[Protection::WentBack]),
     ("breaker", &[Protection::Breaker]),
+    ("removal-committed", &[Protection::RemovalCommitted]),
+    ("quorum-restored", &[Protection::QuorumRestored]),
 ];
 
 /// The failpoints that only the simulation with ground truth notices.

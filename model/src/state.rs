@@ -12,6 +12,7 @@ mod group;
 mod groups;
 mod in_place;
 mod invariants;
+mod last_managers;
 mod lifecycle;
 mod members;
 mod object_resize;
@@ -86,6 +87,9 @@ pub struct State {
     pub learners: OrdSet<NodeId>,
     /// Managers that are no longer members, with the identity of their data directory: they are rejected.
     pub removed: OrdMap<NodeId, String>,
+    /// The removed managers that the committed Raft membership still lists. Raft may need their votes, so their machines stay.
+    /// Since feature level 4.
+    pub leaving: OrdMap<NodeId, Manager>,
     pub variables: OrdMap<String, Variable>,
     pub authorities: Option<Authorities>,
     pub tokens: OrdMap<TokenId, Token>,
@@ -127,7 +131,10 @@ impl State {
             level: self.level,
             events: Vec::new(),
         };
-        let answer = match self.check_against_objects(&command.change) {
+        let checked = self
+            .check_against_objects(&command.change)
+            .and_then(|()| self.check_keeps_a_manager(&command.change));
+        let answer = match checked {
             Ok(()) => self.change(&mut context, &command.change),
             Err(refusal) => Answer::Refused(refusal),
         };

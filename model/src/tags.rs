@@ -33,6 +33,10 @@ pub const EXCLUSIVE: &str = "infrakit.exclusive";
 /// provider has no capacity, unless `Updating.MaxSurge` is 0.
 pub const SCARCE: &str = "infrakit.scarce";
 
+/// `true` on a voting member of a consensus group, such as etcd. If the first replacement of a rollout fails, its slot returns to the
+/// stable template, unless `Healing.Replace` is false.
+pub const QUORUM: &str = "infrakit.quorum";
+
 /// Set by a plugin on an instance that its provider is about to take away. The managers drain and replace the instance.
 pub const INTERRUPTED: &str = "infrakit.interrupted";
 

@@ -175,6 +175,7 @@ impl RaftStateMachine<Types> for Machine {
                     None
                 }
             };
+            self.state.apply_membership(|node| self.membership.get_node(&node.0).is_some());
             // Where the disk is memory, in tests and simulations, every entry is held against what must hold.
             if cfg!(debug_assertions) && !self.db.blocks() {
                 self.state.check().unwrap_or_else(|broken| panic!("after {id:?}: {broken}"));

@@ -50,7 +50,7 @@ pub(crate) struct Cluster {
     clock: Clock,
 }
 
-struct NobodyJoins;
+pub(crate) struct NobodyJoins;
 
 impl JoinHandler for NobodyJoins {
     fn join(&self, _: Application, _: PeerIdentity) -> BoxFuture<'_, Result<Joined, (String, bool)>> {
@@ -58,7 +58,7 @@ impl JoinHandler for NobodyJoins {
     }
 }
 
-fn address(node: usize) -> String {
+pub(crate) fn address(node: usize) -> String {
     format!("m{node}:1")
 }
 

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 
 use model::failpoints::{OF_ROLLOUTS, PROTECTIONS, Protection};
-use sim::Kind::{Everything, GroundTruth, Healing};
+use sim::Kind::{Everything, GroundTruth, Healing, Managers};
 use sim::{Kind, Plan, run};
 
 /// For each failpoint: the kind of run, its [`Plan::only_faults`], a seed to try first, and a part of the violation that the
@@ -28,6 +28,8 @@ const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUT
     ("own-tags-first", Everything, &[21], 501, "was made while"),
     ("went-back", Everything, &[], 501, "follower log reversion"),
     ("breaker", Healing, &[], 502, "while many were ill at once"),
+    ("removal-committed", Managers, &[], 501, "while its manager still voted"),
+    ("quorum-restored", Managers, &[], 501, "after a broken template"),
     ("listed-running", GroundTruth, &[], 504, "must serve"),
     ("fresh-health", GroundTruth, &[], 513, "became stable"),
     ("vanished-fails", GroundTruth, &[], 504, "with Vanishes"),

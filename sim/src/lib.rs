@@ -15,6 +15,7 @@ mod damage;
 mod faults;
 mod healing;
 mod judge;
+mod managers;
 mod moment;
 mod net;
 mod objects;

@@ -52,6 +52,9 @@ struct Args {
     /// Resources, a group, an enrollment and an ingress are applied, changed and deleted while leaders die
     #[arg(long, conflicts_with_all = ["sweep", "without", "rollouts", "healing", "ground_truth"])]
     objects: bool,
+    /// The managers run on a group that goes from 3 to 5, 3, 1 and 3 members and gets a broken template, and keep their quorum
+    #[arg(long, conflicts_with_all = ["sweep", "without", "rollouts", "healing", "ground_truth", "objects"])]
+    managers: bool,
     /// Faults in one run
     #[arg(long, default_value_t = 10)]
     faults: u32,
@@ -78,6 +81,7 @@ fn main() -> ExitCode {
         (_, true, _) => Kind::Healing,
         (_, _, true) => Kind::GroundTruth,
         _ if args.objects => Kind::Objects,
+        _ if args.managers => Kind::Managers,
         _ => Kind::Everything,
     };
     let plan = Plan { faults: args.faults, story, size, ..Plan::default() };
@@ -160,6 +164,7 @@ fn tell_violations(seed: u64, plan: &Plan, violations: &[String]) {
         Kind::Everything => "",
         Kind::Rollouts => " --rollouts",
         Kind::Objects => " --objects",
+        Kind::Managers => " --managers",
         Kind::Healing => " --healing",
         Kind::GroundTruth => " --ground-truth",
     };

@@ -39,6 +39,8 @@ pub enum Kind {
     GroundTruth,
     /// Resources, a group, an enrollment and an ingress.
     Objects,
+    /// The managers run on the members of a group that grows, shrinks and rolls out.
+    Managers,
 }
 
 /// How a run is made.
@@ -123,6 +125,7 @@ pub fn run(seed: u64, plan: &Plan) -> Run {
         Kind::Everything => runtime.block_on(story.run()),
         Kind::Rollouts => runtime.block_on(story.roll()),
         Kind::Objects => runtime.block_on(story.run_objects()),
+        Kind::Managers => runtime.block_on(story.run_managers(seed)),
         Kind::Healing => runtime.block_on(story.heal()),
         Kind::GroundTruth => runtime.block_on(story.check_ground_truth()),
     }));

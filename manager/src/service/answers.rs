@@ -85,6 +85,14 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
         }
         Refusal::IsRotating => error(Code::Conflict, "`infrakit ca show` shows the rotation's progress"),
         Refusal::NoManager { .. } => error(Code::NotFound, "`infrakit node ls` lists the managers"),
+        Refusal::LastManagers { group } => error(
+            Code::Guarded,
+            &format!(
+                "to replace the only manager's machine, grow the group to 3 first. To move the managers, join new ones and \
+                 remove these with `infrakit node rm`. To delete the cluster, destroy its other groups, run \
+                 `infrakit group free {group}`, and delete the remaining machines at the provider. Nothing was changed"
+            ),
+        ),
         Refusal::LastVoter => error(Code::Guarded, "join another manager first; nothing was changed"),
         Refusal::Object { why, .. } => match why {
             ObjectRefusal::NotFound => error(Code::NotFound, "`infrakit get` lists the objects"),
@@ -187,6 +195,7 @@ mod tests {
             Refusal::TooManyTerraformStates { most: 100 },
             Refusal::SizeOutOfRange { group: "web".into(), size: 9, limits: Default::default() },
             ObjectRefusal::InUse.because("group/web is used by ingress/web".into()),
+            Refusal::LastManagers { group: "web".into() },
         ]
     }
 
@@ -226,6 +235,7 @@ mod tests {
             Refusal::TooManyTerraformStates { .. } => 30,
             Refusal::SizeOutOfRange { .. } => 31,
             Refusal::Object { .. } => 32,
+            Refusal::LastManagers { .. } => 33,
         }
     }
 

@@ -88,6 +88,10 @@ impl MembershipView {
     pub fn may_retire(&self, state: &State, node: NodeId, stop_first: bool) -> Result<(), Unsafe> {
         let intended: BTreeSet<NodeId> = state.voters().collect();
         let desired = self.desired(state);
+        // A manager that never caught up has no vote to lose. It may be unable to catch up, for example behind a firewall.
+        if intended.contains(&node) && !desired.contains(&node) {
+            return Ok(());
+        }
         // A successor that has not caught up has no vote yet, and the next one would leave too early.
         if desired != intended {
             let (reachable, needed) = (desired.len(), intended.len());
@@ -199,6 +203,7 @@ mod tests {
         let (state, mut view) = of(4, 0b1111, 0);
         view.sets = vec![BTreeSet::from([1, 2, 3].map(NodeId))];
         assert!(view.may_retire(&state, NodeId(1), true).is_err());
+        assert_eq!(view.may_retire(&state, NodeId(4), false), Ok(()));
         view.ready = BTreeSet::from([NodeId(4)]);
         assert_eq!(view.may_retire(&state, NodeId(1), false), Ok(()));
     }

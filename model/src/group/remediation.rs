@@ -147,7 +147,7 @@ impl Care {
         self.remedies.get(slot).map_or(Timestamp(0), |it| it.next_from())
     }
 
-    /// Takes back the replacement that was counted at this time. Its successor was refused, so nothing was replaced.
+    /// Takes back the replacement that was counted at this time. Its plugin call was refused, so nothing was replaced.
     pub(crate) fn uncount_remedy(&mut self, slot: &Slot, counted_at: Timestamp) {
         let Some(it) = self.remedies.get(slot).copied().filter(|it| it.last == counted_at) else { return };
         match it.count {

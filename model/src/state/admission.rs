@@ -9,7 +9,7 @@
 //! * Healing requires that the member is not ready, that the circuit breaker is closed, and that the slot has
 //!   not been replaced too often.
 //! * An unproven target template gets only as many members as its trial allows.
-//! * The machine of a manager is never destroyed.
+//! * The machine of a manager is destroyed only after the manager's removal from the Raft membership is committed.
 //! * Open intents, the cluster's instances and the creation rate stay within the bounds in `limits.rs`.
 //!
 //! The planner applies the same limits beforehand, so that it reports a wait reason instead of being denied.

@@ -9,6 +9,7 @@ use crate::access::{Authorities, Authority, Token, TokenId};
 use crate::answer::{Answer, Refusal};
 use crate::command::{Machine, Manager, MemberRole};
 use crate::event::Kind;
+use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{ClusterId, NodeId};
 
 impl State {
@@ -192,6 +193,14 @@ impl State {
         }
     }
 
+    /// Releases the machines of removed managers that are not in the committed Raft membership. A replica calls this after every
+    /// log entry. Learners count as members, because a promotion that began before the removal can still follow.
+    pub fn apply_membership(&mut self, is_member: impl Fn(NodeId) -> bool) {
+        while let Some(left) = self.leaving.keys().copied().find(|it| !is_member(*it)) {
+            self.leaving.remove(&left);
+        }
+    }
+
     /// The managers with the role of a voter.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> {
         self.managers.keys().copied().filter(|id| !self.learners.contains(id))
@@ -243,7 +252,13 @@ impl State {
                 MemberRole::Removed => {
                     self.learners.remove(node);
                     if let Some(gone) = self.managers.remove(node) {
-                        self.removed.insert(*node, gone.storage);
+                        self.removed.insert(*node, gone.storage.clone());
+                        if context.level >= 4
+                            && gone.instance.is_some()
+                            && !is_left_out(Protection::RemovalCommitted)
+                        {
+                            self.leaving.insert(*node, gone);
+                        }
                     }
                     (Kind::ManagerRemoved, "was removed from the cluster")
                 }

@@ -16,7 +16,7 @@ use crate::command::Verb;
 use crate::event::{Kind, Sentence};
 use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{GroupId, InstanceId, InstanceRef, IntentId, Revision, Slot};
-use crate::intent::{Intent, Outcome, Task};
+use crate::intent::{Intent, Outcome, Reason, Task};
 use crate::report::{Adoption, Fact, Report};
 use crate::time::Timestamp;
 use crate::took::Took;
@@ -221,6 +221,12 @@ impl GroupState {
             if has_holder {
                 self.care.uncount_remedy(slot, open.since);
             }
+        }
+        // A drain can take many refused calls. Counting each would block the slot's healing for an hour.
+        if let (Task::Destroy { slot: Some(slot), reason: Reason::Remediation, .. }, Err(_), 4..) =
+            (&open.task, done, context.level)
+        {
+            self.care.uncount_remedy(slot, open.since);
         }
         // What was attempted twice was waited for.
         if done.is_ok() && open.attempt == 1 && context.level >= 2 {

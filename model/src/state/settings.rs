@@ -247,7 +247,7 @@ impl State {
             instances: self.ceiling().map_or(usize::MAX, |most| most.saturating_sub(present)),
             overfull: self.ceiling().is_some_and(|most| present > most),
             open: self.room(group, &sums),
-            hosts: self.managers.values().filter_map(machine).collect(),
+            hosts: self.managers.values().chain(self.leaving.values()).filter_map(machine).collect(),
             probes_fail: self.probes_fail(group, &sums),
             groups: self.groups.len(),
             index,

@@ -28,11 +28,15 @@ impl GroupState {
         !is_proven && !self.phase.is_complete() && self.fallback().is_some()
     }
 
+    /// Whether a failure, rather than an operator, has stopped the rollout.
+    pub fn is_stopped_by_failure(&self) -> bool {
+        matches!(self.phase, Phase::Paused { .. } | Phase::Failed { .. })
+            && self.rollout.cause.as_ref().is_some_and(Cause::is_failure)
+    }
+
     /// The template for healing and scale-up.
     pub fn fill_template(&self) -> Revision {
-        let has_failed = matches!(self.phase, Phase::Paused { .. } | Phase::Failed { .. })
-            && self.rollout.cause.as_ref().is_some_and(Cause::is_failure);
-        self.fallback().filter(|_| has_failed || self.is_on_trial()).unwrap_or(self.target)
+        self.fallback().filter(|_| self.is_stopped_by_failure() || self.is_on_trial()).unwrap_or(self.target)
     }
 
     /// Whether new instances may have this template.

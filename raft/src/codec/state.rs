@@ -98,6 +98,7 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
             write_group(it, state.level, written);
         });
     }
+    let manager_of = |(id, it): (&NodeId, _)| pb::ManagerOf { id: id.0, manager: Some(manager(it)) };
     let after = pb::State {
         revisions: state
             .revisions
@@ -110,11 +111,8 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
                 pb::RevisionOf { object: Some(object), revision: revision.0 }
             })
             .collect(),
-        managers: state
-            .managers
-            .iter()
-            .map(|(id, it)| pb::ManagerOf { id: id.0, manager: Some(manager(it)) })
-            .collect(),
+        managers: state.managers.iter().map(manager_of).collect(),
+        leaving: state.leaving.iter().map(manager_of).collect(),
         variables: state
             .variables
             .iter()
@@ -202,6 +200,9 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
     }
     for it in read.managers {
         state.managers.insert(NodeId(it.id), from_manager(it.manager)?);
+    }
+    for it in read.leaving {
+        state.leaving.insert(NodeId(it.id), from_manager(it.manager)?);
     }
     state.learners = read.learners.into_iter().map(NodeId).collect();
     state.removed = read.removed.into_iter().map(|it| (NodeId(it.id), it.storage)).collect();

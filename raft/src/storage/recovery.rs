@@ -78,6 +78,7 @@ impl Disk {
                 }
                 EntryPayload::Membership(changed) => members = changed,
             }
+            state.apply_membership(|node| members.get_node(&node.0).is_some());
             last = Some(id);
             Ok(ControlFlow::Continue(()))
         })?;

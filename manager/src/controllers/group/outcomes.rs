@@ -119,7 +119,7 @@ impl<W: World> Reconciler<W> {
         match members.iter().find(|it| it.node == *node) {
             Some(member) if *node == me || is_fresh(member) => (health, message),
             Some(_) => {
-                (Health::Unhealthy, format!("manager `{}` on this instance is not responding", manager.name))
+                (Health::Unhealthy, format!("manager `{}` on this instance is not responding at {}", manager.name, manager.address))
             }
             None => (
                 Health::Unhealthy,

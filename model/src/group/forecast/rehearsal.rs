@@ -205,6 +205,7 @@ impl<'a> Rehearsal<'a> {
         if let Some(manager) = on_it.and_then(|id| self.state.managers.get_mut(&id)) {
             manager.instance = None;
         }
+        self.state.leaving.clear();
     }
 
     /// How long members took lately: those of the group, or of another one with the same plugin.

@@ -8,12 +8,15 @@ use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{InstanceRef, Slot};
 use crate::limits::HEALTH_EVERY;
-use crate::observed::{Health, HealthSample};
+use crate::observed::{Backoff, Health, HealthSample};
 use crate::report::Finding;
 use crate::rollout::Phase;
 use crate::spec::{HealthGate, Windows};
-use crate::state::Verdict;
+use crate::state::{Member, Verdict};
 use crate::time::{Millis, Timestamp};
+
+/// Long enough for a provider to release the address of the previous machine.
+const REFUSED_VOTER_TIMEOUT: Millis = Millis::seconds(300);
 
 impl<'a> Planner<'a> {
     /// Reports the new members that have failed, and a rollout that has exceeded its `ProgressDeadline`.
@@ -118,12 +121,22 @@ impl<'a> Planner<'a> {
         let since =
             self.group.rollout.progressed.max(self.observed.leading_since).max(self.observed.outage_ended_at);
         let elapsed = windows.open_between(since.max(self.observed.held_at), self.now);
-        if elapsed >= deadline {
+        if elapsed >= deadline || self.is_voter_refused() {
             // `stop_for_failures` adds the cause when all waits are known.
             self.plan.findings.push(Finding::NoProgress { message: String::new() });
         } else {
             self.wake(self.now + Millis(deadline.0 - elapsed.0));
         }
+    }
+
+    /// Whether a quorum has had an empty slot for too long, because the plugins refuse to create its member from the unproven target.
+    fn is_voter_refused(&self) -> bool {
+        let is_refused = |(slot, backoff): (&Slot, &Backoff)| {
+            backoff.template == self.group.target
+                && self.now.since(backoff.since.max(self.group.rollout.since)) >= REFUSED_VOTER_TIMEOUT
+                && self.group.roster.get(slot).is_none_or(Member::is_free)
+        };
+        self.group.is_on_trial() && self.observed.backoff.iter().any(is_refused) && self.is_quorum()
     }
 
     /// A failure may stop the rollout and change the template for new members, so a plan that reports one begins nothing.

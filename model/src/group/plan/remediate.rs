@@ -10,6 +10,7 @@ use super::evidence;
 use super::planner::{Planner, RunningMember};
 use super::steps::Action;
 use super::waiting::Wait;
+use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{InstanceRef, Slot};
 use crate::intent::Reason;
 use crate::limits::{CRASH_BACKOFF, HEALTH_EVERY, REMEDIES_WINDOW};
@@ -18,6 +19,9 @@ use crate::remediation::Asked;
 use crate::state::{Lifecycle, Occupied, Verdict};
 use crate::tags;
 use crate::time::Timestamp;
+
+/// No quorum is larger, so a large group is not searched for voters.
+const MAX_VOTERS: usize = 16;
 
 /// What is done to a member.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -99,7 +103,8 @@ impl<'a> Planner<'a> {
         let healing = &self.group.spec.healing;
         let mark = self.group.care.mark(member.instance);
         let can_restart = member.health.is_settled() && self.can_restart(member);
-        let has_remedy = can_restart || healing.replaces(&self.group.spec.allocation);
+        let weakens_quorum = self.weakens_quorum(member);
+        let has_remedy = can_restart || weakens_quorum || healing.replaces(&self.group.spec.allocation);
         let outlived = self.has_outlived_an_update(member);
         if mark.is_left_alone()
             || !has_remedy
@@ -111,6 +116,14 @@ impl<'a> Planner<'a> {
         let from = match member.health {
             Verdict::Ready => return None,
             Verdict::Booting if self.is_unlisted(member) => return None,
+            Verdict::Booting if weakens_quorum && self.has_failed(member) => {
+                return Some(self.group.rollout.since);
+            }
+            Verdict::Booting if weakens_quorum => {
+                return Some(
+                    member.since.max(self.observed.leading_since) + self.group.spec.updating.healthy_within(),
+                );
+            }
             Verdict::Booting if self.has_crashed(member) => return Some(self.retry_after_crash_at(member)),
             Verdict::Booting => {
                 return Some(member.since.max(self.observed.leading_since) + healing.boots_within());
@@ -131,6 +144,30 @@ impl<'a> Planner<'a> {
         let cured =
             mark.updated.filter(|_| outlived).map(|it| it.since + self.group.spec.updating.healthy_within());
         Some((from + healing.patience()).max(cured.unwrap_or_default()))
+    }
+
+    /// Whether the group's members vote, as managers or in the flavor's own consensus group.
+    pub(super) fn is_quorum(&self) -> bool {
+        let votes =
+            |it: &InstanceRef| self.observed.seen(it).is_some_and(|it| it.tag(tags::QUORUM) == Some("true"));
+        let is_quorum = self.group.template().template.makes_managers()
+            || self.group.members().take(MAX_VOTERS).any(votes);
+        is_quorum && !is_left_out(Protection::QuorumRestored)
+    }
+
+    /// Whether the member is the first replacement in a quorum, does not work, and a failure has stopped its rollout. Other groups keep
+    /// such a member for inspection, but a quorum of three tolerates no further failure meanwhile.
+    fn weakens_quorum(&self, member: &RunningMember<'_>) -> bool {
+        let group = self.group;
+        group.is_stopped_by_failure()
+            && member.template == group.target
+            && (group.is_on_trial() || group.roster.with_template(group.target).nth(1).is_none())
+            && (member.health == Verdict::Booting
+                || self.has_failed(member) && self.mark_of(member).updated.is_none())
+            && (self.sample_of(member).is_some_and(|it| it.health != Health::Healthy)
+                || self.not_running(member).is_some())
+            && group.spec.healing.replace != Some(false)
+            && self.is_quorum()
     }
 
     /// Whether a member that this group has just created exited before it was ever ready. Waiting cannot help it, and replacing it
@@ -197,7 +234,10 @@ impl<'a> Planner<'a> {
         if self.has_crashed(member) {
             return true;
         }
-        if member.health == Verdict::Booting && !self.plan.overdue.contains(member.instance) {
+        if member.health == Verdict::Booting
+            && !self.plan.overdue.contains(member.instance)
+            && !self.weakens_quorum(member)
+        {
             return false;
         }
         if let Verdict::Unhealthy { since } = member.health {
@@ -358,7 +398,10 @@ impl<'a> Planner<'a> {
             if !is_for_healing {
                 // A stopped rollout keeps a failed successor for inspection, but not in the way of healing the holder.
                 let is_useless = !self.serves(&new) && (is_hopeless || self.has_failed(&new));
-                if is_useless && self.remedy_due_at(&old).is_some_and(|at| at <= self.now) {
+                if is_useless
+                    && (self.weakens_quorum(&new)
+                        || self.remedy_due_at(&old).is_some_and(|at| at <= self.now))
+                {
                     self.destroy(&new, Reason::Remediation);
                 }
                 continue;

@@ -37,6 +37,15 @@ fn leave(story: &mut Story, plan: &Plan) -> bool {
     let runs_there = |it: &Manager| it.instance.as_ref().is_some_and(|it| it.may_be(machine));
     let node = *story.state.managers.iter().find(|(_, it)| runs_there(it)).expect("one runs there").0;
     story.apply(Change::SetMemberRole { nodes: vec![node], role: MemberRole::Removed });
+    story.look();
+    assert!(
+        story
+            .plan()
+            .actions
+            .iter()
+            .all(|it| !matches!(it, Action::Destroy { instance, .. } if *instance == machine.id))
+    );
+    story.state.apply_membership(|it| it != node);
     true
 }
 
@@ -161,4 +170,68 @@ fn a_member_that_is_ill_because_its_manager_has_left_goes_at_once_and_no_other()
     let plan = story.plan();
     assert_eq!(Vec::from_iter(plan.actions.iter().filter_map(Action::destroys_in)), [slot], "{plan:?}");
     assert!(plan.retire.is_empty(), "{plan:?}");
+}
+
+#[test]
+fn a_command_that_needs_the_last_managers_machine_destroyed_is_refused() {
+    use crate::command::{MemberOrder, Order, Steer};
+    let key = ObjectKey::group(&web());
+    let order = |order| Change::Member(MemberOrder { group: web(), instance: "i001".into(), order });
+    let (three, one) = (Allocation::Size(3), Allocation::LogicalIds(vec!["a".into()]));
+    for (allocation, change, is_refused) in [
+        (&three, Change::Object { key: key.clone(), verb: Verb::Destroy }, true),
+        (&three, Change::DeleteObjects { keys: vec![key.clone()], orphan: false }, true),
+        (&three, Change::DeleteObjects { keys: vec![key.clone()], orphan: true }, false),
+        (&three, Change::Resize { group: web(), size: 0, if_revision: None }, true),
+        (&three, Change::Resize { group: web(), size: 1, if_revision: None }, false),
+        (&three, Change::Declare { items: vec![Declaration::of(managers("v1", Allocation::Size(0)))] }, true),
+        (&three, order(Order::Destroy), false),
+        (&one, order(Order::Destroy), true),
+        (&one, order(Order::Replace), true),
+        (&Allocation::Size(1), order(Order::Replace), false),
+        (&one, Change::Object { key: key.clone(), verb: Verb::Rollout(Steer::Restart) }, true),
+    ] {
+        let mut story = Story::new(managers("v1", allocation.clone())).settles();
+        join(&mut story);
+        let refusal = Answer::Refused(crate::Refusal::LastManagers { group: web() });
+        assert_eq!(story.clone().apply(change.clone()) == refusal, is_refused, "{change:?}");
+        let mut older = story.clone();
+        older.state.level = 3;
+        assert_ne!(older.apply(change.clone()), refusal, "managers of 0.4.0 must compute the same state");
+        let any = story.state.managers.values().next().expect("a manager").clone();
+        let outside =
+            Manager { name: "x".into(), address: "x:1".into(), storage: "x".into(), instance: None, ..any };
+        story.apply(Change::Join { manager: outside, token: None });
+        assert_ne!(story.apply(change), refusal);
+    }
+}
+
+#[test]
+fn a_failed_first_replacement_in_a_quorum_returns_to_the_stable_template() {
+    for (is_quorum, replace, returns) in
+        [(true, None, true), (true, Some(false), false), (false, None, false)]
+    {
+        let of = |version| {
+            let mut spec = spec(version, Allocation::LogicalIds(["a", "b", "c"].map(LogicalId::from).into()));
+            (spec.updating.healthy_deadline, spec.healing.replace) = (Some(Millis::seconds(10)), replace);
+            spec
+        };
+        let mut story = Story::new(of("v1")).settles();
+        story.commit(of("v2"));
+        for _ in 0..60 {
+            story.step();
+            for (_, tags, health) in story.provider.iter_mut().filter(|(id, ..)| id.as_str() == "i004") {
+                tags.insert(tags::QUORUM.into(), is_quorum.to_string());
+                *health = Health::Unhealthy;
+            }
+        }
+        assert_eq!(story.group().phase, Phase::Paused { to: Revision(2) });
+        let expected = if returns { (5, 3, 3) } else { (4, 2, 2) };
+        let roster = &story.group().roster;
+        assert_eq!(
+            (story.made, roster.ready(), roster.other_than(Revision(2))),
+            expected,
+            "{is_quorum} {replace:?}"
+        );
+    }
 }

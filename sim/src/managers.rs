@@ -1,0 +1,84 @@
+//! A cluster that manages itself: each member of one group runs a manager, and destroying the member stops that manager instantly.
+
+mod machines;
+
+use std::time::Duration;
+
+use model::command::Declaration;
+use model::joining::JOIN_TOKEN;
+use model::spec::{Template, Updating};
+use model::{Allocation, Answer, Change, GroupSpec, Millis, Opaque, Part};
+use tokio::time::{Instant, sleep};
+
+use crate::story::{Plan, Run, Story};
+use machines::{BROKEN_IMAGES, Machines};
+
+/// Covers several leader changes, each of which restarts the deadlines. It is no longer than `ProgressDeadline`.
+const STEP_TIMEOUT: Duration = Duration::from_secs(600);
+const GROUP: &str = "managers";
+
+fn spec(names: &[u64], image: &str) -> GroupSpec {
+    let part = |plugin: &str, text| Part {
+        plugin: plugin.into(),
+        properties: Opaque::from_json(format!("{text:?}")),
+    };
+    GroupSpec {
+        id: GROUP.into(),
+        allocation: Allocation::LogicalIds(names.iter().map(|it| format!("n{it}").as_str().into()).collect()),
+        template: Template { instance: part("machines", image), flavor: part("manager", JOIN_TOKEN) },
+        updating: Updating { healthy_deadline: Some(Millis::seconds(40)), ..Updating::default() },
+        size_limits: Default::default(),
+        majors: Default::default(),
+        healing: Default::default(),
+    }
+}
+
+impl Story {
+    pub(crate) async fn run_managers(self, seed: u64) -> Run {
+        let mut run = Run { seed, ..Run::default() };
+        let machines = Machines::with_seed_manager().await;
+        let timeout = change_repeatedly(&machines, &self.plan, &mut run).await.err();
+        machines.add_results_to(&mut run);
+        run.violations.extend(timeout);
+        run
+    }
+}
+
+async fn change_repeatedly(machines: &Machines, plan: &Plan, run: &mut Run) -> Result<(), String> {
+    let mut names = vec![0, 1, 2];
+    let mut step = async |what: &str, change, voters, members| {
+        let began = Instant::now();
+        let faults = raft::between(0, u64::from(plan.faults) / 4);
+        let work = async {
+            let answer = machines.submit(change).await;
+            assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}");
+            for _ in 0..faults {
+                sleep(Duration::from_millis(raft::between(0, 4000))).await;
+                *run.faults.entry(machines.inject_fault()).or_default() += 1;
+            }
+            while !machines.is_whole(GROUP, voters, members) {
+                sleep(Duration::from_millis(200)).await;
+            }
+        };
+        let result = tokio::time::timeout(STEP_TIMEOUT, work).await;
+        run.settled_in = run.settled_in.max(began.elapsed());
+        result.map_err(|_| {
+            format!("there are no {voters} healthy voters after {what}: {}", machines.describe())
+        })
+    };
+    let declare = |names: &[u64], image| Change::Declare { items: vec![Declaration::of(spec(names, image))] };
+    step("the first commit", declare(&names, "v1"), 4, 3).await?;
+    step("the seed's removal", Machines::remove_seed(), 3, 3).await?;
+    let mut unused = 3..;
+    for size in [5, 3, 1, 3] {
+        while names.len() > size {
+            names.remove(raft::between(0, names.len() as u64 - 1) as usize);
+        }
+        let missing = size - names.len();
+        names.extend(unused.by_ref().take(missing));
+        step("a resize", declare(&names, "v1"), size, size).await?;
+    }
+    let broken = BROKEN_IMAGES[raft::between(0, BROKEN_IMAGES.len() as u64 - 1) as usize];
+    step("a broken template", declare(&names, broken), 3, 3).await?;
+    step("a rollout", declare(&names, "v2"), 3, 3).await
+}
