@@ -1,6 +1,7 @@
 //! The world of the reconciler, through the plugins in a directory. Every text of a plugin is redacted before it leaves this module.
 
 mod autoscaling;
+mod boot_log;
 mod call;
 mod inspect;
 mod joining;
@@ -59,6 +60,7 @@ pub(crate) struct Plugins {
     /// The secrets of the latest state, and their redactor.
     redaction: Mutex<(OrdMap<SecretName, StoredSecret>, Arc<Redactor>)>,
     scopes: KnownScopes,
+    boot_logs: boot_log::BootLogs,
     metrics: Metrics,
 }
 
@@ -86,6 +88,7 @@ impl Plugins {
             secrets,
             redaction: Mutex::default(),
             scopes: KnownScopes::default(),
+            boot_logs: Default::default(),
             metrics,
         }
     }
@@ -355,6 +358,11 @@ impl World for Plugins {
         let unknown = |error| spi::Verdict::new(Health::Unknown, format!("{}: {error}", flavor.plugin));
         let verdict = ask.await.unwrap_or_else(unknown);
         spi::Verdict { message: self.redact(&verdict.message), ..verdict }
+    }
+
+    async fn boot_log(&self, member: &model::InstanceRef) -> Option<String> {
+        let read = async { Some(self.redact_log(self.logs(member, "").await.ok()?.text).await) };
+        self.boot_logs.excerpt(member, read).await
     }
 
     fn may_serve(&self, flavor: &Part, extension: &str) -> bool {

@@ -208,6 +208,11 @@ pub trait World: Send + Sync + 'static {
     /// Asks the flavor how an instance is.
     fn health(&self, flavor: &Part, instance: &Description) -> impl Future<Output = Verdict> + Send;
 
+    /// The lines of a booting member's log that best explain why it is not ready.
+    fn boot_log(&self, _member: &InstanceRef) -> impl Future<Output = Option<String>> + Send {
+        async { None }
+    }
+
     /// Whether the flavor has this extension, or might have it. This makes no call.
     fn may_serve(&self, _flavor: &Part, _extension: &str) -> bool {
         false

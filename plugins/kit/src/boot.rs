@@ -3,7 +3,14 @@
 //! cloud-init tells kinds apart by their first line, and silently ignores a text whose first line it does not know. Parts of
 //! different kinds are therefore never concatenated. They become a MIME archive.
 
+mod supervisor;
+
 use std::fmt::Write;
+
+pub use supervisor::{is_supervised, minify, steps_of, supervise};
+
+/// The shell function `apt_install PACKAGE...`, which retries for ten minutes while apt is locked or a mirror is down.
+pub const APT_INSTALL: &str = include_str!("boot/apt.sh");
 
 /// What plain lines are run with.
 pub const DEFAULT_SHEBANG: &str = "#!/bin/sh";
@@ -151,32 +158,72 @@ pub struct JoinError(String, String);
 /// Joins parts, each given with the name of its source. Plain lines continue the script before them, and so does a script
 /// for the same interpreter.
 pub fn join(parts: &[(&str, &str)]) -> Result<String, JoinError> {
-    let mut joined: Vec<(&str, String)> = Vec::new();
-    for (name, text) in parts.iter().filter(|(_, text)| !text.trim().is_empty()) {
-        let Some((other, before)) = joined.last_mut() else {
-            joined.push((name, (*text).to_owned()));
+    let mut joined: Vec<Piece<'_>> = Vec::new();
+    for piece in parts
+        .iter()
+        .filter(|(_, text)| !text.trim().is_empty())
+        .flat_map(|(source, text)| pieces(source, text))
+    {
+        let Some(before) = joined.last_mut() else {
+            joined.push(piece);
             continue;
         };
-        let continues = match (format(before), format(text)) {
+        let continues = match (format(&before.text), format(&piece.text)) {
             (Format::Script(_) | Format::Lines | Format::Windows, Format::Lines)
             | (Format::Windows, Format::Windows) => true,
             (Format::Json | Format::Windows, _) | (_, Format::Json | Format::Windows) => {
-                return Err(JoinError((*other).to_owned(), (*name).to_owned()));
+                return Err(JoinError(before.source.to_owned(), piece.source.to_owned()));
             }
             (Format::Script(first), Format::Script(second)) => first == second,
             (Format::Lines, Format::Script(second)) => second == DEFAULT_SHEBANG,
             _ => false,
         };
-        match continues {
-            true => *before = format!("{before}\n{text}"),
-            false => joined.push((name, (*text).to_owned())),
+        if continues {
+            before.text = format!("{}\n{}", before.text, piece.text);
+            before.is_supervised |= piece.is_supervised;
+        } else {
+            joined.push(piece);
         }
     }
-    match &joined[..] {
+    match &with_supervisors(&joined)[..] {
         [] => Ok(String::new()),
-        [(_, one)] => Ok(one.clone()),
-        several => Ok(archive(&several.iter().map(|(_, text)| user_data(text)).collect::<Vec<_>>())),
+        [one] => Ok(one.clone()),
+        several => Ok(archive(&several.iter().map(|text| user_data(text)).collect::<Vec<_>>())),
     }
+}
+
+/// A part, or one step of a supervised part.
+struct Piece<'a> {
+    source: &'a str,
+    text: String,
+    is_supervised: bool,
+}
+
+fn pieces<'a>(source: &'a str, text: &str) -> Vec<Piece<'a>> {
+    let steps = steps_of(text);
+    let is_supervised = steps.is_some();
+    steps
+        .unwrap_or_else(|| vec![text])
+        .into_iter()
+        .map(|it| Piece { source, text: it.to_owned(), is_supervised })
+        .collect()
+}
+
+/// Puts each supervised script under one supervisor with its neighbours. Scripts can move past a cloud-config, which cloud-init
+/// handles in other stages. Other kinds of parts may contain scripts, and so keep their place.
+fn with_supervisors(pieces: &[Piece<'_>]) -> Vec<String> {
+    let is_script = |it: &Piece<'_>| format(&it.text).is_script();
+    let can_move = |it: &Piece<'_>| is_script(it) || format(&it.text) == Format::Typed(CLOUD_CONFIG);
+    let mut texts = Vec::new();
+    for run in pieces.chunk_by(|a, b| can_move(a) && can_move(b)) {
+        let is_supervised = run.iter().any(|it| it.is_supervised);
+        let (steps, others): (Vec<_>, Vec<_>) = run.iter().partition(|it| is_supervised && is_script(it));
+        texts.extend(others.iter().map(|it| it.text.clone()));
+        texts.extend(
+            is_supervised.then(|| supervise(&steps.iter().map(|it| user_data(&it.text)).collect::<Vec<_>>())),
+        );
+    }
+    texts
 }
 
 fn archive(parts: &[String]) -> String {

@@ -112,15 +112,23 @@ impl<W: World> Reconciler<W> {
         let state = self.shared.replica.published().state;
         let runs_there = |it: &Manager| it.instance.as_ref().is_some_and(|machine| machine.may_be(instance));
         let Some((node, manager)) = state.managers.iter().find(|(_, it)| runs_there(it)) else {
-            return (Health::Unhealthy, "no manager has joined the cluster from this instance".to_owned());
+            let separator = if message.is_empty() { "" } else { "; " };
+            return (
+                Health::Unhealthy,
+                format!("no manager has joined the cluster from this instance{separator}{message}"),
+            );
         };
         let members = self.shared.replica.members();
         let me = self.shared.replica.identity().node;
         match members.iter().find(|it| it.node == *node) {
             Some(member) if *node == me || is_fresh(member) => (health, message),
-            Some(_) => {
-                (Health::Unhealthy, format!("manager `{}` on this instance is not responding at {}", manager.name, manager.address))
-            }
+            Some(_) => (
+                Health::Unhealthy,
+                format!(
+                    "manager `{}` on this instance is not responding at {}",
+                    manager.name, manager.address
+                ),
+            ),
             None => (
                 Health::Unhealthy,
                 format!("manager `{}` on this instance is not receiving the Raft log yet", manager.name),

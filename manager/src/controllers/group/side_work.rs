@@ -12,6 +12,8 @@ use crate::world::{Upkeep, Verdict, World};
 
 /// How often plugins are asked whether they still accept what is stored: they may have been replaced.
 const ACCEPTED_EVERY: Millis = Millis::seconds(300);
+/// The log of a voter that is not ready after this long is searched for the reason.
+const SLOW_BOOT: Millis = Millis::seconds(30);
 
 impl<W: World> Reconciler<W> {
     /// Health checks, validations and starts: they make and destroy nothing at a provider.
@@ -66,10 +68,23 @@ impl<W: World> Reconciler<W> {
             let (world, completion, instance) =
                 (self.shared.world.clone(), self.completion.clone(), instance.clone());
             let (asks, asked) = (self.asks.clone(), occupied.map(holder));
+            // A failed voter is replaced without an operator, and its log is gone then.
+            let needs_log = is_new
+                && occupied.is_some_and(|it| now.since(it.since) >= SLOW_BOOT)
+                && (description.tags.contains_key(model::tags::QUORUM) || known.template.makes_managers());
+            let lacks_manager =
+                needs_log && known.template.makes_managers() && !self.observed.bounds.hosts.has(&instance);
             self.tasks.spawn_boxed(async move {
                 let _turn = asks.acquire().await;
                 let said = caught(world.health(&known.template.flavor, &description)).await;
-                let verdict = said.unwrap_or_else(|| Verdict::new(Health::Unknown, DEFECT.into()));
+                let mut verdict = said.unwrap_or_else(|| Verdict::new(Health::Unknown, DEFECT.into()));
+                if needs_log
+                    && (verdict.health != Health::Healthy || lacks_manager)
+                    && let Some(log) = caught(world.boot_log(&instance)).await.flatten()
+                {
+                    verdict.message =
+                        if verdict.message.is_empty() { log } else { format!("{}; {log}", verdict.message) };
+                }
                 let _ = completion.send(Completion::Health(instance, asked, verdict));
             });
         }

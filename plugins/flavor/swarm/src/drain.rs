@@ -141,7 +141,11 @@ impl<'a> Drain<'a> {
             // The old node of a machine that has joined again goes first: it costs nothing.
             let next = found.iter().find(|it| it.state == State::Down).or(found.first());
             let Some(node) = next else { return Ok(()) };
-            if node.state != State::Down && found.len() > 1 {
+            // A machine that keeps failing to join as a manager leaves a new node behind each time.
+            let is_one_machine = found.iter().all(|it| {
+                it.manager.is_none() && it.spec.role == Role::Manager && it.address == node.address
+            });
+            if node.state != State::Down && found.len() > 1 && !is_one_machine {
                 let ids: Vec<&str> = found.iter().map(|it| it.id.as_str()).collect();
                 return Err(Error::new(
                     Class::Conflict,

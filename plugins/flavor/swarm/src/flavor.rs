@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use kit::boot;
 use model::tags;
 use model::{Allocation, Description, Health, LogicalId, Opaque};
 use spi::workloads::Snapshot;
@@ -25,7 +26,7 @@ use crate::script::{self, Entry, Machine};
 use crate::scripts::{self, Facts, Join};
 use crate::token::JoinToken;
 use crate::verdict::{Past, Who, judge};
-use crate::{hardware, workloads};
+use crate::{address_pool, hardware, workloads};
 
 /// What both flavors share.
 pub(crate) struct Engines {
@@ -282,7 +283,10 @@ impl Nodes {
         let entry = match joined {
             None => {
                 let others = managers(facts.allocation).filter(|it| *it != properties.join);
-                Entry::First { others: others.collect() }
+                let pool = properties
+                    .address_pool
+                    .or_else(|| address_pool::avoiding(&Vec::from_iter(managers(facts.allocation))));
+                Entry::First { others: others.collect(), pool }
             }
             Some((swarm, nodes)) => {
                 let managers = script::managers_to_join(properties.join, address, nodes);
@@ -375,7 +379,11 @@ impl Flavors for Nodes {
         };
         let (script, sources) = self.script(&read, &facts, joined.as_ref(), &link.value).await?;
         spec.tags.extend(Source::tags(&sources));
-        let script = script::followed_by(&script, &spec.init);
+        let script = match read.script {
+            Some(_) => script::followed_by(&script, &spec.init),
+            None => boot::join(&[("the Swarm flavor", &boot::supervise(&[script])), ("Init", &spec.init)])
+                .map_err(|why| why.to_string()),
+        };
         spec.init = script.map_err(|why| Error::invalid(format!("swarm: {why}")))?;
         if let Some(cluster) = cluster {
             spec.tags.insert(link::CLUSTER.to_owned(), cluster.to_owned());
@@ -384,6 +392,9 @@ impl Flavors for Nodes {
             }
         }
         spec.tags.extend(link.pairs().map(|(key, value)| (key.to_owned(), value.to_owned())));
+        if self.role == Role::Manager {
+            spec.tags.insert(tags::QUORUM.to_owned(), "true".to_owned());
+        }
         if read.gpus.is_some() {
             spec.tags.entry(tags::SCARCE.to_owned()).or_insert_with(|| "true".to_owned());
         }

@@ -26,13 +26,12 @@ service_do() {
   elif [ -x /etc/init.d/docker ]; then /etc/init.d/docker "$1"
   else return 1; fi >/dev/null 2>&1
 }
+@APT@
 install_engine() {
-  say "Docker Engine is not installed; installing it from the distribution's packages"
+  say "installing Docker Engine from the distribution's packages"
   if has apt-get; then
-    export DEBIAN_FRONTEND=noninteractive
-    apt-get -o DPkg::Lock::Timeout=300 -qq update
-    apt-get -o DPkg::Lock::Timeout=300 -qq install -y docker.io
-    has docker || apt-get -o DPkg::Lock::Timeout=300 -qq install -y docker-cli
+    apt_install docker.io
+    has docker || apt_install docker-cli
   elif has dnf; then dnf -q install -y moby-engine || dnf -q install -y docker
   elif has yum; then yum -q install -y docker
   elif has zypper; then zypper -q --non-interactive install docker
@@ -57,6 +56,21 @@ fi
 mkdir -p /etc/docker
 file=$(readlink -f /etc/docker/daemon.json)
 [ -e "$file" ] || : >"$file"
+# An engine reports a changed label only every 20 s, so the label is left out if joining is the last thing to do.
+boot=/var/lib/infrakit-boot
+joins_last() { [ "$JOIN" ] && cat $boot/step-* | grep . | tail -n 1 | grep -q '# end of swarm$'; }
+if [ ! -e $boot/finished ] && ! joins_last; then
+  LABELS=$(printf '"infrakit_link_boot=running"\n%s' "$LABELS")
+  cat >$boot/report-swarm <<END
+PATH='$PATH'
+unset DOCKER_HOST DOCKER_CONTEXT DOCKER_TLS_VERIFY
+sed -i "s/infrakit_link_boot=[a-z]*/infrakit_link_boot=\$1/" '$file'
+docker info >/dev/null 2>&1
+kill -HUP \$(cat /var/run/docker.pid 2>/dev/null || pidof dockerd)
+# Only a manager can label its node, which takes effect immediately.
+docker node update --label-add infrakit_link_boot=\$1 "\$(docker info --format '{{.Swarm.NodeID}}')" >/dev/null 2>&1 || :
+END
+fi
 new=$file.infrakit-new old=$file.infrakit-old
 cp -p "$file" "$new" # with its owner and mode
 LABELS=$LABELS awk -v FILE="$file" '
@@ -76,10 +90,18 @@ undo() {
 # One that was ended while it started is started again.
 started() {
   answers && return
-  pidof dockerd >/dev/null 2>&1 || service_do start || { nohup dockerd >>/var/log/dockerd.log 2>&1 </dev/null & }
+  pidof dockerd >/dev/null 2>&1 || service_do start || {
+    grep -s . /var/log/dockerd.log | tail -n 1 >&2 # why the previous attempt failed
+    nohup dockerd >>/var/log/dockerd.log 2>&1 </dev/null &
+  }
   false
 }
-has dockerd && has docker || install_engine
+# A reboot may have left the programs unpacked, but not set up.
+if [ -e $boot/installing ] || ! has dockerd || ! has docker; then
+  : >$boot/installing
+  install_engine
+  rm $boot/installing
+fi
 if ! answers; then
   if [ -d /run/systemd/system ]; then systemctl enable docker >/dev/null 2>&1 || true; fi
   until_true 60 started || undo "Docker Engine did not start"
@@ -91,23 +113,38 @@ if [ "$changed" ] || ! labelled; then
 fi
 rm -f "$old"
 
+# Overlay networks assume an MTU of 1500. On a smaller one, large packets are dropped silently.
+peer=$(echo "${JOIN%% *}" | sed 's/:[0-9]*$//; s/[][]//g')
+if [ "$ADDRESS" ]; then device=$(ip -o address show to "$ADDRESS" 2>/dev/null | awk '{print $2; exit}')
+else device=$(ip route get "$peer" 2>/dev/null | sed -n 's/.* dev \([^ ]*\).*/\1/p'); fi
+mtu=$(cat "/sys/class/net/$device/mtu" 2>/dev/null || echo 1500) option=com.docker.network.driver.mtu
+if [ "$mtu" -lt 1500 ] && [ -d /run/systemd/system ] && ! member && dockerd --help | grep -q default-network-opt &&
+  ! grep -qs default-network-opt "$file" "/proc/$(pidof -s dockerd)/cmdline"; then
+  sed -i "0,/{/s//{\"default-network-opts\": {\"overlay\": {\"$option\": \"$mtu\"}},/" "$file"
+  service_do restart || fail "Docker Engine did not restart with the MTU $mtu"
+fi
+
 # What it says is shown without the tokens.
 try() { said=$("$@" 2>&1 </dev/null) || { say "$(printf '%s' "$said" | tail -n 1 | hidden)"; return 1; }; }
 listens() { has bash && has timeout && timeout 1 bash -c ": </dev/tcp/$1/2377" 2>/dev/null; }
+# Leaving deletes a manager's Raft log, and the other managers would still count its vote.
+leave() { ! ls -d "$(engine '{{.DockerRootDir}}')"/swarm/raft/wal* >/dev/null 2>&1 && docker swarm leave --force >/dev/null 2>&1; }
 enter() {
   if [ -z "$JOIN" ]; then
     for other in $OTHERS; do
       if listens "$other"; then fail "a Swarm manager is already listening at $other: refusing to initialize a second Swarm"; fi
     done
-    try docker swarm init --advertise-addr "$ADDRESS"
+    docker swarm init --help | grep -q addr-pool || POOL=
+    try docker swarm init --advertise-addr "$ADDRESS" ${POOL:+--default-addr-pool $POOL}
     return
   fi
   for at in $JOIN; do
     try docker swarm join ${ADDRESS:+--advertise-addr "$ADDRESS"} --token "$TOKEN" "$at" && return
+    case $said in *prospective*) say "the managers cannot reach port 2377 on this machine" ;; esac
     # Where nobody answers, the engine goes on trying by itself, and would take no other address.
     if [ "$(engine '{{.Swarm.LocalNodeState}}')" = pending ]; then
       until_true 10 member && return
-      docker swarm leave --force >/dev/null 2>&1 || return 1
+      leave || return 1
     fi
   done
   return 1
@@ -122,7 +159,7 @@ until member; do
       # One that was a node before this script ran may hold what the others have lost.
       [ "$entered" ] || fail "$said"
       say "$said"
-      docker swarm leave --force >/dev/null 2>&1 || true ;;
+      leave || true ;;
   esac
   tries=$((tries + 1))
   # Managers that elect a leader take nobody in for up to a minute.
@@ -134,7 +171,12 @@ id=$(engine '{{with .Swarm.Cluster}}{{.ID}}{{end}}')
 if [ "$CLUSTER" ] && [ "$id" ] && [ "$id" != "$CLUSTER" ]; then
   fail "this machine belongs to the Swarm $id, not $CLUSTER: to move it, run docker swarm leave --force on it"
 fi
+if [ -z "$JOIN" ] && [ "$mtu" -lt 1500 ] && [ ! -e $boot/ingress ]; then
+  ingress() { echo y | docker network rm ingress >/dev/null 2>&1; sleep 2; try docker network create -d overlay --ingress -o "$option=$mtu" ingress; }
+  until_true 20 ingress || fail "cannot create the ingress network with the MTU $mtu"
+  : >$boot/ingress
+fi
 say "this machine is a node of the Swarm"
 )
 infrakit_swarm
-[ $? = 0 ] || exit 1
+[ $? = 0 ] || exit 1 # end of swarm

@@ -18,6 +18,7 @@
 //! Join tokens are fetched when an instance is prepared, and are in its script alone.
 
 mod address;
+mod address_pool;
 mod config;
 mod convert;
 mod docker;

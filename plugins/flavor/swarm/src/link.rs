@@ -12,6 +12,9 @@ pub(crate) const KEY: &str = "infrakit_link";
 const CONTEXT: &str = "infrakit_link_context";
 /// The key of when it was made.
 const CREATED: &str = "infrakit_link_created";
+/// The label with the state of the boot script: `running`, `finished` or `failed`. A node lacks it if joining was the script's last
+/// action, or if an earlier release created the machine.
+pub(crate) const BOOT: &str = "infrakit_link_boot";
 /// The tag with the id of the Swarm.
 pub(crate) const CLUSTER: &str = "infrakit.cluster.id";
 

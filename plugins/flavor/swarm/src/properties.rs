@@ -11,7 +11,7 @@ use spi::Error;
 use crate::address::{Address, Written as WrittenAddress};
 use crate::engine::Role;
 use crate::hardware::{Capacity, Gpus, MISSING_LABEL, MODEL_LABEL};
-use crate::link;
+use crate::{address_pool, link};
 
 /// The settings for a group of Docker Swarm managers (`swarm/manager`) or workers (`swarm/worker`).
 #[derive(Debug, Clone, Default, Deserialize, Serialize, JsonSchema)]
@@ -45,6 +45,10 @@ pub(crate) struct Written {
     /// the kind `GPU`, and a member that loses one becomes unhealthy.
     #[serde(rename = "GPUs", skip_serializing_if = "Option::is_none")]
     gpus: Option<Gpus>,
+    /// For managers: the IPv4 range from which the Swarm numbers its overlay networks. It is used only when the
+    /// Swarm is created. The default is Docker's 10.0.0.0/8 or, if that contains a manager, a /12 in its other half.
+    #[serde(rename = "AddressPool", skip_serializing_if = "Option::is_none")]
+    address_pool: Option<String>,
 }
 
 /// A resource to attach to an instance.
@@ -73,6 +77,7 @@ pub(crate) struct Properties {
     pub(crate) join: IpAddr,
     /// `EngineLabels`, and the label with the model of the GPUs.
     pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) address_pool: Option<ipnet::Ipv4Net>,
     pub(crate) capacity: Capacity,
     pub(crate) gpus: Option<Gpus>,
     /// Without it, the engine that the plugin was given.
@@ -109,9 +114,13 @@ impl Properties {
         let attachments = written.attachments.clone().unwrap_or_default();
         wrong.extend(wrong_attachments(&attachments));
         let script = written.script.clone().filter(|url| !url.is_empty());
+        let address_pool = written
+            .address_pool
+            .as_deref()
+            .and_then(|it| address_pool::parse(it).map_err(|why| wrong.push(why)).ok());
         match (join_ip, engine) {
             (Ok(join), Ok(engine)) if wrong.is_empty() => {
-                Ok(Self { written, attachments, script, join, labels, capacity, gpus, engine })
+                Ok(Self { written, attachments, script, join, labels, address_pool, capacity, gpus, engine })
             }
             (join, engine) => {
                 wrong.splice(0..0, [join.err(), engine.err()].into_iter().flatten());
@@ -161,6 +170,9 @@ impl Properties {
                     wrong.push(format!(
                         "LogicalIDs: {id} is listed twice; every manager needs its own address"
                     ));
+                }
+                Ok(address) if self.address_pool.is_some_and(|it| address_pool::contains(it, address)) => {
+                    wrong.push(format!("AddressPool: the range contains the manager {id}; choose a range outside the machines' network"));
                 }
                 Ok(_) => {}
             }

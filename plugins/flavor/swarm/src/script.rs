@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use ipnet::Ipv4Net;
 use kit::boot;
 use template::shell_quote;
 
@@ -40,6 +41,8 @@ pub(crate) enum Entry<'a> {
     /// It makes the Swarm, unless one of the other managers has one.
     First {
         others: Vec<IpAddr>,
+        /// The addresses for overlay networks, unless they are Docker's default.
+        pool: Option<Ipv4Net>,
     },
     Join {
         cluster: &'a str,
@@ -51,7 +54,7 @@ pub(crate) enum Entry<'a> {
 /// The built-in script for this machine. It holds the join token.
 pub(crate) fn built_in(machine: &Machine<'_>) -> String {
     let (cluster, token, managers, others) = match &machine.entry {
-        Entry::First { others } => ("", "", String::new(), others.as_slice()),
+        Entry::First { others, .. } => ("", "", String::new(), others.as_slice()),
         Entry::Join { cluster, token, managers } => (*cluster, token.reveal(), managers.join(" "), &[][..]),
     };
     let others: Vec<String> = others.iter().map(IpAddr::to_string).collect();
@@ -59,28 +62,31 @@ pub(crate) fn built_in(machine: &Machine<'_>) -> String {
     let labels: Vec<String> =
         machine.labels.iter().map(|label| serde_json::Value::from(label.as_str()).to_string()).collect();
     let address = machine.address.map(|it| it.to_string()).unwrap_or_default();
+    let pool = match machine.entry {
+        Entry::First { pool: Some(pool), .. } => pool.to_string(),
+        Entry::First { pool: None, .. } | Entry::Join { .. } => String::new(),
+    };
     let values = [
         ("ADDRESS", address.as_str()),
         ("OTHERS", &others.join(" ")),
         ("JOIN", &managers),
         ("TOKEN", token),
         ("CLUSTER", cluster),
+        ("POOL", &pool),
         ("LINK", machine.link),
         ("LABELS", &labels.join("\n")),
     ];
     let values: Vec<String> =
         values.iter().map(|(name, value)| format!("{name}={}", shell_quote(value))).collect();
     let script = machine.gpus.map_or_else(|| SCRIPT.to_owned(), with_gpus);
-    let script = script.replace("@MERGE@", MERGE.trim_end()).replace("@VALUES@", &values.join("\n"));
+    let script = script.replace("@MERGE@", MERGE).replace("@APT@", boot::APT_INSTALL);
+    let script = boot::minify(&script).replace("@VALUES@", &values.join("\n"));
     format!("#!/bin/sh\n{script}")
 }
 
 fn with_gpus(count: u32) -> String {
-    // Comments are left out, and the `awk` program is there only once, because EC2 takes only 16 KiB.
-    let code = |text: &'static str| {
-        text.lines().filter(|it| !it.trim_start().starts_with('#')).collect::<Vec<_>>().join("\n")
-    };
-    let step = code(GPU_STEP).replace("@HELPER@", &code(GPU_HELPER)).replace("@COUNT@", &count.to_string());
+    // The `awk` program is there only once, because EC2 takes only 16 KiB.
+    let step = GPU_STEP.replace("@HELPER@", GPU_HELPER).replace("@COUNT@", &count.to_string());
     let script = SCRIPT.replace("'\n@MERGE@\n'", "-f $gpus/labels.awk");
     script.replacen(AFTER_GPU_STEP, &format!("{step}\n{AFTER_GPU_STEP}"), 1)
 }

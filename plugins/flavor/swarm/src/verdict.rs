@@ -115,7 +115,15 @@ fn of_node(role: Role, node: &Node) -> Verdict {
         let message = format!("node {} ({}) {message}", node.id, node.hostname);
         Verdict::new(health, message)
     };
+    let boot = [&node.labels, &node.spec.labels].map(|it| it.get(link::BOOT).map(String::as_str));
+    let boot_is = |state| boot.contains(&Some(state)) && !boot.contains(&Some("finished"));
     match (node.state, role, &node.manager) {
+        (State::Ready, ..) if boot_is("failed") => {
+            verdict(Health::Unhealthy, "has joined, but its boot script failed".to_owned())
+        }
+        (State::Ready, ..) if boot_is("running") => {
+            verdict(Health::Unknown, "has joined, but its boot script has not finished".to_owned())
+        }
         (State::Down, ..) => {
             let why = if node.message.is_empty() { String::new() } else { format!(": {}", node.message) };
             verdict(Health::Unhealthy, format!("is down{why}"))
@@ -177,6 +185,21 @@ mod tests {
         let mut promoted = fake::node("a", "x");
         promoted.spec.role = Role::Manager;
         assert_eq!(said(Role::Manager, &[promoted], 0).0, Health::Unknown);
+    }
+
+    #[test]
+    fn a_node_is_healthy_only_when_its_boot_script_has_finished() {
+        for (engine, own, health) in [
+            ("running", None, Health::Unknown),
+            ("running", Some("failed"), Health::Unhealthy),
+            ("running", Some("finished"), Health::Healthy),
+            ("finished", Some("failed"), Health::Healthy),
+        ] {
+            let mut node = fake::node("a", "x");
+            node.labels.insert(link::BOOT.into(), engine.into());
+            node.spec.labels.extend(own.map(|it| (link::BOOT.into(), it.into())));
+            assert_eq!(said(Role::Worker, &[node], 0).0, health, "{engine} {own:?}");
+        }
     }
 
     #[test]

@@ -136,6 +136,9 @@ async fn serve(mut stream: TcpStream, own: IpAddr, state: Arc<Mutex<State>>) {
         in_pieces(&mut stream, said.as_bytes()).await;
         return;
     }
+    if &first == b"conf" && how == Some(How::Serves) {
+        return in_pieces(&mut stream, b"clientPort=2181\ndataDir=/var/lib/zookeeper/version-2\n").await;
+    }
     if how != Some(How::Serves) {
         // As real ones do, as long as they have no quorum.
         return std::future::pending().await;

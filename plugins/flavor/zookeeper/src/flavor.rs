@@ -347,6 +347,7 @@ impl Flavors for Members {
         };
         spec.init = script::followed_by(&script::of(&machine), &spec.init)?;
         spec.tags.insert(ID.to_owned(), id.to_string());
+        spec.tags.insert(tags::QUORUM.to_owned(), "true".to_owned());
         Ok(spec)
     }
 
@@ -357,9 +358,14 @@ impl Flavors for Members {
             return verdict(Health::Unknown, "cannot check the server: its logical ID is not an IP address");
         };
         match self.ask(address).await {
-            Answer::Serves { leads } => {
-                Ok(Verdict { leads, ..self.join(&properties, instance, address).await })
-            }
+            Answer::Serves { leads } => match srvr::is_booting(SocketAddr::new(address, self.port)).await {
+                Ok(false) => Ok(Verdict { leads, ..self.join(&properties, instance, address).await }),
+                Ok(true) => verdict(
+                    Health::Unknown,
+                    "the server is running, but the boot script has not finished successfully",
+                ),
+                Err(why) => verdict(Health::Unknown, &format!("no response to the `conf` command: {why}")),
+            },
             Answer::Observes => verdict(Health::Unhealthy, "the server is an observer, not a voting member"),
             Answer::NoQuorum => verdict(
                 Health::Unhealthy,

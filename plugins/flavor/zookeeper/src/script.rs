@@ -39,12 +39,15 @@ pub(crate) fn of(machine: &Machine<'_>) -> String {
     for (name, value) in values {
         let _ = writeln!(lines, "{name}='{value}'");
     }
-    format!("#!/bin/sh\n{}", SCRIPT.replace("@VALUES@\n", &lines))
+    format!(
+        "#!/bin/sh\n{}",
+        SCRIPT.replace("@APT@\n", &kit::boot::minify(kit::boot::APT_INSTALL)).replace("@VALUES@\n", &lines)
+    )
 }
 
 /// The script, followed by the boot data that the machine was to get anyway.
 pub(crate) fn followed_by(script: &str, own: &str) -> Result<String, Error> {
-    kit::boot::join(&[("the ZooKeeper flavor", script), ("Init", own)])
+    kit::boot::join(&[("the ZooKeeper flavor", &kit::boot::supervise(&[script])), ("Init", own)])
         .map_err(|why| Error::invalid(format!("zookeeper: {why}")))
 }
 
@@ -68,7 +71,7 @@ mod tests {
         ] {
             assert!(script.contains(part), "{part}: {script}");
         }
-        assert!(!script.contains("secret") && !script.contains('@'), "{script}");
+        assert!(!script.contains("secret") && !script.contains("\n@"), "{script}");
         let shell =
             Command::new("sh").args(["-n", "-c", &script]).output().expect("every machine has a shell");
         assert!(shell.status.success(), "{}", String::from_utf8_lossy(&shell.stderr));

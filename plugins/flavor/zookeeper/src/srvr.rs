@@ -44,6 +44,23 @@ pub(crate) async fn ask(at: SocketAddr) -> Answer {
     }
 }
 
+/// Whether the machine's boot script has commands left to run, or has failed in them. `init.sh` shows that in the server's
+/// `dataDir`, because a server publishes no other free text about itself.
+pub(crate) async fn is_booting(at: SocketAddr) -> std::io::Result<bool> {
+    let read = async {
+        let (mut stream, mut settings) = (TcpStream::connect(at).await?, Vec::new());
+        stream.write_all(b"conf").await?;
+        stream.take(LONGEST as u64).read_to_end(&mut settings).await?;
+        let settings = String::from_utf8_lossy(&settings);
+        // Our script allows the command, so a server that forbids it was set up in another way.
+        let is_answer = settings.contains("dataDir=") || settings.contains("whitelist");
+        is_answer
+            .then(|| settings.contains("/booting/.."))
+            .ok_or_else(|| std::io::Error::other("it did not send its settings"))
+    };
+    timeout(PATIENCE, read).await?
+}
+
 async fn hear(at: SocketAddr, said: &mut Vec<u8>) -> std::io::Result<()> {
     let mut stream = TcpStream::connect(at).await?;
     stream.write_all(b"srvr").await?;
@@ -102,6 +119,18 @@ mod tests {
         let closed =
             std::net::TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a port");
         assert!(matches!(ask(closed).await, Answer::Silent(why) if why.contains("refused")));
+    }
+
+    #[tokio::test]
+    async fn only_the_servers_settings_prove_that_its_boot_has_finished() {
+        for (settings, expected) in [
+            ("dataDir=/z/version-2\n", Some(false)),
+            ("dataDir=/z/booting/../version-2\n", Some(true)),
+            ("", None),
+        ] {
+            let fake = Fake::saying(settings).await;
+            assert_eq!(is_booting(fake.at).await.ok(), expected, "{settings}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

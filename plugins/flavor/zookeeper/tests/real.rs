@@ -82,7 +82,8 @@ impl Lab {
         let base = InstanceSpec {
             properties: Opaque::null(),
             tags: Tags::from([(tags::GENERATION.to_owned(), self.generation.to_string())]),
-            init: String::new(),
+            // With a command after the flavor's, the server restarts before it gets its vote.
+            init: if last % 2 == 1 { "sleep 2".into() } else { String::new() },
             logical_id: Some(address(last).into()),
             attachments: Vec::new(),
         };

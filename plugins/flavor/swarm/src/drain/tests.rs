@@ -164,6 +164,11 @@ async fn a_machine_that_joined_again_loses_both_its_nodes() {
     let error = drained(&fake, "x").await.expect_err("which of them is it?");
     assert!(error.message.contains("the nodes 5, 6 all have this instance's link label"), "{error}");
     assert_eq!(fake.ids().concat(), "12356");
+    for node in &mut fake.world().nodes[3..] {
+        (node.address, node.spec.role) = ("10.0.0.5".into(), Role::Manager);
+    }
+    assert_eq!(drained(&fake, "x").await, Ok(()), "these are failed joins of one manager");
+    assert_eq!(fake.ids().concat(), "123");
 }
 
 #[tokio::test(start_paused = true)]

@@ -43,7 +43,10 @@ async fn the_first_manager_makes_the_swarm_and_everybody_else_waits_for_it() {
     fake.world().membership = Membership::None;
     let (managers, workers) = (flavor(Role::Manager, &fake), flavor(Role::Worker, &fake));
     let first = prepare(&managers, PROPERTIES, base(Some("10.0.0.1"), "1")).await.expect("it is prepared");
-    assert!(first.init.starts_with("#!/bin/sh\n") && first.init.ends_with("\necho own"));
+    assert!(
+        first.init.starts_with("#!/bin/sh\n")
+            && kit::boot::steps_of(&first.init).unwrap()[0].ends_with("\necho own")
+    );
     assert!(
         first.init.contains("ADDRESS='10.0.0.1'\nOTHERS='10.0.0.2 10.0.0.3'\nJOIN=''\nTOKEN=''\n")
             && first.init.contains("\"rack=7\"")

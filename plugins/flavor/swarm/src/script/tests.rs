@@ -83,7 +83,7 @@ fn the_script_begins_with_its_interpreter_and_every_shell_reads_it() {
     let token = JoinToken::new("SWMTKN-1-x");
     let labels = ["room=Ann's \"own\" \\ $HOME".to_owned(), "infrakit_link=l".to_owned()];
     let entry = Entry::Join { cluster: "c", token: &token, managers: vec!["10.0.0.1:2377".into()] };
-    for entry in [Entry::First { others: vec!["10.0.0.2".parse().expect("an address")] }, entry] {
+    for entry in [Entry::First { pool: None, others: vec!["10.0.0.2".parse().expect("an address")] }, entry] {
         let machine = Machine { address: None, labels: &labels, link: "l", gpus: None, entry };
         assert!(!format!("{machine:?}").contains("SWMTKN-1"), "a token is never shown");
         let script = built_in(&machine);
@@ -105,13 +105,13 @@ fn the_script_begins_with_its_interpreter_and_every_shell_reads_it() {
 #[test]
 fn only_a_machine_with_gpus_gets_the_gpu_step() {
     let of = |gpus| {
-        let entry = Entry::First { others: Vec::new() };
+        let entry = Entry::First { pool: None, others: Vec::new() };
         built_in(&Machine { address: None, labels: &[], link: "l", gpus, entry })
     };
     assert!(!of(None).to_lowercase().contains("gpu"));
     let script = of(Some(2));
     assert!(script.contains("gpus.sh announce 2 ") && script.contains("-f $gpus/labels.awk >"), "{script}");
-    assert_eq!(script.matches(MERGE.trim_end()).count(), 1);
+    assert_eq!(script.matches(&boot::minify(MERGE)).count(), 1);
     assert!(!script.contains("@HELPER@") && !script.contains("@COUNT@"));
     assert!(script.len() < 14_000, "{}", script.len());
     for text in [script.as_str(), GPU_HELPER] {
@@ -152,7 +152,7 @@ fn an_engine_from_before_swarm_is_refused_before_anything_is_changed() {
         labels: &[],
         link: "l",
         gpus: None,
-        entry: Entry::First { others: Vec::new() },
+        entry: Entry::First { pool: None, others: Vec::new() },
     };
     for (version, is_refused) in [("1.9.1", true), ("1.11.2", true), ("1.12.0", false), ("20.10.24", false)] {
         let stand_ins = format!(

@@ -47,6 +47,7 @@ pub(crate) struct InstanceProperties {
     /// flavor's `Attachments` instead.
     attach_volume_inputs: Option<Vec<Map<String, Value>>>,
     /// Compresses the user data with gzip, so that a boot script of more than 16 KiB can fit. The image must use cloud-init.
+    /// The scripts of the Kubernetes, Swarm and ZooKeeper flavors are compressed whenever they would not fit otherwise.
     compress_user_data: bool,
 }
 
@@ -195,11 +196,13 @@ impl Launch {
         let joined = boot::join(&[("UserData", &self.user_data), ("the flavor", init)])
             .map_err(|it| refuse(it.to_string(), ""))?;
         let mut data = boot::user_data(&joined).into_bytes();
-        if self.compress && !data.is_empty() {
+        // The scripts of the built-in flavors grow between releases, and a spec that fitted must still fit.
+        let compress = self.compress || data.len() > MAX_USER_DATA && boot::is_supervised(init);
+        if compress && !data.is_empty() {
             let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
             data = encoder.write_all(&data).and_then(|()| encoder.finish()).map_err(Error::internal)?;
         }
-        let remedy = if self.compress {
+        let remedy = if compress {
             "shorten the boot script"
         } else {
             "shorten the boot script, or set `CompressUserData: true`"

@@ -20,6 +20,9 @@ impl LogChunk {
     /// The size limit of a chunk. The first chunk of a log is its end, up to this size.
     pub const MAX_BYTES: usize = 256 << 10;
 
+    /// The words with which a boot script announces its failure in the log. The managers look for the cause in the lines before them.
+    pub const BOOT_FAILED: &str = "infrakit: the boot script failed";
+
     /// A chunk with these fields.
     pub fn new(text: String, cursor: String, more: bool) -> Self {
         Self { text, cursor, more }
