@@ -265,7 +265,7 @@ def resize() -> str:
     with repeating(writer.write, 0.5):
         infrakit("apply", "-", text=whole.replace(", ".join(ADDRESSES), ADDRESSES[0]))
         until("one machine is left", lambda: len(machines(CONTROL_PLANE)) == len(etcd_members(ADDRESSES[0])[1]) == 1)
-        until("doctor reports the proxies", lambda: "outdated control-plane addresses" in infrakit("doctor", codes=(0, 1)), timeout=60)
+        until("doctor passes", lambda: infrakit("doctor"), timeout=120)
         infrakit("apply", "-", text=whole)
         until_whole(api)
     writer.check_none_lost()

@@ -11,7 +11,8 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::DaemonSet;
-use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, Pod};
+use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use kube::Api;
 use kube::api::{DeleteParams, EvictParams, ListParams, Patch, PatchParams};
 use kube::client::Body;
@@ -164,11 +165,33 @@ impl ApiServer {
         Ok(timed(Api::<ConfigMap>::namespaced(self.client.clone(), SYSTEM).get_opt(name)).await?.is_some())
     }
 
-    /// `kubeadm join` reads the cluster's configuration, including the version of a new control-plane machine, from here.
-    pub(crate) async fn set_cluster_configuration(&self, configuration: &Value) -> Result<(), String> {
-        let patch = Patch::Merge(json!({"data": {"ClusterConfiguration": configuration.to_string()}}));
-        let maps = Api::<ConfigMap>::namespaced(self.client.clone(), SYSTEM);
-        timed(maps.patch("kubeadm-config", &PatchParams::default(), &patch)).await.map(drop)
+    /// Creates the binding that `kubeadm upgrade apply` would, because the flavor upgrades with `kubeadm join`. Since May 2026,
+    /// kubeadm's releases put the API server's kubelet certificate in no group, and `kubectl logs` fails without this binding.
+    pub(crate) async fn create_role_bindings(&self) -> Result<(), String> {
+        const NAME: &str = "kubeadm:apiserver-kubelet-client";
+        const GROUP: &str = "rbac.authorization.k8s.io";
+        let bindings = self.all::<ClusterRoleBinding>();
+        if timed(bindings.get_opt(NAME)).await?.is_some() {
+            return Ok(());
+        }
+        let binding = Patch::Apply(json!({
+            "apiVersion": format!("{GROUP}/v1"),
+            "kind": "ClusterRoleBinding",
+            "metadata": {"name": NAME},
+            "roleRef": {"apiGroup": GROUP, "kind": "ClusterRole", "name": "system:kubelet-api-admin"},
+            "subjects": [{"apiGroup": GROUP, "kind": "User", "name": "kube-apiserver-kubelet-client"}],
+        }));
+        timed(bindings.patch(NAME, &PatchParams::apply("infrakit"), &binding)).await.map(drop)
+    }
+
+    pub(crate) async fn static_pods_on(&self, node: &str) -> Result<Vec<Pod>, String> {
+        let on_node =
+            ListParams::default().labels("tier=control-plane").fields(&format!("spec.nodeName={node}"));
+        Ok(timed(Api::<Pod>::namespaced(self.client.clone(), SYSTEM).list(&on_node)).await?.items)
+    }
+
+    pub(crate) async fn volumes(&self) -> Result<Vec<PersistentVolume>, String> {
+        Ok(timed(self.all().list(&ListParams::default())).await?.items)
     }
 
     /// Sets the tag of kube-proxy's image, unless there is no kube-proxy or its tag is not a plain version.

@@ -6,12 +6,21 @@ fail() { echo "kubernetes: $*" >&2; exit 1; }
 has_systemd() { [ -d /run/systemd/system ]; }
 file() { mkdir -p "${1%/*}"; (umask 077; printf %s "$2" >"$1"); }
 kube() { kubectl --kubeconfig /etc/kubernetes/admin.conf "$@"; }
-retry() { for _ in 1 2 3 4 5 6 7 8 9; do if "$@"; then return 0; fi; sleep 3; done; "$@"; }
-apply() { echo "applying the add-on $1"; retry kube apply --server-side --force-conflicts --field-manager=infrakit --filename="$2"; }
+# Tries at least three times, and for at least three minutes.
+retry() {
+  tries=0 end=$(($(date +%s) + 180))
+  until "$@"; do
+    [ $((tries += 1)) -lt 3 ] || [ "$(date +%s)" -lt $end ] || return 1
+    sleep 5
+  done
+}
+apply() {
+  echo "applying the add-on $1"
+  retry kube apply --server-side --force-conflicts --field-manager=infrakit --filename="$2" || fail "cannot apply the add-on $1"
+}
 
 [ "$(cat $state/done 2>/dev/null || :)" != "$node" ] || exit 0
-# A failed attempt is undone with `kubeadm reset`, which must never hit another cluster.
-if [ -e $state/done ] || { [ ! -e $state/started ] && { [ -e /etc/kubernetes/kubelet.conf ] || [ -e /var/lib/etcd/member ]; }; }; then
+if [ -s $state/done ] || { [ ! -e $state/started ] && { [ -e /etc/kubernetes/kubelet.conf ] || [ -e /var/lib/etcd/member ]; }; }; then
   fail "this machine has been a Kubernetes node before; use a new machine, or run 'kubeadm reset' and remove $state"
 fi
 for program in kubeadm kubelet kubectl ${proxy:+haproxy}; do
@@ -38,19 +47,64 @@ grep -qF " $node" /etc/hosts || echo "127.0.1.1 $node" >>/etc/hosts || :
 [ -z "$proxy" ] || start_proxy
 if has_systemd; then systemctl enable kubelet.service; fi
 
-mkdir -p $state $dir/patches
-for attempt in 1 2 3; do
-  if [ -e $state/started ]; then
-    has_systemd || pkill -x kubelet || :
-    kubeadm reset --force || :
+# The Node registers with the label `running`. The kubelet's flags keep the result, in case the Node has to register again.
+cat >/var/lib/infrakit-boot/report-kubernetes <<END
+sed -i "s|infrakit.io/boot=[a-z]*|infrakit.io/boot=\$1|" /var/lib/kubelet/kubeadm-flags.env
+$(command -v kubectl) --kubeconfig /etc/kubernetes/kubelet.conf --cache-dir $state --request-timeout 9s label --overwrite node $node infrakit.io/boot=\$1
+END
+
+# kubeadm waits for minutes without saying why, so this prints the errors of the components that keep exiting.
+explain() {
+  for log in /var/log/pods/kube-system_*-"$node"_*/*/[1-9]*.log; do
+    name=${log%/*}
+    grep -asE 'Error:|fatal|command failed|not defined|invalid value' "$log" | tail -n 1 | cut -d ' ' -f 4- | sed "s/^/${name##*/} failed: /"
+  done | uniq
+  if has_systemd && [ -e /var/lib/kubelet/config.yaml ] && ! systemctl -q is-active kubelet; then
+    journalctl -u kubelet -o cat | grep '^E' | tail -n 1 | sed 's/^[^]]*]/kubelet failed:/'
   fi
-  : >$state/started
-  write_files
-  # shellcheck disable=SC2086 # The command has several words.
-  if kubeadm $command --config $dir/kubeadm.yaml; then break; fi
-  [ $attempt != 3 ] || fail "kubeadm $command failed three times"
-  sleep 5
-done
-rm -f $dir/discovery.conf
+}
+
+# No other machine joins before `kubeadm init` has succeeded, so it can start again. Its etcd data is only moved aside.
+init() {
+  if [ -e /etc/kubernetes/admin.conf ] || [ -e /var/lib/etcd/member ]; then
+    has_systemd || pkill -x kubelet || :
+    kubeadm reset phase cleanup-node
+    [ ! -e /var/lib/etcd/member ] || mv /var/lib/etcd/member "$state/etcd-$(date +%s)"
+    write_files
+  fi
+  kubeadm init --skip-token-print --config $dir/kubeadm.yaml
+}
+
+# The machine may be an etcd voter already, so another attempt undoes nothing. It skips the phases that cannot be repeated.
+join() {
+  skip=$skipped
+  if [ -e /etc/kubernetes/admin.conf ] || [ -e /var/lib/kubelet/config.yaml ]; then
+    skip=preflight,$skip
+  elif [ -e $dir/cluster.yaml ]; then
+    # Every `kubeadm join` reads the cluster's configuration, so it is published only after this machine's kubeadm has accepted it.
+    kubeadm init phase kubeconfig admin --config $dir/cluster.yaml --kubeconfig-dir $dir &&
+      kubeadm init phase upload-config kubeadm --config $dir/cluster.yaml --kubeconfig $dir/admin.conf || return
+  else
+    rm -f /etc/kubernetes/bootstrap-kubelet.conf /etc/kubernetes/pki/ca.crt
+  fi
+  [ ! -e /var/lib/kubelet/pki/kubelet-client-current.pem ] || skip=kubelet-start,$skip
+  kubeadm join --config $dir/kubeadm.yaml ${skip:+--skip-phases "${skip%,}"}
+}
+
+mkdir -p $state $dir/patches
+: >$state/started
+write_files
+# The configuration differs only if an unfinished `infrakit bootstrap` runs again with a corrected spec.
+joined=$state/joined-$(cksum <$dir/kubeadm.yaml | tr ' ' -)
+if [ ! -e "$joined" ]; then
+  rm -f $state/joined-*
+  (while sleep 15 >/dev/null 2>&1 && kill -0 $$; do explain || :; done) &
+  watcher=$!
+  retry "$command" || { kill $watcher; explain; fail "kubeadm $command failed"; }
+  kill $watcher
+  : >"$joined"
+  sync -f $state || sync
+fi
+rm -f $dir/discovery.conf $dir/admin.conf
 finish
 echo "$node" >$state/done

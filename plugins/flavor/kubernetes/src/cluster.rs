@@ -33,6 +33,9 @@ pub(crate) struct Shared {
     pub(crate) suspects: Mutex<BTreeMap<String, BTreeMap<u64, Instant>>>,
     /// The clusters whose Nodes were tidied recently.
     pub(crate) tidied: Memo<()>,
+    pub(crate) absent_urls: Memo<Option<http::StatusCode>>,
+    /// The zones of the Nodes that lack a zone label, by cluster and Node. A health check knows the zone, but may change nothing.
+    pub(crate) missing_zones: Mutex<BTreeMap<String, BTreeMap<String, String>>>,
     pub(crate) inventories: Inventories,
 }
 
@@ -44,6 +47,8 @@ impl Default for Shared {
             changing: Default::default(),
             suspects: Mutex::default(),
             tidied,
+            absent_urls: Memo::new(Duration::from_secs(30)),
+            missing_zones: Mutex::default(),
             inventories: Inventories::default(),
         }
     }

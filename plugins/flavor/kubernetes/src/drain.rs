@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod, Toleration};
 use kube::ResourceExt;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -27,6 +27,9 @@ const CORDONED: &str = "infrakit.io/cordoned";
 /// and it may return in any slot. The annotation therefore stays for good.
 pub(crate) const MAINTAINED: &str = "infrakit.io/maintained";
 
+/// The annotation with the time of the first eviction.
+const EVICTING_SINCE: &str = "infrakit.io/evicting-since";
+
 /// How long one call waits for pods to end.
 const EVICTION_WAIT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,30 +37,95 @@ const MAX_CONCURRENT_EVICTIONS: usize = 16;
 /// A pod that still exists this long after its grace period is held by a finalizer, and no longer runs.
 const STUCK_AFTER: SignedDuration = SignedDuration::from_mins(5);
 
+fn has_ended(pod: &Pod) -> bool {
+    matches!(pod.status.as_ref().and_then(|it| it.phase.as_deref()), Some("Succeeded" | "Failed"))
+}
+
 /// Whether a drain has to wait for the pod.
 pub(crate) fn must_leave(pod: &Pod, now: Timestamp) -> bool {
-    let has_ended =
-        matches!(pod.status.as_ref().and_then(|it| it.phase.as_deref()), Some("Succeeded" | "Failed"));
     let is_stuck =
         pod.metadata.deletion_timestamp.as_ref().is_some_and(|at| now.duration_since(at.0) > STUCK_AFTER);
-    !(has_ended || is_stuck || belongs_to_node(pod))
+    !(has_ended(pod) || is_stuck || belongs_to_node(pod))
+}
+
+/// Whether the pod came to the Node during its drain, in spite of the cordon. Its successor would come back too.
+pub(crate) fn has_returned(pod: &Pod, drained_since: Timestamp) -> bool {
+    let ignores_cordon = |it: &Toleration| {
+        matches!(it.key.as_deref(), None | Some("" | "node.kubernetes.io/unschedulable"))
+            && matches!(it.effect.as_deref(), None | Some("" | "NoSchedule"))
+    };
+    pod.spec.iter().flat_map(|it| it.tolerations.iter().flatten()).any(ignores_cordon)
+        && pod.creation_timestamp().is_some_and(|at| at.0.as_second() >= drained_since.as_second())
+}
+
+/// The claims that the pods still use, as `NAMESPACE/NAME`.
+fn claims_of(pods: &[Pod]) -> Vec<String> {
+    let mut claims = Vec::new();
+    for pod in pods.iter().filter(|it| !has_ended(it)) {
+        for volume in pod.spec.iter().flat_map(|it| it.volumes.iter().flatten()) {
+            let ephemeral = volume.ephemeral.as_ref().map(|_| format!("{}-{}", pod.name_any(), volume.name));
+            let name = volume.persistent_volume_claim.as_ref().map(|it| it.claim_name.clone()).or(ephemeral);
+            claims.extend(name.map(|name| format!("{}/{name}", pod.namespace().unwrap_or_default())));
+        }
+    }
+    claims
+}
+
+/// An attached volume that none of the remaining pods uses. Some providers delete a machine's attached disks with the machine.
+pub(crate) fn detaching_volume<'a>(
+    node: &'a Node,
+    remaining: &[Pod],
+    volumes: &[PersistentVolume],
+) -> Option<&'a str> {
+    let claims = claims_of(remaining);
+    let name_if_used = |volume: &PersistentVolume| {
+        let spec = volume.spec.as_ref()?;
+        let (claim, csi) = (spec.claim_ref.as_ref()?, spec.csi.as_ref()?);
+        let is_used = claims.contains(&format!("{}/{}", claim.namespace.as_ref()?, claim.name.as_ref()?));
+        is_used.then(|| format!("kubernetes.io/csi/{}^{}", csi.driver, csi.volume_handle))
+    };
+    let used: Vec<String> = volumes.iter().filter_map(name_if_used).collect();
+    // The name of a volume without a CSI driver does not lead to its claim.
+    let may_be_used = |name: &String| {
+        used.contains(name) || !name.starts_with("kubernetes.io/csi/") && claims.len() > used.len()
+    };
+    node.status
+        .as_ref()?
+        .volumes_attached
+        .iter()
+        .flatten()
+        .find(|it| !may_be_used(&it.name))
+        .map(|it| it.name.as_str())
+}
+
+async fn check_detached(api: &ApiServer, node: &Node, remaining: &[Pod]) -> Result<(), String> {
+    let volumes = if claims_of(remaining).is_empty() { Vec::new() } else { api.volumes().await? };
+    detaching_volume(node, remaining, &volumes)
+        .map_or(Ok(()), |it| Err(format!("waiting for the volume {it} to detach")))
 }
 
 /// The patch that undoes the drain of a Node that stays after all.
 pub(crate) fn undo_drain(node: &Node) -> Value {
-    let mut patch = json!({"metadata": {"annotations": {DRAINING: null, DRAINED: null, CORDONED: null}}});
+    let mut patch = json!({"metadata": {"annotations": {DRAINING: null, DRAINED: null, CORDONED: null, EVICTING_SINCE: null}}});
     if node.annotations().contains_key(CORDONED) {
         patch["spec"] = json!({"unschedulable": null});
     }
     patch
 }
 
-async fn evict_all(api: &ApiServer, node: &str) -> Result<(), String> {
+async fn evict_all(api: &ApiServer, name: &str) -> Result<(), String> {
+    let Some(node) = api.node(name).await? else { return Ok(()) };
+    let since =
+        node.annotations().get(EVICTING_SINCE).and_then(|it| it.parse().ok()).unwrap_or_else(Timestamp::now);
+    api.patch_node(name, json!({"metadata": {"annotations": {EVICTING_SINCE: since.to_string()}}})).await?;
     let deadline = Instant::now() + EVICTION_WAIT;
     loop {
-        let mut pods = api.pods_on(node).await?;
-        pods.retain(|it| must_leave(it, Timestamp::now()));
-        let Some(first) = pods.first() else { return Ok(()) };
+        let (mut pods, remaining): (Vec<_>, Vec<_>) = api
+            .pods_on(name)
+            .await?
+            .into_iter()
+            .partition(|it| must_leave(it, Timestamp::now()) && !has_returned(it, since));
+        let Some(first) = pods.first() else { return check_detached(api, &node, &remaining).await };
         let waiting = format!(
             "waiting for {} pods to end, such as {}/{}",
             pods.len(),
@@ -153,6 +221,8 @@ impl Cluster<'_> {
     }
 
     pub(crate) async fn leave_maintenance(&self, machine: &Machine) -> Result<(), String> {
-        self.api().await?.patch_node(&machine.node, json!({"spec": {"unschedulable": null}})).await
+        let patch =
+            json!({"spec": {"unschedulable": null}, "metadata": {"annotations": {EVICTING_SINCE: null}}});
+        self.api().await?.patch_node(&machine.node, patch).await
     }
 }

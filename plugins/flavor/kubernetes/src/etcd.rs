@@ -126,7 +126,8 @@ impl Etcd {
         let status = async {
             let at = address.ok_or("its peer URL has no IP address")?;
             let status = self.call::<StatusResponse>(at, "/etcdserverpb.Maintenance/Status", Empty {});
-            let (status, _) = tokio::try_join!(status, self.list(at))?;
+            let (status, _) = tokio::try_join!(status, self.list(at))
+                .map_err(|why| format!("port {CLIENT_PORT}: {why}"))?;
             if status.header.is_none_or(|it| it.member_id != id) {
                 return Err("another member answers at its address".to_owned());
             }

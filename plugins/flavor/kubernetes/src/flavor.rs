@@ -58,13 +58,14 @@ impl Flavor {
 
 impl Cluster<'_> {
     /// What is wrong with the group, given the other groups and the secrets.
-    fn problems(&self, allocation: &Allocation) -> Vec<Problem> {
+    async fn problems(&self, allocation: &Allocation) -> Vec<Problem> {
         let own = self.context.peers.iter().find(|it| it.group == self.context.group);
         // A stored spec can come to break these rules, as when the control plane rolls back. Its group must keep healing.
         if own.is_some_and(|it| !it.submitted) {
             return Vec::new();
         }
         let mut problems = self.topology.problems(&self.context.group);
+        problems.extend(self.properties.fields.kubeadm.findings().errors);
         problems
             .extend(own.and_then(|it| topology::identity_problem(it, self.role, &self.properties.cluster)));
         let fixed = self.record.as_ref().filter(|it| it.established).map(|it| &it.network);
@@ -76,6 +77,7 @@ impl Cluster<'_> {
             );
             return problems;
         }
+        problems.extend(self.missing_add_ons().await);
         let voters = self.record.as_ref().map_or(&[][..], |it| &it.voters);
         if !voters.is_empty() && !properties::addresses(allocation).iter().any(|it| voters.contains(it)) {
             let remedy = format!(
@@ -164,7 +166,7 @@ impl Flavors for Flavor {
         if self.context.is_none() {
             return Ok(());
         }
-        refuse(self.cluster(properties)?.problems(allocation))
+        refuse(self.cluster(properties)?.problems(allocation).await)
     }
 
     async fn prepare(

@@ -1,15 +1,25 @@
 //! The health of one machine.
 
+use std::net::{IpAddr, SocketAddr};
+
+use futures_util::future::join_all;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt;
 use model::Health;
 use spi::Verdict;
 
 use crate::cluster::Cluster;
-use crate::gpus;
-use crate::machine::{Machine, readiness};
-use crate::properties::Role;
+use crate::machine::{BOOT_LABEL, CONTROL_PLANE_LABEL, Machine, readiness};
+use crate::membership::Membership;
+use crate::node_labels::missing_taint;
+use crate::properties::{Properties, Role};
+use crate::{connect, gpus};
+
+/// The static pods that the managers cannot reach themselves.
+const COMPONENTS: [&str; 2] = ["kube-scheduler", "kube-controller-manager"];
+/// One machine can work with these ports closed, but a control plane of such machines cannot.
+const PEER_PORTS: [(u16, &str); 2] = [(2380, "etcd's peer port"), (10250, "the kubelet's port")];
 
 fn unhealthy(message: String) -> Result<Verdict, String> {
     Ok(Verdict::new(Health::Unhealthy, message))
@@ -31,6 +41,55 @@ pub(crate) fn gpu_health(node: &Node, declared: u64, is_new: bool) -> Verdict {
     }
 }
 
+/// The verdict about a Node whose boot script has not succeeded.
+pub(crate) fn unfinished_boot(node: &Node) -> Option<Verdict> {
+    let (health, state) = match node.labels().get(BOOT_LABEL)?.as_str() {
+        "finished" => return None,
+        "failed" => (Health::Unhealthy, "failed"),
+        _ => (Health::Unknown, "has not finished"),
+    };
+    Some(Verdict::new(health, format!("the boot script of the Node {} {state}", node.name_any())))
+}
+
+/// What a control-plane Node with these pods lacks.
+pub(crate) fn control_plane_fault(node: &Node, pods: &[Pod], properties: &Properties) -> Option<String> {
+    let name = node.name_any();
+    for component in COMPONENTS {
+        let pod = pods.iter().find(|it| it.name_any() == format!("{component}-{name}"));
+        let containers = pod.and_then(|it| it.status.as_ref()?.container_statuses.as_ref());
+        let container = containers.and_then(|all| all.iter().find(|it| it.name == component));
+        if !container.is_some_and(|it| it.ready) {
+            let reason = container.and_then(|it| it.state.as_ref()?.waiting.as_ref()?.reason.as_ref());
+            return Some(format!(
+                "{component} on the Node {name} is not ready{}",
+                reason.map(|it| format!(" ({it})")).unwrap_or_default()
+            ));
+        }
+    }
+    if !node.labels().contains_key(CONTROL_PLANE_LABEL) {
+        return Some(format!("the Node {name} lacks the label {CONTROL_PLANE_LABEL}"));
+    }
+    missing_taint(node, properties).map(|_| {
+        format!("the Node {name} lacks the taint {CONTROL_PLANE_LABEL}; restore it, or allow pods on the control plane with `Taints: []`")
+    })
+}
+
+/// A port that is closed on this machine only. The managers need no access to these ports, so a closed port is evidence only if it
+/// is open on all other machines. One of those may be the manager's own, which proves nothing.
+async fn closed_port(address: IpAddr, membership: &Membership) -> Option<String> {
+    let others: Vec<IpAddr> =
+        membership.healthy().filter_map(|it| it.address).filter(|it| *it != address).collect();
+    let others = &others;
+    let check = |(port, name): (u16, &'static str)| async move {
+        let is_open = move |at| connect::is_listening(SocketAddr::new(at, port));
+        let is_closed = others.len() >= 2
+            && !is_open(address).await
+            && !join_all(others.iter().copied().map(is_open)).await.contains(&false);
+        is_closed.then(|| format!("{name} {port} is unreachable, unlike on the other control-plane machines"))
+    };
+    join_all(PEER_PORTS.map(check)).await.into_iter().flatten().next()
+}
+
 impl Cluster<'_> {
     /// When the cluster cannot be asked, nothing is known about the machine.
     pub(crate) async fn health(&self, machine: &Machine) -> Verdict {
@@ -50,15 +109,14 @@ impl Cluster<'_> {
                 false => unhealthy(format!("the Node {name} does not exist")),
             };
         };
+        self.note_zone(machine, &node);
         let (status, message) = readiness(&node);
         if status != "True" {
             return unhealthy(format!("the Node {name} is not Ready: {message}"));
         }
         let Some(address) = machine.address.filter(|_| self.role == Role::ControlPlane) else {
-            return Ok(self
-                .properties
-                .gpu_count()
-                .map_or_else(Verdict::healthy, |it| gpu_health(&node, it, is_new)));
+            let of_gpus = || self.properties.gpu_count().map(|it| gpu_health(&node, it, is_new));
+            return Ok(unfinished_boot(&node).or_else(of_gpus).unwrap_or_else(Verdict::healthy));
         };
         let clients = self.clients()?;
         let (server, membership) = tokio::join!(clients.api.at(address), self.membership());
@@ -69,9 +127,22 @@ impl Cluster<'_> {
         if let Some(trouble) = &member.trouble {
             return unhealthy(format!("{member} is unhealthy: {trouble}"));
         }
-        match server {
-            Ok(_) => Ok(Verdict { leads: member.is_leader, ..Verdict::healthy() }),
-            Err(why) => unhealthy(format!("its API server is not ready: {why}")),
+        let server = match server {
+            Ok(server) => server,
+            Err(why) => {
+                return unhealthy(format!(
+                    "its API server on port {} is not ready: {why}",
+                    self.properties.network.port
+                ));
+            }
+        };
+        // The machines of 0.4.0 are judged as they were then, so that upgrading InfraKit replaces none.
+        if node.labels().contains_key(BOOT_LABEL) {
+            let (pods, closed) = tokio::join!(server.static_pods_on(name), closed_port(address, &membership));
+            if let Some(fault) = control_plane_fault(&node, &pods?, &self.properties).or(closed) {
+                return unhealthy(fault);
+            }
         }
+        Ok(unfinished_boot(&node).unwrap_or(Verdict { leads: member.is_leader, ..Verdict::healthy() }))
     }
 }

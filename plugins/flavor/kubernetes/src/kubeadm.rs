@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use serde_json::{Map, Value, json};
 
-use crate::properties::Properties;
+use crate::properties::{Properties, Role};
 
 const API_VERSION: &str = "kubeadm.k8s.io/v1beta4";
 /// Where the boot script writes its files.
@@ -12,6 +12,7 @@ pub(crate) const DIRECTORY: &str = "/etc/kubernetes/infrakit";
 
 /// How a machine registers as a Node.
 pub(crate) struct Registration<'a> {
+    pub(crate) role: Role,
     pub(crate) properties: &'a Properties,
     pub(crate) node: &'a str,
     pub(crate) address: Option<IpAddr>,
@@ -39,7 +40,7 @@ fn merged(mut base: Value, patch: &Map<String, Value>) -> Value {
     base
 }
 
-pub(crate) fn cluster_configuration(properties: &Properties) -> Value {
+fn cluster_configuration(properties: &Properties) -> Value {
     let network = &properties.network;
     let base = json!({
         "apiVersion": API_VERSION,
@@ -77,6 +78,30 @@ impl Registration<'_> {
         format!("{join}\n")
     }
 
+    /// The documents with which a joining control-plane machine publishes the cluster's configuration. The first only keeps kubeadm
+    /// from guessing the machine's address and runtime.
+    pub(crate) fn upload(&self) -> String {
+        let own = self.properties.fields.kubeadm.join_configuration.get("nodeRegistration");
+        let init = json!({
+            "apiVersion": API_VERSION,
+            "kind": "InitConfiguration",
+            "localAPIEndpoint": self.api_endpoint(),
+            "nodeRegistration": {"name": self.node, "criSocket": own.map(|it| &it["criSocket"])},
+        });
+        format!("{init}\n---\n{}\n", cluster_configuration(self.properties))
+    }
+
+    /// kubeadm taints a control-plane Node only once. With this flag, a Node that was deleted returns with its taints.
+    fn taint_flag(&self) -> Option<String> {
+        let text = |taint: &Value| {
+            let [key, value, effect] =
+                ["key", "value", "effect"].map(|it| taint[it].as_str().unwrap_or_default());
+            format!("{key}={value}:{effect}")
+        };
+        let taints: Vec<String> = self.properties.control_plane_taints().iter().map(text).collect();
+        (self.role == Role::ControlPlane && !taints.is_empty()).then(|| taints.join(","))
+    }
+
     fn api_endpoint(&self) -> Value {
         json!({"advertiseAddress": self.address, "bindPort": self.properties.network.port})
     }
@@ -101,6 +126,7 @@ impl Registration<'_> {
                 Some(labels.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")),
             ),
             ("provider-id", Some(format!("infrakit:///{}/{}", self.properties.cluster, self.node))),
+            ("register-with-taints", self.taint_flag()),
             ("node-ip", self.address.map(|it| it.to_string())),
         ];
         // A merge patch would replace the whole list, so the user's arguments are extended instead.

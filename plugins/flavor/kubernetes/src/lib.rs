@@ -4,6 +4,7 @@
 //! cluster, which is one [scope](spi::Scope). The managers store the cluster's keys and its [`record`] as secrets of that scope, and
 //! pass them with every call. The plugin itself stores nothing.
 
+mod add_ons;
 mod api;
 mod cluster;
 mod connect;
@@ -18,6 +19,7 @@ mod kubeadm;
 mod kubeconfig;
 mod machine;
 mod membership;
+mod node_labels;
 mod prepare;
 mod properties;
 mod quantity;
@@ -42,8 +44,7 @@ pub const KIND: Kind = Kind {
     name: "kubernetes",
     summary: "runs a Kubernetes cluster with kubeadm: joins, checks, drains and upgrades its nodes",
     options: &[],
-    schema: Schema::of::<properties::Fields>("1.0.0")
-        .with_check(|it, _| Properties::read(it).map(|it| it.warnings())),
+    schema: Schema::of::<properties::Fields>("1.0.0").with_check(|it, _| Properties::read(it)?.lint()),
     make: |_| Box::pin(async { Ok(plugin()) }),
 };
 

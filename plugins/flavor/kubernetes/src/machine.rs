@@ -19,7 +19,12 @@ pub(crate) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 pub(crate) const GROUP_LABEL: &str = "infrakit.io/group";
 /// A hash of the instance's slot, whose name need not be a valid label.
 pub(crate) const SLOT_LABEL: &str = "infrakit.io/slot";
-/// A hash of the addresses that the machine's local proxy knows.
+/// The state of the machine's boot script: `running`, `finished` or `failed`. The Nodes that 0.4.0 created lack it.
+pub(crate) const BOOT_LABEL: &str = "infrakit.io/boot";
+pub(crate) const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+/// The key of a control-plane Node's role label, and of its default taint.
+pub(crate) const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
+/// Hashes of the addresses that the machine's local proxy knows.
 pub(crate) const PROXY_LABEL: &str = "infrakit.io/proxy";
 
 pub(crate) fn short_hash(text: &str) -> String {
@@ -31,10 +36,17 @@ pub(crate) fn group_label(group: &str) -> &str {
     group.trim_end_matches(|c: char| !c.is_ascii_alphanumeric())
 }
 
+/// Seven addresses fit the 63 characters of a label.
 pub(crate) fn proxy_hash(addresses: &[IpAddr]) -> String {
+    addresses.iter().map(|it| short_hash(&it.to_string())[..8].to_owned()).collect::<Vec<_>>().join(".")
+}
+
+/// Whether the proxy with this [`PROXY_LABEL`] knows all the addresses. In 0.4.0, the label was one hash of the sorted list.
+pub(crate) fn proxy_knows(label: &str, addresses: &[IpAddr]) -> bool {
     let mut sorted = addresses.to_vec();
     sorted.sort();
-    short_hash(&format!("{sorted:?}"))
+    label == short_hash(&format!("{sorted:?}"))
+        || addresses.iter().all(|it| label.contains(&proxy_hash(&[*it])))
 }
 
 /// A name that no earlier or later machine has, so that a late cleanup cannot hit a successor. It is the same each time that one
@@ -55,6 +67,8 @@ pub(crate) struct Machine {
     pub(crate) created: Option<Timestamp>,
     /// Its provider says that it is not running.
     pub(crate) is_stopped: bool,
+    /// Empty if its provider reports none.
+    pub(crate) zone: String,
 }
 
 impl Machine {
@@ -69,6 +83,7 @@ impl Machine {
                 .get(CREATED_TAG)
                 .and_then(|it| Timestamp::from_second(it.parse().ok()?).ok()),
             is_stopped: instance.state.as_ref().is_some_and(|it| it.can_be_started()),
+            zone: spi::Location::of(instance).zone,
         })
     }
 }

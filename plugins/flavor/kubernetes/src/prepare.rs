@@ -10,9 +10,10 @@ use spi::{Attachment, Error, InstanceSpec};
 
 use crate::cluster::{Cluster, not_yet};
 use crate::keys::KeyKind;
-use crate::kubeadm::{self, DIRECTORY, Registration};
+use crate::kubeadm::{DIRECTORY, Registration};
 use crate::machine::{
-    self, CREATED_TAG, GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, group_label, proxy_hash, short_hash,
+    self, BOOT_LABEL, CREATED_TAG, GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, group_label, proxy_hash,
+    short_hash,
 };
 use crate::membership::Admission;
 use crate::properties::{Network, Role};
@@ -57,13 +58,22 @@ impl Cluster<'_> {
             }
         };
         let mut labels = vec![(GROUP_LABEL, group_label(group).to_owned()), (SLOT_LABEL, slot_label(&spec))];
+        labels.push((BOOT_LABEL, "running".to_owned()));
         labels.extend(self.network().endpoint.is_none().then(|| (PROXY_LABEL, proxy_hash(self.addresses()))));
-        let script =
-            self.script(step, &Registration { properties: &self.properties, node: &node, address, labels })?;
-        let init = kit::boot::join(&[("the Kubernetes flavor", &script), ("Init", &spec.init)]);
+        let script = self.script(
+            step,
+            &Registration { role: self.role, properties: &self.properties, node: &node, address, labels },
+        )?;
+        let init = kit::boot::join(&[
+            ("the Kubernetes flavor", &kit::boot::supervise(&[script])),
+            ("Init", &spec.init),
+        ]);
         spec.init = init.map_err(|why| Error::invalid(format!("kubernetes: {why}")))?;
         spec.tags.insert(NODE_TAG.to_owned(), node);
         spec.tags.insert(CREATED_TAG.to_owned(), Timestamp::now().as_second().to_string());
+        if self.role == Role::ControlPlane {
+            spec.tags.insert(tags::QUORUM.to_owned(), "true".to_owned());
+        }
         if self.properties.gpu_count().is_some() {
             spec.tags.entry(tags::SCARCE.to_owned()).or_insert_with(|| "true".to_owned());
         }
@@ -157,9 +167,7 @@ impl Cluster<'_> {
                 api.delete_node(&before).await.map_err(not_yet)?;
             }
         }
-        api.set_cluster_configuration(&kubeadm::cluster_configuration(&self.properties))
-            .await
-            .map_err(not_yet)?;
+        api.create_role_bindings().await.map_err(not_yet)?;
         self.store(&Record { turn: Some(turn), ..record.clone() });
         Ok(Step::JoinControlPlane)
     }
@@ -193,6 +201,10 @@ impl Cluster<'_> {
             Step::JoinControlPlane | Step::JoinWorker => registration.join(step == Step::JoinControlPlane),
         };
         let mut files = vec![(format!("{DIRECTORY}/kubeadm.yaml"), configuration)];
+        files.extend(
+            (step == Step::JoinControlPlane)
+                .then(|| (format!("{DIRECTORY}/cluster.yaml"), registration.upload())),
+        );
         for kind in KeyKind::ALL.into_iter().filter(|_| step != Step::JoinWorker) {
             let key = self.key(kind)?;
             files.extend(

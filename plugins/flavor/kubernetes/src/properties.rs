@@ -1,6 +1,7 @@
 //! The properties of a group.
 
 mod check;
+mod kubeadm_settings;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,11 +10,13 @@ use std::time::Duration;
 use model::{Allocation, Opaque, Problem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use spi::Error;
 use spi::workloads::Amounts;
 
-use crate::version::Version;
+use crate::machine::CONTROL_PLANE_LABEL;
+use crate::version::{TESTED_MINORS, Version};
+pub(crate) use check::is_label;
 
 /// The port of the local proxy on each machine.
 pub(crate) const PROXY_PORT: u16 = 7443;
@@ -214,11 +217,35 @@ impl Properties {
         self.fields.gpus.as_ref()?.count.map(u64::from)
     }
 
-    pub(crate) fn warnings(&self) -> Vec<Problem> {
+    /// `Taints`, or else kubeadm's default.
+    pub(crate) fn control_plane_taints(&self) -> Vec<Value> {
+        self.taints
+            .clone()
+            .unwrap_or_else(|| vec![json!({"key": CONTROL_PLANE_LABEL, "effect": "NoSchedule"})])
+    }
+
+    /// Checks a spec that is about to be submitted, and returns its warnings.
+    pub(crate) fn lint(&self) -> Result<Vec<Problem>, Error> {
+        let findings = self.fields.kubeadm.findings();
+        refuse(findings.errors)?;
+        let mut warnings = findings.warnings;
+        if !TESTED_MINORS.contains(&self.version.minor) {
+            let [first, last] = TESTED_MINORS;
+            let what = format!(
+                "InfraKit is tested with Kubernetes 1.{first} and 1.{last}, but not with {}",
+                self.version
+            );
+            warnings.push(problem(
+                "Version",
+                what,
+                "try this release on a cluster that you can afford to lose first",
+            ));
+        }
         let unused = |_| {
             problem("KubeJoinIP", "this field has no effect", "remove it; machines join through `Endpoint`")
         };
-        self.fields.join_ip.iter().map(unused).collect()
+        warnings.extend(self.fields.join_ip.iter().map(unused));
+        Ok(warnings)
     }
 
     /// The properties without those that no machine ever sees.

@@ -13,8 +13,11 @@ use crate::api::ApiServer;
 use crate::cluster::Cluster;
 use crate::drain::{DRAINED, DRAINING, MAINTAINED, undo_drain};
 use crate::keys::{self, DAY, KeyKind};
-use crate::machine::{GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, proxy_hash, readiness};
+use crate::machine::{
+    CONTROL_PLANE_LABEL, GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, proxy_knows, readiness,
+};
 use crate::membership::{JOIN_TIMEOUT, Member, Membership};
+use crate::node_labels::restore_role;
 use crate::properties::Role;
 use crate::record::Record;
 use crate::script::ESTABLISHED_MARKER;
@@ -49,6 +52,29 @@ pub(crate) fn stale_nodes(nodes: &[Node]) -> Vec<&Node> {
     nodes.iter().filter(|it| readiness(it).0 == "Unknown" && is_replaced(it)).collect()
 }
 
+pub(crate) fn etcd_findings(membership: &Membership) -> Vec<Finding> {
+    let troubled = || membership.0.iter().filter_map(|it| Some((it, it.trouble.as_ref()?)));
+    if troubled().any(|(_, trouble)| trouble.contains("NOSPACE")) {
+        let remedy = "replacing machines does not help. Run `etcdctl compact`, then `etcdctl defrag` on each member in turn, \
+            and `etcdctl alarm disarm`";
+        return vec![Finding::bad(
+            "etcd's database is full (alarm NOSPACE), so the cluster accepts no writes",
+            remedy,
+        )];
+    }
+    let healthy = membership.healthy().count();
+    let quorum = (healthy > membership.voters().count() / 2)
+        .then(|| Finding::good(format!("etcd has a quorum, with {healthy} healthy members")));
+    let remedy = "unless the machine is being replaced, check its etcd, or run `infrakit instance replace`";
+    quorum
+        .into_iter()
+        .chain(
+            troubled()
+                .map(|(member, trouble)| Finding::bad(format!("{member} is unhealthy: {trouble}"), remedy)),
+        )
+        .collect()
+}
+
 impl Cluster<'_> {
     pub(crate) async fn review(&self) -> Review {
         let mut review = Review::default();
@@ -69,6 +95,11 @@ impl Cluster<'_> {
                 }
             }
             (Role::ControlPlane, None) => {}
+        }
+        if !self.context.read_only
+            && let Err(why) = self.label_zones().await
+        {
+            tracing::debug!(why, "cannot label Nodes with their zones; will retry");
         }
         review
     }
@@ -106,15 +137,7 @@ impl Cluster<'_> {
                 .map(|why| format!("the machine cannot be replaced: {why}"))
                 .unwrap_or_default();
         }
-        review.findings.push(Finding::good(format!(
-            "etcd has a quorum, with {} healthy members",
-            membership.healthy().count()
-        )));
-        for (member, trouble) in membership.0.iter().filter_map(|it| Some((it, it.trouble.as_ref()?))) {
-            let remedy =
-                "unless the machine is being replaced, check its etcd, or run `infrakit instance replace`";
-            review.findings.push(Finding::bad(format!("{member} is unhealthy: {trouble}"), remedy));
-        }
+        review.findings.extend(etcd_findings(&membership));
         if let Some(problem) = self.topology.control_plane().and_then(|it| it.upgrade_problem(it.target)) {
             review.hold = problem.to_string();
         }
@@ -123,6 +146,7 @@ impl Cluster<'_> {
         voters.sort();
         self.store(&Record { turn, voters, ..record.clone() });
         self.check_certificates(&membership, review).await;
+        self.check_add_ons(review).await;
         let result = match self.context.read_only {
             true => self.check_proxies(review).await,
             false => self.tidy(&membership).await,
@@ -131,6 +155,20 @@ impl Cluster<'_> {
             review
                 .findings
                 .push(Finding::bad(why, "check the API servers with `infrakit why` and the machines' logs"));
+        }
+    }
+
+    /// No healthy machine is given up while its replacement could not apply the add-ons.
+    async fn check_add_ons(&self, review: &mut Review) {
+        let replaces =
+            !review.replace.is_empty() || self.topology.control_plane().is_some_and(|it| it.rolling);
+        if !replaces && !self.context.read_only {
+            return;
+        }
+        for problem in self.missing_add_ons().await {
+            review.hold = problem.to_string();
+            review.replace.clear();
+            review.findings.push(Finding::bad(problem.what, problem.remedy));
         }
     }
 
@@ -169,9 +207,15 @@ impl Cluster<'_> {
 
     /// A local proxy knows only the addresses that the control plane had when its machine was created.
     async fn check_proxies(&self, review: &mut Review) -> Result<(), String> {
-        let outdated = format!("{PROXY_LABEL},{PROXY_LABEL}!={}", proxy_hash(self.addresses()));
+        // A single control-plane machine cannot be replaced, and its proxy knows the machine's own address.
+        let is_alone =
+            |node: &Node| self.addresses().len() == 1 && node.labels().contains_key(CONTROL_PLANE_LABEL);
+        let is_outdated = |node: &&Node| {
+            !is_alone(node)
+                && node.labels().get(PROXY_LABEL).is_some_and(|it| !proxy_knows(it, self.addresses()))
+        };
         let mut by_group: BTreeMap<String, usize> = BTreeMap::new();
-        for node in self.api().await?.nodes_with(&outdated).await? {
+        for node in self.api().await?.nodes_with(PROXY_LABEL).await?.iter().filter(is_outdated) {
             *by_group.entry(node.labels().get(GROUP_LABEL).cloned().unwrap_or_default()).or_default() += 1;
         }
         review.findings.extend(by_group.into_iter().map(|(group, count)| {
@@ -189,7 +233,14 @@ impl Cluster<'_> {
         self.shared.tidied.insert(cluster, ());
         self.remove_abandoned_member(membership).await?;
         let api = self.api().await?;
-        tidy_nodes(&api).await?;
+        let nodes = api.nodes_with(SLOT_LABEL).await?;
+        for node in nodes.iter().filter(|it| membership.of(&it.name_any(), None).is_some()) {
+            if let Some(patch) = restore_role(node, &self.properties) {
+                api.patch_node(&node.name_any(), patch).await?;
+            }
+        }
+        tidy_nodes(&api, &nodes).await?;
+        api.create_role_bindings().await?;
         // kube-proxy must not be newer than any API server.
         match self.topology.control_plane().filter(|it| !it.rolling && !it.is_upgrading()) {
             Some(control_plane) => api.upgrade_kube_proxy(control_plane.target).await,
@@ -219,9 +270,8 @@ impl Cluster<'_> {
     }
 }
 
-async fn tidy_nodes(api: &ApiServer) -> Result<(), String> {
-    let nodes = api.nodes_with(SLOT_LABEL).await?;
-    for node in stale_nodes(&nodes) {
+async fn tidy_nodes(api: &ApiServer, nodes: &[Node]) -> Result<(), String> {
+    for node in stale_nodes(nodes) {
         api.delete_node(&node.name_any()).await?;
     }
     for node in nodes.iter().filter(|it| readiness(it).0 == "True") {

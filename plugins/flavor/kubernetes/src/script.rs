@@ -77,15 +77,18 @@ impl Script<'_> {
         }
         let write =
             |(path, text): &(String, String)| format!("file {} {}\n", shell_quote(path), shell_quote(text));
-        let body = BODY.lines().filter(|line| !line.is_empty() && !line.trim_start().starts_with('#'));
+        // The script's `--skip-phases` overrides the list in the configuration.
+        let skipped = fields.kubeadm.join_configuration.get("skipPhases").and_then(Value::as_array);
+        let skipped: Vec<&str> = skipped.into_iter().flatten().filter_map(Value::as_str).collect();
         format!(
-            "#!/bin/sh\n(\nnode={} version={} command={}\nproxy={}\nwrite_files() {{\n{}}}\nfinish() {{\n:\n{finish}}}\n{}\n)\n[ $? = 0 ] || exit 1\n",
+            "#!/bin/sh\n(\nnode={} version={} command={} skipped={}\nproxy={}\nwrite_files() {{\n{}}}\nfinish() {{\n:\n{finish}}}\n{})\n[ $? = 0 ] || exit 1\n",
             shell_quote(self.node),
             self.properties.version,
-            if self.step == Step::Init { "'init --skip-token-print'" } else { "join" },
+            if self.step == Step::Init { "init" } else { "join" },
+            shell_quote(&skipped.join(",")),
             shell_quote(&self.proxy.unwrap_or_default()),
             self.files.iter().map(write).collect::<String>(),
-            body.collect::<Vec<_>>().join("\n"),
+            kit::boot::minify(BODY),
         )
     }
 }

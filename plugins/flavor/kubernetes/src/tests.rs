@@ -1,11 +1,13 @@
 //! Tests that need no cluster. `cluster-tests/kubernetes` has those with real kubeadm.
 
+mod boot_script;
 mod founding;
 mod gpus;
 mod inventory;
 mod keys;
 mod membership;
 mod nodes;
+mod readiness;
 mod validation;
 mod workloads;
 

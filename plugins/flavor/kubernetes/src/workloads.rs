@@ -13,7 +13,8 @@ use spi::workloads::{Labels, Node, PODS, Snapshot, Taint, Workload};
 
 use crate::gpus;
 use crate::machine::{
-    GROUP_LABEL, HOSTNAME_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, group_label, readiness,
+    BOOT_LABEL, CONTROL_PLANE_LABEL, GROUP_LABEL, HOSTNAME_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL,
+    group_label, readiness,
 };
 use crate::properties::{Properties, Role};
 use crate::quantity::amounts;
@@ -22,7 +23,6 @@ pub(crate) use pod::PodSummary;
 use selectors::{NAME_FIELD, Selectors};
 
 const OS_LABEL: &str = "kubernetes.io/os";
-const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
 const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
 /// The kubelet's default for `maxPods`.
 const DEFAULT_MAX_PODS: u64 = 110;
@@ -68,8 +68,10 @@ fn hard_taint(key: &str, value: &str, effect: &str) -> Option<Taint> {
 impl NodeSummary {
     pub(crate) fn of(node: &core::Node) -> Result<Self, String> {
         let name = node.name_any();
-        let (mut own_labels, labels): (Labels, Labels) = (node.labels().clone().into_iter())
-            .partition(|(key, _)| [HOSTNAME_LABEL, SLOT_LABEL, PROXY_LABEL].contains(&key.as_str()));
+        let (mut own_labels, labels): (Labels, Labels) =
+            (node.labels().clone().into_iter()).partition(|(key, _)| {
+                [HOSTNAME_LABEL, SLOT_LABEL, PROXY_LABEL, BOOT_LABEL].contains(&key.as_str())
+            });
         own_labels.insert(NAME_FIELD.into(), name.clone());
         let (faults, taints): (Vec<_>, Vec<_>) = (node.spec.iter().flat_map(|it| it.taints.iter().flatten()))
             .filter(|it| !READINESS_TAINTS.contains(&it.key.as_str()))

@@ -56,7 +56,7 @@ fn is_dns_name(text: &str) -> bool {
 }
 
 /// Kubernetes' syntax for a label, which taints share.
-fn is_label(key: &str, value: &str) -> bool {
+pub(crate) fn is_label(key: &str, value: &str) -> bool {
     let is_key = match key.split_once('/') {
         Some((prefix, name)) => is_dns_name(prefix) && is_name(name, 63, "-_."),
         None => is_name(key, 63, "-_."),

@@ -12,7 +12,7 @@ async fn whichever_machine_comes_first_initializes_and_all_others_wait() {
     for first in ADDRESSES {
         let mut managers = Managers::new();
         let founder = managers.prepare(CONTROL, first, "a", json!({})).await.unwrap();
-        assert!(founder.init.contains("command='init"));
+        assert!(founder.init.contains("command=init"));
         let stored = managers.secrets.clone();
         assert_eq!(stored.len(), 5);
         for other in ADDRESSES.into_iter().filter(|it| *it != first) {
@@ -26,7 +26,7 @@ async fn whichever_machine_comes_first_initializes_and_all_others_wait() {
 
         // The founder failed, and no machine has joined it.
         let next = managers.prepare(CONTROL, first, "d", json!({})).await.unwrap();
-        assert!(next.init.contains("command='init") && next.tags[NODE_TAG] != founder.tags[NODE_TAG]);
+        assert!(next.init.contains("command=init") && next.tags[NODE_TAG] != founder.tags[NODE_TAG]);
         assert_eq!(managers.secrets["kubernetes.prod.ca"], stored["kubernetes.prod.ca"]);
     }
 }
@@ -81,7 +81,7 @@ async fn a_worker_gets_a_key_of_its_own_and_none_of_the_cluster() {
     let changes = json!({"SkipManagerValidation": true, "Labels": {"tier": "web"}, "Taints": ["gpu:NoSchedule"],
         "Kubeadm": {"JoinConfiguration": {"nodeRegistration": {"kubeletExtraArgs": [{"name": "v", "value": "2"}]}}}});
     let worker = managers.prepare(Role::Worker, "0", "w", changes).await.unwrap();
-    assert!(!worker.init.contains("/pki/") && !worker.init.contains("PRIVATE KEY"));
+    assert!(!worker.init.contains("file '/etc/kubernetes/pki/") && !worker.init.contains("PRIVATE KEY"));
     let provider_id = format!("infrakit:///prod/{}", worker.tags[NODE_TAG]);
     for expected in [
         "client-key-data",
@@ -114,12 +114,16 @@ async fn the_users_text_reaches_the_machine_unchanged() {
     let changes = json!({"KubeAddOns": [{"Name": text, "Manifest": text}, {"Path": text}], "Kubeadm": {"Patches": {"etcd.yaml": text}}});
     let script = Managers::new().prepare(CONTROL, ADDRESSES[0], "a", changes).await.unwrap().init;
     assert!(Command::new("sh").args(["-nc", &script]).status().unwrap().success());
-    let (definitions, _) = script.strip_prefix("#!/bin/sh\n(\n").unwrap().split_once("set -eu\n").unwrap();
+    let (definitions, _) = kit::boot::steps_of(&script).unwrap()[0]
+        .strip_prefix("#!/bin/sh\n(\n")
+        .unwrap()
+        .split_once("set -eu\n")
+        .unwrap();
     let show = "file() { printf '<%s>' \"$@\"; }; apply() { file \"$@\"; }; write_files; finish";
     let output = Command::new("sh").args(["-ec", &format!("{definitions}{show}")]).output().unwrap();
     assert_eq!(String::from_utf8(output.stdout).unwrap().matches(&format!("<{text}>")).count(), 4);
     assert!(
-        script.len() < 10 << 10,
+        script.len() < 12 << 10,
         "EC2 takes 16 KiB of user data, and other flavors need some: {}",
         script.len()
     );

@@ -3,8 +3,8 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt;
 
 use super::*;
-use crate::drain::{DRAINED, DRAINING, MAINTAINED, must_leave, undo_drain};
-use crate::machine::{GROUP_LABEL, SLOT_LABEL, node_name};
+use crate::drain::{DRAINED, DRAINING, MAINTAINED, detaching_volume, has_returned, must_leave, undo_drain};
+use crate::machine::{GROUP_LABEL, SLOT_LABEL, node_name, proxy_hash, proxy_knows, short_hash};
 use crate::review::{is_due, stale_nodes};
 
 fn node(name: &str, slot: &str, year: u32, ready: &str, annotations: Value) -> Node {
@@ -87,4 +87,50 @@ fn every_group_and_slot_gives_a_valid_node_name() {
         assert!(name.len() <= 63 && !name.starts_with('-'), "{name}");
         assert!(name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-'), "{name}");
     }
+}
+
+fn object<T: serde::de::DeserializeOwned>(value: Value) -> T {
+    serde_json::from_value(value).unwrap()
+}
+
+#[test]
+fn a_pod_that_ignores_the_cordon_is_evicted_once() {
+    for (year, toleration, expected) in [
+        (2031, json!({"operator": "Exists"}), true),
+        (2029, json!({"operator": "Exists"}), false),
+        (2031, json!({"operator": "Exists", "effect": "NoExecute"}), false),
+        (2031, json!({"key": "gpu"}), false),
+    ] {
+        let metadata = json!({"creationTimestamp": format!("{year}-01-01T00:00:00Z")});
+        let pod = object(json!({"metadata": metadata, "spec": {"tolerations": [toleration]}}));
+        assert_eq!(
+            has_returned(&pod, "2030-01-01T00:00:00Z".parse().unwrap()),
+            expected,
+            "{year} {toleration}"
+        );
+    }
+}
+
+#[test]
+fn a_drain_waits_for_all_volumes_but_those_of_the_remaining_pods() {
+    let name = "kubernetes.io/csi/ebs^vol-1";
+    let node: Node = object(json!({"status": {"volumesAttached": [{"name": name}]}}));
+    let spec = json!({"claimRef": {"namespace": "ns", "name": "data"}, "csi": {"driver": "ebs", "volumeHandle": "vol-1"}});
+    for (claim, phase, expected) in
+        [("data", "Running", None), ("other", "Running", Some(name)), ("data", "Succeeded", Some(name))]
+    {
+        let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]);
+        let pod = object(
+            json!({"metadata": {"namespace": "ns"}, "spec": {"volumes": volumes}, "status": {"phase": phase}}),
+        );
+        assert_eq!(detaching_volume(&node, &[pod], &[object(json!({"spec": spec}))]), expected);
+    }
+}
+
+#[test]
+fn a_proxy_is_outdated_only_if_it_lacks_an_address() {
+    let all = ADDRESSES.map(|it| it.parse().unwrap());
+    assert!(proxy_knows(&proxy_hash(&all), &all[1..2]) && !proxy_knows(&proxy_hash(&all[..1]), &all));
+    assert!(proxy_knows(&short_hash("[127.0.0.11, 127.0.0.12, 127.0.0.13]"), &all), "the label of 0.4.0");
+    assert!(proxy_hash(&[all[0]; 7]).len() <= 63);
 }

@@ -148,3 +148,61 @@ async fn what_a_running_cluster_depends_on_cannot_change() {
     let error = managers.validate(CONTROL, json!({})).await.unwrap_err();
     assert!(error.message.contains("`workers` is the control plane of this cluster already"), "{error}");
 }
+
+#[tokio::test]
+async fn settings_that_kubeadm_cannot_read_are_refused_unless_they_are_stored() {
+    for (settings, path) in [
+        (json!({"ClusterConfiguration": {"apiServer": {"extraArgs": {"a": "b"}}}}), "apiServer.extraArgs"),
+        (
+            json!({"ClusterConfiguration": {"scheduler": {"extraArgs": [{"name": "v", "value": 2}]}}}),
+            "[0].value",
+        ),
+        (json!({"KubeletConfiguration": {"maxPods": "50"}}), "maxPods"),
+        (json!({"Patches": {"etcd.yaml": "spec: {containers: ["}}), "etcd.yaml"),
+        (json!({"Patches": {"etcd+strategy.yaml": "a: 1"}}), "etcd+strategy.yaml"),
+    ] {
+        let (mut managers, changes) = (Managers::new(), json!({"Kubeadm": settings}));
+        let error = managers.validate(CONTROL, changes.clone()).await.unwrap_err();
+        assert!(error.problems[0].path.ends_with(path), "{error}");
+        managers.peers[0].submitted = false;
+        managers.validate(CONTROL, changes).await.unwrap();
+    }
+}
+
+#[test]
+fn ignored_settings_and_untested_versions_get_warnings() {
+    for (changes, expected) in [
+        (json!({"Kubeadm": {"ClusterConfiguration": {"apiserver": {}}}}), "did you mean `apiServer`"),
+        (json!({"Kubeadm": {"Patches": {"apiserver.yaml": "a: 1"}}}), "will ignore the patch"),
+        (
+            json!({"Version": "1.99.0", "Kubeadm": {"KubeletConfiguration": {"newField": 1}}}),
+            "not with v1.99.0",
+        ),
+    ] {
+        let warnings = Properties::read(&properties(changes)).unwrap().lint().unwrap();
+        assert!(matches!(&warnings[..], [one] if one.to_string().contains(expected)), "{warnings:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_add_on_is_refused_only_if_its_server_says_that_it_does_not_exist() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    for (statuses, is_refused) in
+        [(&[404][..], true), (&[302, 404], true), (&[200], false), (&[403], false), (&[], false)]
+    {
+        let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/cni.yaml", server.local_addr().unwrap());
+        let changes = json!({"KubeAddOns": [{"Name": "network", "Path": url}]});
+        tokio::spawn(async move {
+            for status in statuses {
+                let (mut stream, _) = server.accept().await.unwrap();
+                assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+                let reply = format!(
+                    "HTTP/1.1 {status} X\r\nlocation: {url}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
+                );
+                stream.write_all(reply.as_bytes()).await.unwrap();
+            }
+        });
+        assert_eq!(Managers::new().validate(CONTROL, changes).await.is_err(), is_refused, "{statuses:?}");
+    }
+}

@@ -1,0 +1,67 @@
+//! Runs the boot script in a temporary directory, with a kubeadm that fails after it has started etcd.
+
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use super::*;
+use crate::script::{Script, Step};
+
+const KUBEADM: &str = r#"
+[ "$1" != version ] || exec echo v1.34.3
+echo "$*" >>/var/calls
+[ "$1" != reset ] || exit 0
+mkdir -p /var/lib/etcd/member /var/lib/kubelet/pki
+echo data >>/var/lib/etcd/member/log
+touch /etc/kubernetes/admin.conf /var/lib/kubelet/pki/kubelet-client-current.pem
+[ "$(grep -cv ^reset /var/calls)" = 3 ]
+"#;
+
+#[test]
+fn no_attempt_erases_etcds_data() {
+    for step in [Step::Init, Step::JoinControlPlane] {
+        let root = tempfile::tempdir().unwrap();
+        let top = root.path().display();
+        let moved = |text: &str| {
+            ["/var/", "/etc/", "/run/"]
+                .iter()
+                .fold(text.to_owned(), |text, it| text.replace(it, &format!("$ROOT{it}")))
+        };
+        for (name, body) in [
+            ("kubeadm", KUBEADM),
+            ("kubelet", "echo k v1.34.3"),
+            ("kubectl", ""),
+            ("pkill", ""),
+            ("sync", ""),
+        ] {
+            std::fs::write(root.path().join(name), format!("#!/bin/sh\n{}", moved(body))).unwrap();
+            std::fs::set_permissions(root.path().join(name), PermissionsExt::from_mode(0o755)).unwrap();
+        }
+        let properties = Properties::read(&properties(json!({}))).unwrap();
+        let script = Script {
+            properties: &properties,
+            node: "n",
+            step,
+            proxy: None,
+            files: vec![("etc/kubernetes/infrakit/kubeadm.yaml".into(), String::new())],
+        }
+        .render();
+        let setup = "PATH=$ROOT:$PATH; mkdir -p /var/lib/infrakit-boot /etc/; sleep() { command sleep 1.1; }";
+        let count = "cat $(find /var/ -name log) | wc -l; cat /var/calls";
+        // The second run stands for a reboot between kubeadm's success and the end of the script.
+        let whole = moved(&format!("{setup}\n{script}rm /var/lib/infrakit-kubernetes/done\n{script}{count}"));
+        let output = Command::new("sh")
+            .args(["-c", &whole])
+            .env("ROOT", top.to_string())
+            .current_dir(&root)
+            .output()
+            .unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && text.lines().any(|it| it == "3"), "{output:?}");
+        assert!(
+            text.lines()
+                .all(|it| !it.starts_with("reset") || step == Step::Init && it == "reset phase cleanup-node"),
+            "{text}"
+        );
+        assert_eq!(text.contains("--skip-phases kubelet-start,preflight\n"), step != Step::Init, "{text}");
+    }
+}
