@@ -153,11 +153,14 @@ pub(crate) fn means_cluster_plugins(global: &Global) -> bool {
         Some(PluginsFlag::Directory) => false,
         Some(PluginsFlag::Host) if is_named => true,
         _ => {
-            let has_plugins = plugins_dir(global)
-                .is_ok_and(|dir| Directory::new(dir).list().is_ok_and(|it| !it.is_empty()));
-            !has_plugins && (is_named || matches!(contexts::load(contexts::DEFAULT), Ok(Some(_))))
+            !has_local_plugins(global)
+                && (is_named || matches!(contexts::load(contexts::DEFAULT), Ok(Some(_))))
         }
     }
+}
+
+fn has_local_plugins(global: &Global) -> bool {
+    plugins_dir(global).is_ok_and(|dir| Directory::new(dir).list().is_ok_and(|it| !it.is_empty()))
 }
 
 /// The addresses of the managers that the user named, and the saved context for them.

@@ -1,5 +1,7 @@
 //! Checks of a group's plugin properties that need no cluster.
 
+mod starter;
+
 use model::draft::Spot;
 use model::{Allocation, GroupSpec, Opaque, PluginName, Problem};
 use serde_json::Value;
@@ -29,6 +31,10 @@ pub(crate) fn group(spec: &GroupSpec, file: &str, spots: &[Spot; 2]) -> Findings
             None => checker.plugin(&part.plugin, &properties, &spec.allocation, ""),
         }
         checker.placeholders(&properties, "");
+        for problem in starter::mistakes(&properties) {
+            let line = checker.line("", problem);
+            checker.findings.warnings.push(line);
+        }
     }
     findings
 }

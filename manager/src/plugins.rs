@@ -325,7 +325,7 @@ impl World for Plugins {
             Upkeep::Update => ("Update", by_flavor, self.update(known, instance, lease).await),
         };
         self.metrics.called(&part.plugin, method, if done.is_ok() { "done" } else { "failed" });
-        done.map_err(|error| format!("{}: {}", part.plugin, self.redact(&error.message)))
+        done.map_err(|error| self.redact_error(error).message_from(&part.plugin))
     }
 
     async fn can_update(&self, from: &Part, to: &Part) -> Result<bool, String> {
@@ -341,7 +341,7 @@ impl World for Plugins {
                 can => can,
             }
         };
-        ask.await.map_err(|error| format!("{}: {}", to.plugin, self.redact(&error.message)))
+        ask.await.map_err(|error| self.redact_error(error).message_from(&to.plugin))
     }
 
     async fn health(&self, flavor: &Part, instance: &Description) -> spi::Verdict {
@@ -355,7 +355,8 @@ impl World for Plugins {
             plugin.healthy(&self.properties(flavor)?, instance).await
         };
         // Unknown is not unhealthy.
-        let unknown = |error| spi::Verdict::new(Health::Unknown, format!("{}: {error}", flavor.plugin));
+        let unknown =
+            |error: spi::Error| spi::Verdict::new(Health::Unknown, error.message_from(&flavor.plugin));
         let verdict = ask.await.unwrap_or_else(unknown);
         spi::Verdict { message: self.redact(&verdict.message), ..verdict }
     }
@@ -375,7 +376,7 @@ impl World for Plugins {
 
     async fn review(&self, spec: &GroupSpec, lease: &Lease) -> Result<Option<spi::Review>, String> {
         let review = self.review_group(spec, Some(lease)).await;
-        review.map_err(|error| format!("{}: {error}", spec.template.flavor.plugin))
+        review.map_err(|error| error.message_from(&spec.template.flavor.plugin))
     }
 
     async fn lost(&self, flavor: &Part, instance: &Description, lease: &Lease) -> Result<(), String> {
@@ -397,7 +398,7 @@ impl World for Plugins {
         members: &[Description],
     ) -> Result<Option<spi::workloads::Snapshot>, String> {
         let snapshot = self.read_workloads(group, flavor, members).await;
-        snapshot.map_err(|error| format!("{}: {}", flavor.plugin, self.redact(&error.message)))
+        snapshot.map_err(|error| self.redact_error(error).message_from(&flavor.plugin))
     }
 
     async fn query(&self, source: &model::Opaque) -> Result<Result<f64, String>, String> {

@@ -90,6 +90,10 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
         return Outside { state_dir, peers, options, advertise, secrets }.run(&declared, until, global).await;
     }
     let seat = Seat::of_this_machine(&declared.specs, args.logical_id.as_deref())?;
+    if args.disposable_seed && seat.group.allocation.logical_ids().is_some_and(|it| it.len() == 1) {
+        return Err(Failure::usage("--disposable-seed cannot replace the only manager's machine")
+            .remedy("list three LogicalIDs, or keep this machine; nothing was changed"));
+    }
     let mut steps = Steps::new();
 
     let boot = Boot::open(&args.state_dir, &mut steps).await?;

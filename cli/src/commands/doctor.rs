@@ -10,7 +10,7 @@ use kit::escape;
 use serde_json::{Value, json};
 use spi::Directory;
 
-use super::{client, means_cluster_plugins, plugins_dir};
+use super::{client, has_local_plugins, means_cluster_plugins, plugins_dir};
 use crate::global::Global;
 use crate::output;
 use crate::report::{FAILED, Failure};
@@ -19,8 +19,12 @@ use crate::report::{FAILED, Failure};
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
+    // A manager on this machine may use another directory than the user's default, as the packaged units do.
+    let is_elsewhere = global.plugins_dir.is_none() && !has_local_plugins(global);
     let is_remote = means_cluster_plugins(global);
-    let mut findings = cluster(global, is_remote).await.unwrap_or_else(|failure| {
+    let diagnosis = cluster(global, is_remote || is_elsewhere).await;
+    let is_remote = is_remote || is_elsewhere && diagnosis.is_ok();
+    let mut findings = diagnosis.unwrap_or_else(|failure| {
         let remedy = if failure.remedy.is_empty() {
             "start a majority of the managers, or pass the addresses of running managers with --host"
         } else {

@@ -99,25 +99,35 @@ fn spec(
         (Provider::Docker, Flavor::Kubernetes) => {
             (include_str!("init/docker-kubernetes.yaml"), "infrakit-kubernetes-demo:1.34.3", "kubernetes")
         }
-        (_, Flavor::Kubernetes) => {
+        (_, Flavor::Kubernetes | Flavor::Zookeeper) if provider.refuses_addresses() => {
+            return Err(Failure::usage(
+                "this flavor needs fixed IP addresses, which this provider's plugin cannot assign",
+            )
+            .remedy("use a provider that can, such as aws, google or openstack"));
+        }
+        (_, Flavor::Kubernetes) if provider.takes_boot_data() => {
             return Err(Failure::usage("there is no Kubernetes starter for this provider")
-                .remedy("write the one for --provider aws, and replace its Instance sections and the manager's plugin"));
+                .remedy("write the one for --provider aws, and replace its Instance sections and the manager's plugin; each control-plane machine must get its logical ID as its IP address"));
         }
         (_, Flavor::Vanilla) if !provider.takes_boot_data() => {
             return one_group(include_str!("init/vanilla-plain.yaml"), "vanilla");
-        }
-        _ if !provider.takes_boot_data() => {
-            return Err(Failure::usage(
-                "this flavor needs boot data, which this provider cannot pass to a machine",
-            )
-            .remedy("use --flavor vanilla, or --provider redfish or maas"));
         }
         (Provider::Docker, Flavor::Vanilla) if image.is_none() => {
             return one_group(include_str!("init/vanilla-http.yaml"), "vanilla");
         }
         (_, Flavor::Vanilla) => return one_group(include_str!("init/vanilla.yaml"), "vanilla"),
-        (_, Flavor::Swarm) => return one_group(include_str!("init/swarm.yaml"), "swarm"),
-        (_, Flavor::Zookeeper) => return one_group(include_str!("init/zookeeper.yaml"), "zookeeper"),
+        (_, Flavor::Swarm) if provider.takes_boot_data() => {
+            return one_group(include_str!("init/swarm.yaml"), "swarm");
+        }
+        (_, Flavor::Zookeeper) if provider.takes_boot_data() => {
+            return one_group(include_str!("init/zookeeper.yaml"), "zookeeper");
+        }
+        _ => {
+            return Err(Failure::usage(
+                "this flavor needs boot data, which this provider cannot pass to a machine",
+            )
+            .remedy("use --flavor vanilla, or --provider redfish or maas"));
+        }
     };
     let manager = match provider {
         Provider::Aws => {
@@ -130,7 +140,10 @@ fn spec(
     let fill = |part: &str| {
         part.replace("CLUSTER", cluster.trim_end_matches('-')).replace("=NAME", &format!("={name}"))
     };
-    let parts: Vec<String> = text.replace("START_MANAGER\n", &manager).split("IMAGE").map(fill).collect();
+    let text = text
+        .replace("START_MANAGER\n", &manager)
+        .replace("INSTALL_KUBERNETES\n", include_str!("init/install-kubernetes.yaml"));
+    let parts: Vec<String> = text.split("IMAGE").map(fill).collect();
     Ok(parts.join(&serde_json::Value::from(image.unwrap_or(example)).to_string()))
 }
 
@@ -198,10 +211,11 @@ mod tests {
             let has_starter = match flavor {
                 Flavor::Vanilla => true,
                 Flavor::Kubernetes => matches!(provider, Provider::Docker | Provider::Aws),
-                Flavor::Swarm | Flavor::Zookeeper => provider.takes_boot_data(),
+                Flavor::Swarm => provider.takes_boot_data(),
+                Flavor::Zookeeper => provider.takes_boot_data() && !provider.refuses_addresses(),
             };
             assert_eq!(text.is_ok(), has_starter);
-            let Ok(text) = text else { continue };
+            let Ok(text) = text.map(|it| it.replace("REPLACE", "0abc")) else { continue };
             let draft = model::draft::read("x.yaml", text.as_bytes(), model::draft::Yaml::Unsaid);
             let draft = draft.unwrap_or_else(|problems| panic!("{problems}\n{text}"));
             assert!(draft.warnings.list.is_empty(), "{}\n{text}", draft.warnings);

@@ -34,4 +34,5 @@ pub fn describe_outage(outage: &pb::Outage) -> String {
 
 /// What to do without a leader.
 pub const NO_LEADER: &str = "restart the missing managers with their usual commands; if a majority \
-    is permanently lost, run `infrakit recover` on a surviving manager's data directory";
+    is permanently lost, run `infrakit recover` on a surviving manager's data directory. If the lost machines also ran \
+    a Kubernetes control plane, repair etcd first: see \"Recover from a lost quorum\" in docs/kubernetes.md";

@@ -24,12 +24,12 @@ const LONG_QUEUE: Duration = Duration::from_secs(5);
 
 /// It is retried, unless the class of the error rules that out.
 fn refused(part: &Part, error: &spi::Error) -> Outcome {
-    Outcome::Refused { message: format!("{}: {error}", part.plugin), retryable: error.class.is_retryable() }
+    Outcome::Refused { message: error.message_from(&part.plugin), retryable: error.class.is_retryable() }
 }
 
 /// It may have taken effect.
 fn unsure(part: &Part, error: &spi::Error) -> Outcome {
-    Outcome::Unsure { message: format!("{}: {error}", part.plugin) }
+    Outcome::Unsure { message: error.message_from(&part.plugin) }
 }
 
 impl Plugins {
@@ -112,8 +112,10 @@ impl Plugins {
         // That of an earlier template may be another plugin.
         for (part, _, major) in parts.into_iter().filter(|(part, of, _)| part.plugin == of.plugin) {
             // The right version may come back.
-            let refused =
-                |error| Outcome::Refused { message: format!("{}: {error}", part.plugin), retryable: true };
+            let refused = |error: spi::Error| Outcome::Refused {
+                message: error.message_from(&part.plugin),
+                retryable: true,
+            };
             self.has_major(&part.plugin, major).await.map_err(refused)?;
         }
         Ok(())
@@ -219,7 +221,7 @@ impl Plugins {
     ) -> Outcome {
         let template = &work.known.template;
         let retried = |part: &Part, error: &spi::Error| Outcome::Refused {
-            message: format!("{}: {error}", part.plugin),
+            message: error.message_from(&part.plugin),
             retryable: true,
         };
         let skip_drain = reason == Reason::RollingUpdate && work.spec.updating.skip_drain;
@@ -243,7 +245,7 @@ impl Plugins {
                     group = %work.group, %instance, %error,
                     "destroying the instance without draining it, because the drain kept failing"
                 );
-                let why = format!("{}: {error}", template.flavor.plugin);
+                let why = error.message_from(&template.flavor.plugin);
                 let _ = work.notes.not_drained.set(why);
             }
         }

@@ -28,8 +28,7 @@ impl Plugins {
         None
     }
 
-    /// Checks a prepared instance against the provider's limits, if both plugins support that. Only a definite objection counts:
-    /// a flavor may be unable to prepare an instance yet, such as a worker of a Swarm that does not exist.
+    /// Checks a prepared instance against the provider's limits, if its plugin supports that. Only a definite objection counts.
     pub(crate) async fn check_prepared(&self, spec: &GroupSpec) -> Option<Rejection> {
         let (instances, part) = (self.with_preflight(spec).await?, &spec.template.instance);
         let prepared = self.dry_run(spec).await.ok()?;
@@ -39,7 +38,6 @@ impl Plugins {
 
     async fn dry_run(&self, spec: &GroupSpec) -> Result<InstanceSpec, Error> {
         let flavor = &spec.template.flavor;
-        let plugin = self.able(&flavor.plugin, interface::FLAVOR, interface::DRY_RUN).await?;
         let logical_id = match &spec.allocation {
             Allocation::LogicalIds(ids) => ids.first().cloned(),
             Allocation::Size(_) => None,
@@ -53,11 +51,18 @@ impl Plugins {
         let base =
             InstanceSpec { properties, tags: own, init: String::new(), logical_id, attachments: Vec::new() };
         let index = Index { group: spec.id.clone(), sequence: spec.allocation.count() as u32 };
-        let flavors = self
-            .flavor(&plugin, flavor, Purpose::reading(spec.id.as_str(), std::slice::from_ref(spec)))
-            .await;
+        let by_flavor = async {
+            let plugin = self.able(&flavor.plugin, interface::FLAVOR, interface::DRY_RUN).await?;
+            let flavors = self
+                .flavor(&plugin, flavor, Purpose::reading(spec.id.as_str(), std::slice::from_ref(spec)))
+                .await;
+            flavors.prepare(&self.encoded_properties(flavor)?, base.clone(), &spec.allocation, &index).await
+        };
+        // A flavor may be unable to prepare an instance yet, as when its Swarm does not exist. An address can still be checked.
+        let has_address =
+            base.logical_id.as_ref().is_some_and(|it| it.as_str().parse::<std::net::IpAddr>().is_ok());
         let mut prepared =
-            flavors.prepare(&self.encoded_properties(flavor)?, base, &spec.allocation, &index).await?;
+            by_flavor.await.or_else(|error| if has_address { Ok(base) } else { Err(error) })?;
         prepared.tags.remove(spi::DRY_RUN_TAG);
         Ok(prepared)
     }

@@ -67,6 +67,17 @@ impl Error {
         Self { class: self.class, message: format!("{whose}: {}", self.message), problems }
     }
 
+    /// The message after the name of the plugin that it came from. The name appears once, although many messages begin with it.
+    ///
+    /// ```
+    /// let error = spi::Error::invalid("swarm: no quorum");
+    /// assert_eq!(error.message_from(&"swarm/worker".into()), "swarm/worker: no quorum");
+    /// ```
+    pub fn message_from(&self, plugin: &model::PluginName) -> String {
+        let rest = self.message.strip_prefix(plugin.lookup()).and_then(|it| it.strip_prefix(": "));
+        format!("{plugin}: {}", rest.unwrap_or(&self.message))
+    }
+
     /// [`Class::InvalidSpec`].
     pub fn invalid(message: impl Into<String>) -> Self {
         Self::new(Class::InvalidSpec, message)

@@ -113,8 +113,9 @@ impl Boot {
         private(&self.directory.join(SECRETS), &secrets).map_err(cannot)?;
         let log = File::create(self.log()).map_err(cannot)?;
         let status = Command::new("/bin/sh")
-            // The lock is the input of this shell, and not that of what the script leaves running.
-            .args(["-c", r#""$@" </dev/null && : >"$0""#])
+            // The lock is the input of this shell, and not that of what the script leaves running. The umask is that of
+            // cloud-init, which runs the same script on the other machines.
+            .args(["-c", r#"umask 022; "$@" </dev/null && : >"$0""#])
             .arg(self.directory.join("done"))
             .arg(program)
             .args(argument)

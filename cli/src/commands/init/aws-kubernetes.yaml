@@ -35,21 +35,7 @@ properties:
         Properties:
           Init:
 START_MANAGER
-            # Installs containerd, HAProxy and Kubernetes on Ubuntu. Remove these commands if your image has them.
-            - |
-              version=1.34.3
-              repository=https://pkgs.k8s.io/core:/stable:/v${version%.*}/deb/
-              curl --fail --silent --show-error --location --retry 10 --output /etc/apt/keyrings/kubernetes.asc "${repository}Release.key" || exit 1
-              echo "deb [signed-by=/etc/apt/keyrings/kubernetes.asc] $repository /" >/etc/apt/sources.list.d/kubernetes.list
-              for attempt in 1 2 3 4 5 6; do apt-get update && break; sleep 10; done
-              DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install --yes \
-                containerd haproxy "kubeadm=$version-*" "kubelet=$version-*" "kubectl=$version-*" || exit 1
-              apt-mark hold kubeadm kubelet kubectl
-              mkdir -p /etc/containerd
-              containerd config default | sed 's/SystemdCgroup = false/SystemdCgroup = true/' >/etc/containerd/config.toml
-              echo br_netfilter >/etc/modules-load.d/kubernetes.conf
-              echo net.ipv4.ip_forward=1 >/etc/sysctl.d/90-kubernetes.conf
-              systemctl restart containerd systemd-modules-load systemd-sysctl || exit 1
+INSTALL_KUBERNETES
       - Plugin: kubernetes/manager
         Properties:
           KubeClusterID: "CLUSTER"
@@ -87,21 +73,7 @@ properties:
       - Plugin: vanilla
         Properties:
           Init:
-            # Installs containerd, HAProxy and Kubernetes on Ubuntu. Remove these commands if your image has them.
-            - |
-              version=1.34.3
-              repository=https://pkgs.k8s.io/core:/stable:/v${version%.*}/deb/
-              curl --fail --silent --show-error --location --retry 10 --output /etc/apt/keyrings/kubernetes.asc "${repository}Release.key" || exit 1
-              echo "deb [signed-by=/etc/apt/keyrings/kubernetes.asc] $repository /" >/etc/apt/sources.list.d/kubernetes.list
-              for attempt in 1 2 3 4 5 6; do apt-get update && break; sleep 10; done
-              DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install --yes \
-                containerd haproxy "kubeadm=$version-*" "kubelet=$version-*" "kubectl=$version-*" || exit 1
-              apt-mark hold kubeadm kubelet kubectl
-              mkdir -p /etc/containerd
-              containerd config default | sed 's/SystemdCgroup = false/SystemdCgroup = true/' >/etc/containerd/config.toml
-              echo br_netfilter >/etc/modules-load.d/kubernetes.conf
-              echo net.ipv4.ip_forward=1 >/etc/sysctl.d/90-kubernetes.conf
-              systemctl restart containerd systemd-modules-load systemd-sysctl || exit 1
+INSTALL_KUBERNETES
       - Plugin: kubernetes/worker
         Properties:
           KubeClusterID: "CLUSTER"

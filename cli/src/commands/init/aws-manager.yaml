@@ -1,7 +1,7 @@
             # Installs `infrakit`. The checksum is that of the program that wrote this file, so upload that program to
             # the URL. To upgrade the managers, change both lines and apply this file.
             - |
-              url=https://REPLACE.example/infrakit
+              url='https://REPLACE.example/infrakit'
               sha256=SHA256
               program=/usr/local/bin/infrakit
               is_genuine() { echo "$sha256  $1" | sha256sum --check --status 2>/dev/null; }
@@ -36,13 +36,16 @@
               After=network-online.target docker.service
               [Service]
               User=root
+              Type=notify
+              WatchdogSec=30s
+              OOMScoreAdjust=-500
               ExecStart=$start
               Restart=always
               RestartSec=2s
               [Install]
               WantedBy=multi-user.target
               UNIT
-                systemctl enable --now infrakit.service
+                systemctl enable --now --no-block infrakit.service
               else
                 (while :; do $start; sleep 2; done) >>/var/log/infrakit.log 2>&1 </dev/null &
               fi

@@ -34,6 +34,7 @@ properties:
 START_MANAGER
   Healing:
     Start: true # start a machine that has stopped
+    Replace: true # the other managers have a copy of the data
     AbsentFor: 30s # replace a machine that EC2 has not listed for this long
 ---
 kind: group

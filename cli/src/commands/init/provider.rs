@@ -38,6 +38,11 @@ impl Provider {
         !matches!(self, Self::Oneview | Self::Rackhd)
     }
 
+    /// Whether its plugin refuses IP addresses as logical IDs.
+    pub(super) fn refuses_addresses(self) -> bool {
+        matches!(self, Self::Azure | Self::Digitalocean | Self::Hetzner | Self::Packet | Self::Vsphere)
+    }
+
     /// Its `Instance` section, an example of an image, and the arguments with which its plugin starts.
     pub(super) fn parts(self) -> (&'static str, &'static str, &'static str) {
         const DISK: &str = "/var/lib/images/debian-12-generic-amd64.qcow2";

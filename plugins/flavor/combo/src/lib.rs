@@ -134,7 +134,7 @@ fn read(properties: &str) -> serde_json::Result<Written<'_>> {
 }
 
 fn of_child(name: &PluginName) -> impl Fn(Error) -> Error + '_ {
-    move |error| Error::new(error.class, format!("combo: {name}: {}", error.message))
+    move |error| Error::new(error.class, format!("combo: {}", error.message_from(name)))
 }
 
 impl Combo {
@@ -232,7 +232,7 @@ impl Flavors for Combo {
                 if error.class == Class::Conflict {
                     class = Class::Conflict;
                 }
-                failures.push(format!("{}: {}", child.name, error.message));
+                failures.push(error.message_from(&child.name));
             }
         }
         if failures.is_empty() {
