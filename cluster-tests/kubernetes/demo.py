@@ -106,8 +106,8 @@ def etcd_members(address: str) -> tuple[int, list[str]]:
 class Api:
     """The Kubernetes API, with credentials from `infrakit kubeconfig`. Like a load balancer, it moves on from a server that fails."""
 
-    def __init__(self, group: str = WORKERS, addresses: Sequence[str] = ADDRESSES) -> None:
-        config = json.loads(until("a kubeconfig is issued", lambda: infrakit("kubeconfig", group, "--expires", "4h")))
+    def __init__(self, group: str = WORKERS, addresses: Sequence[str] = ADDRESSES, cli: Callable[..., str] = infrakit) -> None:
+        config = json.loads(until("a kubeconfig is issued", lambda: cli("kubeconfig", group, "--expires", "4h")))
         user = config["users"][0]["user"]
         self.tls = ssl.create_default_context(
             cadata=base64.b64decode(config["clusters"][0]["cluster"]["certificate-authority-data"]).decode()

@@ -21,6 +21,7 @@ has_file() { # alternative patterns
 is_installed() { # package
     case $1 in
         ansible-core) has_program ansible-inventory ;;
+        apt-utils) has_program apt-ftparchive ;;
         busybox-static) has_program busybox && ! ldd "$(command -v busybox)" >/dev/null 2>&1 ;;
         bsdutils) has_program script ;;
         ca-certificates) has_file /etc/ssl/{certs/ca-certificates.crt,cert.pem,ca-bundle.pem} /etc/pki/{tls/certs,ca-trust/extracted/pem}/'*ca-bundle.*' ;;

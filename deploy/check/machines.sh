@@ -1,0 +1,36 @@
+# shellcheck shell=bash
+# The suites that boot the AWS starters on machines with systemd and cloud-init. Sourced by deploy/test.
+
+need_lab() {
+    if [ "$(id -u)" != 0 ] || ! has_program apt-get; then cannot_run "the machines need root and apt"; fi
+    has_program micromamba || cannot_run "needs micromamba, to install Kubernetes from conda-forge"
+    export LAB=${cache:?}/machines
+    cluster-tests/machines/build
+}
+
+# Builds a cluster in a cloud of its own, and runs the named trials, or all. FIRST_PROGRAM may name a release that builds the cluster.
+machine_trials() ( # flavor, trials
+    export CLOUD=infrakit-$1 PYTHONPATH=${top:?}/cluster-tests/kubernetes
+    lab=cluster-tests/machines/lab
+    $lab down
+    [ -n "${INFRAKIT_BENCH_KEEP:-}" ] || trap '$lab down' EXIT
+    INFRAKIT_BIN=${FIRST_PROGRAM:-$INFRAKIT_BIN} $lab up "$1"
+    ln -s "$INFRAKIT_BIN" "$LAB/$CLOUD/www/infrakit-next"
+    $lab inside python3 -B cluster-tests/machines/machine_trials.py "$@"
+)
+
+suite_machines() {
+    machine_trials swarm overlays destroy rough-boot fails-late
+    machine_trials kubernetes pods deleted-node rough-boot missing-add-on scheduler-flag
+}
+
+suite_machines_trials() {
+    machine_trials swarm
+    machine_trials kubernetes
+}
+
+suite_machines_upgrade() {
+    FIRST_PROGRAM=$(deploy/build-old-release 0.4.0)
+    machine_trials swarm upgraded-managers
+    machine_trials kubernetes upgraded-managers
+}
