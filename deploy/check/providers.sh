@@ -115,7 +115,6 @@ suite_vagrant() {
 
 kubernetes_trials() {
     command -v micromamba >/dev/null || cannot_run "needs micromamba, to install Kubernetes from conda-forge"
-    [ "$(docker info --format '{{.CgroupVersion}}')" = 1 ] || cannot_run "the containers that act as machines need cgroup v1"
     python3 -B cluster-tests/kubernetes/trials.py "$@"
 }
 
