@@ -80,8 +80,13 @@ impl Upgrade {
         self.keeps_working().await;
     }
 
+    /// A transfer is an election, which a manager loses if it is slow at that moment. The command then says so.
     async fn transfer_leadership(&mut self, i: usize) {
-        self.deployment.cli.succeeds(&format!("node transfer-leadership m{i}"));
+        until("the transfer succeeds", async || {
+            let output = self.deployment.cli.run(&format!("node transfer-leadership m{i}"));
+            output.status.success().then_some(())
+        })
+        .await;
         assert_eq!(self.deployment.leader().await, i);
         self.keeps_working().await;
     }
