@@ -100,8 +100,8 @@ if [ ! -e "$joined" ]; then
   rm -f $state/joined-*
   (while sleep 15 >/dev/null 2>&1 && kill -0 $$; do explain || :; done) &
   watcher=$!
-  retry "$command" || { kill $watcher; explain; fail "kubeadm $command failed"; }
-  kill $watcher
+  retry "$command" || { kill $watcher || :; explain; fail "kubeadm $command failed"; }
+  kill $watcher || :
   : >"$joined"
   sync -f $state || sync
 fi

@@ -105,6 +105,14 @@ mod tests {
     }
 
     #[test]
+    fn a_reboot_before_the_steps_are_saved_again_reports_no_success() {
+        let root = tempfile::tempdir().unwrap();
+        run(root.path(), &between("", "exit 7"));
+        run(root.path(), &format!("{})", FRAME.0));
+        assert_eq!(run(root.path(), "sh /var/lib/infrakit-boot/run").2, "failed\n");
+    }
+
+    #[test]
     fn a_script_that_has_succeeded_once_reports_no_later_failure() {
         let (root, script) = (tempfile::tempdir().unwrap(), between("", "mkdir /var/lib/once"));
         for code in [0, 1] {

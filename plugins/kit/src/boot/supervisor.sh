@@ -4,7 +4,8 @@
 d=/var/lib/infrakit-boot unit=/etc/systemd/system/infrakit-boot.service
 mkdir -p $d && chmod 700 $d && exec 9>$d/lock || exit
 ! command -v flock >/dev/null || flock 9
-rm -f $d/step-* $d/runs
+# After a reboot, `run` without its steps would report success.
+rm -f $d/run $d/step-* $d/runs
 : @STEPS@
 # Google runs the script at every boot. After its first success, its result says nothing about the member.
 cat $d/step-* | cksum >$d/sum
