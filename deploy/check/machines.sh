@@ -10,7 +10,7 @@ need_lab() {
 
 # Builds a cluster in a cloud of its own, and runs the named trials, or all. FIRST_PROGRAM may name a release that builds the cluster.
 machine_trials() ( # flavor, trials
-    export CLOUD=infrakit-$1 PYTHONPATH=${top:?}/cluster-tests/kubernetes
+    export CLOUD=infrakit-$1
     lab=cluster-tests/machines/lab
     $lab down
     [ -n "${INFRAKIT_BENCH_KEEP:-}" ] || trap '$lab down' EXIT

@@ -115,7 +115,7 @@ suite_vagrant() {
 
 kubernetes_trials() {
     command -v micromamba >/dev/null || cannot_run "needs micromamba, to install Kubernetes from conda-forge"
-    python3 -B cluster-tests/kubernetes/trials.py "$@"
+    python3 -B cluster-tests/machines/kubernetes_trials.py "$@"
 }
 
 suite_kubernetes() {

@@ -1,4 +1,4 @@
-//! Tests that need no cluster. `cluster-tests/kubernetes` has those with real kubeadm.
+//! Tests that need no cluster. `cluster-tests/machines` has those with real kubeadm.
 
 mod boot_script;
 mod founding;
