@@ -86,12 +86,12 @@ pub(crate) fn slot(n: u32) -> Slot {
 }
 
 impl Alone {
-    /// It leads, and does nothing yet.
-    pub(crate) async fn leads() -> Self {
+    /// It leads, but has not founded its cluster yet.
+    pub(crate) async fn elected() -> Self {
         let disk = Disk::in_memory(&MemoryDisk::default(), || "disk".to_owned()).expect("it is free");
         let identity = Identity { cluster: ClusterId::new(CLUSTER), lineage: 1, node: NodeId(1) };
         let dial = Arc::new(Nobody);
-        let replica = Replica::start(disk, identity.clone(), Profile::Default, Sync::Simulated, dial)
+        let replica = Replica::start(disk, identity, Profile::Default, Sync::Simulated, dial)
             .await
             .expect("an empty disk can be read");
         replica.initialize("one:1").await.expect("it is new");
@@ -102,8 +102,15 @@ impl Alone {
         let elected = role.wait_for(|role| matches!(role, raft::Role::Leader { .. }));
         let elected = tokio::time::timeout(DEADLINE, elected).await.map(|it| it.map(drop));
         elected.expect("whoever is alone is elected").expect("it runs");
+        alone
+    }
+
+    /// It leads, and does nothing yet.
+    pub(crate) async fn leads() -> Self {
+        let alone = Self::elected().await;
+        let identity = alone.replica.identity();
         let change = Change::Bootstrap {
-            cluster: identity.cluster,
+            cluster: identity.cluster.clone(),
             lineage: identity.lineage,
             manager: named("one"),
             authority: None,

@@ -23,7 +23,10 @@ impl Drop for Door {
 }
 
 async fn opened() -> Door {
-    let manager = Alone::leads().await;
+    opened_by(Alone::leads().await)
+}
+
+fn opened_by(manager: Alone) -> Door {
     let (replica, clock, gate) = (manager.replica.clone(), manager.clock.clone(), manager.gate.clone());
     let role = replica.watch_role();
     let term = match *role.borrow() {
@@ -240,4 +243,13 @@ async fn a_learner_that_has_answered_only_heartbeats_has_not_caught_up() {
     let heard: Vec<_> = heard.collect();
     assert!(heard[1].lag.is_some_and(|lag| lag <= CAUGHT_UP) && !has_caught_up(&heard[1]), "{heard:?}");
     assert!(has_caught_up(&MemberStatus { has_membership: true, ..heard[1].clone() }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_manager_that_joins_before_the_cluster_is_founded_must_try_again() {
+    let door = opened_by(Alone::elected().await);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let early = Application { vouched: true, ..application("two", None) };
+    let refusal = door.members.join(early, PeerIdentity::Local).await.err();
+    assert_eq!(refusal, Some(("the first manager is still founding the cluster".to_owned(), false)));
 }
