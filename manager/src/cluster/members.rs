@@ -10,6 +10,7 @@
 
 mod announce;
 mod retire;
+mod step_aside;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -59,6 +60,7 @@ pub(crate) struct Members {
     changes: tokio::sync::Mutex<()>,
     /// Held from the choice of a step until it is applied: Raft shows a membership before that is agreed on.
     stepping: tokio::sync::Mutex<()>,
+    may_step_aside_at: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl Members {
@@ -69,8 +71,8 @@ impl Members {
         gate: CallGate,
         dial: Secure,
     ) -> Self {
-        let (changes, stepping) = Default::default();
-        Self { replica, role, clock, gate, dial, changes, stepping }
+        let (changes, stepping, may_step_aside_at) = Default::default();
+        Self { replica, role, clock, gate, dial, changes, stepping, may_step_aside_at }
     }
 
     fn me(&self) -> NodeId {

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use model::{GroupId, GroupState, InstanceRef, ObjectKey, Observed, Plan, Revision, Term};
+use model::{
+    GroupId, GroupState, Health, InstanceRef, Millis, ObjectKey, Observed, Plan, Revision, Term, tags,
+};
 use raft::Replica;
 use tokio::sync::watch;
 
@@ -13,6 +15,9 @@ use super::status::{Progress, Status};
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
 use crate::lease::Lease;
+
+/// Longer than an election in a Swarm or in etcd takes.
+const UNKNOWN_HOST_TIMEOUT: Millis = Millis::seconds(60);
 
 /// What the reconcilers know and intend, for whoever asks for a status.
 #[derive(Clone, Default)]
@@ -25,6 +30,7 @@ pub(crate) struct Assessments {
 struct Latest {
     by_group: BTreeMap<GroupId, Arc<Assessment>>,
     retiring: BTreeMap<GroupId, BTreeSet<InstanceRef>>,
+    with_unknown_host: BTreeSet<GroupId>,
     /// For the controllers that read a group.
     watchers: BTreeMap<GroupId, watch::Sender<()>>,
     statuses: BTreeMap<ObjectKey, (Revision, Arc<Status>)>,
@@ -48,6 +54,14 @@ pub(crate) struct Assessment {
 impl Assessment {
     pub(super) fn new(group: Arc<GroupState>, observed: Observed, plan: Plan) -> Self {
         Self { group, observed, plan }
+    }
+
+    /// Whether the leader runs on a voter of this group, whose health the flavor has been unable to tell for a while.
+    fn is_host_unknown(&self) -> bool {
+        let Some(host) = &self.observed.leader_on else { return false };
+        let unknown = self.observed.health.get(host).filter(|it| it.health == Health::Unknown);
+        unknown.is_some_and(|it| it.answered_at.since(it.since) >= UNKNOWN_HOST_TIMEOUT)
+            && self.observed.seen(host).is_some_and(|it| it.tag(tags::QUORUM) == Some("true"))
     }
 
     /// Whether the group was idle before and still is, with the same state and the same listed instances.
@@ -76,6 +90,11 @@ impl Assessments {
         self.all().retiring.clone()
     }
 
+    /// A group that has reported, since the last call, that it cannot tell the health of the leader's machine.
+    pub(crate) fn take_unknown_host(&self) -> Option<GroupId> {
+        self.all().with_unknown_host.pop_first()
+    }
+
     /// Fires whenever any report changes.
     pub(crate) fn watch(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
@@ -88,6 +107,9 @@ impl Assessments {
             true => all.retiring.remove(group),
             false => all.retiring.insert(group.clone(), assessment.plan.retire.clone()),
         };
+        if assessment.is_host_unknown() {
+            all.with_unknown_host.insert(group.clone());
+        }
         let status = owner.and_then(|it| all.statuses.get(it));
         let is_old_news = status.is_some_and(|(_, it)| it.progress() == Progress::Converged)
             && all.by_group.get(group).is_some_and(|before| assessment.repeats(before));

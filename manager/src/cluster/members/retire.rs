@@ -18,6 +18,7 @@ impl Members {
                     tracing::debug!(%term, %group, %error, "no manager can safely be removed at the moment");
                 }
             }
+            self.step_aside_if_needed(assessments).await;
             tokio::time::sleep(EVERY).await;
         }
     }
