@@ -14,7 +14,7 @@ use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, Pod};
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use kube::Api;
-use kube::api::{DeleteParams, EvictParams, ListParams, Patch, PatchParams};
+use kube::api::{DeleteParams, EvictParams, ListParams, Patch, PatchParams, PostParams};
 use kube::client::Body;
 use kube::client::middleware::BaseUriLayer;
 use rustls::ClientConfig;
@@ -25,6 +25,7 @@ use crate::connect::{self, TIMEOUT, root_cause};
 use crate::version::Version;
 
 const SYSTEM: &str = "kube-system";
+pub(crate) const ADMINS: &str = "kubeadm:cluster-admins";
 
 /// Connections to the API servers of one cluster.
 #[derive(Clone)]
@@ -168,20 +169,44 @@ impl ApiServer {
     /// Creates the binding that `kubeadm upgrade apply` would, because the flavor upgrades with `kubeadm join`. Since May 2026,
     /// kubeadm's releases put the API server's kubelet certificate in no group, and `kubectl logs` fails without this binding.
     pub(crate) async fn create_role_bindings(&self) -> Result<(), String> {
-        const NAME: &str = "kubeadm:apiserver-kubelet-client";
+        let user = ("User", "kube-apiserver-kubelet-client");
+        self.create_binding("kubeadm:apiserver-kubelet-client", "system:kubelet-api-admin", user).await
+    }
+
+    /// A control-plane machine cannot join without this binding.
+    pub(crate) async fn create_admin_binding(&self) -> Result<(), String> {
+        self.create_binding(ADMINS, "cluster-admin", ("Group", ADMINS)).await
+    }
+
+    /// An existing binding is left as it is.
+    async fn create_binding(
+        &self,
+        name: &str,
+        role: &str,
+        (kind, subject): (&str, &str),
+    ) -> Result<(), String> {
         const GROUP: &str = "rbac.authorization.k8s.io";
         let bindings = self.all::<ClusterRoleBinding>();
-        if timed(bindings.get_opt(NAME)).await?.is_some() {
+        if timed(bindings.get_opt(name)).await?.is_some() {
             return Ok(());
         }
         let binding = Patch::Apply(json!({
             "apiVersion": format!("{GROUP}/v1"),
             "kind": "ClusterRoleBinding",
-            "metadata": {"name": NAME},
-            "roleRef": {"apiGroup": GROUP, "kind": "ClusterRole", "name": "system:kubelet-api-admin"},
-            "subjects": [{"apiGroup": GROUP, "kind": "User", "name": "kube-apiserver-kubelet-client"}],
+            "metadata": {"name": name},
+            "roleRef": {"apiGroup": GROUP, "kind": "ClusterRole", "name": role},
+            "subjects": [{"apiGroup": GROUP, "kind": kind, "name": subject}],
         }));
-        timed(bindings.patch(NAME, &PatchParams::apply("infrakit"), &binding)).await.map(drop)
+        timed(bindings.patch(name, &PatchParams::apply("infrakit"), &binding)).await.map(drop)
+    }
+
+    /// The error of an admission webhook that is down, and so blocks all system pods. A webhook that merely rejects the probe works.
+    pub(crate) async fn failing_webhook(&self) -> Option<String> {
+        let pod = json!({"metadata": {"name": "infrakit-probe"}, "spec": {"containers": [{"name": "probe", "image": "pause"}]}});
+        let (pod, dry_run) =
+            (serde_json::from_value(pod).ok()?, PostParams { dry_run: true, ..PostParams::default() });
+        let result = timed(Api::<Pod>::namespaced(self.client.clone(), SYSTEM).create(&dry_run, &pod)).await;
+        result.err().filter(|it| it.contains("failed calling webhook"))
     }
 
     pub(crate) async fn static_pods_on(&self, node: &str) -> Result<Vec<Pod>, String> {

@@ -117,9 +117,13 @@ impl<'a> Cluster<'a> {
         self.topology.control_plane().map_or(&[], |it| &it.addresses)
     }
 
+    pub(crate) fn last_voters(&self) -> &[IpAddr] {
+        self.record.as_ref().map_or(&[], |it| &it.voters)
+    }
+
     /// The addresses at which a control-plane machine may be running.
     fn known_addresses(&self) -> Vec<IpAddr> {
-        let voters = self.record.iter().flat_map(|it| &it.voters).filter(|it| !self.addresses().contains(it));
+        let voters = self.last_voters().iter().filter(|it| !self.addresses().contains(it));
         self.addresses().iter().chain(voters).copied().collect()
     }
 
@@ -157,7 +161,7 @@ impl<'a> Cluster<'a> {
     }
 
     pub(crate) async fn membership(&self) -> Result<Membership, String> {
-        let membership = self.clients()?.etcd.membership(&self.known_addresses()).await;
+        let membership = self.clients()?.etcd.membership(&self.known_addresses(), self.last_voters()).await;
         membership.map_err(|why| format!("etcd has no quorum, or cannot be reached ({why})"))
     }
 

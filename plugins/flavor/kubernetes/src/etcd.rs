@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::{join_all, select_ok};
 use http::uri::PathAndQuery;
@@ -14,6 +15,8 @@ use crate::connect::{self, TIMEOUT, root_cause};
 use crate::membership::{Member, Membership};
 
 const CLIENT_PORT: u16 = 2379;
+/// While a control plane grows from one machine, the other addresses do not answer at all.
+const UNEXPECTED_MEMBER_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Clone, PartialEq, Message)]
 struct Empty {}
@@ -59,6 +62,8 @@ struct ResponseHeader {
 struct StatusResponse {
     #[prost(message, optional, tag = "1")]
     header: Option<ResponseHeader>,
+    #[prost(uint64, tag = "3")]
+    database_size: u64,
     #[prost(uint64, tag = "4")]
     leader: u64,
     /// Alarms, such as a full database, and the lack of a leader.
@@ -109,27 +114,51 @@ impl Etcd {
     }
 
     /// The members and their health. An error means that none of the addresses has a member with a quorum.
-    pub(crate) async fn membership(&self, addresses: &[IpAddr]) -> Result<Membership, String> {
+    pub(crate) async fn membership(
+        &self,
+        addresses: &[IpAddr],
+        last_voters: &[IpAddr],
+    ) -> Result<Membership, String> {
         if addresses.is_empty() {
             return Err("the control plane has no addresses".into());
         }
         let list =
             |at: IpAddr| Box::pin(async move { self.list(at).await.map_err(|why| format!("{at}: {why}")) });
-        let (listed, _) = select_ok(addresses.iter().copied().map(list).collect::<Vec<_>>()).await?;
-        Ok(Membership(join_all(listed.members.into_iter().map(|it| self.check(it))).await))
+        let (mut listed, _) = select_ok(addresses.iter().copied().map(list).collect::<Vec<_>>()).await?;
+        // A member that has lost its data, or was given --force-new-cluster, answers for a cluster of its own with the same IDs.
+        if listed.members.len() == 1 && addresses.len() > 1 {
+            let timeout = if last_voters.len() > 1 { TIMEOUT } else { UNEXPECTED_MEMBER_TIMEOUT };
+            let asked: Vec<_> = addresses.iter().map(|at| tokio::time::timeout(timeout, list(*at))).collect();
+            let answers = join_all(asked).await.into_iter().flatten().flatten();
+            listed = answers.max_by_key(|it| it.members.len()).unwrap_or(listed);
+        }
+        let size = listed.members.len();
+        Ok(Membership(join_all(listed.members.into_iter().map(|it| self.check(it, size))).await))
     }
 
-    async fn check(&self, listed: ListedMember) -> Member {
+    async fn status(&self, at: IpAddr) -> Result<StatusResponse, String> {
+        self.call(at, "/etcdserverpb.Maintenance/Status", Empty {}).await
+    }
+
+    /// The size in bytes of the largest database among the members that answer.
+    pub(crate) async fn database_size(&self, addresses: &[IpAddr]) -> Option<u64> {
+        let all = join_all(addresses.iter().map(|at| self.status(*at)).collect::<Vec<_>>()).await;
+        all.into_iter().flatten().map(|it| it.database_size).max()
+    }
+
+    async fn check(&self, listed: ListedMember, cluster_size: usize) -> Member {
         let ListedMember { id, name, peer_urls, is_learner } = listed;
         let address =
             peer_urls.iter().find_map(|url| Some(url.split_once("://")?.1.parse::<SocketAddr>().ok()?.ip()));
         let status = async {
             let at = address.ok_or("its peer URL has no IP address")?;
-            let status = self.call::<StatusResponse>(at, "/etcdserverpb.Maintenance/Status", Empty {});
-            let (status, _) = tokio::try_join!(status, self.list(at))
+            let (status, own) = tokio::try_join!(self.status(at), self.list(at))
                 .map_err(|why| format!("port {CLIENT_PORT}: {why}"))?;
             if status.header.is_none_or(|it| it.member_id != id) {
                 return Err("another member answers at its address".to_owned());
+            }
+            if own.members.len() == 1 && cluster_size > 1 {
+                return Err("it has started a cluster of its own".to_owned());
             }
             if status.errors.is_empty() { Ok(status.leader == id) } else { Err(status.errors.join(", ")) }
         };

@@ -11,7 +11,9 @@ use model::{Allocation, Description, Health, Opaque, Problem};
 use spi::workloads::Snapshot;
 use spi::{Class, Context, CredentialsRequest, Error, Flavors, Index, InstanceSpec, Review, Scope, Verdict};
 
+use crate::api::ADMINS;
 use crate::cluster::{Cluster, Shared, not_yet};
+use crate::cluster_settings::ClusterSettings;
 use crate::keys::{DAY, KeyKind};
 use crate::machine::{Machine, NODE_TAG};
 use crate::properties::{self, Properties, Role, problem, refuse};
@@ -78,7 +80,7 @@ impl Cluster<'_> {
             return problems;
         }
         problems.extend(self.missing_add_ons().await);
-        let voters = self.record.as_ref().map_or(&[][..], |it| &it.voters);
+        let voters = self.last_voters();
         if !voters.is_empty() && !properties::addresses(allocation).iter().any(|it| voters.contains(it)) {
             let remedy = format!(
                 "keep one of the addresses {voters:?} in Allocation.LogicalIDs, and change the others first"
@@ -86,6 +88,17 @@ impl Cluster<'_> {
             problems.push(problem("", "the control plane cannot change all its addresses at once", remedy));
         }
         if let Some(fixed) = fixed {
+            let (new, running) = (
+                ClusterSettings::of(&self.properties),
+                own.map(topology::running_settings).unwrap_or_default(),
+            );
+            problems.extend(new.issuer_problem(&running));
+            if new.lowers_quota(&running)
+                && let Ok(clients) = self.clients()
+            {
+                problems
+                    .extend(clients.etcd.database_size(voters).await.and_then(|it| new.quota_problem(it)));
+            }
             let values = |it: &properties::Network| {
                 [
                     it.endpoint.clone().unwrap_or("unset".into()),
@@ -146,7 +159,7 @@ impl Cluster<'_> {
         let authority = self.key(KeyKind::Cluster)?;
         let (user, lifetime) =
             (format!("infrakit:{}", request.user), Duration::from_secs(request.lifetime_seconds));
-        let admin = authority.issue(&user, "kubeadm:cluster-admins", lifetime).map_err(Error::internal)?;
+        let admin = authority.issue(&user, ADMINS, lifetime).map_err(Error::internal)?;
         Ok(format!("{:#}\n", kubeconfig::render(&servers, &authority, &admin)))
     }
 }

@@ -7,6 +7,7 @@
 mod add_ons;
 mod api;
 mod cluster;
+mod cluster_settings;
 mod connect;
 mod drain;
 mod etcd;

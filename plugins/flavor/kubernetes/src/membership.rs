@@ -36,7 +36,7 @@ pub(crate) struct Membership(pub(crate) Vec<Member>);
 pub(crate) enum Admission<'a> {
     /// The machine takes this turn, and joins.
     Join(Turn),
-    /// The machine's predecessor is still a member.
+    /// The machine's predecessor is still a member, or a learner outside the group has never started.
     Remove(&'a Member),
     Wait(String),
 }
@@ -75,6 +75,10 @@ impl Membership {
                     Admission::Wait(format!("{before} belongs to another machine, which is still running"))
                 }
             };
+        }
+        let is_wanted = |it: &Member| it.address.is_some_and(|address| wanted.contains(&address));
+        if let Some(stray) = self.0.iter().find(|it| it.is_learner && it.name.is_empty() && !is_wanted(it)) {
+            return Admission::Remove(stray);
         }
         let pending = turn.filter(|it| !self.has_joined(it) && wanted.contains(&it.address));
         if let Some(other) =

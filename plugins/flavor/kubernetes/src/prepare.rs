@@ -152,7 +152,7 @@ impl Cluster<'_> {
                     let (id, etcd) = (member.id, &self.clients().map_err(not_yet)?.etcd);
                     let removed = etcd.remove(member, &membership).await;
                     removed.map_err(|why| {
-                        not_yet(format!("cannot remove {member} of the previous machine: {why}"))
+                        not_yet(format!("cannot remove {member} of an earlier machine: {why}"))
                     })?;
                     membership.0.retain(|it| it.id != id);
                 }
@@ -168,6 +168,7 @@ impl Cluster<'_> {
             }
         }
         api.create_role_bindings().await.map_err(not_yet)?;
+        api.create_admin_binding().await.map_err(not_yet)?;
         self.store(&Record { turn: Some(turn), ..record.clone() });
         Ok(Step::JoinControlPlane)
     }

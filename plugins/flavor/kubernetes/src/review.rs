@@ -18,7 +18,7 @@ use crate::machine::{
 };
 use crate::membership::{JOIN_TIMEOUT, Member, Membership};
 use crate::node_labels::restore_role;
-use crate::properties::Role;
+use crate::properties::{Role, problem};
 use crate::record::Record;
 use crate::script::ESTABLISHED_MARKER;
 
@@ -146,7 +146,7 @@ impl Cluster<'_> {
         voters.sort();
         self.store(&Record { turn, voters, ..record.clone() });
         self.check_certificates(&membership, review).await;
-        self.check_add_ons(review).await;
+        self.check_can_replace(review).await;
         let result = match self.context.read_only {
             true => self.check_proxies(review).await,
             false => self.tidy(&membership).await,
@@ -158,14 +158,20 @@ impl Cluster<'_> {
         }
     }
 
-    /// No healthy machine is given up while its replacement could not apply the add-ons.
-    async fn check_add_ons(&self, review: &mut Review) {
+    /// No healthy machine is given up while its replacement could not become ready.
+    async fn check_can_replace(&self, review: &mut Review) {
         let replaces =
             !review.replace.is_empty() || self.topology.control_plane().is_some_and(|it| it.rolling);
         if !replaces && !self.context.read_only {
             return;
         }
-        for problem in self.missing_add_ons().await {
+        let webhook = async { self.api().await.ok()?.failing_webhook().await };
+        let (add_ons, webhook) = tokio::join!(self.missing_add_ons(), webhook);
+        let webhook = webhook.map(|why| {
+            let remedy = "repair the webhook, or exclude the namespace kube-system from it";
+            problem("", format!("a new machine cannot start its system pods: {why}"), remedy)
+        });
+        for problem in add_ons.into_iter().chain(webhook) {
             review.hold = problem.to_string();
             review.replace.clear();
             review.findings.push(Finding::bad(problem.what, problem.remedy));

@@ -13,6 +13,18 @@ const BODY: &str = include_str!("boot.sh");
 /// The ConfigMap in `kube-system` that the first machine creates last. It proves that `kubeadm init` has completed.
 pub(crate) const ESTABLISHED_MARKER: &str = "infrakit-established";
 
+/// With the manifest of `kubeadm init`, an etcd that has lost its data would start a second, empty cluster. The copy is edited outside
+/// the directory that the kubelet watches, and later commands must not run into the restart.
+const FORBID_NEW_ETCD: &str = r"etcd=/etc/kubernetes/manifests/etcd.yaml
+if ! grep -q initial-cluster-state $etcd; then
+(umask 077; sed 's/^\( *- --initial-cluster\)=.*/&\n\1-state=existing/' $etcd >$dir/etcd.yaml)
+sync $dir/etcd.yaml
+mv $dir/etcd.yaml $etcd
+is_restarted() { grep -qsz '^--initial-cluster-state' /proc/[0-9]*/cmdline; }
+retry is_restarted || fail 'etcd did not restart'
+fi
+";
+
 /// What a machine does at boot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -70,6 +82,7 @@ impl Script<'_> {
             let _ = writeln!(finish, "apply {} {}", shell_quote(&add_on.name), shell_quote(&source));
         }
         if self.step == Step::Init {
+            finish.push_str(FORBID_NEW_ETCD);
             let marker = format!("{DIRECTORY}/established.json");
             let object = serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": ESTABLISHED_MARKER, "namespace": "kube-system"}});
             self.files.push((marker.clone(), object.to_string()));

@@ -6,6 +6,7 @@ use model::Problem;
 use serde::{Deserialize, Serialize};
 use spi::{Peer, Scope};
 
+use crate::cluster_settings::ClusterSettings;
 use crate::properties::{Properties, Role, addresses, problem};
 use crate::version::Version;
 
@@ -16,6 +17,8 @@ const MAX_KUBELET_SKEW: u32 = 3;
 struct Summary {
     role: Role,
     version: Version,
+    #[serde(default)]
+    settings: ClusterSettings,
 }
 
 pub(crate) fn scope_name(cluster: &str) -> String {
@@ -23,7 +26,12 @@ pub(crate) fn scope_name(cluster: &str) -> String {
 }
 
 pub(crate) fn scope(role: Role, properties: &Properties) -> Scope {
-    let summary = serde_json::to_value(Summary { role, version: properties.version }).unwrap_or_default();
+    let summary = serde_json::to_value(Summary {
+        role,
+        version: properties.version,
+        settings: ClusterSettings::of(properties),
+    })
+    .unwrap_or_default();
     Scope::new(scope_name(&properties.cluster), summary)
 }
 
@@ -86,7 +94,7 @@ impl Topology {
                 summaries(&peer.running, Some(&name)).map(|(_, it)| it.version).collect();
             running.sort();
             // A group that moves to another cluster counts as long as it has members in this one.
-            let (_, Summary { role, version }) =
+            let (_, Summary { role, version, .. }) =
                 summaries(&peer.target, Some(&name)).chain(summaries(&peer.running, Some(&name))).next()?;
             let (addresses, rolling, destroying) =
                 (addresses(&peer.allocation), peer.rolling, peer.destroying);
@@ -158,6 +166,11 @@ pub(crate) fn identity_problem(own: &Peer, role: Role, cluster: &str) -> Option<
     summaries(&own.running, None).find(is_changed)?;
     let what = "a group with members cannot change its role, and a control plane cannot change its cluster";
     Some(problem("KubeClusterID", what, "declare a new group instead"))
+}
+
+/// The settings of the templates that the group's members have.
+pub(crate) fn running_settings(own: &Peer) -> Vec<ClusterSettings> {
+    summaries(&own.running, None).map(|(_, it)| it.settings).collect()
 }
 
 fn skew(control_plane: &Group, workers: &Group, version: Version) -> Option<Problem> {

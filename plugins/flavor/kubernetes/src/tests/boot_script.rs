@@ -10,7 +10,9 @@ const KUBEADM: &str = r#"
 [ "$1" != version ] || exec echo v1.34.3
 echo "$*" >>/var/calls
 [ "$1" != reset ] || exit 0
-mkdir -p /var/lib/etcd/member /var/lib/kubelet/pki
+mkdir -p /var/lib/etcd/member /var/lib/kubelet/pki /etc/kubernetes/manifests /proc/1
+echo --initial-cluster-state=existing >/proc/1/cmdline
+echo '  - --initial-cluster=n' >/etc/kubernetes/manifests/etcd.yaml
 echo data >>/var/lib/etcd/member/log
 touch /etc/kubernetes/admin.conf /var/lib/kubelet/pki/kubelet-client-current.pem
 [ "$(grep -cv ^reset /var/calls)" = 3 ]
@@ -22,7 +24,7 @@ fn no_attempt_erases_etcds_data() {
         let root = tempfile::tempdir().unwrap();
         let top = root.path().display();
         let moved = |text: &str| {
-            ["/var/", "/etc/", "/run/"]
+            ["/var/", "/etc/", "/run/", "/proc/"]
                 .iter()
                 .fold(text.to_owned(), |text, it| text.replace(it, &format!("$ROOT{it}")))
         };
@@ -46,7 +48,7 @@ fn no_attempt_erases_etcds_data() {
         }
         .render();
         let setup = "PATH=$ROOT:$PATH; mkdir -p /var/lib/infrakit-boot /etc/; sleep() { command sleep 1.1; }";
-        let count = "cat $(find /var/ -name log) | wc -l; cat /var/calls";
+        let count = "cat $(find /var/ -name log) | wc -l; cat /var/calls /etc/kubernetes/manifests/*";
         // The second run stands for a reboot between kubeadm's success and the end of the script.
         let whole = moved(&format!("{setup}\n{script}rm /var/lib/infrakit-kubernetes/done\n{script}{count}"));
         let output = Command::new("sh")
@@ -63,5 +65,10 @@ fn no_attempt_erases_etcds_data() {
             "{text}"
         );
         assert_eq!(text.contains("--skip-phases kubelet-start,preflight\n"), step != Step::Init, "{text}");
+        assert_eq!(
+            text.ends_with("=n\n  - --initial-cluster-state=existing\n"),
+            step == Step::Init,
+            "{text}"
+        );
     }
 }

@@ -94,3 +94,16 @@ fn machines_take_turns_and_a_turn_does_not_last_forever() {
         Admission::Join(_)
     ));
 }
+
+#[test]
+fn a_learner_outside_the_group_does_not_delay_a_replacement() {
+    let cluster = membership("hh-l");
+    assert_eq!(
+        cluster.admit(turn("new", 2, 0), None, &[0, 1, 2].map(address)),
+        Admission::Remove(&cluster.0[2])
+    );
+    assert!(matches!(
+        cluster.admit(turn("new", 2, 0), None, &[0, 1, 2, 3, 4].map(address)),
+        Admission::Wait(_)
+    ));
+}

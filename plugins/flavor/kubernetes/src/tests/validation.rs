@@ -206,3 +206,37 @@ async fn an_add_on_is_refused_only_if_its_server_says_that_it_does_not_exist() {
         assert_eq!(Managers::new().validate(CONTROL, changes).await.is_err(), is_refused, "{statuses:?}");
     }
 }
+
+#[tokio::test]
+async fn the_tokens_of_running_pods_must_stay_valid() {
+    let mut managers = Managers::new().established().await;
+    managers.peers[0].running = vec![scope(CONTROL, "1.34.3")];
+    let issuer = |it| json!({"name": "service-account-issuer", "value": it});
+    let (old, new) = (issuer("https://kubernetes.default.svc.cluster.local"), issuer("https://new"));
+    for (settings, is_refused) in [
+        (json!({"networking": {"dnsDomain": "corp.local"}}), true),
+        (json!({"apiServer": {"extraArgs": [new]}}), true),
+        (json!({"apiServer": {"extraArgs": [new, old]}}), false),
+        (json!({}), false),
+    ] {
+        let result = managers.validate(CONTROL, json!({"Kubeadm": {"ClusterConfiguration": settings}})).await;
+        assert_eq!(
+            result.err().map(|it| it.message.contains("reject the tokens")),
+            is_refused.then_some(true),
+            "{settings}"
+        );
+    }
+}
+
+#[test]
+fn a_lower_etcd_quota_must_leave_room_for_the_database() {
+    let with_quota = |bytes: &str| {
+        let etcd = json!({"local": {"extraArgs": [{"name": "quota-backend-bytes", "value": bytes}]}});
+        let properties = properties(json!({"Kubeadm": {"ClusterConfiguration": {"etcd": etcd}}}));
+        crate::cluster_settings::ClusterSettings::of(&Properties::read(&properties).unwrap())
+    };
+    let lowers =
+        ["8192", "0", "8000000000", "-1"].map(|it| with_quota(it).lowers_quota(&[with_quota("8000000000")]));
+    assert_eq!(lowers, [true, true, false, false]);
+    assert_eq!([4096, 4097].map(|it| with_quota("8192").quota_problem(it).is_some()), [false, true]);
+}
