@@ -1,73 +1,38 @@
-"""The trials of an autoscaled GPU pool, on a cluster with one control-plane machine. trials.py runs them."""
+"""The trials of an autoscaled Kubernetes pool with stand-in GPUs."""
 
 import json
 import os
 import subprocess
-import sys
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from datetime import datetime
+from functools import cache
 from http.client import HTTPException
 from pathlib import Path
 
-from demo import (
-    ADDRESSES,
-    CONTROL_PLANE,
-    DEMO,
-    NEW,
-    Api,
-    Failed,
-    Object,
-    check,
-    infrakit,
-    is_ready,
-    machines,
-    run,
-    say,
-    spec,
-    stop,
-    until,
-)
+from clusters import ADDRESSES, STATE, events, infrakit, machines, on, tags, why
+from kubernetes_api import Api, Object, is_ready
+from support import Failed, check, replaced, say, until
 
 POOL = "gpu"
 GPU, GPUS_PER_MACHINE = "nvidia.com/gpu", 2
-GRPCIO = "1.85.1"
 PODS, DEPLOYMENTS = "/api/v1/namespaces/default/pods", "/apis/apps/v1/namespaces/default/deployments"
 TIMEOUT = 240
 
 
-def replaced(text: str, old: str, new: str) -> str:
-    check(text.count(old) == 1, f"the demo's spec no longer has exactly one {old!r}")
-    return text.replace(old, new)
-
-
-def python_with_grpcio() -> str:
-    venv = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"), f"infrakit/python-grpcio-{GRPCIO}")
-    if not (venv / "complete").exists():
-        run(sys.executable, "-m", "venv", str(venv), timeout=300)
-        run(str(venv / "bin/pip"), "install", "--quiet", f"grpcio=={GRPCIO}", timeout=600)
-        (venv / "complete").touch()
-    return str(venv / "bin/python")
-
-
-def inspect(machine: str) -> Object:
-    details: Object = json.loads(run("docker", "inspect", machine))[0]
-    return details
-
-
 def node_of(machine: str) -> str:
-    return str(inspect(machine)["Config"]["Labels"]["infrakit.kubernetes.node"])
+    return tags(machine)["infrakit.kubernetes.node"]
 
 
-def seconds(timestamp: str) -> float:
-    return datetime.fromisoformat(timestamp).timestamp()
+@cache
+def is_in_pool(machine: str) -> bool:
+    return tags(machine).get("infrakit.group") == POOL
 
 
 def running_machines() -> set[str]:
-    return set(machines(POOL).values())
+    latest = {instance: action for action, instance, _ in events()}
+    return {it for it, action in latest.items() if action == "start" and is_in_pool(it)}
 
 
 def ready_members() -> int:
@@ -80,7 +45,7 @@ def explanation() -> str:
 
 def pod_spec(gpus: int) -> Object:
     return {
-        "containers": [{"name": "train", "image": "localhost/busybox:1", "resources": {"limits": {GPU: gpus}}}],
+        "containers": [{"name": "train", "image": "files.test/pause:1", "resources": {"limits": {GPU: gpus}}}],
         "nodeSelector": {"nvidia.com/gpu.product": "a100"},
         "tolerations": [{"key": GPU, "operator": "Exists"}],
     }
@@ -112,7 +77,7 @@ class Pool:
     """A GPU pool with its autoscaler, its device plugins, and a Deployment whose pods need one GPU each."""
 
     def __init__(self, api: Api) -> None:
-        self.api, self.python = api, python_with_grpcio()
+        self.api, self.python = api, os.environ["INFRAKIT_TEST_GRPCIO"]
         # The API server refuses pods until the controller manager has created their service account.
         until("pods can be created", lambda: api.call("/api/v1/namespaces/default/serviceaccounts")["items"], TIMEOUT)
         self.pods, self.nodes = History(api, PODS), History(api, "/api/v1/nodes")
@@ -134,17 +99,16 @@ class Pool:
         return until(f"{replicas} pods run", running, TIMEOUT, interval=0.2)
 
     def grow(self, replicas: int) -> str:
-        """Returns the machine that is created for the new pods. Docker's time of creation is just after the create call."""
+        """Returns the machine that is created for the new pods."""
         before, began = running_machines(), time.time()
         self.scale(replicas)
-        machine = min(until("a machine is created", lambda: running_machines() - before, TIMEOUT, interval=0.5))
+        machine = min(until("a machine is created", lambda: running_machines() - before, TIMEOUT, interval=0.1))
         refusals = (at for at, _, it in self.pods.events if at > began and condition(it, "PodScheduled").get("reason") == "Unschedulable")
-        self.reactions.append(seconds(inspect(machine)["Created"]) - min(refusals))
+        self.reactions.append(time.time() - min(refusals))
         return machine
 
     def start_plugin(self, machine: str) -> None:
-        volume = next(it["Source"] for it in inspect(machine)["Mounts"] if it["Destination"] == "/var/lib/kubelet")
-        directory = Path(volume, "device-plugins")
+        directory = STATE / machine / "kubelet/device-plugins"
         until("the kubelet starts", directory.exists, TIMEOUT, interval=0.1)
         command = [self.python, "-B", str(Path(__file__).with_name("device_plugin.py")), str(directory), str(GPUS_PER_MACHINE)]
         self.plugins[machine] = subprocess.Popen(command, stdin=subprocess.PIPE, text=True)
@@ -166,31 +130,30 @@ class Pool:
 
 
 @contextmanager
-def gpu_pool(**settings: object) -> Iterator[Pool]:
-    """A new cluster. The settings are properties of the autoscaler."""
-    control_plane, workers = spec(NEW).split("\n---\n")
+def gpu_pool(cluster, **settings: object) -> Iterator[Pool]:
+    """The settings are properties of the autoscaler."""
+    workers = cluster.starter.split("\n---\n")[1]
     workers = replaced(replaced(workers, "name: workers", f"name: {POOL}"), "Size: 2", "{Min: 0, Max: 3}")
     declared = f"GPUs: {{Count: {GPUS_PER_MACHINE}, Model: a100}}\n          Capacity: {{CPU: 1, Memory: 1Gi}}"
-    workers = replaced(workers, "Kubeadm:", f"{declared}\n          Kubeadm:")
-    stop()
-    with tempfile.NamedTemporaryFile("w") as file:
-        print(replaced(control_plane, ", ".join(ADDRESSES), ADDRESSES[0]), file=file, flush=True)
-        run(DEMO, "--file", file.name, timeout=1200)
+    workers = replaced(workers, "KubeClusterID:", f"{declared}\n          KubeClusterID:")
     properties = {"Groups": [POOL], "Max": 3, "Workloads": True, "ScaleDownDelay": "5s", **settings}
     infrakit("apply", "-", text=f"{workers}\n---\nkind: autoscaler\nmetadata: {{name: {POOL}}}\nproperties: {json.dumps(properties)}\n")
-    pool = Pool(Api(CONTROL_PLANE, ADDRESSES[:1]))
+    pool = Pool(cluster.api)
     try:
         yield pool
     except Failed:
-        say(explanation() + infrakit("why", POOL, codes=(0, 1, 2)) + infrakit("events", "--last", "40"))
+        say(explanation() + why(POOL) + infrakit("events", "--last", "40"))
         raise
     finally:
         for plugin in pool.plugins.values():
             plugin.communicate(timeout=10)
+        cluster.api.call(f"{DEPLOYMENTS}/train", method="DELETE")
+        for kind in ("autoscaler", "group"):
+            infrakit("delete", f"{kind}/{POOL}", "--yes", "--wait", timeout=TIMEOUT)
 
 
-def autoscale() -> str:
-    with gpu_pool() as pool:
+def autoscale(cluster) -> str:
+    with gpu_pool(cluster) as pool:
         api = pool.api
         api.call(PODS, {"metadata": {"name": "too-large"}, "spec": pod_spec(GPUS_PER_MACHINE + 1)})
         until("the autoscaler names the pod that fits no machine", lambda: "default/too-large" in explanation(), TIMEOUT)
@@ -202,15 +165,16 @@ def autoscale() -> str:
         pool.start_plugin(first)
         pool.until_running(1)
         from_zero = time.monotonic() - began
-        container = run("docker", "exec", first, "sh", "-c", 'cat /proc/[0-9]*/environ 2>/dev/null | tr "\\0" "\\n"')
+        address = next(at for at, it in machines().items() if it == first)
+        container = on(address, "sh", "-c", 'cat /proc/[0-9]*/environ 2>/dev/null | tr "\\0" "\\n"')
         check("NVIDIA_VISIBLE_DEVICES=gpu" in container, "the pod got no GPU")
-        check(inspect(first)["Config"]["Labels"].get("infrakit.scarce") == "true", "the machine is not tagged as scarce")
+        check(tags(first).get("infrakit.scarce") == "true", "the machine is not tagged as scarce")
         until("the member is ready", lambda: ready_members() == 1, TIMEOUT)
 
         say("one GPU fails")
         began = time.monotonic()
         pool.set_healthy(first, 1)
-        until("`why` reports the GPU", lambda: "offers 1 of 2 GPUs" in infrakit("why", POOL, codes=(0, 1, 2)), TIMEOUT)
+        until("`why` reports the GPU", lambda: "offers 1 of 2 GPUs" in why(POOL), TIMEOUT)
         until("the member is unhealthy", lambda: ready_members() == 0, TIMEOUT)
         noticed = time.monotonic() - began
         pool.set_healthy(first, 2)
@@ -238,7 +202,7 @@ def autoscale() -> str:
         to_zero = time.monotonic() - began
         evicted = sum(map(pool.check_drained, nodes))
         check(evicted == 1, f"{evicted} pods were evicted")
-        check(len({it["metadata"]["name"] for _, _, it in pool.nodes.events}) == 3, "more machines joined than were needed")
+        check(len({it["metadata"]["name"] for _, _, it in pool.nodes.events}) == 5 + 2, "more machines joined than were needed")
     return (
         f"unschedulable pod to created machine {' and '.join(f'{it:.2f}' for it in pool.reactions)} s (bar: 2 s); "
         f"zero to a running GPU pod {from_zero:.0f} s; a failed GPU made its member unhealthy in {noticed:.0f} s; "
@@ -246,13 +210,13 @@ def autoscale() -> str:
     )
 
 
-def warm_pool() -> str:
+def warm_pool(cluster) -> str:
     """A worker stays stopped until its Node is silent, while another machine has its slot."""
-    with gpu_pool(WarmPool=1, Max=1) as pool:
+    with gpu_pool(cluster, WarmPool=1, Max=1) as pool:
         machine = min(until("a machine is created for the pool", running_machines, TIMEOUT, interval=0.5))
         api, node = pool.api, node_of(machine)
         pool.start_plugin(machine)
-        until("the machine has stopped", lambda: not inspect(machine)["State"]["Running"], TIMEOUT)
+        until("the machine has stopped", lambda: machine not in running_machines(), TIMEOUT)
 
         # The autoscaler would start the stopped machine rather than create one, so the successor is only a Node. It counts as
         # Ready for some 50 s after each report, and the flavor looks for stale Nodes every 15 s.

@@ -3,8 +3,19 @@
 import re
 import time
 
-from clusters import ADDRESSES, STATE, Kubernetes, events, infrakit, machines
-from demo import check, repeating, until
+from clusters import (
+    ADDRESSES,
+    STATE,
+    Kubernetes,
+    events,
+    infrakit,
+    kill_leader,
+    machines,
+    query,
+    why,
+    workers,
+)
+from support import check, until
 
 # Longer than a good machine needs, and much shorter than the starters' deadline.
 HEALTHY_DEADLINE = "100s"
@@ -44,6 +55,8 @@ def changes(cluster):
         "etcd-flag": (kubeadm(f"etcd: {{local: {{extraArgs: {FLAG}}}}}"), "etcd.*profilng"),
         "kubelet-flag": (kubeadm(f"nodeRegistration: {{kubeletExtraArgs: {FLAG}}}", "JoinConfiguration"), "kubelet.*profilng"),
         "missing-image": (kubeadm("etcd: {local: {imageTag: missing}}"), "etcd:missing"),
+        "small-quota": (kubeadm('etcd: {local: {extraArgs: [{name: quota-backend-bytes, value: "8192"}]}}'), "quota-backend-bytes"),
+        "new-domain": (kubeadm("networking: {dnsDomain: corp.local}"), "dnsDomain"),
         "invalid-name": (kubeadm('apiServer: {certSANs: ["a b"]}'), "certSANs"),
         "flags-as-map": (kubeadm('apiServer: {extraArgs: {profiling: "false"}}'), "extraArgs"),
         "broken-patch": (kubeadm('etcd.yaml: "spec: ["', "Patches"), "not valid YAML"),
@@ -53,28 +66,45 @@ def changes(cluster):
     }
 
 
-def survive(cluster, spec, cause):
+def survive(cluster, spec, cause, meanwhile=None):
     spec = spec.replace("  Updating:\n    HealthyDeadline: 10m\n", "", 1)
     spec = spec.replace("  Healing:", f"  Updating: {{HealthyDeadline: {HEALTHY_DEADLINE}}}\n  Healing:", 1)
-    before, seen, writer, began = machines(), len(events()), cluster.writer(), time.monotonic()
+    before, seen, began = machines(), len(events()), time.monotonic()
     reply = infrakit("apply", "-", text=spec, codes=(0, 65))
     if "error[" in reply:
         check(re.search(cause, reply), f"the refusal does not name the cause: {reply}")
         return "refused"
 
     def lost():
-        return set(before.values()) - set(machines().values())
+        return {before[it] for it in ADDRESSES} - set(machines().values())
 
-    with repeating(writer.write, 3):
+    with cluster.writer().running(3) as writer:
+        if meanwhile:
+            meanwhile()
         until("the rollout stops", lambda: len(lost()) > 1 or "Paused" in infrakit("rollout", "status", cluster.group, codes=range(5)), interval=4)
         check(len(lost()) == 1, f"the change cost the machines {lost()}")
         cluster.until_whole()
-    writer.check_none_lost()
     created = {instance for action, instance, address in events()[seen:] if action == "start" and address in ADDRESSES}
     check((len(lost()), len(created)) == (1, 2), f"{lost()} were destroyed, and {created} created")
-    seconds, why = time.monotonic() - began, infrakit("why", cluster.group, codes=(0, 1, 2))
+    check(meanwhile or workers().items() <= before.items(), "a worker was replaced")
+    seconds, explanation = time.monotonic() - began, why(cluster.group)
     infrakit("apply", "--wait", "-", text=cluster.spec)
     # `why` also shows the change itself, which must not count.
-    reason = next((it.strip() for it in why.splitlines() if " -> " not in it and re.search(cause, it)), None)
-    check(reason, f"`why` does not name the cause: {why}")
-    return f"one machine; whole after {seconds:.0f} s; none of {len(writer.names)} writes lost; {reason}"
+    reason = next((it.strip() for it in explanation.splitlines() if " -> " not in it and re.search(cause, it)), None)
+    check(reason, f"`why` does not name the cause: {explanation}")
+    return f"one machine; whole after {seconds:.0f} s; {writer}; {reason}"
+
+
+def busy_bad_change(cluster):
+    """While the bad machine boots, the InfraKit leader is killed, and a new worker must join."""
+    before, worker = set(machines().values()), min(workers().values())
+
+    def meanwhile():
+        until("the new manager votes", lambda: any(it["role"] == "Voter" and it["name"] not in before for it in query("node", "ls")["items"]))
+        bad = set(machines().values()) - before
+        kill_leader()
+        infrakit("instance", "replace", worker)
+        until("the worker is replaced", lambda: worker not in machines().values() and query("group", "describe", "workers")["ready"] == 2)
+        check(bad <= set(machines().values()), "the worker joined only after the bad machine was gone")
+
+    return survive(cluster, *changes(cluster)["controller-flag" if isinstance(cluster, Kubernetes) else "hangs"], meanwhile)

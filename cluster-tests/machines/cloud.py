@@ -36,7 +36,9 @@ class Files(SimpleHTTPRequestHandler):
         if own.is_file() or path.endswith("/manifests/missing"):
             return str(own)
         path = re.sub(r"^/v2/.*/blobs/", "/blobs/", path)
-        path = re.sub(r"^/v2/(.*/)?([^/]+)/manifests/.*", r"/manifests/\2", path)
+        if image := re.match(r"/v2/(.*/)?([^/]+)/manifests/([^?]*)", path):
+            exact = LAB / f"www/manifests/{image[2]}@{image[3]}"
+            return str(exact if exact.exists() else exact.with_name(image[2]))
         return super().translate_path(re.sub(r"^/v2/$", "/", re.sub(r"^/core.*/deb/", "/kubernetes/", path)))
 
     def guess_type(self, path):
@@ -68,7 +70,7 @@ threading.Thread(target=files.serve_forever, daemon=True).start()
 logging.getLogger("werkzeug").setLevel(logging.ERROR)
 ThreadedMotoServer("0.0.0.0", 21000, verbose=False).start()
 
-while not time.sleep(0.5):
+while not time.sleep(0.2):
     for it in [it for reservation in list(ec2.reservations.values()) for it in reservation.instances]:
         verb = {"running": "start", "stopped": "stop", "terminated": "remove"}.get(it.state)
         if verb and states.get(it.id) != verb:

@@ -1,10 +1,11 @@
 # shellcheck shell=bash
-# The suites that boot the AWS starters on machines with systemd and cloud-init. Sourced by deploy/test.
+# The suites that boot the AWS starters on machines with systemd and cloud-init. Sourced by deploy/test and deploy/bench.
 
 need_lab() {
     if [ "$(id -u)" != 0 ] || ! has_program apt-get; then cannot_run "the machines need root and apt"; fi
     has_program micromamba || cannot_run "needs micromamba, to install Kubernetes from conda-forge"
-    export LAB=${cache:?}/machines
+    need_python_packages "${cache:?}/grpcio" grpcio==1.85.1
+    export LAB=$cache/machines INFRAKIT_TEST_GRPCIO=$cache/grpcio/bin/python
     cluster-tests/machines/build
 }
 
@@ -20,12 +21,15 @@ machine_trials() ( # flavor, trials
 )
 
 suite_machines() {
-    machine_trials swarm overlays destroy rough-boot fails-late
+    machine_trials swarm overlays rough-boot fails-late delete
     machine_trials kubernetes pods deleted-node rough-boot missing-add-on scheduler-flag
 }
 
-suite_machines_trials() {
+suite_swarm_trials() {
     machine_trials swarm
+}
+
+suite_kubernetes_trials() {
     machine_trials kubernetes
 }
 

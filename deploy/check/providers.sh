@@ -83,6 +83,8 @@ suite_libvirt() {
 suite_swarm() {
     deploy/machine-image infrakit-test:node iptables busybox-static docker.io
     run_ignored_tests swarm
+    trap 'deploy/swarm-demo --stop' EXIT
+    timeout 600 deploy/swarm-demo --workers 1 >/dev/null
 }
 
 suite_swarm_autoscale() {
@@ -113,15 +115,9 @@ suite_vagrant() {
     run_ignored_tests vagrant
 }
 
-kubernetes_trials() {
-    command -v micromamba >/dev/null || cannot_run "needs micromamba, to install Kubernetes from conda-forge"
-    python3 -B cluster-tests/machines/kubernetes_trials.py "$@"
-}
-
 suite_kubernetes() {
-    kubernetes_trials start lose-worker lose-leader
-}
-
-suite_kubernetes_trials() {
-    kubernetes_trials roll-workers lose-each failed-join quorum certificates resize recover outside interrupted upgrade autoscale warm-pool
+    has_program micromamba || cannot_run "needs micromamba, to install Kubernetes from conda-forge"
+    trap 'deploy/kubernetes-demo --stop' EXIT
+    timeout 1800 deploy/kubernetes-demo
+    [ "$(deploy/kubernetes-demo -- kubectl get nodes | grep -cw Ready)" = 5 ] || fail "the demo lacks five Ready nodes"
 }

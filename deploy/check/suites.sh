@@ -48,9 +48,9 @@ suite zookeeper         all debootstrap machine-images
 suite incus             all 'debootstrap busybox-static' machine-images
 suite vagrant           all 'debootstrap vagrant openssh-client' machine-images
 suite kubernetes        all debootstrap machine-images
-suite kubernetes-trials all debootstrap machine-images
 
 LAB_PACKAGES='debootstrap apt-utils dnsmasq-base iproute2 runc jq gpg gpg-agent openssl python3-venv'
 suite machines          all "$LAB_PACKAGES" 'moto lab'
-suite machines-trials   all "$LAB_PACKAGES" 'moto lab'
+suite swarm-trials      all "$LAB_PACKAGES" 'moto lab'
+suite kubernetes-trials all "$LAB_PACKAGES" 'moto lab'
 suite machines-upgrade  all "$LAB_PACKAGES git" 'moto lab releases'

@@ -1,0 +1,114 @@
+"""The trials that damage a running Kubernetes control plane."""
+
+import time
+from functools import partial
+
+from clusters import (
+    ADDRESSES,
+    LAB,
+    etcd,
+    etcd_members,
+    infrakit,
+    machines,
+    on,
+    on_any,
+    why,
+    workers,
+)
+from support import check, repeating, run, until
+
+ROLE = "node-role.kubernetes.io/control-plane"
+MANIFEST, ASIDE = "/etc/kubernetes/manifests/etcd.yaml", "/etc/kubernetes/etcd.yaml"
+
+
+def deleted_node(cluster):
+    before = machines()
+    name = next(it for it in cluster.api.nodes() if "10-0-2-11" in it)
+    cluster.api.call(f"/api/v1/nodes/{name}", method="DELETE")
+    on(ADDRESSES[1], "systemctl", "restart", "kubelet")
+    node = until("the Node registers", lambda: cluster.api.nodes().get(name), interval=0.2)
+    check(ROLE in [it["key"] for it in node["spec"].get("taints", [])], "the Node registered without its taint")
+    until("the Node has its role", lambda: ROLE in cluster.api.nodes()[name]["metadata"]["labels"], timeout=90)
+    cluster.until_whole()
+    check(machines() == before, "a machine was replaced")
+    return "the Node returned with its taint, and got its role back"
+
+
+def wiped_founder(cluster):
+    """The machine that ran `kubeadm init` loses etcd's data. It must not start an empty cluster."""
+    founder, sizes = ADDRESSES[0], []
+    if "prod.yaml" not in on(founder, "ls", "/srv"):
+        cluster.create()
+    with cluster.writer().running() as writer, repeating(lambda: sizes.append(len(etcd_members(founder))), 2):
+        on(founder, "sh", "-c", "mv /var/lib/etcd/member /root && pkill -KILL -x etcd")
+        duration = cluster.until_replaced(machines()[founder])
+    check(1 not in sizes, "the machine started a cluster of its own")
+    return f"replaced after {duration}; {writer}"
+
+
+def obstacles(cluster):
+    """Objects that `kubeadm join` needs are deleted, and a stray learner takes etcd's only place for one."""
+    until("a learner is added", lambda: etcd(ADDRESSES[0], "cluster/member/add", {"peerURLs": ["https://127.0.0.1:12380"], "isLearner": True}))
+    on_any("kubectl", "--namespace=kube-system", "delete", "--wait=false", "configmap/kubelet-config", "clusterrolebinding/kubeadm:cluster-admins")
+    return f"a lost machine was replaced after {cluster.lose(ADDRESSES[1])}"
+
+
+def dead_webhook(cluster):
+    path, before = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", machines()
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
+    hook = {"name": "dead.lab.test", "sideEffects": "None", "admissionReviewVersions": ["v1"], "rules": [rule]}
+    cluster.api.call(path, {"metadata": {"name": "dead"}, "webhooks": [hook | {"clientConfig": {"service": {"namespace": "default", "name": "gone"}}}]})
+    until("doctor names the webhook", lambda: hook["name"] in infrakit("doctor", codes=(0, 1)), timeout=60)
+    infrakit("rollout", "restart", cluster.group)
+    until("`why` names the webhook", lambda: hook["name"] in why(cluster.group), timeout=60)
+    time.sleep(10)
+    infrakit("rollout", "abort", cluster.group)
+    cluster.api.call(f"{path}/dead", method="DELETE")
+    check(cluster.is_whole() and machines() == before, "a machine was replaced")
+    return "the rollout waited, and `why` named the webhook"
+
+
+def failed_join(cluster):
+    """A replacement is destroyed while it is a learner, and its own replacement must get past that learner."""
+    run(LAB, "Terminate", ADDRESSES[2])
+    until("there is a learner", lambda: any(it.get("isLearner") for it in etcd_members(ADDRESSES[0])), interval=0.2)
+    return f"the next machine had joined after {cluster.lose(ADDRESSES[2])}"
+
+
+def quorum(cluster):
+    """etcd stops on two machines. A rollout and an order to replace a machine must both wait."""
+    before, worker = machines(), min(workers().values())
+    for address in ADDRESSES[1:]:
+        on(address, "mv", MANIFEST, ASIDE)
+    until("doctor gives the recovery steps", lambda: "--force-new-cluster" in infrakit("doctor", codes=(0, 1)), timeout=120)
+    infrakit("rollout", "restart", cluster.group)
+    infrakit("instance", "replace", worker)
+    until("`why` gives the reason", lambda: "no quorum" in why(cluster.group), timeout=60)
+    # Long enough for the Nodes to have turned NotReady, if the API could record that.
+    time.sleep(60)
+    check(machines() == before, "a machine was replaced without a quorum")
+    infrakit("rollout", "abort", cluster.group)
+    for address in ADDRESSES[1:]:
+        on(address, "mv", ASIDE, MANIFEST)
+    cluster.until_replaced(worker)
+    return "nothing was replaced, doctor gave the recovery steps, and the cluster recovered"
+
+
+def recover(cluster):
+    """Two control-plane machines are lost together. The steps are those of docs/kubernetes.md."""
+    survivor, writer = ADDRESSES[0], cluster.writer()
+    writer.write()
+    run(LAB, "Terminate", *ADDRESSES[1:])
+
+    def has_forced_etcds(count):
+        return on(survivor, "pgrep", "--count", "--full", "^/bin/etcd .*--force-new-cluster", codes=(0, 1)).strip() == count
+
+    for change, has_flag in ((r"s/^\( *\)- etcd$/&\n\1- --force-new-cluster/", "1"), ("/force-new-cluster/d", "0")):
+        # The kubelet would take sed's temporary file for a second manifest.
+        on(survivor, "sh", "-c", 'sed "$0" $1 >$2 && mv $2 $1', change, MANIFEST, ASIDE)
+        until("etcd restarts", partial(has_forced_etcds, has_flag))
+        until("the API answers", lambda: etcd_members(survivor) and cluster.api.nodes())
+    on(survivor, "sh", "-ec", "systemctl stop infrakit; infrakit recover --data-dir /var/lib/infrakit --yes; systemctl start infrakit", timeout=180)
+    cluster.until_whole()
+    writer.check_none_lost()
+    return "the cluster grew back from one survivor, with its data"
