@@ -26,7 +26,7 @@ pub use linear::{Kind, Operation, is_linearizable, unexplained};
 pub use machines::Machines;
 pub use network::Network;
 pub use ports::free_ports;
-pub use process::{Process, Surroundings, program, until, within};
+pub use process::{Process, Surroundings, program, until, until_listening, within};
 pub use prometheus::Prometheus;
 pub use proxy::{Proxy, slow_page};
 pub use remote::over_the_network;

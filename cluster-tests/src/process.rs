@@ -126,3 +126,9 @@ pub async fn within<T>(deadline: Duration, sentence: &str, mut there: impl Async
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
+
+/// Waits until a Unix socket accepts connections. Its file exists before that, and outlives a killed process.
+pub async fn until_listening(socket: &Path) {
+    let sentence = format!("{} accepts connections", socket.display());
+    until(&sentence, async || tokio::net::UnixStream::connect(socket).await.ok()).await;
+}

@@ -25,6 +25,11 @@ def until(what, probe, timeout=TIMEOUT, pause=0.05):
     return result
 
 
+def is_listening(path):
+    with socket.socket(socket.AF_UNIX) as probe:
+        return probe.connect_ex(str(path)) == 0
+
+
 def free_address(host):
     with socket.socket() as probe:
         probe.bind((host, 0))
@@ -116,7 +121,7 @@ class Cluster:
         self.start(name, "manager", "start", *place, *how, *self.options)
 
     def wait_for_plugin(self, name):
-        until(f"{name} listens", (self.dir / "plugins" / name).exists)
+        until(f"{name} listens", lambda: is_listening(self.dir / "plugins" / name))
 
     def kill(self, name):
         process = self.processes.pop(name)

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use cluster_tests::{Cluster, Process, Surroundings, group, until};
+use cluster_tests::{Cluster, Process, Surroundings, group, until, until_listening};
 
 /// How often an instance is half made.
 const ROUNDS: usize = 200;
@@ -18,7 +18,7 @@ async fn what_a_foreign_plugin_half_makes_is_never_a_member() {
     let python =
         Surroundings { before: ["python3", script].map(String::from).into(), ..Surroundings::default() };
     let _plugin = Process::start_in(&python, &[&home.display().to_string()], &home.join("half.out"));
-    until("the plugin serves", async || cluster.plugins_dir().join("half").exists().then_some(())).await;
+    until_listening(&cluster.plugins_dir().join("half")).await;
     let spec = group("web", SIZE as u32, "v1").replace("simulator/compute", "half");
     cluster.commit(&spec).await.expect("it is accepted");
     let told = |what: &str| {

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use cluster_tests::{Cluster, Process, Surroundings, free_ports, until};
+use cluster_tests::{Cluster, Process, Surroundings, free_ports, until, until_listening};
 use spi::http::{self, Trust};
 use tempfile::TempDir;
 
@@ -26,7 +26,7 @@ async fn start_qemu_plugin(cluster: &Cluster) -> Process {
         (cluster.plugins_dir().display().to_string(), format!("dir={}/machines", cluster.path().display()));
     let words = ["plugin", "start", "qemu", "--plugins-dir", &plugins, "--set", &dir];
     let process = Process::start(&words, &cluster.path().join("qemu.log"));
-    until("the plugin serves", async || cluster.plugins_dir().join("qemu").exists().then_some(())).await;
+    until_listening(&cluster.plugins_dir().join("qemu")).await;
     process
 }
 

@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::process::Output;
 
-use cluster_tests::{Cluster, Process, until};
+use cluster_tests::{Cluster, Process, until, until_listening};
 use serde_json::Value;
 
 /// A plugin whose machines are files. It logs every call. While a file `fail-VERB` exists, that verb fails and quotes the file
@@ -45,7 +45,7 @@ async fn start_plugin(cluster: &Cluster, planted: &str) -> Process {
     let (option, directory) = (format!("program={}", program.display()), plugins.display().to_string());
     let words = ["plugin", "start", "exec", "--plugins-dir", &directory, "--set", &option];
     let process = Process::start(&words, &cluster.path().join("exec.log"));
-    until("the plugin serves", async || plugins.join("exec").exists().then_some(())).await;
+    until_listening(&plugins.join("exec")).await;
     process
 }
 

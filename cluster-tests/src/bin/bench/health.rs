@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use cluster_tests::{Cluster, group, until};
+use cluster_tests::{Cluster, group, until, until_listening};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -61,7 +61,7 @@ pub(crate) async fn replaced() -> Row {
     let port = answers(ill.clone()).await;
     let mut cluster = Cluster::of(3).await;
     cluster.start_files();
-    until("the file plugin serves", async || cluster.plugins_dir().join("file").exists().then_some(())).await;
+    until_listening(&cluster.plugins_dir().join("file")).await;
     let text = group("web", 20, "v1").replace("simulator/compute", "file").replace(
         "Init: [echo hi]",
         &format!("Init: [echo hi], Health: {{HTTP: 'http://127.0.0.1:{port}/{{ID}}'}}"),

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use cluster_tests::{Cluster, Process, Surroundings, program, until};
+use cluster_tests::{Cluster, Process, Surroundings, program, until_listening};
 use model::tags::Tags;
 use spi::{Directory, Instances};
 use tempfile::TempDir;
@@ -39,7 +39,7 @@ async fn served(plugins: &Path, words: &[&str]) -> Process {
     let shown = plugins.display().to_string();
     let all = [&["plugin", "start", "--plugins-dir", &shown], words].concat();
     let process = Process::start(&all, &plugins.join(format!("{}.log", words[0])));
-    until("the plugin serves", async || plugins.join(words[0]).exists().then_some(())).await;
+    until_listening(&plugins.join(words[0])).await;
     process
 }
 
@@ -51,7 +51,7 @@ async fn alone(plugins: &Path, words: &[&str]) -> Process {
         ..Surroundings::default()
     };
     let process = Process::start_in(&surroundings, words, &plugins.join(format!("{}.log", words[0])));
-    until("the plugin serves", async || plugins.join(words[0]).exists().then_some(())).await;
+    until_listening(&plugins.join(words[0])).await;
     process
 }
 

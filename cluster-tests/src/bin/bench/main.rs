@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use api::proto as pb;
-use cluster_tests::{Cluster, Options, group, until};
+use cluster_tests::{Cluster, Options, group, until, until_listening};
 use model::tags::{self, Tags};
 use spi::{Call, Instances};
 
@@ -157,7 +157,7 @@ async fn heal_with_events() -> Row {
 async fn heal_without_events() -> (Row, Row) {
     let mut cluster = Cluster::of(3).await;
     let files = cluster.start_files();
-    until("the file plugin serves", async || cluster.plugins_dir().join("file").exists().then_some(())).await;
+    until_listening(&cluster.plugins_dir().join("file")).await;
     let spec = group("web", 100, "v1").replace("simulator/compute", "file");
     cluster.commit(&spec).await.expect("accepted");
     converged(&cluster, "web", 100).await;

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use cluster_tests::{Cluster, group, until};
+use cluster_tests::{Cluster, group, until_listening};
 use serde_json::{Value, json};
 use spi::{Directory, Groups};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -70,7 +70,7 @@ pub(crate) async fn run() -> Vec<Row> {
     let given = std::env::var_os("INFRAKIT_BENCH_BESIDE").map(PathBuf::from);
     let socket = given.clone().unwrap_or_else(|| cluster.path().join("beside"));
     let _describer = given.is_none().then(|| describer(&cluster, &socket));
-    until("the other one listens", async || socket.exists().then_some(())).await;
+    until_listening(&socket).await;
     let what = "10,000 members described over the socket, beside a controller in Go";
     vec![
         row(what, "≥ 3 × as fast", in_turns(&ours, &socket, answered).await),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use cluster_tests::{Cluster, Process, until, within};
+use cluster_tests::{Cluster, Process, until, until_listening, within};
 
 /// How often somebody is killed. `INFRAKIT_TEST_ROUNDS=134` kills each plugin a hundred times.
 const ROUNDS: u32 = 12;
@@ -33,7 +33,7 @@ async fn whoever_is_killed(
     let mut words = vec!["plugin", "start", plugin, "--plugins-dir", &plugins];
     options.iter().for_each(|it| words.extend(["--set", it]));
     let mut process = Process::start(&words, &log);
-    until("the plugin serves", async || cluster.plugins_dir().join(plugin).exists().then_some(())).await;
+    until_listening(&cluster.plugins_dir().join(plugin)).await;
     let (mut size, mut version) = (3, 0);
     cluster.commit(&group(plugin, size, &properties(version))).await.expect("it is accepted");
     for round in 0..rounds.unwrap_or(ROUNDS) {
@@ -127,7 +127,7 @@ async fn libvirt_makes_no_machine_twice_and_forgets_none() {
     let session = std::process::Command::new(script).arg(&dir).stdout(quiet()).stderr(quiet()).spawn();
     let _session = Session(session.expect("the script is there"));
     let socket = dir.join("run/libvirt/libvirt-sock");
-    until("libvirt listens", async || socket.exists().then_some(())).await;
+    until_listening(&socket).await;
     let properties = |version| {
         format!(
             "{{XML: \"<domain type='qemu'><memory unit='MiB'>{}</memory><os><type>hvm</type></os></domain>\"}}",

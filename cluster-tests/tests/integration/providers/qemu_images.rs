@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use cluster_tests::{Cluster, Options, Process, free_ports, until, within};
+use cluster_tests::{Cluster, Options, Process, free_ports, until_listening, within};
 use futures_util::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
 use spi::http::{self, Trust};
@@ -78,7 +78,7 @@ impl Lab {
         let mut words = vec!["plugin", "start", "qemu", "--plugins-dir", &plugins];
         words.extend(["--set", &dir, "--set", "accel=tcg", "--set", "netboot-listen=127.0.0.1:0"]);
         let plugin = Process::start(&words, &cluster.path().join("qemu.log"));
-        until("the plugin serves", async || cluster.plugins_dir().join("qemu").exists().then_some(())).await;
+        until_listening(&cluster.plugins_dir().join("qemu")).await;
         (cluster, plugin)
     }
 

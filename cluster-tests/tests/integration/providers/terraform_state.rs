@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use cluster_tests::{Cluster, Process, free_ports, until};
+use cluster_tests::{Cluster, Process, free_ports, until, until_listening};
 use serde_json::{Value, json};
 
 /// Three managers, each with a mux at one of these ports.
@@ -125,7 +125,7 @@ async fn the_plugin_makes_machines_whose_state_the_managers_keep() {
     let option = format!("dir={}", dir.display());
     let words = ["plugin", "start", "terraform", "--plugins-dir", &plugins, "--set", &option];
     let mut plugin = Process::start(&words, &log);
-    until("the plugin serves", async || cluster.plugins_dir().join("terraform").exists().then_some(())).await;
+    until_listening(&cluster.plugins_dir().join("terraform")).await;
     let group = |size: u32| {
         format!(
             "kind: group\nmetadata: {{name: web}}\nproperties:\n  Allocation: {{Size: {size}}}\n  \
