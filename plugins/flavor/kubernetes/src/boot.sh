@@ -64,17 +64,6 @@ explain() {
   fi
 }
 
-# No other machine joins before `kubeadm init` has succeeded, so it can start again. Its etcd data is only moved aside.
-init() {
-  if [ -e /etc/kubernetes/admin.conf ] || [ -e /var/lib/etcd/member ]; then
-    has_systemd || pkill -x kubelet || :
-    kubeadm reset phase cleanup-node
-    [ ! -e /var/lib/etcd/member ] || mv /var/lib/etcd/member "$state/etcd-$(date +%s)"
-    write_files
-  fi
-  kubeadm init --skip-token-print --config $dir/kubeadm.yaml
-}
-
 upload() { kubeadm init phase upload-config "$1" --config $dir/cluster.yaml --kubeconfig $dir/admin.conf; }
 
 # The machine may be an etcd voter already, so another attempt undoes nothing. It skips the phases that cannot be repeated.
@@ -105,6 +94,7 @@ if [ ! -e "$joined" ]; then
   watcher=$!
   retry "$command" || { kill $watcher || :; explain; fail "kubeadm $command failed"; }
   kill $watcher || :
+  sync -f $dir || sync
   : >"$joined"
   sync -f $state || sync
 fi

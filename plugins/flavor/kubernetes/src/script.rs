@@ -10,20 +10,9 @@ use crate::kubeadm::DIRECTORY;
 use crate::properties::{PROXY_PORT, Properties};
 
 const BODY: &str = include_str!("boot.sh");
+const INIT: &str = include_str!("init.sh");
 /// The ConfigMap in `kube-system` that the first machine creates last. It proves that `kubeadm init` has completed.
 pub(crate) const ESTABLISHED_MARKER: &str = "infrakit-established";
-
-/// With the manifest of `kubeadm init`, an etcd that has lost its data would start a second, empty cluster. The copy is edited outside
-/// the directory that the kubelet watches, and later commands must not run into the restart.
-const FORBID_NEW_ETCD: &str = r"etcd=/etc/kubernetes/manifests/etcd.yaml
-if ! grep -q initial-cluster-state $etcd; then
-(umask 077; sed 's/^\( *- --initial-cluster\)=.*/&\n\1-state=existing/' $etcd >$dir/etcd.yaml)
-sync $dir/etcd.yaml
-mv $dir/etcd.yaml $etcd
-is_restarted() { grep -qsz '^--initial-cluster-state' /proc/[0-9]*/cmdline; }
-retry is_restarted || fail 'etcd did not restart'
-fi
-";
 
 /// What a machine does at boot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,7 +71,6 @@ impl Script<'_> {
             let _ = writeln!(finish, "apply {} {}", shell_quote(&add_on.name), shell_quote(&source));
         }
         if self.step == Step::Init {
-            finish.push_str(FORBID_NEW_ETCD);
             let marker = format!("{DIRECTORY}/established.json");
             let object = serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": ESTABLISHED_MARKER, "namespace": "kube-system"}});
             self.files.push((marker.clone(), object.to_string()));
@@ -90,18 +78,21 @@ impl Script<'_> {
         }
         let write =
             |(path, text): &(String, String)| format!("file {} {}\n", shell_quote(path), shell_quote(text));
+        let (command, settings, functions) = match self.step {
+            Step::Init => ("init", &fields.kubeadm.init_configuration, INIT),
+            Step::JoinControlPlane | Step::JoinWorker => ("join", &fields.kubeadm.join_configuration, ""),
+        };
         // The script's `--skip-phases` overrides the list in the configuration.
-        let skipped = fields.kubeadm.join_configuration.get("skipPhases").and_then(Value::as_array);
+        let skipped = settings.get("skipPhases").and_then(Value::as_array);
         let skipped: Vec<&str> = skipped.into_iter().flatten().filter_map(Value::as_str).collect();
         format!(
-            "#!/bin/sh\n(\nnode={} version={} command={} skipped={}\nproxy={}\nwrite_files() {{\n{}}}\nfinish() {{\n:\n{finish}}}\n{})\n[ $? = 0 ] || exit 1\n",
+            "#!/bin/sh\n(\nnode={} version={} command={command} skipped={}\nproxy={}\nwrite_files() {{\n{}}}\nfinish() {{\n:\n{finish}}}\n{})\n[ $? = 0 ] || exit 1\n",
             shell_quote(self.node),
             self.properties.version,
-            if self.step == Step::Init { "init" } else { "join" },
             shell_quote(&skipped.join(",")),
             shell_quote(&self.proxy.unwrap_or_default()),
             self.files.iter().map(write).collect::<String>(),
-            kit::boot::minify(BODY),
+            kit::boot::minify(&[functions, BODY].concat()),
         )
     }
 }

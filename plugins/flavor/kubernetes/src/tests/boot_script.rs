@@ -1,7 +1,7 @@
 //! Runs the boot script in a temporary directory, with a kubeadm that fails after it has started etcd.
 
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use super::*;
 use crate::script::{Script, Step};
@@ -9,54 +9,66 @@ use crate::script::{Script, Step};
 const KUBEADM: &str = r#"
 [ "$1" != version ] || exec echo v1.34.3
 echo "$*" >>/var/calls
-[ "$1" != reset ] || exit 0
-mkdir -p /var/lib/etcd/member /var/lib/kubelet/pki /etc/kubernetes/manifests /proc/1
+case $* in
+    reset* | *"phase "[!e]*) exit ;;
+    *"phase etcd"* | join*) ;;
+    *) exec grep -q state=existing /etc/kubernetes/manifests/etcd.yaml ;;
+esac
+mkdir -p /var/lib/etcd/member/wal /var/lib/kubelet/pki /etc/kubernetes/manifests /proc/1
 echo --initial-cluster-state=existing >/proc/1/cmdline
 echo '  - --initial-cluster=n' >/etc/kubernetes/manifests/etcd.yaml
-echo data >>/var/lib/etcd/member/log
+echo data >>/var/lib/etcd/member/wal/log
 touch /etc/kubernetes/admin.conf /var/lib/kubelet/pki/kubelet-client-current.pem
-[ "$(grep -cv ^reset /var/calls)" = 3 ]
+[ "$(grep -cE '^join|phase etcd' /var/calls)" = 3 ]
 "#;
+
+fn boot(step: Step, kubeadm: &str) -> Output {
+    let root = tempfile::tempdir().unwrap();
+    let top = root.path().display();
+    let moved = |text: &str| {
+        ["/var/", "/etc/", "/run/", "/proc/"]
+            .iter()
+            .fold(text.to_owned(), |text, it| text.replace(it, &format!("$ROOT{it}")))
+    };
+    for (name, body) in [
+        ("kubeadm", kubeadm),
+        // Half a minute passes between two looks at the clock.
+        ("date", "echo >>/var/minutes; echo $(($(wc -l </var/minutes) * 30))"),
+        ("kubelet", "echo k v1.34.3"),
+        ("kubectl", ""),
+        ("pkill", ""),
+        ("sync", ""),
+    ] {
+        std::fs::write(root.path().join(name), format!("#!/bin/sh\n{}", moved(body))).unwrap();
+        std::fs::set_permissions(root.path().join(name), PermissionsExt::from_mode(0o755)).unwrap();
+    }
+    let properties = Properties::read(&properties(json!({}))).unwrap();
+    let script = Script {
+        properties: &properties,
+        node: "n",
+        step,
+        proxy: None,
+        files: vec![("etc/kubernetes/infrakit/kubeadm.yaml".into(), String::new())],
+    }
+    .render();
+    let setup = "PATH=$ROOT:$PATH; mkdir -p /var/lib/infrakit-boot /etc/; sleep() { command sleep 1.1; }";
+    let count = "cat $(find /var/ -name log) | wc -l; cat /var/calls /etc/kubernetes/manifests/*";
+    // The second run stands for a reboot between kubeadm's success and the end of the script.
+    let whole = moved(&format!("{setup}\n{script}rm /var/lib/infrakit-kubernetes/done\n{script}{count}"));
+    Command::new("sh").args(["-c", &whole]).env("ROOT", top.to_string()).current_dir(&root).output().unwrap()
+}
+
+#[test]
+fn an_init_that_always_fails_after_etcd_has_started_ends() {
+    let kubeadm = format!("[ \"$2\" != --skip-token-print ] || exit 1\n{KUBEADM}exit 0");
+    let output = boot(Step::Init, &kubeadm);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("kubeadm init failed\n"), "{output:?}");
+}
 
 #[test]
 fn no_attempt_erases_etcds_data() {
     for step in [Step::Init, Step::JoinControlPlane] {
-        let root = tempfile::tempdir().unwrap();
-        let top = root.path().display();
-        let moved = |text: &str| {
-            ["/var/", "/etc/", "/run/", "/proc/"]
-                .iter()
-                .fold(text.to_owned(), |text, it| text.replace(it, &format!("$ROOT{it}")))
-        };
-        for (name, body) in [
-            ("kubeadm", KUBEADM),
-            ("kubelet", "echo k v1.34.3"),
-            ("kubectl", ""),
-            ("pkill", ""),
-            ("sync", ""),
-        ] {
-            std::fs::write(root.path().join(name), format!("#!/bin/sh\n{}", moved(body))).unwrap();
-            std::fs::set_permissions(root.path().join(name), PermissionsExt::from_mode(0o755)).unwrap();
-        }
-        let properties = Properties::read(&properties(json!({}))).unwrap();
-        let script = Script {
-            properties: &properties,
-            node: "n",
-            step,
-            proxy: None,
-            files: vec![("etc/kubernetes/infrakit/kubeadm.yaml".into(), String::new())],
-        }
-        .render();
-        let setup = "PATH=$ROOT:$PATH; mkdir -p /var/lib/infrakit-boot /etc/; sleep() { command sleep 1.1; }";
-        let count = "cat $(find /var/ -name log) | wc -l; cat /var/calls /etc/kubernetes/manifests/*";
-        // The second run stands for a reboot between kubeadm's success and the end of the script.
-        let whole = moved(&format!("{setup}\n{script}rm /var/lib/infrakit-kubernetes/done\n{script}{count}"));
-        let output = Command::new("sh")
-            .args(["-c", &whole])
-            .env("ROOT", top.to_string())
-            .current_dir(&root)
-            .output()
-            .unwrap();
+        let output = boot(step, KUBEADM);
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && text.lines().any(|it| it == "3"), "{output:?}");
         assert!(
