@@ -14,7 +14,7 @@ use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, Pod};
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use kube::Api;
-use kube::api::{DeleteParams, EvictParams, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{DeleteParams, EvictParams, ListParams, Patch, PatchParams};
 use kube::client::Body;
 use kube::client::middleware::BaseUriLayer;
 use rustls::ClientConfig;
@@ -24,7 +24,7 @@ use tower::Layer;
 use crate::connect::{self, TIMEOUT, root_cause};
 use crate::version::Version;
 
-const SYSTEM: &str = "kube-system";
+pub(crate) const SYSTEM: &str = "kube-system";
 pub(crate) const ADMINS: &str = "kubeadm:cluster-admins";
 
 /// Connections to the API servers of one cluster.
@@ -39,7 +39,7 @@ pub(crate) struct ApiServers {
 #[derive(Clone)]
 pub(crate) struct ApiServer {
     pub(crate) address: IpAddr,
-    client: kube::Client,
+    pub(crate) client: kube::Client,
 }
 
 async fn timed<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
@@ -198,15 +198,6 @@ impl ApiServer {
             "subjects": [{"apiGroup": GROUP, "kind": kind, "name": subject}],
         }));
         timed(bindings.patch(name, &PatchParams::apply("infrakit"), &binding)).await.map(drop)
-    }
-
-    /// The error of an admission webhook that is down, and so blocks all system pods. A webhook that merely rejects the probe works.
-    pub(crate) async fn failing_webhook(&self) -> Option<String> {
-        let pod = json!({"metadata": {"name": "infrakit-probe"}, "spec": {"containers": [{"name": "probe", "image": "pause"}]}});
-        let (pod, dry_run) =
-            (serde_json::from_value(pod).ok()?, PostParams { dry_run: true, ..PostParams::default() });
-        let result = timed(Api::<Pod>::namespaced(self.client.clone(), SYSTEM).create(&dry_run, &pod)).await;
-        result.err().filter(|it| it.contains("failed calling webhook"))
     }
 
     pub(crate) async fn static_pods_on(&self, node: &str) -> Result<Vec<Pod>, String> {

@@ -56,7 +56,15 @@ impl ClusterSettings {
     }
 
     /// One member that exceeds its quota raises an alarm, which stops all writes and outlives the member.
-    pub(crate) fn quota_problem(&self, database_size: u64) -> Option<Problem> {
+    pub(crate) fn quota_problem(&self, database_size: Option<u64>) -> Option<Problem> {
+        let Some(database_size) = database_size else {
+            let what = "no etcd member reports the size of its database, so a lower quota cannot be checked";
+            return Some(problem(
+                "Kubeadm.ClusterConfiguration.etcd",
+                what,
+                "keep the flag quota-backend-bytes until etcd answers",
+            ));
+        };
         let needed = database_size.saturating_mul(2);
         (self.etcd_quota < needed).then(|| {
             let what = format!(

@@ -96,8 +96,7 @@ impl Cluster<'_> {
             if new.lowers_quota(&running)
                 && let Ok(clients) = self.clients()
             {
-                problems
-                    .extend(clients.etcd.database_size(voters).await.and_then(|it| new.quota_problem(it)));
+                problems.extend(new.quota_problem(clients.etcd.database_size(voters).await));
             }
             let values = |it: &properties::Network| {
                 [

@@ -31,6 +31,7 @@ mod script;
 mod tests;
 mod topology;
 mod version;
+mod webhooks;
 mod workloads;
 
 use std::sync::Arc;

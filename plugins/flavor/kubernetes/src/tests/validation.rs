@@ -238,5 +238,8 @@ fn a_lower_etcd_quota_must_leave_room_for_the_database() {
     let lowers =
         ["8192", "0", "8000000000", "-1"].map(|it| with_quota(it).lowers_quota(&[with_quota("8000000000")]));
     assert_eq!(lowers, [true, true, false, false]);
-    assert_eq!([4096, 4097].map(|it| with_quota("8192").quota_problem(it).is_some()), [false, true]);
+    assert_eq!(
+        [Some(4096), Some(4097), None].map(|it| with_quota("8192").quota_problem(it).is_some()),
+        [false, true, true]
+    );
 }
