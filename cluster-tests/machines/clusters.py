@@ -22,7 +22,7 @@ def on(address, *command, **options):
 def on_any(*command, **options):
     """A rollout begins with a low address, so the highest is asked first."""
     failures = []
-    for address in reversed(ADDRESSES):
+    for address in sorted(machines().keys() & ADDRESSES, reverse=True) or ADDRESSES:
         try:
             return on(address, *command, **options)
         except Failed as error:
@@ -40,7 +40,7 @@ def query(*arguments):
 
 def events():
     """What the cloud has done: the action, the instance and its address."""
-    return [line.split()[1:4] for line in (STATE / "events").read_text().splitlines()]
+    return [line.split()[1:4] for line in (STATE / "events").read_text().splitlines(keepends=True) if line.endswith("\n")]
 
 
 def machines():
@@ -167,7 +167,7 @@ class Kubernetes(Cluster):
     def writer(self):
         path = "/api/v1/namespaces/default/configmaps"
         return Writer(
-            lambda: self.api.call(path, {"metadata": {"generateName": "write-"}})["metadata"]["name"],
+            lambda: self.api.call(path, {"metadata": {"generateName": "write-"}}, timeout=3)["metadata"]["name"],
             lambda: [it["metadata"]["name"] for it in self.api.call(path)["items"]],
         )
 

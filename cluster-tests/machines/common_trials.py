@@ -26,26 +26,34 @@ RANDOM = random.Random(int(os.environ.get("INFRAKIT_BENCH_SEED", "1")))
 
 
 def start(cluster):
+    baseline = os.environ.get("INFRAKIT_BENCH_BASELINE_SECONDS")
     cluster.seed()
     began = time.monotonic()
     on(ADDRESSES[0], *BOOTSTRAP, timeout=1200)
     cluster.connect()
-    return f"3 + 2 ready machines after {time.monotonic() - began:.0f} s"
+    seconds = time.monotonic() - began
+    comparison = f", {seconds / max(int(baseline), 1):.2f} x the baseline's {baseline} s" if baseline else ""
+    return f"3 + 2 ready machines after {seconds:.0f} s{comparison}"
 
 
 def interrupted(cluster):
-    """The bootstrap command is killed five times. Every second time, its boot script is killed too."""
+    """The bootstrap command is killed five times. Twice, that is while the orchestrator starts, and its boot script is killed too."""
     cluster.seed()
-    delays = [RANDOM.uniform(1, 12) for _ in range(5)]
-    for number, delay in enumerate(delays):
+    disk = STATE / machines()[ADDRESSES[0]]
+    stages = ["upper/usr/bin/containerd", "docker/swarm/raft"]
+    if isinstance(cluster, Kubernetes):
+        stages = ["upper/var/lib/etcd/member/wal", "upper/etc/kubernetes/manifests/kube-apiserver.yaml"]
+    for stage in (None, stages[0], None, stages[1], None):
         with subprocess.Popen([LAB, "on", ADDRESSES[0], *BOOTSTRAP], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as command:
-            time.sleep(delay)
-            check(command.poll() is None, f"the command ended with {command.returncode} before kill {number + 1}")
-            script = "|/var/lib/infrakit-boot(strap/init|/)|^kubeadm" if number % 2 else ""
+            time.sleep(RANDOM.uniform(1, 2 if stage else 8))
+            if stage:
+                until(f"{stage} exists", (disk / stage).exists, timeout=240, interval=0.1)
+            check(command.poll() is None, f"the command ended with {command.returncode} before it was killed")
+            script = "|/var/lib/infrakit-boot(strap/init|/)|^kubeadm" if stage else ""
             on(ADDRESSES[0], "pkill", "-KILL", "-f", f"^(sudo )?/srv/infrakit bootstrap{script}")
     on(ADDRESSES[0], *BOOTSTRAP, timeout=1200)
     cluster.connect()
-    return f"one cluster with 3 + 2 machines after kills at {', '.join(f'{it:.0f}' for it in delays)} s of each run"
+    return "one cluster with 3 + 2 machines after five kills"
 
 
 def lose_leader(cluster):
@@ -132,10 +140,25 @@ def rough_boot(cluster):
     return "the same machine joined, and kept its data"
 
 
+def upgrade_by_rollout(cluster):
+    """An earlier release builds the cluster. As in docs/upgrading.md, the spec then names the current program, `infrakit-next`."""
+    checksum, before = run("sha256sum", str(STATE / "www/infrakit-next"))[:64], machines()
+    spec = replaced(re.sub(r"sha256=\w+", f"sha256={checksum}", cluster.spec), "files.test/infrakit", "files.test/infrakit-next")
+    level = query("status")["featureLevel"]
+    with cluster.writer().running() as writer:
+        infrakit("apply", "-", text=spec)
+        duration = cluster.until_replaced(*(before[it] for it in ADDRESSES))
+    until("the feature level rises", lambda: query("status")["featureLevel"] > level, timeout=60)
+    check(workers().items() <= before.items(), "a worker was replaced")
+    return f"all managers replaced after {duration}; {writer}"
+
+
 def upgraded_managers(cluster):
-    """For a lab that an earlier release has built. The current program is in the cloud's directory as `infrakit-next`."""
+    """An earlier release builds the cluster, and is upgraded in place. The spec pins no checksum, so later machines are upgraded too."""
+    cluster.create(re.sub(r"sha256=\w+", "sha256=$(curl -fsS https://files.test/infrakit | sha256sum | cut -c-64)", cluster.spec))
+    (STATE / "www/infrakit-next").replace(STATE / "www/infrakit")
     before = machines()
-    install = "curl -fsS https://files.test/infrakit-next | install /dev/stdin /usr/local/bin/infrakit && systemctl restart infrakit"
+    install = "curl -fsS https://files.test/infrakit | install /dev/stdin /usr/local/bin/infrakit && systemctl restart infrakit"
     for address in ADDRESSES:
         on(address, "sh", "-c", install, timeout=180)
         cluster.until_whole()

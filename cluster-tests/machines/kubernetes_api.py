@@ -6,6 +6,7 @@ import ssl
 import tempfile
 import urllib.request
 from collections.abc import Sequence
+from http.client import HTTPException
 from typing import Any
 
 from support import Failed
@@ -28,16 +29,16 @@ class Api:
         self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self.tls))
         self.addresses, self.current = addresses, 0
 
-    def call(self, path: str, body: object = None, method: str | None = None) -> Any:
+    def call(self, path: str, body: object = None, method: str | None = None, timeout: float = 15) -> Any:
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         data = None if body is None else json.dumps(body).encode()
         for _ in self.addresses:
             server = self.current
             request = urllib.request.Request(f"https://{self.addresses[server]}:6443{path}", data, {"Content-Type": kind}, method=method)
             try:
-                with self.opener.open(request, timeout=3) as response:
+                with self.opener.open(request, timeout=timeout) as response:
                     return json.load(response)
-            except (OSError, ValueError) as error:
+            except (OSError, ValueError, HTTPException) as error:
                 last, self.current = error, (server + 1) % len(self.addresses)
         raise Failed(f"{path}: {last}")
 

@@ -1,5 +1,6 @@
 """The trials that damage a running Kubernetes control plane."""
 
+import socket
 import time
 from functools import partial
 
@@ -18,6 +19,7 @@ from clusters import (
 from support import check, repeating, run, until
 
 ROLE = "node-role.kubernetes.io/control-plane"
+WIPE = "mv /var/lib/etcd/member /root && pkill -KILL -x etcd"
 MANIFEST, ASIDE = "/etc/kubernetes/manifests/etcd.yaml", "/etc/kubernetes/etcd.yaml"
 
 
@@ -40,10 +42,22 @@ def wiped_founder(cluster):
     if "prod.yaml" not in on(founder, "ls", "/srv"):
         cluster.create()
     with cluster.writer().running() as writer, repeating(lambda: sizes.append(len(etcd_members(founder))), 2):
-        on(founder, "sh", "-c", "mv /var/lib/etcd/member /root && pkill -KILL -x etcd")
+        on(founder, "sh", "-c", WIPE)
         duration = cluster.until_replaced(machines()[founder])
     check(1 not in sizes, "the machine started a cluster of its own")
     return f"replaced after {duration}; {writer}"
+
+
+def wiped_old_founder(cluster):
+    """On a first machine from 0.4.0, etcd does start an empty cluster. The managers must believe the other two."""
+    founder, others, writer = ADDRESSES[0], machines(), cluster.writer()
+    writer.write()
+    on(founder, "sh", "-c", WIPE)
+    until("there is a second cluster", lambda: len(etcd_members(founder)) == 1, timeout=150, interval=0.2)
+    duration = cluster.until_replaced(others.pop(founder))
+    check(others.items() <= machines().items(), "other machines were replaced")
+    writer.check_none_lost()
+    return f"only that machine was replaced, after {duration}"
 
 
 def obstacles(cluster):
@@ -54,10 +68,19 @@ def obstacles(cluster):
 
 
 def dead_webhook(cluster):
+    return wait_for_webhook(cluster, {"service": {"namespace": "default", "name": "gone"}})
+
+
+def hanging_webhook(cluster):
+    with socket.create_server(("10.0.0.1", 0)) as silent:
+        return wait_for_webhook(cluster, {"url": f"https://10.0.0.1:{silent.getsockname()[1]}"})
+
+
+def wait_for_webhook(cluster, target):
     path, before = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", machines()
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
     hook = {"name": "dead.lab.test", "sideEffects": "None", "admissionReviewVersions": ["v1"], "rules": [rule]}
-    cluster.api.call(path, {"metadata": {"name": "dead"}, "webhooks": [hook | {"clientConfig": {"service": {"namespace": "default", "name": "gone"}}}]})
+    cluster.api.call(path, {"metadata": {"name": "dead"}, "webhooks": [hook | {"clientConfig": target}]})
     until("doctor names the webhook", lambda: hook["name"] in infrakit("doctor", codes=(0, 1)), timeout=60)
     infrakit("rollout", "restart", cluster.group)
     until("`why` names the webhook", lambda: hook["name"] in why(cluster.group), timeout=60)
@@ -91,7 +114,7 @@ def quorum(cluster):
     for address in ADDRESSES[1:]:
         on(address, "mv", ASIDE, MANIFEST)
     cluster.until_replaced(worker)
-    return "nothing was replaced, doctor gave the recovery steps, and the cluster recovered"
+    return "nothing was replaced without a quorum, doctor gave the recovery steps, and the cluster recovered"
 
 
 def recover(cluster):

@@ -1,6 +1,8 @@
 """Runs trials in a running lab: `lab inside machine_trials.py FLAVOR [TRIAL[=TIMES]...]`.
 
 Without names, all trials of the flavor run. A trial fails if the cluster loses data or does not recover. Times are reported, not judged.
+INFRAKIT_BENCH_BASELINE may name a command that builds a cluster by other means, for comparison with `start`. It is called with `up`
+and then with `down`. With INFRAKIT_BENCH_KEEP=1, the machines stay after the last trial.
 """
 
 import sys
@@ -23,10 +25,14 @@ COMMON = [common.memory, common.lose_worker, common.lose_leader, common.lose_eac
 COMMON += [busy_bad_change, common.delete, common.interrupted]
 SWARM = [swarm.overlays, swarm.roll_workers, swarm.removed_worker, swarm.roll_with_kill, swarm.lose_swarm_leaders, swarm.leader_leaves]
 SWARM += [swarm.partition]
-KUBERNETES = [kubernetes.pods, faults.wiped_founder, faults.deleted_node, faults.obstacles, faults.dead_webhook, faults.failed_join]
-KUBERNETES += [faults.quorum, faults.recover, kubernetes.roll_workers, kubernetes.certificates, autoscaling.autoscale, autoscaling.warm_pool]
-KUBERNETES += [kubernetes.outside, kubernetes.upgrade]
-BUILD_THEIR_OWN_CLUSTER = ["start", "interrupted", "outside", "upgrade"]
+KUBERNETES = [kubernetes.pods, faults.wiped_founder, faults.deleted_node, faults.obstacles, faults.dead_webhook, faults.hanging_webhook]
+KUBERNETES += [faults.failed_join, faults.quorum, faults.recover, kubernetes.roll_workers, kubernetes.certificates]
+KUBERNETES += [autoscaling.autoscale, autoscaling.warm_pool, kubernetes.outside, kubernetes.upgrade]
+FROM_AN_EARLIER_RELEASE = [common.upgrade_by_rollout, common.upgraded_managers, faults.wiped_old_founder]
+BUILD_THEIR_OWN_CLUSTER = ["start", "interrupted", "outside", "upgrade", "upgraded-managers"]
+# The names of the Swarm trials in 0.4.0.
+ALIASES = {"killed": "interrupted", "lost": "lose-each", "seed": "lose-each", "struck": "roll-with-kill", "cut": "partition"}
+ALIASES |= {"service": "roll-workers", "away": "removed-worker"}
 
 
 def host_settings():
@@ -40,12 +46,17 @@ def print_diagnostics(cluster):
         say(f"{address}:\n" + run(LAB, "on", address, "timeout", "15", "sh", "-c", script, codes=range(256)))
 
 
+def by_name(trials, cluster):
+    return {it.__name__.replace("_", "-"): partial(it, cluster) for it in trials}
+
+
 def main(flavor, *words):
     cluster, own = (Kubernetes(), KUBERNETES) if flavor == "kubernetes" else (Swarm(), SWARM)
-    trials = {it.__name__.replace("_", "-"): partial(it, cluster) for it in [common.start, *own, *COMMON]}
+    trials = by_name([common.start, *own, *COMMON], cluster)
     trials |= {name: partial(survive, cluster, *change) for name, change in changes(cluster).items()}
     wanted = [it.partition("=")[::2] for it in words or trials]
-    trials["upgraded-managers"] = partial(common.upgraded_managers, cluster)
+    wanted = [(ALIASES.get(name, name), times) for name, times in wanted]
+    trials |= by_name(FROM_AN_EARLIER_RELEASE, cluster)
     if any(name not in trials or not (times or "1").isdigit() for name, times in wanted):
         sys.exit(f"error: choose trials from {', '.join(trials)}; lose-leader=5 runs one five times")
     settings, failed, is_damaged = host_settings(), [], False

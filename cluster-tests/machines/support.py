@@ -5,6 +5,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import pairwise
 from typing import TypeVar
@@ -57,13 +58,13 @@ def repeating(action: Callable[[], object], interval: float) -> Iterator[None]:
             except (Failed, subprocess.TimeoutExpired):
                 pass
 
-    thread = threading.Thread(target=loop)
-    thread.start()
-    try:
-        yield
-    finally:
-        stopped.set()
-        thread.join()
+    with ThreadPoolExecutor() as pool:
+        background = pool.submit(loop)
+        try:
+            yield
+        finally:
+            stopped.set()
+    background.result()
 
 
 def replaced(text: str, old: str, new: str) -> str:

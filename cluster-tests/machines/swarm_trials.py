@@ -73,15 +73,15 @@ def leader_leaves(cluster):
 
 
 def partition(cluster):
-    """The Swarm's leader and another manager cannot reach each other for a minute. A rollout must then wait for two more."""
+    """The Swarm's leader and another manager cannot reach each other for a minute. A rollout must then wait for them to settle."""
     one, before = swarm_leader(), machines()
     other = RANDOM.choice([it for it in ADDRESSES if it != one])
     infrakit("apply", "-", text=cluster.starter)
     with dropping(one, f"INPUT -s {other}", f"OUTPUT -d {other}"):
         time.sleep(60)
-    ended = time.monotonic()
     infrakit("rollout", "restart", cluster.group)
-    time.sleep(110 - (time.monotonic() - ended))
+    until("the rollout waits", lambda: "ManagersUnsettled" in infrakit("why", cluster.group, "-o", "json", codes=(0, 1, 2)), timeout=40)
+    time.sleep(20)
     infrakit("rollout", "abort", cluster.group)
     cluster.until_whole()
     infrakit("apply", "-", text=cluster.spec)

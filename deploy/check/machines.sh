@@ -35,6 +35,6 @@ suite_kubernetes_trials() {
 
 suite_machines_upgrade() {
     FIRST_PROGRAM=$(deploy/build-old-release 0.4.0)
-    machine_trials swarm upgraded-managers
-    machine_trials kubernetes upgraded-managers
+    machine_trials swarm upgrade-by-rollout upgraded-managers lose-leader
+    machine_trials kubernetes upgraded-managers wiped-old-founder
 }
