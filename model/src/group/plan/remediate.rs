@@ -220,6 +220,8 @@ impl<'a> Planner<'a> {
         can && !restarted.is_some_and(lately)
             && !self.has_refused(member)
             && !self.observed.bounds.hosts.has(member.instance)
+            // Its manager may have left for the replacement already, and no restart brings that back.
+            && !self.group.template_of(member.template).template.makes_managers()
             && self.not_running(member).is_none()
     }
 

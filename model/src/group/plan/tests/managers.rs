@@ -235,3 +235,30 @@ fn a_failed_first_replacement_in_a_quorum_returns_to_the_stable_template() {
         );
     }
 }
+
+#[test]
+fn an_unhealthy_member_without_its_manager_is_replaced_instead_of_restarted() {
+    for (spec, restarts) in
+        [(spec("v1", Allocation::Size(3)), true), (managers("v1", Allocation::Size(3)), false)]
+    {
+        let mut story = Story::new(spec).settles();
+        story.guarantees.restarts = true;
+        let (slot, since) = (Slot::Ordinal(1), story.now);
+        let instance = story.held_by(&slot).expect("it is held").instance.clone();
+        let fact = Fact::Unhealthy { slot, instance: instance.clone(), since };
+        let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_facts([fact]);
+        story.apply(Change::Report(report));
+        story.now = since + UNHEALTHY_FOR + Millis::seconds(1);
+        story.look();
+        let mut sample = HealthSample::after(None, Health::Unhealthy, String::new(), story.now);
+        sample.since = since;
+        story.observed.health.insert(instance, sample);
+        story.observed.asked_all_since = story.now;
+        let plan = story.plan();
+        assert_eq!(
+            (plan.restart.len(), plan.actions.is_empty()),
+            (usize::from(restarts), restarts),
+            "{plan:?}"
+        );
+    }
+}
