@@ -49,9 +49,11 @@ def wiped_founder(cluster):
 
 
 def wiped_old_founder(cluster):
-    """On a first machine from 0.4.0, etcd does start an empty cluster. The managers must believe the other two."""
+    """On a first machine from 0.4.0, etcd can start an empty cluster. The managers must believe the other two."""
     founder, others, writer = ADDRESSES[0], machines(), cluster.writer()
     writer.write()
+    # In a young cluster, the other members may still have the whole log, and send it to the empty one.
+    on(founder, "iptables", "-I", "INPUT", "-p", "tcp", "--dport", "2380", "-j", "DROP")
     on(founder, "sh", "-c", WIPE)
     until("there is a second cluster", lambda: len(etcd_members(founder)) == 1, timeout=150, interval=0.2)
     duration = cluster.until_replaced(others.pop(founder))
