@@ -31,11 +31,11 @@ init() {
     [ ! -e /var/lib/etcd/member ] || mv /var/lib/etcd/member "$state/etcd-$(date +%s)"
     write_files
   fi
-  : >"$state/attempted"
-  sync "$state"
   skip=$skipped
   for phase in preflight 'certs all' 'kubeconfig all' 'etcd local' kubelet-start; do
     case ,$skip, in *,"${phase% *}",*) continue ;; esac
+    # A failed preflight has written nothing, and a reset would delete the user's own static pods.
+    [ "$phase" = preflight ] || { : >"$state/attempted"; sync "$state"; }
     # shellcheck disable=SC2086 # One or two words.
     kubeadm init phase $phase --config "$dir/kubeadm.yaml" || return
     skip=${phase% *},$skip
