@@ -11,6 +11,7 @@ use crate::properties::{PROXY_PORT, Properties};
 
 const BODY: &str = include_str!("boot.sh");
 const INIT: &str = include_str!("init.sh");
+const JOIN: &str = include_str!("join.sh");
 /// The ConfigMap in `kube-system` that the first machine creates last. It proves that `kubeadm init` has completed.
 pub(crate) const ESTABLISHED_MARKER: &str = "infrakit-established";
 
@@ -80,7 +81,7 @@ impl Script<'_> {
             |(path, text): &(String, String)| format!("file {} {}\n", shell_quote(path), shell_quote(text));
         let (command, settings, functions) = match self.step {
             Step::Init => ("init", &fields.kubeadm.init_configuration, INIT),
-            Step::JoinControlPlane | Step::JoinWorker => ("join", &fields.kubeadm.join_configuration, ""),
+            Step::JoinControlPlane | Step::JoinWorker => ("join", &fields.kubeadm.join_configuration, JOIN),
         };
         // The script's `--skip-phases` overrides the list in the configuration.
         let skipped = settings.get("skipPhases").and_then(Value::as_array);
