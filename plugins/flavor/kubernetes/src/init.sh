@@ -6,35 +6,51 @@ wait_for() {
 }
 has_files() { [ -n "$(ls "$1" 2>/dev/null)" ]; }
 is_restarted() { grep -qsz '^--initial-cluster-state=existing' /proc/[0-9]*/cmdline; }
+# Small images have no pgrep or pkill.
+processes() { grep -ls "$2" -e "$3" /proc/[0-9]*/"$1" | cut -d / -f 3; }
+stop() { for process in $1; do kill "$process" || :; done; }
+stop_kubelet() { stop "$(processes comm -x kubelet)"; }
 
 # With kubeadm's manifest, an etcd that has lost its data would start a second, empty cluster. So etcd restarts once, as a member of
 # an existing cluster. That is quick only while no API server runs, because the kubelet would wait for its answers.
 forbid_new_etcd() {
   etcd=/etc/kubernetes/manifests/etcd.yaml
-  wal=$(sed -n 's/.*--wal-dir=//p' $etcd)
-  wait_for has_files "${wal:-/var/lib/etcd/member/wal}" || return
+  wal=$(sed -n 's/.*--wal-dir=//p' $etcd) data=$(sed -n 's/.*--data-dir=//p' $etcd)
+  wait_for has_files "${wal:-$data/member/wal}" || return
   # The copy is edited outside the directory that the kubelet watches.
   (umask 077; sed '/--initial-cluster-state/d; s/^\( *- --initial-cluster\)=.*/&\n\1-state=existing/' $etcd >"$dir/etcd.yaml") &&
     mv "$dir/etcd.yaml" $etcd || return
   # A kubelet that has never reached an API server stops no pod, and starts the new one only if it has forgotten the old one.
-  old=$(grep -lsz '^--data-dir=/var/lib/etcd$' /proc/[0-9]*/cmdline | cut -d / -f 3)
-  if has_systemd; then systemctl restart kubelet; else pkill -x kubelet; fi
-  for process in $old; do kill "$process" || :; done
+  old=$(processes cmdline -zxF "--data-dir=$data")
+  if has_systemd; then systemctl restart kubelet; else stop_kubelet; fi
+  stop "$old"
   wait_for is_restarted
 }
+
+# kubeadm would empty two directories that may also hold the user's static pods and keys, so its own files are removed by name.
+reset() (
+  cd /etc/kubernetes && mkdir -p manifests || exit
+  [ -e manifests.kept ] || mv manifests manifests.kept || exit
+  kubeadm reset phase cleanup-node --cert-dir "$state/none"
+  for name in etcd kube-apiserver kube-controller-manager kube-scheduler; do rm -f manifests.kept/$name.yaml; done
+  for name in apiserver apiserver-kubelet-client apiserver-etcd-client front-proxy-client etcd/server etcd/peer etcd/healthcheck-client; do
+    rm -f pki/$name.crt pki/$name.key
+  done
+  rm -rf manifests && mv manifests.kept manifests
+)
 
 # No other machine joins before `kubeadm init` has succeeded, so it can start again. Its etcd data is only moved aside.
 init() {
   if [ -e "$state/attempted" ] || [ -e /etc/kubernetes/admin.conf ] || [ -e /var/lib/etcd/member ]; then
-    has_systemd || pkill -x kubelet || :
-    kubeadm reset phase cleanup-node
-    [ ! -e /var/lib/etcd/member ] || mv /var/lib/etcd/member "$state/etcd-$(date +%s)"
+    has_systemd || stop_kubelet
+    reset || return
+    ! has_files /var/lib/etcd || mv /var/lib/etcd/* "$(mktemp -d "$state/etcd-XXXXXX")"
     write_files
   fi
   skip=$skipped
   for phase in preflight 'certs all' 'kubeconfig all' 'etcd local' kubelet-start; do
     case ,$skip, in *,"${phase% *}",*) continue ;; esac
-    # A failed preflight has written nothing, and a reset would delete the user's own static pods.
+    # A failed preflight has written nothing that needs a reset.
     [ "$phase" = preflight ] || { : >"$state/attempted"; sync "$state"; }
     # shellcheck disable=SC2086 # One or two words.
     kubeadm init phase $phase --config "$dir/kubeadm.yaml" || return

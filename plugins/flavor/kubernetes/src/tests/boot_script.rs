@@ -10,13 +10,15 @@ const KUBEADM: &str = r#"
 [ "$1" != version ] || exec echo v1.34.3
 echo "$*" >>/var/calls
 case $* in
-    reset* | *"phase "[!e]*) exit ;;
+    reset*) exec rm -rf /etc/kubernetes/manifests/* "${5:-/etc/kubernetes/pki}"/* ;;
+    *"phase preflight"*) exec test -z "$(ls /var/lib/etcd)" ;;
+    *"phase "[!e]*) exit ;;
     *"phase etcd"* | join*) ;;
     *) exec grep -q state=existing /etc/kubernetes/manifests/etcd.yaml ;;
 esac
 mkdir -p /var/lib/etcd/member/wal /var/lib/kubelet/pki /etc/kubernetes/manifests /proc/1
 echo --initial-cluster-state=existing >/proc/1/cmdline
-echo '  - --initial-cluster=n' >/etc/kubernetes/manifests/etcd.yaml
+printf '  - %s\n' --data-dir=/var/lib/etcd --initial-cluster=n >/etc/kubernetes/manifests/etcd.yaml
 echo data >>/var/lib/etcd/member/wal/log
 touch /etc/kubernetes/admin.conf /var/lib/kubelet/pki/kubelet-client-current.pem
 [ "$(grep -cE '^join|phase etcd' /var/calls)" = 3 ]
@@ -36,7 +38,6 @@ fn boot(step: Step, kubeadm: &str) -> Output {
         ("date", "echo >>/var/minutes; echo $(($(wc -l </var/minutes) * 30))"),
         ("kubelet", "echo k v1.34.3"),
         ("kubectl", ""),
-        ("pkill", ""),
         ("sync", ""),
     ] {
         std::fs::write(root.path().join(name), format!("#!/bin/sh\n{}", moved(body))).unwrap();
@@ -51,8 +52,10 @@ fn boot(step: Step, kubeadm: &str) -> Output {
         files: vec![("etc/kubernetes/infrakit/kubeadm.yaml".into(), String::new())],
     }
     .render();
-    let setup = "PATH=$ROOT:$PATH; mkdir -p /var/lib/infrakit-boot /etc/; sleep() { command sleep 1.1; }";
-    let count = "cat $(find /var/ -name log) | wc -l; cat /var/calls /etc/kubernetes/manifests/*";
+    let setup = "PATH=$ROOT:$PATH; sleep() { command sleep 1.1; }
+        mkdir -p /var/lib/infrakit-boot /etc/kubernetes/manifests /etc/kubernetes/pki
+        echo own key >/etc/kubernetes/pki/apiserver-oidc.crt; echo own pod >/etc/kubernetes/manifests/a.yaml";
+    let count = "cat $(find /var/ -name log) | wc -l; cat /var/calls /etc/kubernetes/pki/* /etc/kubernetes/manifests/*";
     // The second run stands for a reboot between kubeadm's success and the end of the script.
     let whole = moved(&format!("{setup}\n{script}rm /var/lib/infrakit-kubernetes/done\n{script}{count}"));
     Command::new("sh").args(["-c", &whole]).env("ROOT", top.to_string()).current_dir(&root).output().unwrap()
@@ -66,14 +69,15 @@ fn an_init_that_always_fails_after_etcd_has_started_ends() {
 }
 
 #[test]
-fn no_attempt_erases_etcds_data() {
+fn no_attempt_erases_etcds_data_or_the_users_files() {
     for step in [Step::Init, Step::JoinControlPlane] {
         let output = boot(step, KUBEADM);
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && text.lines().any(|it| it == "3"), "{output:?}");
+        assert!(text.contains("own key\nown pod\n"), "{text}");
         assert!(
-            text.lines()
-                .all(|it| !it.starts_with("reset") || step == Step::Init && it == "reset phase cleanup-node"),
+            text.lines().all(|it| !it.starts_with("reset")
+                || step == Step::Init && it.starts_with("reset phase cleanup-node ")),
             "{text}"
         );
         assert_eq!(text.contains("--skip-phases kubelet-start,preflight\n"), step != Step::Init, "{text}");
@@ -83,4 +87,21 @@ fn no_attempt_erases_etcds_data() {
             "{text}"
         );
     }
+}
+
+#[test]
+fn a_failed_preflight_causes_no_reset() {
+    let fail_once = r#"if [ "$3" = preflight ] && mkdir /var/failed; then echo refused; exit 1; fi"#;
+    let output = boot(Step::Init, &format!("{fail_once}{KUBEADM}exit 0"));
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && text.contains("refused") && !text.contains("reset"), "{output:?}");
+}
+
+#[test]
+fn a_flag_may_move_etcds_data() {
+    let output = boot(
+        Step::Init,
+        &KUBEADM.replace("etcd/member", "etcd/data/member").replace("etcd --", "etcd/data --"),
+    );
+    assert!(output.status.success(), "{output:?}");
 }
