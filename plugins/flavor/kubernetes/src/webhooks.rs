@@ -30,10 +30,12 @@ impl ApiServer {
             }
             Ok(_) => None,
             Err(_) => {
-                let names = self.required_webhooks().await.filter(|it| !it.is_empty())?.join(", ");
-                Some(format!(
-                    "a test pod was not admitted within {TIMEOUT:?}, so one of these webhooks may hang: {names}"
-                ))
+                let cause = match self.required_webhooks().await {
+                    Some(names) if names.is_empty() => return None,
+                    Some(names) => format!("so one of these webhooks may hang: {}", names.join(", ")),
+                    None => "and the webhooks cannot be listed".to_owned(),
+                };
+                Some(format!("a test pod was not admitted within {TIMEOUT:?}, {cause}"))
             }
         }
     }
@@ -57,5 +59,37 @@ impl ApiServer {
             .map(|it| (it.name, it.failure_policy, it.rules));
         let required = |(name, policy, rules)| is_required_for_pods(policy, rules).then_some(name);
         Some(mutating.chain(validating).filter_map(required).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::client::Body;
+
+    use super::*;
+
+    /// Asks a server that admits no pod, and answers a listing only if there is one.
+    async fn finding(listing: Option<serde_json::Value>) -> Option<String> {
+        let server = tower::service_fn(move |request: http::Request<Body>| {
+            let answer = listing.clone().filter(|_| request.method() == http::Method::GET);
+            async move {
+                let Some(answer) = answer else { return std::future::pending().await };
+                http::Response::builder().body(Body::from(answer.to_string().into_bytes()))
+            }
+        });
+        let api = ApiServer { address: [127, 0, 0, 1].into(), client: kube::Client::new(server, SYSTEM) };
+        api.failing_webhook().await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_admission_is_reported_unless_no_webhook_is_required() {
+        let listing = |policy: &str| {
+            let webhook =
+                json!({"name": "gate", "failurePolicy": policy, "rules": [{"resources": ["pods"]}]});
+            Some(json!({"metadata": {}, "items": [{"webhooks": [webhook]}]}))
+        };
+        assert!(finding(listing("Fail")).await.unwrap().contains("may hang: gate"));
+        assert_eq!(finding(listing("Ignore")).await, None);
+        assert!(finding(None).await.unwrap().contains("cannot be listed"));
     }
 }
