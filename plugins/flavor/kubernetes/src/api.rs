@@ -103,7 +103,10 @@ impl ApiServers {
 
     /// The validity of a server's certificate. kubeadm issues all certificates of a machine together.
     pub(crate) async fn certificate(&self, address: IpAddr) -> Option<(Timestamp, Timestamp)> {
-        let connecting = connect::tls(self.tls.clone(), SocketAddr::new(address, self.port));
+        // A resumed session would report the certificate from before a renewal.
+        let mut tls = ClientConfig::clone(&self.tls);
+        tls.resumption = rustls::client::Resumption::disabled();
+        let connecting = connect::tls(Arc::new(tls), SocketAddr::new(address, self.port));
         let stream = tokio::time::timeout(TIMEOUT, connecting).await.ok()?.ok()?;
         crate::keys::validity(stream.get_ref().1.peer_certificates()?.first()?)
     }
