@@ -95,7 +95,11 @@ def wait_for_webhook(cluster, target):
 
 def failed_join(cluster):
     """A replacement is destroyed while it is a learner, and its own replacement must get past that learner."""
+    old = machines()[ADDRESSES[2]]
     run(LAB, "Terminate", ADDRESSES[2])
+    # Without its peers, the learner cannot catch up and be promoted.
+    block = "for chain in INPUT OUTPUT; do iptables -I $chain -p tcp --dport 2380 -j DROP; done; echo blocked"
+    until("the replacement is cut off", lambda: machines().get(ADDRESSES[2], old) != old and on(ADDRESSES[2], "sh", "-ec", block))
     until("there is a learner", lambda: any(it.get("isLearner") for it in etcd_members(ADDRESSES[0])), interval=0.2)
     return f"the next machine had joined after {cluster.lose(ADDRESSES[2])}"
 

@@ -68,8 +68,9 @@ def roll_workers(cluster):
 def certificates(cluster):
     """One API server gets a certificate that is near its end."""
     renew = """cd /etc/kubernetes/pki
-        openssl x509 -in apiserver.crt -CA ca.crt -CAkey ca.key -out apiserver.crt \\
-            -not_before "$(date -ud '-300 days' +%Y%m%d%H%M%SZ)" -not_after "$(date -ud '+65 days' +%Y%m%d%H%M%SZ)" """
+        openssl x509 -in apiserver.crt -CA ca.crt -CAkey ca.key -out new.crt \\
+            -not_before "$(date -ud '-300 days' +%Y%m%d%H%M%SZ)" -not_after "$(date -ud '+65 days' +%Y%m%d%H%M%SZ)"
+        mv new.crt apiserver.crt"""
     with cluster.writer().running():
         on(ADDRESSES[1], "sh", "-ec", renew)
         cluster.until_replaced(machines()[ADDRESSES[1]])
@@ -116,8 +117,10 @@ def outside(cluster):
         emulator = (STATE.parent / "root/etc/environment").read_text().split()
         program = ["env", "-i", f"HOME={home}", f"INFRAKIT_HOME={home}", f"INFRAKIT_PLUGINS_DIR={home}/plugins", *emulator, str(STATE / "www/infrakit")]
         options = [f"--state-dir={home}/state", f"--secret=kubernetes.prod.ca={secret}", "--set=namespace=infrakit.cluster=prod"]
-        run(*program, "bootstrap", "--outside", "-", *options, text=cluster.with_setting("Endpoint: api.test:6443"), timeout=1200)
+        run(*program, "bootstrap", "--outside", "-", "--timeout=15m", *options, text=cluster.with_setting("Endpoint: api.test:6443"), timeout=1200)
     cluster.connect()
     check(on(min(workers()), "cat", "/etc/kubernetes/pki/ca.crt") == certificate, "the CA differs")
+    user_data = [STATE / it / "upper/var/lib/cloud/seed/nocloud/user-data" for it in machines().values()]
+    check(any(it.read_bytes().startswith(b"\x1f\x8b") for it in user_data), "no user data was compressed")
     remove_all_machines()
     return "3 + 2 Ready nodes, with the supplied authority"

@@ -42,7 +42,7 @@ def host_settings():
 def print_diagnostics(cluster):
     status = f"infrakit why {cluster.group}; infrakit why workers; infrakit events --last 30; journalctl -u infrakit -n 15 -o cat"
     for address in machines():
-        script = f"tail -n 15 /var/log/cloud-init-output.log; ! command -v infrakit || {{ {status}; }}"
+        script = f"tail -n 15 /var/log/cloud-init-output.log /var/lib/infrakit-bootstrap/log; ! command -v infrakit || {{ {status}; }}"
         say(f"{address}:\n" + run(LAB, "on", address, "timeout", "15", "sh", "-c", script, codes=range(256)))
 
 
