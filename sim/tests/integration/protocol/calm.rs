@@ -28,13 +28,14 @@ impl World {
         self.write(Change::Report(report));
     }
 
-    /// When faults stop, everything becomes as it should be: after how many rounds, or never.
+    /// Whether the membership and the group converge within 60 rounds once faults stop.
     pub(crate) fn settles(&self) -> bool {
         let mut world = self.clone();
         world.left.elections = 20;
         world.cut_off = None;
         world.up = world.members.iter().copied().chain(world.state().managers.keys().copied()).collect();
         for _ in 0..60 {
+            let before = world.clone();
             if world.leader.is_none() {
                 let candidates = world.sets.last().expect("there are voters").clone();
                 let who = candidates.into_iter().find(|id| world.sets.iter().all(|set| set.contains(id)));
@@ -72,6 +73,10 @@ impl World {
                 world.write(Change::Report(reported));
             }
             world.list();
+            // A round is deterministic, so the remaining rounds would change nothing either.
+            if world == before {
+                break;
+            }
         }
         let voters: BTreeSet<NodeId> = world.state().voters().collect();
         let slots: BTreeSet<u32> = world.cloud.values().map(|it| it.slot).collect();
