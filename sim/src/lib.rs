@@ -8,6 +8,10 @@
 //! instances really serve and which disk holds which data, so the checks do not depend on what the managers
 //! believe.
 
+/// Simulations and model checks copy states constantly, and glibc's allocator is slower at that.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 mod balancer;
 mod cloud;
 mod cluster;
