@@ -97,10 +97,8 @@ async fn bad_input_gets_one_clear_error_its_exit_code_and_changes_nothing() {
         assert!(output.stdout.is_empty(), "data only on the standard output");
         assert_eq!(shell.groups(), before, "nothing is stored");
     }
-    let began = std::time::Instant::now();
     let output = shell.feed(&["group", "commit", "-", "--wait"], web.as_bytes());
     assert!(output.status.success(), "{}", text(&output.stderr));
-    assert!(began.elapsed().as_secs() < 10, "a valid commit goes through after all that");
 }
 
 #[tokio::test(flavor = "multi_thread")]

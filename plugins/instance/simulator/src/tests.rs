@@ -4,8 +4,7 @@ fn serve(config: &Config) -> (tempfile::TempDir, spi::Running, spi::Client) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let running =
         spi::serve(dir.path(), "simulator", plugin(config).expect("a simulator")).expect("it is served");
-    let found = spi::Directory::new(dir.path()).with_deadline(Duration::from_millis(500));
-    let client = found.find(&"simulator".into()).expect("it is found").client();
+    let client = spi::Directory::new(dir.path()).find(&"simulator".into()).expect("it is found").client();
     (dir, running, client)
 }
 
@@ -76,7 +75,7 @@ async fn one_file_that_cannot_be_read_hides_no_other_instance() {
 #[tokio::test]
 async fn faults_happen_when_they_are_asked_for() {
     let lab = tempfile::tempdir().expect("a temporary directory");
-    let (_dir, _running, client) = serve(&Config { lab: Some(lab.path().to_owned()), ..Config::default() });
+    let (dir, _running, client) = serve(&Config { lab: Some(lab.path().to_owned()), ..Config::default() });
     let faults = lab.path().join("faults");
     std::fs::create_dir(&faults).expect("a directory");
     let ask = |call: &str, fault: &str| std::fs::write(faults.join(call), fault).expect("a file");
@@ -98,7 +97,10 @@ async fn faults_happen_when_they_are_asked_for() {
     ask("describe", "empty x 1");
     assert!(instances.describe(&Tags::new(), false).await.expect("a listing").is_empty());
     ask("describe", "hang x 1");
-    assert_eq!(instances.describe(&Tags::new(), false).await.expect_err("hung").class, Class::Unsure);
+    let directory = spi::Directory::new(dir.path()).with_deadline(Duration::from_secs(2));
+    let impatient = directory.find(&"simulator".into()).expect("it is found").client();
+    let hung = impatient.instances("compute").describe(&Tags::new(), false).await;
+    assert_eq!(hung.expect_err("hung").class, Class::Unsure);
     let found = instances.describe(&Tags::new(), false).await.expect("a listing");
     assert_eq!(found.iter().map(|found| &found.id).collect::<Vec<_>>(), [&made]);
     let history = std::fs::read_to_string(lab.path().join("history.jsonl")).expect("a history");

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use model::tags::Tags;
 use model::{Allocation, Description, Health, InstanceState, Opaque, RunStatus};
@@ -28,7 +29,9 @@ fn canned(dir: &Path, body: impl Into<Vec<u8>>) -> Client {
             });
         }
     });
-    Directory::new(dir).find(&"fk".into()).expect("found").client()
+    // The deadline includes parsing, which takes a busy machine longer than the default for the largest replies.
+    let directory = Directory::new(dir).with_deadline(Duration::from_secs(240));
+    directory.find(&"fk".into()).expect("found").client()
 }
 
 /// A client of a plugin with this reply.

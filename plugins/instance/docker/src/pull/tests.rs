@@ -48,12 +48,18 @@ async fn all_slots_share_one_pull_and_hear_how_far_it_is() {
     let docker = fake.docker().await;
     let pulls = Pulls::default();
     allowed.add_permits(3);
-    let all = (0..5).map(|_| pulls.ensure(&docker, "host:5000/x", soon()));
-    for told in futures_util::future::join_all(all).await {
-        let error = told.expect_err("it is not there yet");
-        assert_eq!(error.message, "docker: pulling host:5000/x:latest, 42 %");
-        assert!(error.class.is_refusal() && error.class.is_retryable());
-    }
+    let wait_for_progress = async || {
+        let deadline = later();
+        loop {
+            let error = pulls.ensure(&docker, "host:5000/x", soon()).await.expect_err("it is not there yet");
+            assert!(error.class.is_refusal() && error.class.is_retryable());
+            if error.message == "docker: pulling host:5000/x:latest, 42 %" {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{error}");
+        }
+    };
+    futures_util::future::join_all((0..5).map(|_| wait_for_progress())).await;
     allowed.add_permits(2);
     pulls.ensure(&docker, "host:5000/x", later()).await.expect("it is there");
     let asked = fake.asked("/images/create");

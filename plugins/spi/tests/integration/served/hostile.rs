@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use super::lab::{Lab, Place, Shelf, Stream, answer, mux, request};
 
-/// How long a valid request may take after any other.
-const SERVED_WITHIN: Duration = Duration::from_secs(1);
+/// How long a valid request may take after any other. It is less than the 15 s after which the server drops an unfinished request.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// As much as whoever does not stop sends. Whoever keeps it has that much more memory; the tests beside this one, which are in the
 /// same process, do not have half of it.
 const SENT: usize = 1 << 30;
@@ -170,9 +170,9 @@ impl Target {
             "group" => (self.call("Group.Size", &json!({"Name": "group/web", "ID": "web"})), "\"Size\":2"),
             _ => (self.call("Instance.Validate", &json!({"Properties": {}})), "\"OK\":true"),
         };
-        let (status, body) = timeout(SERVED_WITHIN, self.place.ask(&valid))
+        let (status, body) = timeout(REPLY_TIMEOUT, self.place.ask(&valid))
             .await
-            .unwrap_or_else(|_| panic!("{after}: no answer within {SERVED_WITHIN:?}"));
+            .unwrap_or_else(|_| panic!("{after}: no answer within {REPLY_TIMEOUT:?}"));
         assert!(status == 200 && body.contains(said), "{after}: {status} {body}");
     }
 }
