@@ -64,6 +64,8 @@ explain() {
   fi
 }
 
+# kubeadm refuses a new ext4 disk for etcd, because it is not empty.
+rmdir /var/lib/etcd/lost+found 2>/dev/null || :
 mkdir -p $state $dir/patches
 : >$state/started
 write_files

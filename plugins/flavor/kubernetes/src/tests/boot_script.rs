@@ -24,6 +24,7 @@ touch /etc/kubernetes/admin.conf /var/lib/kubelet/pki/kubelet-client-current.pem
 [ "$(grep -cE '^join|phase etcd' /var/calls)" = 3 ]
 "#;
 
+/// Boots a machine that has a new ext4 disk for etcd, and a static pod and a key of the user's.
 fn boot(step: Step, kubeadm: &str) -> Output {
     let root = tempfile::tempdir().unwrap();
     let top = root.path().display();
@@ -53,7 +54,7 @@ fn boot(step: Step, kubeadm: &str) -> Output {
     }
     .render();
     let setup = "PATH=$ROOT:$PATH; sleep() { command sleep 1.1; }
-        mkdir -p /var/lib/infrakit-boot /etc/kubernetes/manifests /etc/kubernetes/pki
+        mkdir -p /var/lib/infrakit-boot /var/lib/etcd/lost+found /etc/kubernetes/manifests /etc/kubernetes/pki
         echo own key >/etc/kubernetes/pki/apiserver-oidc.crt; echo own pod >/etc/kubernetes/manifests/a.yaml";
     let count = "cat $(find /var/ -name log) | wc -l; cat /var/calls /etc/kubernetes/pki/* /etc/kubernetes/manifests/*";
     // The second run stands for a reboot between kubeadm's success and the end of the script.
