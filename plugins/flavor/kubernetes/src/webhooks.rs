@@ -1,20 +1,37 @@
 //! Finds the admission webhooks that keep a new machine from starting its system pods.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::admissionregistration::v1::{
-    MutatingWebhookConfiguration, RuleWithOperations, ValidatingWebhookConfiguration,
+    MutatingWebhookConfiguration, RuleWithOperations, ValidatingWebhook, ValidatingWebhookConfiguration,
 };
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::Api;
 use kube::api::{ListParams, PostParams};
+use kube::core::{Selector, SelectorExt};
 use serde_json::json;
 
 use crate::api::{ApiServer, SYSTEM, within};
 use crate::connect::TIMEOUT;
 
-fn is_required_for_pods(failure_policy: Option<String>, rules: Option<Vec<RuleWithOperations>>) -> bool {
-    let mut resources = rules.into_iter().flatten().filter_map(|it| it.resources).flatten();
-    failure_policy.as_deref() != Some("Ignore")
-        && resources.any(|it| matches!(it.as_str(), "pods" | "*" | "*/*"))
+type Labels = BTreeMap<String, String>;
+
+/// Whether a pod without labels, in a namespace with these labels, cannot be created while the webhook is down.
+fn is_required_for_pods(webhook: &ValidatingWebhook, namespace: &Labels) -> bool {
+    let names = |list: &Option<Vec<String>>, name: &str| {
+        list.iter().flatten().any(|it| it == name || it == "*" || it == "*/*")
+    };
+    let selects = |selector: &Option<LabelSelector>, labels: &Labels| {
+        Selector::try_from(selector.clone().unwrap_or_default()).ok().is_none_or(|it| it.matches(labels))
+    };
+    let is_about_new_pods = |it: &RuleWithOperations| {
+        names(&it.api_groups, "") && names(&it.resources, "pods") && names(&it.operations, "CREATE")
+    };
+    webhook.failure_policy.as_deref() != Some("Ignore")
+        && webhook.rules.iter().flatten().any(is_about_new_pods)
+        && selects(&webhook.namespace_selector, namespace)
+        && selects(&webhook.object_selector, &Labels::new())
 }
 
 impl ApiServer {
@@ -43,22 +60,25 @@ impl ApiServer {
     async fn required_webhooks(&self) -> Option<Vec<String>> {
         let (mutating, validating) =
             (self.all::<MutatingWebhookConfiguration>(), self.all::<ValidatingWebhookConfiguration>());
-        let all = ListParams::default();
-        let (mutating, validating) =
-            tokio::try_join!(within(TIMEOUT, mutating.list(&all)), within(TIMEOUT, validating.list(&all)))
-                .ok()?;
-        let mutating = mutating
-            .into_iter()
-            .filter_map(|it| it.webhooks)
-            .flatten()
-            .map(|it| (it.name, it.failure_policy, it.rules));
-        let validating = validating
-            .into_iter()
-            .filter_map(|it| it.webhooks)
-            .flatten()
-            .map(|it| (it.name, it.failure_policy, it.rules));
-        let required = |(name, policy, rules)| is_required_for_pods(policy, rules).then_some(name);
-        Some(mutating.chain(validating).filter_map(required).collect())
+        let (all, namespaces) = (ListParams::default(), self.all::<Namespace>());
+        let (mutating, validating, namespace) = tokio::try_join!(
+            within(TIMEOUT, mutating.list(&all)),
+            within(TIMEOUT, validating.list(&all)),
+            within(TIMEOUT, namespaces.get(SYSTEM))
+        )
+        .ok()?;
+        let mutating =
+            mutating.into_iter().filter_map(|it| it.webhooks).flatten().map(|it| ValidatingWebhook {
+                name: it.name,
+                failure_policy: it.failure_policy,
+                rules: it.rules,
+                namespace_selector: it.namespace_selector,
+                object_selector: it.object_selector,
+                ..ValidatingWebhook::default()
+            });
+        let webhooks = mutating.chain(validating.into_iter().filter_map(|it| it.webhooks).flatten());
+        let labels = namespace.metadata.labels.unwrap_or_default();
+        Some(webhooks.filter(|it| is_required_for_pods(it, &labels)).map(|it| it.name).collect())
     }
 }
 
@@ -71,7 +91,10 @@ mod tests {
     /// Asks a server that admits no pod, and answers a listing only if there is one.
     async fn finding(listing: Option<serde_json::Value>) -> Option<String> {
         let server = tower::service_fn(move |request: http::Request<Body>| {
-            let answer = listing.clone().filter(|_| request.method() == http::Method::GET);
+            let answer = match request.uri().path() {
+                "/api/v1/namespaces/kube-system" => Some(json!({"metadata": {"labels": {"name": SYSTEM}}})),
+                _ => listing.clone().filter(|_| request.method() == http::Method::GET),
+            };
             async move {
                 let Some(answer) = answer else { return std::future::pending().await };
                 http::Response::builder().body(Body::from(answer.to_string().into_bytes()))
@@ -83,13 +106,28 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_admission_is_reported_unless_no_webhook_is_required() {
-        let listing = |policy: &str| {
-            let webhook =
-                json!({"name": "gate", "failurePolicy": policy, "rules": [{"resources": ["pods"]}]});
+        let rules = |group: &str, operation: &str| json!([{"apiGroups": [group], "resources": ["*"], "operations": [operation]}]);
+        let listing = |field: &str, value| {
+            let mut webhook = json!({"name": "gate", "rules": rules("", "CREATE")});
+            webhook[field] = value;
             Some(json!({"metadata": {}, "items": [{"webhooks": [webhook]}]}))
         };
-        assert!(finding(listing("Fail")).await.unwrap().contains("may hang: gate"));
-        assert_eq!(finding(listing("Ignore")).await, None);
+        let namespaces = |operator: &str| json!({"matchExpressions": [{"key": "name", "operator": operator, "values": [SYSTEM]}]});
+        for (field, value) in [("failurePolicy", json!("Fail")), ("namespaceSelector", namespaces("In"))] {
+            assert!(
+                finding(listing(field, value)).await.unwrap().contains("may hang: gate, gate"),
+                "{field}"
+            );
+        }
+        for (field, value) in [
+            ("failurePolicy", json!("Ignore")),
+            ("rules", rules("cert-manager.io", "CREATE")),
+            ("rules", rules("", "DELETE")),
+            ("namespaceSelector", namespaces("NotIn")),
+            ("objectSelector", json!({"matchLabels": {"inject": "true"}})),
+        ] {
+            assert_eq!(finding(listing(field, value)).await, None, "{field}");
+        }
         assert!(finding(None).await.unwrap().contains("cannot be listed"));
     }
 }
