@@ -69,6 +69,7 @@ impl Cloud {
         command
             .arg(script)
             .env("PYTHONPYCACHEPREFIX", cache)
+            .env_remove("PYTHONDONTWRITEBYTECODE")
             .env("INFRAKIT_BIN", program())
             .envs(variables.iter().copied());
         let mut process =

@@ -18,14 +18,15 @@ need_openstack() {
 need_tofu_aws() {
     has_program micromamba || cannot_run "needs micromamba, to install OpenTofu and the AWS provider from conda-forge"
     export INFRAKIT_TEST_TOFU=$cache/conda-tofu-aws
-    [ -x "$INFRAKIT_TEST_TOFU/bin/tofu" ] \
-        || micromamba create --quiet --yes --prefix "$INFRAKIT_TEST_TOFU" --channel conda-forge opentofu terraform-provider-aws >/dev/null
+    need_conda_packages "$INFRAKIT_TEST_TOFU" opentofu terraform-provider-aws
 }
 
 need_vendor_sdks() {
     local requirements
     mapfile -t requirements <"${top:?}/cluster-tests/providers/requirements.txt"
     need_python_packages "$cache/vendor-sdks" "${requirements[@]}"
+    # Collecting the tests compiles the SDKs. Otherwise each of the concurrent workers would do that.
+    [ -d "$cache/vendor-sdks/bytecode" ] || run_provider_tests --collect-only >/dev/null
 }
 
 # Builds govmomi's vCenter simulator from Debian's packages. Without optimisation, that takes half the time.
@@ -37,8 +38,7 @@ need_vcsim() {
 }
 
 run_provider_tests() { # arguments of pytest
-    PYTHONPYCACHEPREFIX=$cache/vendor-sdks/bytecode "$cache/vendor-sdks/bin/python" -m pytest --quiet -p no:cacheprovider --tb=short \
-        -rs --numprocesses "${jobs:-0}" "$top/cluster-tests/providers" "$@"
+    run_pytest "$cache/vendor-sdks" -rs --numprocesses "${jobs:-0}" "$top/cluster-tests/providers" "$@"
 }
 
 suite_cloud_plugins() {

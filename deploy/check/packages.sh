@@ -78,3 +78,17 @@ need_python_packages() { # directory, packages
     "$directory/bin/pip" install --quiet --no-compile "$@"
     echo "$*" >"$directory/installed"
 }
+
+# Keeps bytecode in the environment's directory, even if the user's settings forbid writing it. Some SDKs take 10 s to compile.
+run_pytest() { # directory of a Python environment, arguments
+    PYTHONDONTWRITEBYTECODE='' PYTHONPYCACHEPREFIX=$1/bytecode "$1/bin/python" -m pytest --quiet -p no:cacheprovider --tb=short "${@:2}"
+}
+
+# Installs packages from conda-forge with micromamba, unless the directory has them already.
+need_conda_packages() { # directory, packages
+    local directory=$1
+    shift
+    [ "$(cat "$directory/installed" 2>/dev/null)" != "$*" ] || return 0
+    rm -rf "$directory"
+    micromamba create --quiet --yes --prefix "$directory" --channel conda-forge "$@" >/dev/null && echo "$*" >"$directory/installed"
+}

@@ -14,8 +14,7 @@ need_browser() {
 }
 
 run_web_tests() { # arguments of pytest
-    PATH=${web_python%/*}:$PATH PYTHONPYCACHEPREFIX=$cache/python-web/bytecode \
-        "$web_python" -m pytest --quiet -p no:cacheprovider --tb=short "$@"
+    PATH=${web_python%/*}:$PATH run_pytest "$cache/python-web" "$@"
 }
 
 suite_web() {
