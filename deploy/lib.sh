@@ -60,8 +60,8 @@ print(next(p["manifest_path"] for p in json.load(sys.stdin)["packages"] if p["na
 
 # Builds RocksDB once. Its headers are most of what the compiler reads, so many files are compiled as one piece. Tests and the
 # quickstart use an unoptimised build, which takes a quarter of the time. Releases optimise what reads and writes pass through.
-need_rocksdb() { # optimisation
-    local level=${1:--O0}
+need_rocksdb() { # optimisation, number of concurrent compilers
+    local level=${1:--O0} jobs=${2:-$(nproc)}
     locate_rocksdb "$level"
     local source=$rocksdb_source dir=$ROCKSDB_LIB_DIR
     [ ! -f "$dir/librocksdb.a" ] || return 0
@@ -71,13 +71,15 @@ need_rocksdb() { # optimisation
     mkdir -p "$work"
     (
         cd "$work"
-        local files=$((280 / $(nproc)))
-        files=$((files < 12 ? 12 : files > 140 ? 140 : files))
+        # Each piece parses the headers again, so an unoptimised build has one piece for each compiler.
+        local files=$((280 / jobs))
+        if [ "$level" = -O0 ]; then files=$((320 / jobs)); else files=$((files > 140 ? 140 : files)); fi
+        files=$((files < 12 ? 12 : files))
         # Only functions of the C API that we never call refer to these features, and the linker discards those functions.
         local unused='agg_merge|backup|blob_db|cassandra|persistent_cache|simulator_cache|sorted_run_builder|transactions/[^s]'
         grep -vE "^(util/build_version.cc|tools/|test_util/transaction|utilities/($unused))" "$source/rocksdb_lib_sources.txt" \
-            | awk -v root="$source/rocksdb/" -v files="$files" '{
-                kind = $0 ~ /^(utilities|options|tools|trace_replay|test_util)\// ? "idle" : "busy"
+            | awk -v root="$source/rocksdb/" -v files="$files" -v level="$level" '{
+                kind = level == "-O0" || $0 ~ /^(utilities|options|tools|trace_replay|test_util)\// ? "idle" : "busy"
                 printf "#include \"%s%s\"\n", root, $0 > sprintf("%s_%02d.cc", kind, (seen[kind]++) / files)
             }'
         cp "$source/build_version.cc" idle_version.cc
@@ -93,8 +95,8 @@ need_rocksdb() { # optimisation
         local total
         total=$(ls ./*.cc | wc -l)
         # Each with its optimisation.
-        { printf '%s\n' busy_*.cc | sed "s/$/ $level/"; printf '%s\n' idle_*.cc | sed 's/$/ -O0/'; } \
-            | xargs -P "$(nproc)" -L1 sh -c \
+        printf '%s\n' ./*.cc | sed "/busy_/s/$/ $level/; /idle_/s/$/ -O0/" \
+            | xargs -P "$jobs" -L1 sh -c \
                 'clang++ -c "$@" && printf "   RocksDB: %s of %s pieces\n" "$(ls ./*.o | wc -l)" "$0" >&2' "$total" "${flags[@]}"
         ar crs librocksdb.a ./*.o
     )
