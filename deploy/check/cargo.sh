@@ -5,6 +5,9 @@
 # until a test names it.
 WORKSPACE=(--locked --workspace --features infrakit-sim/failpoints)
 
+# These would replace the flags in .cargo/config.toml, without which a seed does not determine a simulation.
+unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_RUSTFLAGS
+
 # Incremental compilation and its many codegen units make a first build slower. Set this to 1 while you edit and test repeatedly.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 [ "$CARGO_INCREMENTAL" = 1 ] || export CARGO_PROFILE_DEV_CODEGEN_UNITS=$(($(nproc) * 2))
@@ -16,8 +19,7 @@ need_cargo_tool() { # name, version on conda-forge if it is there, version to co
     if command -v "$1" >/dev/null; then return 0; fi
     say "installing $1 into $cache/bin"
     mkdir -p "$cache/bin"
-    if [ -n "$2" ] && command -v micromamba >/dev/null \
-        && micromamba create --quiet --yes --prefix "$cache/conda-$1" --channel conda-forge "$1=$2" >/dev/null; then
+    if [ -n "$2" ] && has_program micromamba && need_conda_packages "$cache/conda-$1" "$1=$2"; then
         ln -sf "$cache/conda-$1/bin/$1" "$cache/bin/$1"
     else
         CARGO_PROFILE_DEV_DEBUG=false cargo install --locked --quiet --debug --root "$cache" --target-dir "$cache/tools" "$1@$3"

@@ -53,7 +53,7 @@ need_traefik() {
     if ! command -v traefik >/dev/null; then
         command -v micromamba >/dev/null || cannot_run "needs traefik, or micromamba to install it from conda-forge"
         export INFRAKIT_TEST_TRAEFIK=${cache:?}/conda-traefik/bin/traefik
-        [ -x "$INFRAKIT_TEST_TRAEFIK" ] || micromamba create --quiet --yes --prefix "$cache/conda-traefik" --channel conda-forge traefik >/dev/null
+        need_conda_packages "$cache/conda-traefik" traefik
     fi
 }
 
@@ -84,7 +84,7 @@ suite_swarm() {
     deploy/machine-image infrakit-test:node iptables busybox-static docker.io
     run_ignored_tests swarm
     trap 'deploy/swarm-demo --stop' EXIT
-    timeout 600 deploy/swarm-demo --workers 1 >/dev/null
+    timeout --foreground 600 deploy/swarm-demo --workers 1 >/dev/null
 }
 
 suite_swarm_autoscale() {
@@ -96,7 +96,7 @@ suite_zookeeper() {
     run_ignored_tests zookeeper
     trap 'deploy/zookeeper-demo --stop' EXIT
     # It takes a minute. A hang must not use up the time of the other suites.
-    timeout 400 deploy/zookeeper-demo >/dev/null
+    timeout --foreground 400 deploy/zookeeper-demo >/dev/null
 }
 
 suite_incus() {
@@ -118,6 +118,6 @@ suite_vagrant() {
 suite_kubernetes() {
     has_program micromamba || cannot_run "needs micromamba, to install Kubernetes from conda-forge"
     trap 'deploy/kubernetes-demo --stop' EXIT
-    timeout 1800 deploy/kubernetes-demo
+    timeout --foreground 1800 deploy/kubernetes-demo
     [ "$(deploy/kubernetes-demo -- kubectl get nodes | grep -cw Ready)" = 5 ] || fail "the demo lacks five Ready nodes"
 }

@@ -4,6 +4,7 @@
 # The suite NAME is the function suite_NAME. Before it runs, need_TOOL is called for each tool in TOOLS[NAME].
 
 # Starts a run. If `passed` names a directory, it records the suites that pass, and with `resume` set they are not run again.
+# The directory is named after the output of source_digest, and a pass is recorded only while that output is unchanged.
 begin_run() {
     # The path of a socket has at most 107 bytes, and the tests add up to 80 to this directory's.
     [[ ${TMPDIR:-} != ?????????????????* ]] || export TMPDIR=/tmp
@@ -16,6 +17,7 @@ begin_run() {
 
 # Stops whatever the suites have left running, and prints the output of interrupted suites.
 end_run() {
+    trap '' INT
     local deadline=$((SECONDS + 30))
     kill -- "${process_groups[@]}" 2>/dev/null || true
     while [[ -n $(jobs -pr) && $SECONDS -lt $deadline ]]; do sleep 0.1; done
@@ -33,7 +35,8 @@ cannot_run() { # reason
 run_suite() {
     local suite=$1 began=$SECONDS result=passed tool
     mkdir "$results/$suite"
-    if [[ -n ${resume:-} && -s $passed/$suite ]]; then
+    # `install` tests the last commit, which the digest of the source files does not cover.
+    if [[ -n ${resume:-} && -s $passed/$suite && $suite != install ]]; then
         echo "$(<"$passed/$suite") earlier" >"$results/$suite/result"
         return
     fi
@@ -55,7 +58,7 @@ run_suite() {
     [ $code = 0 ] || result=FAILED
     [ ! -f "$results/$suite/reason" ] || result="FAILED, cannot run: $(<"$results/$suite/reason")"
     printf '%6d s  %s\n' $((SECONDS - began)) "$result" >"$results/$suite/result"
-    [[ -z ${passed:-} || $result != passed ]] || cp "$results/$suite/result" "$passed/$suite"
+    [[ -z ${passed:-} || $result != passed || $(source_digest) != "${passed##*/}" ]] || cp "$results/$suite/result" "$passed/$suite"
 }
 
 # Runs suites one after another, in the background. With `buffered`, a suite's output appears in one piece when the suite ends.

@@ -4,17 +4,17 @@
 SUITES=() DEFAULT=()
 declare -A LANE PACKAGES TOOLS
 
-# The suites of a plain `deploy/test` run concurrently in three lanes: `rust` and `scripts`, which mostly wait, and `cpu`, which gets
-# the processor time that they leave. A suite in the lane `all` runs alone, and only with `--all` or by name.
+# The suites of a plain `deploy/test` run concurrently in four lanes: `rust` and `scripts`, which mostly wait, and `cargo` and `sim`,
+# which get the processor time that those leave. A suite in the lane `all` runs alone, and only with `--all` or by name.
 suite() { # name, lane, system packages, tools
     SUITES+=("$1")
     [ "$2" = all ] || DEFAULT+=("$1")
     LANE[$1]=$2 PACKAGES[$1]=${3:-} TOOLS[$1]=${4:-}
 }
 
-suite lint              cpu     'shellcheck python3-venv' 'cargo-deny linters'
-suite doctests          cpu
-suite simulation        cpu
+suite lint              cargo   'shellcheck python3-venv' 'cargo-deny linters'
+suite doctests          cargo
+suite simulation        sim
 suite tests             rust    'faketime bsdutils'
 suite cloud-plugins     scripts 'python3-venv openssl' vendor-sdks
 suite docs              scripts

@@ -34,7 +34,7 @@ fn a_suite_that_fails_cannot_run_or_is_killed_fails_the_check_and_stops_no_other
 #[test]
 fn an_interrupted_run_stops_its_suite_and_resumes_with_those_that_have_not_passed() {
     let directory = directory();
-    let script = "passed=$PWD resume=1
+    let script = "passed=$PWD resume=1; source_digest() { echo ${PWD##*/}; }
         suite_good() { echo good >>ran; }
         suite_bad() { echo bad >>ran; [ -f again ]; }
         suite_slow() { echo slow >>ran; [ -f again ] || exec sh -c 'touch again; kill $0; while sleep 1; do :; done' $$; }
@@ -43,6 +43,31 @@ fn an_interrupted_run_stops_its_suite_and_resumes_with_those_that_have_not_passe
     assert_eq!(run(directory.path(), script).0, Some(0));
     let ran = std::fs::read_to_string(directory.path().join("ran")).expect("the suites ran");
     assert_eq!(ran, "good\nbad\nslow\nbad\nslow\n");
+}
+
+#[test]
+fn a_pass_is_not_recorded_after_the_source_files_have_changed() {
+    let script = "mkdir old; echo old >digest; passed=$PWD/old; source_digest() { cat digest; }
+        suite_before() { true; }; suite_after() { echo new >digest; }
+        start_lane live 0 before after; wait; echo recorded: old/*";
+    let (_, output) = run(directory().path(), script);
+    assert!(output.contains("recorded: old/before\n"), "{output}");
+}
+
+#[test]
+fn an_interrupted_installation_from_conda_forge_is_repeated() {
+    let script = "micromamba() { mkdir tool; echo installing >&2; [ -f again ]; }
+        need_conda_packages tool a || touch again; need_conda_packages tool a; need_conda_packages tool a";
+    let (code, output) = run(directory().path(), script);
+    assert_eq!((code, output.matches("installing").count()), (Some(0), 2), "{output}");
+}
+
+#[test]
+fn the_quickstart_does_not_remove_a_directory_with_the_users_files() {
+    let directory = directory();
+    let script = r#"mkdir mine; touch mine/notes; INFRAKIT_QUICKSTART_DIR=$PWD/mine "$0/quickstart" --stop"#;
+    let (code, output) = run(directory.path(), script);
+    assert!(code == Some(1) && directory.path().join("mine/notes").exists(), "{output}");
 }
 
 #[test]
