@@ -20,7 +20,7 @@ type Labels = BTreeMap<String, String>;
 /// Whether a pod without labels, in a namespace with these labels, cannot be created while the webhook is down.
 fn is_required_for_pods(webhook: &ValidatingWebhook, namespace: &Labels) -> bool {
     let names = |list: &Option<Vec<String>>, name: &str| {
-        list.iter().flatten().any(|it| it == name || it == "*" || it == "*/*")
+        list.iter().flatten().any(|it| [name, "*"].contains(&it.trim_end_matches("/*")))
     };
     let selects = |selector: &Option<LabelSelector>, labels: &Labels| {
         Selector::try_from(selector.clone().unwrap_or_default()).ok().is_none_or(|it| it.matches(labels))
@@ -106,7 +106,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_admission_is_reported_unless_no_webhook_is_required() {
-        let rules = |group: &str, operation: &str| json!([{"apiGroups": [group], "resources": ["*"], "operations": [operation]}]);
+        let rules = |group: &str, operation: &str| json!([{"apiGroups": [group], "resources": ["pods/*"], "operations": [operation]}]);
         let listing = |field: &str, value| {
             let mut webhook = json!({"name": "gate", "rules": rules("", "CREATE")});
             webhook[field] = value;
