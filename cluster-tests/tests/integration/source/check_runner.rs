@@ -64,10 +64,14 @@ fn an_interrupted_installation_from_conda_forge_is_repeated() {
 
 #[test]
 fn the_quickstart_does_not_remove_a_directory_with_the_users_files() {
-    let directory = directory();
-    let script = r#"mkdir mine; touch mine/notes; INFRAKIT_QUICKSTART_DIR=$PWD/mine "$0/quickstart" --stop"#;
-    let (code, output) = run(directory.path(), script);
-    assert!(code == Some(1) && directory.path().join("mine/notes").exists(), "{output}");
+    for file in ["mine/notes", "mine/infrakit/notes"] {
+        let directory = directory();
+        let script = format!(
+            r#"install -D /dev/null {file}; INFRAKIT_QUICKSTART_DIR=$PWD/mine "$0/quickstart" --stop"#
+        );
+        let (code, output) = run(directory.path(), &script);
+        assert!(code == Some(1) && directory.path().join(file).exists(), "{output}");
+    }
 }
 
 #[test]
