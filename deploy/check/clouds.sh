@@ -25,8 +25,8 @@ need_vendor_sdks() {
     local requirements
     mapfile -t requirements <"${top:?}/cluster-tests/providers/requirements.txt"
     need_python_packages "$cache/vendor-sdks" "${requirements[@]}"
-    # Collecting the tests compiles the SDKs. Otherwise each of the concurrent workers would do that.
-    [ -d "$cache/vendor-sdks/bytecode" ] || run_provider_tests --collect-only >/dev/null
+    # Collecting the tests compiles the SDKs. Otherwise each of the concurrent workers would do that. The suite reports any error.
+    [ -d "$cache/vendor-sdks/bytecode" ] || run_provider_tests --collect-only >/dev/null || true
 }
 
 # Builds govmomi's vCenter simulator from Debian's packages. Without optimisation, that takes half the time.

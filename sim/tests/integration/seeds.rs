@@ -6,6 +6,8 @@ use sim::{Kind, Moment, Plan, run};
 
 #[test]
 fn a_seed_repeats_its_run_call_by_call() {
+    #[cfg(not(tokio_unstable))]
+    panic!("your rustflags replace those of .cargo/config.toml; add `--cfg tokio_unstable` to them");
     let once = run(7, &Plan::default());
     assert_eq!(once, run(7, &Plan::default()));
     assert_ne!(once.history, run(8, &Plan::default()).history, "another seed is another run");
