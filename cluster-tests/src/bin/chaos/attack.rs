@@ -222,8 +222,8 @@ impl Attack {
         }
     }
 
-    /// Who leads, as far as anybody says so at once.
-    async fn leader(&mut self) -> usize {
+    /// The leader, or the first manager if none reports a leader. A random choice would shift the rest of the seed's schedule.
+    async fn leader(&self) -> usize {
         for i in 0..3 {
             let client =
                 Cluster::client_of(&self.cluster.address(i)).with_deadline(Duration::from_millis(500));
@@ -239,7 +239,7 @@ impl Attack {
                 return at;
             }
         }
-        self.between(0, 2) as usize
+        0
     }
 
     fn die(&mut self, i: usize, longest: u64) {
