@@ -1,11 +1,11 @@
 //! Refuses commands that would have to destroy the machines of all voting managers, and so could never finish.
 
-use super::State;
 use super::group::{GroupState, Lifecycle};
+use super::{Occupied, State};
 use crate::answer::Refusal;
 use crate::command::{Change, Order, Steer, Verb};
-use crate::ids::{GroupId, InstanceRef, NodeId, ObjectKey};
-use crate::spec::Spec;
+use crate::ids::{GroupId, InstanceRef, NodeId, ObjectKey, Slot};
+use crate::spec::{GroupSpec, Spec};
 
 impl State {
     pub(super) fn check_keeps_a_manager(&self, change: &Change) -> Result<(), Refusal> {
@@ -34,28 +34,26 @@ impl State {
         let if_group = |id: &GroupId, holds: &dyn Fn(&GroupState) -> bool| {
             self.group(id).filter(|it| holds(it) && it.spec.template.makes_managers()).map(|_| id.clone())
         };
-        let has_no_successor = |it: &GroupState| {
-            it.desired() == 1
-                && (it.stop_first || it.spec.updating.disruption(&it.spec.allocation).surge == 0)
-        };
         match change {
             Change::Object { key, verb: Verb::Destroy } => Vec::from_iter(key.as_group()),
             Change::DeleteObjects { keys, orphan: false } => {
                 keys.iter().filter_map(ObjectKey::as_group).collect()
             }
-            Change::Object { key, verb: Verb::Rollout(Steer::Restart) } => {
-                Vec::from_iter(key.as_group().and_then(|id| if_group(&id, &has_no_successor)))
-            }
+            Change::Object { key, verb: Verb::Rollout(Steer::Restart) } => Vec::from_iter(
+                key.as_group().and_then(|id| if_group(&id, &|it| has_no_successor(it, &it.spec))),
+            ),
             Change::Resize { group, size: 0, .. } => Vec::from_iter(if_group(group, &|_| true)),
             Change::Member(it) => Vec::from_iter(if_group(&it.group, &|group| {
                 let stops_first = matches!(it.order, Order::Destroy | Order::Shrink) && group.desired() == 1
-                    || it.order == Order::Replace && has_no_successor(group);
+                    || it.order == Order::Replace && has_no_successor(group, &group.spec);
                 stops_first && self.voters().all(|node| self.machine_in(group, node) == Some(&it.instance))
             })),
             Change::Declare { items } | Change::DeclareObjects { groups: items, .. } => {
                 let emptied = |Spec::Group(spec): &Spec| {
                     if_group(&spec.id, &|it| {
-                        it.desired() > 0 && spec.committed_over(Some(&it.spec)).allocation.count() == 0
+                        let spec = spec.committed_over(Some(&it.spec));
+                        it.desired() > 0 && spec.allocation.count() == 0
+                            || has_no_successor(it, &spec) && self.replaces_a_voter(it, &spec)
                     })
                 };
                 items.iter().map(|it| &it.spec).filter_map(emptied).collect()
@@ -64,9 +62,30 @@ impl State {
         }
     }
 
+    /// Whether the spec starts a rollout that has to replace a voter's machine in its own slot. A machine that has never been
+    /// ready does not count, because `infrakit bootstrap` may run again on it with a corrected spec.
+    fn replaces_a_voter(&self, group: &GroupState, spec: &GroupSpec) -> bool {
+        let hash = spec.template.fingerprint();
+        let keeps_slot = |machine| match (spec.allocation.logical_ids(), group.roster.slot_of(machine)) {
+            (Some(ids), Some(Slot::Logical(id))) => ids.contains(id),
+            (None, Some(Slot::Ordinal(_))) => true,
+            _ => false,
+        };
+        let is_outdated = |it: &Occupied| group.templates.get(&it.template).is_none_or(|it| it.hash != hash);
+        let machines = self.voters().filter_map(|node| self.machine_in(group, node));
+        let mut staying = machines.filter(|it| keeps_slot(it)).filter_map(|it| group.occupied(it));
+        hash != group.template().hash && staying.any(|it| it.health.is_settled() && is_outdated(it))
+    }
+
     /// The member of the group on which the manager runs.
     fn machine_in<'a>(&'a self, group: &'a GroupState, node: NodeId) -> Option<&'a InstanceRef> {
         let machine = self.managers.get(&node)?.instance.as_ref()?;
         group.roster.with_id(&machine.id).find(|it| machine.may_be(it))
     }
+}
+
+/// Whether the spec allows the group only one machine at a time.
+fn has_no_successor(group: &GroupState, spec: &GroupSpec) -> bool {
+    spec.allocation.count() == 1
+        && (group.stop_first || spec.updating.disruption(&spec.allocation).surge == 0)
 }

@@ -178,7 +178,16 @@ fn a_command_that_needs_the_last_managers_machine_destroyed_is_refused() {
     let key = ObjectKey::group(&web());
     let order = |order| Change::Member(MemberOrder { group: web(), instance: "i001".into(), order });
     let (three, one) = (Allocation::Size(3), Allocation::LogicalIds(vec!["a".into()]));
+    let declare = |version, ids: &[&str]| {
+        let allocation = Allocation::LogicalIds(ids.iter().copied().map(LogicalId::from).collect());
+        Change::Declare { items: vec![Declaration::of(managers(version, allocation))] }
+    };
     for (allocation, change, is_refused) in [
+        (&one, declare("v1", &["a"]), false),
+        (&one, declare("v2", &["a"]), true),
+        (&one, declare("v2", &["b"]), false),
+        (&one, declare("v2", &["a", "b", "c"]), false),
+        (&Allocation::LogicalIds(["a", "b", "c"].map(LogicalId::from).into()), declare("v2", &["a"]), true),
         (&three, Change::Object { key: key.clone(), verb: Verb::Destroy }, true),
         (&three, Change::DeleteObjects { keys: vec![key.clone()], orphan: false }, true),
         (&three, Change::DeleteObjects { keys: vec![key.clone()], orphan: true }, false),
