@@ -9,11 +9,11 @@ use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::Api;
 use kube::api::{ListParams, PostParams};
-use kube::core::{Selector, SelectorExt};
+use kube::core::{Selector, SelectorExt, Status};
 use serde_json::json;
 
 use crate::api::{ApiServer, SYSTEM, within};
-use crate::connect::TIMEOUT;
+use crate::connect::{TIMEOUT, root_cause};
 
 type Labels = BTreeMap<String, String>;
 
@@ -34,6 +34,11 @@ fn is_required_for_pods(webhook: &ValidatingWebhook, namespace: &Labels) -> bool
         && selects(&webhook.object_selector, &Labels::new())
 }
 
+/// Whether the server judged the pod. After throttling or a server error, nothing is known about the webhooks.
+fn is_rejection(status: &Status) -> bool {
+    status.message.contains("denied the request") || (400..500).contains(&status.code) && status.code != 429
+}
+
 impl ApiServer {
     /// The error of a webhook that is down or hangs. A webhook that merely rejects the test pod works.
     pub(crate) async fn failing_webhook(&self) -> Option<String> {
@@ -41,20 +46,22 @@ impl ApiServer {
         let (pod, dry_run) =
             (serde_json::from_value(pod).ok()?, PostParams { dry_run: true, ..PostParams::default() });
         let pods = Api::<Pod>::namespaced(self.client.clone(), SYSTEM);
-        match tokio::time::timeout(TIMEOUT, pods.create(&dry_run, &pod)).await {
+        let failure = match tokio::time::timeout(TIMEOUT, pods.create(&dry_run, &pod)).await {
+            Ok(Ok(_)) => return None,
             Ok(Err(kube::Error::Api(status))) if status.message.contains("failed calling webhook") => {
-                Some(status.message)
+                return Some(status.message);
             }
-            Ok(_) => None,
-            Err(_) => {
-                let cause = match self.required_webhooks().await {
-                    Some(names) if names.is_empty() => return None,
-                    Some(names) => format!("so one of these webhooks may hang: {}", names.join(", ")),
-                    None => "and the webhooks cannot be listed".to_owned(),
-                };
-                Some(format!("a test pod was not admitted within {TIMEOUT:?}, {cause}"))
-            }
-        }
+            Ok(Err(kube::Error::Api(status))) if is_rejection(&status) => return None,
+            Ok(Err(kube::Error::Api(status))) => status.message,
+            Ok(Err(error)) => root_cause(&error),
+            Err(_) => format!("no response within {TIMEOUT:?}"),
+        };
+        let cause = match self.required_webhooks().await {
+            Some(names) if names.is_empty() => return None,
+            Some(names) => format!("so one of these webhooks may be down: {}", names.join(", ")),
+            None => "and the webhooks cannot be listed".to_owned(),
+        };
+        Some(format!("a test pod was not admitted ({failure}), {cause}"))
     }
 
     async fn required_webhooks(&self) -> Option<Vec<String>> {
@@ -104,6 +111,28 @@ mod tests {
         api.failing_webhook().await
     }
 
+    #[tokio::test]
+    async fn only_an_answer_about_the_pod_shows_that_the_webhooks_work() {
+        for (answer, is_reported) in [
+            (None, true),
+            (Some((429, "too many requests")), true),
+            (Some((503, "shutting down")), true),
+            (Some((403, "exceeded quota")), false),
+            (Some((500, "admission webhook \"gate\" denied the request")), false),
+        ] {
+            let server = tower::service_fn(move |_: http::Request<Body>| async move {
+                let (code, message) = answer.ok_or(std::io::Error::other("connection reset"))?;
+                let body = json!({"status": "Failure", "code": code, "message": message}).to_string();
+                http::Response::builder()
+                    .status(code)
+                    .body(Body::from(body.into_bytes()))
+                    .map_err(std::io::Error::other)
+            });
+            let api = ApiServer { address: [127, 0, 0, 1].into(), client: kube::Client::new(server, SYSTEM) };
+            assert_eq!(api.failing_webhook().await.is_some(), is_reported, "{answer:?}");
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_slow_admission_is_reported_unless_no_webhook_is_required() {
         let rules = |group: &str, operation: &str| json!([{"apiGroups": [group], "resources": ["pods/*"], "operations": [operation]}]);
@@ -115,7 +144,7 @@ mod tests {
         let namespaces = |operator: &str| json!({"matchExpressions": [{"key": "name", "operator": operator, "values": [SYSTEM]}]});
         for (field, value) in [("failurePolicy", json!("Fail")), ("namespaceSelector", namespaces("In"))] {
             assert!(
-                finding(listing(field, value)).await.unwrap().contains("may hang: gate, gate"),
+                finding(listing(field, value)).await.unwrap().contains("may be down: gate, gate"),
                 "{field}"
             );
         }
