@@ -14,12 +14,14 @@ case $* in
     *"phase preflight"*) exec test -z "$(ls /var/lib/etcd)" ;;
     *"phase "[!e]*) exit ;;
     *"phase etcd"* | join*) ;;
-    *) exec grep -q state=existing /etc/kubernetes/manifests/etcd.yaml ;;
+    *) exec grep -q state=existing /proc/$ETCD/cmdline ;;
 esac
-mkdir -p /var/lib/etcd/member/wal /var/lib/kubelet/pki /etc/kubernetes/manifests /proc/1
-echo --initial-cluster-state=existing >/proc/1/cmdline
+host_path=/var/lib/etcd
+mkdir -p $host_path/member/wal /var/lib/kubelet/pki /etc/kubernetes/manifests /proc/$ETCD/root/var/lib
+ln -sfn $host_path /proc/$ETCD/root/var/lib/etcd
 printf '  - %s\n' --data-dir=/var/lib/etcd --initial-cluster=n >/etc/kubernetes/manifests/etcd.yaml
-echo data >>/var/lib/etcd/member/wal/log
+start-etcd
+echo data >>$host_path/member/wal/log
 touch /etc/kubernetes/admin.conf /var/lib/kubelet/pki/kubelet-client-current.pem
 [ "$(grep -cE '^join|phase etcd' /var/calls)" = 3 ]
 "#;
@@ -38,6 +40,10 @@ fn boot(step: Step, kubeadm: &str) -> Output {
         // Half a minute passes between two looks at the clock.
         ("date", "echo >>/var/minutes; echo $(($(wc -l </var/minutes) * 30))"),
         ("kubelet", "echo k v1.34.3"),
+        (
+            "start-etcd",
+            r"sed 's/^ *- //' /etc/kubernetes/manifests/etcd.yaml | tr '\n' '\0' >/proc/$ETCD/cmdline",
+        ),
         ("kubectl", ""),
         ("sync", ""),
     ] {
@@ -53,7 +59,9 @@ fn boot(step: Step, kubeadm: &str) -> Output {
         files: vec![("etc/kubernetes/infrakit/kubeadm.yaml".into(), String::new())],
     }
     .render();
+    // No real process has etcd's ID. When etcd is killed, it starts again from its manifest.
     let setup = "PATH=$ROOT:$PATH; sleep() { command sleep 1.1; }
+        export ETCD=99999999; kill() { if [ $1 = $ETCD ]; then start-etcd; else command kill $@; fi; }
         mkdir -p /var/lib/infrakit-boot /var/lib/etcd/lost+found /etc/kubernetes/manifests /etc/kubernetes/pki
         echo own key >/etc/kubernetes/pki/apiserver-oidc.crt; echo own pod >/etc/kubernetes/manifests/a.yaml";
     let count = "cat $(find /var/ -name log) | wc -l; cat /var/calls /etc/kubernetes/pki/* /etc/kubernetes/manifests/*";
@@ -99,10 +107,12 @@ fn a_failed_preflight_causes_no_reset() {
 }
 
 #[test]
-fn a_flag_may_move_etcds_data() {
-    let output = boot(
-        Step::Init,
-        &KUBEADM.replace("etcd/member", "etcd/data/member").replace("etcd --", "etcd/data --"),
-    );
-    assert!(output.status.success(), "{output:?}");
+fn a_flag_or_a_patch_may_move_etcds_data() {
+    for kubeadm in [
+        KUBEADM.replace("path/member", "path/data/member").replace("etcd --", "etcd/data --"),
+        KUBEADM.replace("host_path=/var/lib/etcd", "host_path=/var/disk"),
+    ] {
+        let output = boot(Step::Init, &kubeadm);
+        assert!(output.status.success(), "{output:?}");
+    }
 }
