@@ -19,6 +19,14 @@ pub(crate) enum Probe {
     Command(Vec<String>),
 }
 
+/// Why a probe has not passed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Failure {
+    /// The probe could not be made, which says nothing about the instance.
+    NotMade(String),
+    Failed(String),
+}
+
 impl Probe {
     pub(crate) fn tcp(address: &str) -> Result<Self, String> {
         match address.rsplit_once(':') {
@@ -43,49 +51,47 @@ impl Probe {
         Ok(Probe::Command(command.to_vec()))
     }
 
-    /// Ok if the instance is healthy, else the reason.
-    pub(crate) async fn run(&self, instance: &Description, timeout: Duration) -> Result<(), String> {
+    pub(crate) async fn run(&self, instance: &Description, timeout: Duration) -> Result<(), Failure> {
+        let fill = |text: &str| fill(text, instance).map_err(Failure::NotMade);
         let ask = async {
             match self {
                 Probe::Tcp(address) => {
-                    let address = fill(address, instance)?;
-                    TcpStream::connect(&address)
-                        .await
-                        .map(drop)
-                        .map_err(|error| format!("{address}: {error}"))
+                    let address = fill(address)?;
+                    let connected = TcpStream::connect(&address).await;
+                    connected.map(drop).map_err(|error| Failure::Failed(format!("{address}: {error}")))
                 }
                 Probe::Http(url) => {
-                    let url = fill(url, instance)?;
+                    let url = fill(url)?;
                     // The status line is the answer; what follows may be an endless stream.
                     match http::get(&url, Trust::Anybody, 0, timeout).await {
                         Ok(response) if response.status < 400 => Ok(()),
-                        Ok(response) => Err(format!("{url}: status {}", response.status)),
-                        Err(why) => Err(format!("{url}: {why}")),
+                        Ok(response) => Err(Failure::Failed(format!("{url}: status {}", response.status))),
+                        Err(why) => Err(Failure::Failed(format!("{url}: {why}"))),
                     }
                 }
                 Probe::Command(command) => {
-                    let words =
-                        command.iter().map(|word| fill(word, instance)).collect::<Result<Vec<_>, _>>()?;
+                    let words = command.iter().map(|word| fill(word)).collect::<Result<Vec<_>, _>>()?;
                     run(&words, timeout).await
                 }
             }
         };
         tokio::time::timeout(timeout, ask)
             .await
-            .unwrap_or_else(|_| Err(format!("no response within {timeout:?}")))
+            .unwrap_or_else(|_| Err(Failure::Failed(format!("no response within {timeout:?}"))))
     }
 }
 
-async fn run(words: &[String], timeout: Duration) -> Result<(), String> {
+async fn run(words: &[String], timeout: Duration) -> Result<(), Failure> {
     let output = Runner::new(timeout).run(Command::new(&words[0]).args(&words[1..])).await;
     let output = output.map_err(|error| match error {
-        RunError::TimedOut { .. } => format!("no response within {timeout:?}"),
-        error => format!("{}: {error}", words[0]),
+        RunError::TimedOut { .. } => Failure::Failed(format!("no response within {timeout:?}")),
+        error => Failure::NotMade(format!("{}: {error}", words[0])),
     })?;
     if output.status.success() {
         return Ok(());
     }
-    Err(format!("{}: {}: {}", words[0], output.status, output.stderr.lines().next().unwrap_or_default()))
+    let reason = output.stderr.lines().next().unwrap_or_default();
+    Err(Failure::Failed(format!("{}: {}: {reason}", words[0], output.status)))
 }
 
 /// Replaces the placeholders in one pass, so that a value is never searched for placeholders.
@@ -159,7 +165,7 @@ pub(crate) struct Watch {
 const REMEMBERED: usize = 200_000;
 
 impl Watch {
-    pub(crate) fn judge(&self, id: &InstanceId, result: Result<(), String>, grace: Duration) -> Verdict {
+    pub(crate) fn judge(&self, id: &InstanceId, result: Result<(), Failure>, grace: Duration) -> Verdict {
         let mut first = self.first.lock().expect("nobody panics while holding the watch");
         if first.len() > REMEMBERED {
             first.retain(|_, since| since.elapsed() < LONGEST_GRACE);
@@ -167,10 +173,11 @@ impl Watch {
         let since = *first.entry(id.clone()).or_insert_with(Instant::now);
         match result {
             Ok(()) => Verdict::healthy(),
-            Err(message) if since.elapsed() < grace => {
+            Err(Failure::NotMade(message)) => Verdict::new(Health::Unknown, message),
+            Err(Failure::Failed(message)) if since.elapsed() < grace => {
                 Verdict::new(Health::Unknown, format!("{message} (within the grace period of {grace:?})"))
             }
-            Err(message) => Verdict::new(Health::Unhealthy, message),
+            Err(Failure::Failed(message)) => Verdict::new(Health::Unhealthy, message),
         }
     }
 
@@ -184,6 +191,29 @@ const LONGEST_GRACE: Duration = Duration::from_secs(24 * 3600);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_probe_that_cannot_be_made_gives_no_verdict() {
+        let instance = Description {
+            id: "i".into(),
+            logical_id: None,
+            tags: BTreeMap::new(),
+            properties: None,
+            state: None,
+        };
+        for (probe, health) in [
+            (Probe::Tcp("{IP}:80".into()), Health::Unknown),
+            (Probe::Command(vec!["/no/such/program".into()]), Health::Unknown),
+            (Probe::Command(vec!["false".into()]), Health::Unhealthy),
+        ] {
+            let result = probe.run(&instance, Duration::from_secs(60)).await;
+            assert_eq!(
+                Watch::default().judge(&instance.id, result, Duration::ZERO).health,
+                health,
+                "{probe:?}"
+            );
+        }
+    }
 
     #[test]
     fn a_value_is_not_searched_for_placeholders() {
