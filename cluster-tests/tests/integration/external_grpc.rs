@@ -290,15 +290,16 @@ async fn failed_creations_are_reported_and_can_be_withdrawn() {
             |it: &pb::InstanceError| it.class() == ErrorClass::OutOfCapacity && !it.code.is_empty();
         it.state() == InstanceState::Creating && it.error.as_ref().is_some_and(lacks_capacity)
     };
-    autoscaler.until_has("pool", 5, has_failed).await;
+    // One of the five failures is not reported, because its slot is within Min and cannot be withdrawn.
+    autoscaler.until_has("pool", 4, has_failed).await;
     until("few creations are under way", async || autoscaler.decrease("pool", -1).await.ok()).await;
     assert_eq!(autoscaler.target("pool").await, 5);
 
-    let failed = autoscaler.until_has("pool", 4, has_failed).await;
+    let failed = autoscaler.until_has("pool", 3, has_failed).await;
     assert_eq!(autoscaler.group_of(&failed[0]).await, "pool");
     autoscaler.delete("pool", &failed.iter().collect::<Vec<_>>()).await.expect("they are listed");
     assert_eq!(autoscaler.target("pool").await, 2, "Min holds");
-    autoscaler.until_has("pool", 2, |_| true).await;
+    autoscaler.until_has("pool", 2, |it| it.error.is_none()).await;
     assert_eq!(provider_ids(&cluster, "pool").await, BTreeSet::from_iter(member));
 }
 

@@ -127,6 +127,9 @@ pub(super) fn list(group: &NodeGroup, observed: Option<&Observed>) -> Result<Vec
     }
     let unfilled = state.desired().saturating_sub(state.staying());
     all.extend(state.roster.free().take(unfilled).map(|slot| missing(&slot)));
+    // The autoscaler ends every loop early while it sees a failure, and deleting a placeholder cannot go below `Allocation.Min`.
+    let removable = group.size.saturating_sub(group.min) as usize;
+    all.iter_mut().filter(|it| it.error.is_some()).skip(removable).for_each(|it| it.error = None);
     Ok(all)
 }
 
