@@ -13,8 +13,9 @@ pub(super) const KIND: Kind = Kind {
     name: "ingress",
     check: |root| {
         let entries = Ingress::read(root).entries;
-        let claims =
-            entries.iter().flat_map(|it| it.routes.iter().map(|route| claim(&it.balancer, route.listen)));
+        let claims = entries
+            .iter()
+            .flat_map(|it| it.routes.iter().map(|route| claim(&it.site_of(route), route.listen)));
         let uses = entries.iter().flat_map(|it| &it.groups).map(|it| it.key.clone().into());
         Relations { uses: uses.collect(), claims: claims.collect(), ..Relations::default() }
     },
@@ -37,6 +38,8 @@ pub struct Ingress {
 pub struct Entry {
     /// It may contain references.
     pub balancer: PluginName,
+    /// `Vhost`, in lower case.
+    pub host: Option<String>,
     pub routes: Vec<Route>,
     /// Plugins that supply more routes, with their settings.
     pub route_sources: Vec<Part>,
@@ -69,6 +72,24 @@ pub struct HealthCheck {
 /// The claim on a route.
 pub fn claim(balancer: &PluginName, port: u32) -> String {
     format!("port {port} of {balancer}")
+}
+
+/// What follows the slash in the name of a [`site`], before the host name.
+pub const SITE_PREFIX: &str = "vhost:";
+
+/// The name under which a load balancer has the routes of one host name. To an ingress, that is a load balancer of its own.
+pub fn site(balancer: &PluginName, host: &str) -> PluginName {
+    PluginName::new(format!("{balancer}/{SITE_PREFIX}{host}"))
+}
+
+/// Whether the text is a host name in lower case.
+pub fn is_host_name(text: &str) -> bool {
+    let is_label = |it: &str| {
+        !it.is_empty()
+            && !it.starts_with('-')
+            && it.bytes().all(|c| matches!(c, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+    };
+    text.len() <= 253 && text.split('.').all(is_label)
 }
 
 impl Ingress {
@@ -108,26 +129,45 @@ impl Entry {
             field.with_keys(&[&["L4Plugin", "Vhost", "Routes", "Backends", "HealthChecks", "RouteSources"]]);
         let (balancer, backends) =
             (field.get("L4Plugin").plugin(), field.get("Backends").with_keys(&[&["Groups", "Instances"]]));
-        let mut routes = Vec::new();
-        for field in field.get("Routes").items() {
-            let route = Route::read(field.clone());
-            if route.listen != 0 && !claims.insert(claim(&balancer, route.listen)) {
-                field.wrong(format!("{} has two routes", claim(&balancer, route.listen)), "remove one");
-            }
-            routes.push(route);
+        // Earlier releases ignored the field, so a stored spec may have any value.
+        let host = field.get("Vhost").value.as_str().map(str::to_lowercase).filter(|it| !it.is_empty());
+        if host.as_ref().is_some_and(|it| !is_host_name(it)) {
+            field
+                .get("Vhost")
+                .warn("this is no host name, so it has no effect", "write a name such as www.example.com");
         }
+        let host = host.filter(|it| is_host_name(it) && balancer.subtype().is_empty());
         let source = |(name, it): (&str, Field<'_>)| {
             let plugin = PluginName::check(name).map_err(|why| it.wrong(why.to_string(), "")).ok()?;
             Some(Part { plugin, properties: Opaque::from_json(it.value.to_string()) })
         };
-        Self {
+        let mut entry = Self {
             balancer,
-            routes,
+            host,
+            routes: Vec::new(),
             route_sources: field.get("RouteSources").entries().into_iter().filter_map(source).collect(),
             groups: backends.get("Groups").items().iter().filter_map(GroupSource::read).collect(),
             instances: backends.get("Instances").items().iter().filter_map(Field::text).collect(),
             health_checks: field.get("HealthChecks").items().into_iter().map(HealthCheck::read).collect(),
+        };
+        for field in field.get("Routes").items() {
+            let route = Route::read(field.clone());
+            let claim = claim(&entry.site_of(&route), route.listen);
+            if route.listen != 0 && !claims.insert(claim.clone()) {
+                field.wrong(
+                    format!("{claim} has two routes"),
+                    "remove one, or give their entries different values of Vhost",
+                );
+            }
+            entry.routes.push(route);
         }
+        entry
+    }
+
+    /// Only HTTP requests have a host name.
+    pub fn site_of(&self, route: &Route) -> PluginName {
+        let host = self.host.as_ref().filter(|_| route.listen_protocol.starts_with("HTTP"));
+        host.map_or_else(|| self.balancer.clone(), |it| site(&self.balancer, it))
     }
 }
 

@@ -2,11 +2,13 @@
 //!
 //! The table is stored in comments of that file, so one atomic write changes both, and a plugin needs no other state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use data_encoding::BASE64;
+use model::objects::ingress::{SITE_PREFIX, is_host_name};
 use serde::{Deserialize, Serialize};
 use spi::{Backend, Class, Error, HealthCheck, Route};
 
@@ -15,8 +17,52 @@ use crate::state;
 const HEADER: &str = "# InfraKit writes this file, and overwrites any change.\n";
 const PREFIX: &str = "#infrakit ";
 
-/// By the port on the load balancer.
-pub type RouteTable = BTreeMap<u32, Entry>;
+/// The routes of a load balancer.
+pub type RouteTable = BTreeMap<Site, Entry>;
+
+/// The requests that a route gets. It is stored as `PORT` or `PORT/HOST`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct Site {
+    /// The port on the load balancer.
+    pub port: u32,
+    /// Empty for the requests that no other route on the port takes.
+    pub host: String,
+}
+
+impl Site {
+    /// The site that a call with this name of a load balancer is about.
+    pub fn of(name: &str, port: u32) -> Result<Self, Error> {
+        Ok(Self { port, host: host_of(name)?.to_owned() })
+    }
+}
+
+impl From<Site> for String {
+    fn from(Site { port, host }: Site) -> Self {
+        if host.is_empty() { port.to_string() } else { format!("{port}/{host}") }
+    }
+}
+
+impl TryFrom<String> for Site {
+    type Error = std::num::ParseIntError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let (port, host) = text.split_once('/').unwrap_or((&text, ""));
+        Ok(Self { port: port.parse()?, host: host.to_owned() })
+    }
+}
+
+/// The routes on one port. That without a host name comes first.
+pub fn on_port(table: &RouteTable, port: u32) -> impl Iterator<Item = (&Site, &Entry)> {
+    table.range(Site { port, host: String::new() }..).take_while(move |(it, _)| it.port == port)
+}
+
+/// The entry of a site, which is added if it is new.
+pub fn entry_of<'a>(table: &'a mut RouteTable, site: &Site) -> &'a mut Entry {
+    let is_pending =
+        !site.host.is_empty() && on_port(table, site.port).any(|(_, it)| !it.backends.is_empty());
+    table.entry(site.clone()).or_insert_with(|| Entry { is_pending, ..Entry::default() })
+}
 
 /// A route with its backends.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -27,6 +73,18 @@ pub struct Entry {
     pub check: Option<Check>,
     /// The addresses by ID.
     pub backends: BTreeMap<String, IpAddr>,
+    /// The ports of the backends that do not follow the route's.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ports: BTreeMap<String, u16>,
+    /// The backends that get no requests until they have passed a check.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unchecked: BTreeSet<String>,
+    /// Identifies the content that the certificate's file had when the route was set.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub certificate_version: String,
+    /// The site is new, and another route may be serving its host name. That route keeps the requests until the site can serve them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_pending: bool,
 }
 
 /// A [`HealthCheck`] with its times in milliseconds.
@@ -63,12 +121,59 @@ impl Entry {
         SocketAddr::new(address, self.route.port as u16)
     }
 
-    /// Adds backends. One without an IP address is left out, and reported in the error.
+    /// Where the backend with this ID serves.
+    pub fn target_of(&self, id: &str) -> Option<SocketAddr> {
+        let address = *self.backends.get(id)?;
+        Some(self.ports.get(id).map_or_else(|| self.target(address), |port| SocketAddr::new(address, *port)))
+    }
+
+    /// The ID of each backend, and where it serves.
+    pub fn targets(&self) -> impl Iterator<Item = (&String, SocketAddr)> {
+        self.backends.keys().filter_map(|id| Some((id, self.target_of(id)?)))
+    }
+
+    /// The address of a backend as it was registered.
+    pub fn address_of(&self, id: &str) -> Option<String> {
+        let target = self.target_of(id)?;
+        Some(if self.ports.contains_key(id) { target.to_string() } else { target.ip().to_string() })
+    }
+
+    /// Replaces the route, and keeps the backends.
+    pub fn set_route(&mut self, route: &Route, check: Option<Check>, certificates: Option<&Path>) {
+        (self.route, self.check) = (route.clone(), check);
+        self.certificate_version = certificate_version(route, certificates);
+    }
+
+    /// The route for a description. If its certificate has been renewed under the same name, it differs from the spec's, so that
+    /// the managers set it again.
+    pub fn described_route(&self, certificates: Option<&Path>) -> Route {
+        let mut route = self.route.clone();
+        if self.certificate_version != certificate_version(&route, certificates) {
+            route.certificate = route.certificate.map(|it| format!("an earlier version of {it}"));
+        }
+        route
+    }
+
+    /// Removes backends.
+    pub fn remove(&mut self, ids: &[String]) {
+        for id in ids {
+            self.backends.remove(id);
+            self.ports.remove(id);
+            self.unchecked.remove(id);
+        }
+    }
+
+    /// Adds backends, each at `IP` or `IP:PORT`. One with another address is left out, and reported in the error.
     pub fn add(&mut self, backends: &[Backend]) -> Result<(), Error> {
         let mut result = Ok(());
         for Backend { id, address, .. } in backends {
-            match address.parse() {
-                Ok(address) => drop(self.backends.insert(id.clone(), address)),
+            let with_port = || address.parse().map(|it: SocketAddr| (it.ip(), Some(it.port())));
+            match address.parse().map(|it: IpAddr| (it, None)).or_else(|_| with_port()) {
+                Ok((address, port)) => {
+                    self.backends.insert(id.clone(), address);
+                    self.ports.remove(id);
+                    self.ports.extend(port.map(|it| (id.clone(), it)));
+                }
                 Err(_) => {
                     result = Err(Error::invalid(format!(
                         "the IP address of `{id}` is not known; set SourceKeySelector to a template that gives it"
@@ -82,7 +187,9 @@ impl Entry {
 
 /// Refuses a route that cannot be written into a configuration safely, and a name after the plugin's own.
 pub fn check(name: &str, route: &Route, certificates: Option<&Path>) -> Result<(), Error> {
-    check_name(name)?;
+    if !host_of(name)?.is_empty() && !route.load_balancer_protocol.starts_with("HTTP") {
+        return Err(Error::invalid("only HTTP and HTTPS can be routed by host name"));
+    }
     for protocol in [&route.load_balancer_protocol, &route.protocol] {
         if !["HTTP", "HTTPS", "TCP", "SSL"].contains(&protocol.as_str()) {
             return Err(Error::invalid(format!(
@@ -103,12 +210,14 @@ pub fn check(name: &str, route: &Route, certificates: Option<&Path>) -> Result<(
     certificate(route, certificates).map(drop)
 }
 
-/// Such a plugin serves one load balancer, which has no name of its own.
-pub fn check_name(name: &str) -> Result<(), Error> {
-    if name.is_empty() {
-        Ok(())
-    } else {
-        Err(Error::invalid(format!("this plugin has one load balancer; remove `/{name}` from L4Plugin")))
+/// The host name in the name of a load balancer. Such a plugin serves one load balancer, which has no other name.
+pub fn host_of(name: &str) -> Result<&str, Error> {
+    match name.strip_prefix(SITE_PREFIX) {
+        Some(host) if is_host_name(host) => Ok(host),
+        None if name.is_empty() => Ok(name),
+        _ => {
+            Err(Error::invalid(format!("this plugin has one load balancer; remove `/{name}` from L4Plugin")))
+        }
     }
 }
 
@@ -135,6 +244,12 @@ pub fn certificate(route: &Route, directory: Option<&Path>) -> Result<Option<Pat
     } else {
         Err(Error::invalid(format!("the certificate {} does not exist", path.display())))
     }
+}
+
+/// The plugin may not be allowed to read the key, so this goes by the file's metadata.
+fn certificate_version(route: &Route, directory: Option<&Path>) -> String {
+    let file = certificate(route, directory).ok().flatten().and_then(|it| it.metadata().ok());
+    file.map(|it| format!("{}-{}-{}.{}", it.ino(), it.len(), it.mtime(), it.mtime_nsec())).unwrap_or_default()
 }
 
 /// Reads the table from a file. A file without our table is an error, so that a foreign file is never overwritten.
@@ -175,11 +290,52 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("routes");
         let backends = (0..50).map(|it| (format!("a\n{{{{ {it}"), IpAddr::from([10, 0, 0, it]))).collect();
-        let table = RouteTable::from([(80, Entry { route: route(), check: None, backends })]);
+        let entry = Entry { route: route(), backends, ..Entry::default() };
+        let table =
+            ["", "vhost:a.example"].map(|name| (Site::of(name, 80).expect("a name"), entry.clone())).into();
         save(&path, &table, "text").expect("it is written");
         assert_eq!(load(&path), Ok(table));
         std::fs::write(&path, "frontend mine\n").expect("it is written");
         assert!(load(&path).is_err_and(|it| it.class == Class::Conflict));
+    }
+
+    #[test]
+    fn the_table_of_0_4_0_is_read() {
+        let text = r#"{"80":{"route":{"Port":8080},"check":null,"backends":{"a":"10.0.0.1"}}}"#;
+        let table: RouteTable = serde_json::from_str(text).expect("it is read");
+        let entry = &table[&Site::of("", 80).expect("a name")];
+        assert_eq!((entry.target_of("a"), entry.unchecked.len()), ("10.0.0.1:8080".parse().ok(), 0));
+    }
+
+    #[test]
+    fn a_backend_with_a_port_keeps_it_when_the_route_changes() {
+        let backend = |id: &str, address: &str| Backend {
+            id: id.into(),
+            address: address.into(),
+            ..Backend::default()
+        };
+        let mut entry = Entry { route: route(), ..Entry::default() };
+        entry
+            .add(&[backend("old", "[fd00::1]:8080"), backend("new", "fd00::2")])
+            .expect("both have an address");
+        entry.set_route(&Route { port: 9090, ..route() }, None, None);
+        let targets = Vec::from_iter(entry.targets().map(|(_, it)| it.to_string()));
+        assert_eq!(targets, ["[fd00::2]:9090", "[fd00::1]:8080"]);
+        assert_eq!(["old", "new"].map(|it| entry.address_of(it).unwrap()), ["[fd00::1]:8080", "fd00::2"]);
+    }
+
+    #[test]
+    fn a_route_whose_certificate_was_renewed_is_described_as_another() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (certificates, mut entry) = (Some(directory.path()), Entry::default());
+        let route =
+            Route { load_balancer_protocol: "HTTPS".into(), certificate: Some("a.pem".into()), ..route() };
+        for content in ["first", "renewed"] {
+            std::fs::write(directory.path().join("a.pem"), content).expect("it is written");
+            assert_ne!(entry.described_route(certificates), route);
+            entry.set_route(&route, None, certificates);
+            assert_eq!(entry.described_route(certificates), route);
+        }
     }
 
     #[test]
@@ -199,6 +355,9 @@ mod tests {
             path("/{{env}}"),
         ] {
             assert!(check("", &route, Some(Path::new("/etc"))).is_err(), "{route:?}");
+        }
+        for name in ["other", "vhost:", "vhost:a }\n  bind :22", "vhost:a`)"] {
+            assert!(check(name, &route(), None).is_err(), "{name}");
         }
         assert_eq!(check("", &path("/health?full=1"), None), Ok(()));
     }

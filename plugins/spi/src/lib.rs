@@ -131,7 +131,7 @@ pub use error::{Class, Error, STILL_RUNNING};
 pub use file::{read_limited, replace_file};
 pub use finding::Finding;
 pub use generation::Generation;
-pub use interface::balancer::{Backend, BackendState, BalancerState, Balancers, from_l4};
+pub use interface::balancer::{Backend, BackendState, BalancerFeatures, BalancerState, Balancers, from_l4};
 pub use interface::controller::{Controller, Enforced};
 pub use interface::event::{Event, Events};
 pub use interface::flavor::{Flavors, Index, Source, Verdict};

@@ -3,20 +3,21 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-use kit::route_table::{self, Entry, RouteTable};
+use kit::route_table::{self, Entry, RouteTable, Site};
 use kit::tags::Codec;
 use spi::Error;
 
 pub(crate) const SERVER_NAMES: Codec =
     Codec { allows: |it| it.is_ascii_alphanumeric() || ".-".contains(it), escape: '_', max_length: 256 };
 
+#[derive(Clone)]
 pub(crate) struct Settings {
     pub(crate) bind: IpAddr,
     pub(crate) certificates: Option<PathBuf>,
 }
 
-pub(crate) fn proxy_name(port: u32) -> String {
-    format!("infrakit_{port}")
+pub(crate) fn proxy_name(Site { port, host }: &Site) -> String {
+    if host.is_empty() { format!("infrakit_{port}") } else { format!("infrakit_{port}_{host}") }
 }
 
 pub(crate) fn server_name(id: &str) -> Result<String, Error> {
@@ -24,44 +25,88 @@ pub(crate) fn server_name(id: &str) -> Result<String, Error> {
     name.ok_or_else(|| Error::invalid("the ID of a backend is empty, or too long for the name of a server"))
 }
 
+/// A check of the route's own port follows a backend that has another one.
+pub(crate) fn check_port(entry: &Entry, target: SocketAddr) -> u32 {
+    entry.check.map(|it| it.port).filter(|it| *it != entry.route.port).unwrap_or(target.port().into())
+}
+
 /// The same in the file and in `add server`, which ignores `default-server`.
-pub(crate) fn server_settings(entry: &Entry) -> String {
-    let check = match entry.check {
-        Some(it) => format!(
-            "check port {} inter {}ms rise {} fall {}",
-            it.port, it.interval, it.healthy, it.unhealthy
-        ),
-        None => "check".to_owned(),
-    };
-    if entry.has_tls_backends() { format!("{check} ssl verify none") } else { check }
+pub(crate) fn server_settings(entry: &Entry, id: &str, target: SocketAddr) -> String {
+    let port = check_port(entry, target);
+    let mut settings = format!("weight {} check port {port}", u8::from(!entry.unchecked.contains(id)));
+    if let Some(it) = entry.check {
+        settings += &format!(" inter {}ms rise {} fall {}", it.interval, it.healthy, it.unhealthy);
+    }
+    if entry.has_tls_backends() {
+        settings += " ssl verify none";
+    }
+    // With `port`, a check uses TLS only on request.
+    if entry.has_tls_backends() && port == u32::from(target.port()) {
+        settings += " check-ssl";
+    }
+    settings
 }
 
 pub(crate) fn render(table: &RouteTable, settings: &Settings) -> String {
+    // HAProxy would not start with a certificate that has been deleted. The managers report the missing route.
+    let certificate = |it: &Entry| route_table::certificate(&it.route, settings.certificates.as_deref()).ok();
+    let sites =
+        Vec::from_iter(table.iter().filter_map(|(site, entry)| Some((site, entry, certificate(entry)?))));
     let mut lines = Vec::new();
-    for (port, entry) in table {
-        let mut bind = format!("  bind {}", SocketAddr::new(settings.bind, *port as u16));
-        match route_table::certificate(&entry.route, settings.certificates.as_deref()) {
-            Ok(None) => {}
-            Ok(Some(path)) => bind += &format!(" ssl crt '{}'", path.display()),
-            // HAProxy would not start with a certificate that has been deleted. The managers report the missing route.
-            Err(_) => continue,
+    for on_port in sites.chunk_by(|a, b| a.0.port == b.0.port) {
+        let (first, entry, _) = &on_port[0];
+        let section = if first.host.is_empty() { "listen" } else { "frontend" };
+        lines.push(format!("\n{section} infrakit_{}", first.port));
+        let files: String =
+            on_port.iter().filter_map(|it| Some(format!(" crt '{}'", it.2.as_ref()?.display()))).collect();
+        let tls = if files.is_empty() { "" } else { " ssl" };
+        lines.push(format!("  bind {}{tls}{files}", SocketAddr::new(settings.bind, first.port as u16)));
+        lines.extend(front_settings(entry));
+        let named = || on_port.iter().filter(|it| !it.0.host.is_empty());
+        let is_shared = on_port.iter().filter(|it| !it.1.is_pending).count() > 1;
+        for (site, ..) in named().filter(|it| !it.1.is_pending) {
+            let condition = format!(" if {{ req.hdr(host),field(1,:) -i -m str {} }}", site.host);
+            lines.push(format!(
+                "  use_backend {}{}",
+                proxy_name(site),
+                if is_shared { &condition } else { "" }
+            ));
         }
-        lines.extend([format!("\nlisten {}", proxy_name(*port)), bind]);
-        let fixed: &[&str] = if entry.is_http() {
-            &["mode http", "option forwardfor", "option idle-close-on-response"]
-        } else {
-            &["mode tcp"]
-        };
-        lines.extend(
-            fixed.iter().chain(&["balance roundrobin", "option redispatch 1"]).map(|it| format!("  {it}")),
-        );
-        lines.extend(entry.route.health_monitor_path.iter().map(|it| format!("  option httpchk GET '{it}'")));
-        lines.extend(entry.check.map(|it| format!("  timeout check {}ms", it.timeout)));
-        for (name, address) in
-            entry.backends.iter().filter_map(|(id, address)| Some((server_name(id).ok()?, address)))
-        {
-            lines.push(format!("  server {name} {} {}", entry.target(*address), server_settings(entry)));
+        if first.host.is_empty() {
+            lines.extend(back_settings(entry));
+        }
+        for (site, entry, _) in named() {
+            lines.extend([format!("\nbackend {}", proxy_name(site)), "  mode http".to_owned()]);
+            lines.extend(back_settings(entry));
         }
     }
     lines.join("\n") + "\n"
+}
+
+fn front_settings(entry: &Entry) -> Vec<String> {
+    if !entry.is_http() {
+        return vec!["  mode tcp".to_owned()];
+    }
+    let scheme = format!(
+        "http-request set-header X-Forwarded-Proto {}",
+        entry.route.load_balancer_protocol.to_lowercase()
+    );
+    ["mode http", "option forwardfor", "option idle-close-on-response", &scheme]
+        .map(|it| format!("  {it}"))
+        .into()
+}
+
+fn back_settings(entry: &Entry) -> Vec<String> {
+    let mut lines = vec!["  balance roundrobin".to_owned(), "  option redispatch 1".to_owned()];
+    // Without a check of its own, the route would get that of the `defaults` section.
+    lines.push(match &entry.route.health_monitor_path {
+        Some(path) => format!("  option httpchk GET '{path}'"),
+        None => "  option tcp-check".to_owned(),
+    });
+    lines.extend(entry.check.map(|it| format!("  timeout check {}ms", it.timeout)));
+    for (id, target) in entry.targets() {
+        let Ok(name) = server_name(id) else { continue };
+        lines.push(format!("  server {name} {target} {}", server_settings(entry, id, target)));
+    }
+    lines
 }

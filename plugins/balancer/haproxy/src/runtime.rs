@@ -1,7 +1,7 @@
 //! HAProxy's master socket, through which the runtime API of each worker process is reached.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -16,14 +16,27 @@ const MAX_RESPONSE: u64 = 64 << 20;
 
 pub(crate) struct Master(pub(crate) PathBuf);
 
+/// The servers of each proxy, by their names.
+pub(crate) type Proxies = BTreeMap<String, BTreeMap<String, Server>>;
+
 /// A row of `show stat`.
 pub(crate) struct Server {
-    pub(crate) name: String,
-    pub(crate) address: Option<IpAddr>,
-    pub(crate) status: String,
-    pub(crate) check: String,
+    pub(crate) address: Option<SocketAddr>,
+    status: String,
+    check: String,
     /// Open and queued, in all workers.
     pub(crate) sessions: u64,
+}
+
+impl Server {
+    pub(crate) fn is(&self, status: &str) -> bool {
+        self.status.split(' ').next() == Some(status)
+    }
+
+    /// A new server is up before its first check.
+    pub(crate) fn has_passed(&self) -> bool {
+        !self.is("MAINT") && !self.is("DOWN") && self.check.ends_with("OK")
+    }
 }
 
 impl Master {
@@ -62,8 +75,15 @@ impl Master {
         }
     }
 
-    /// The servers of each proxy of the current worker.
-    pub(crate) async fn proxies(&self) -> Result<BTreeMap<String, Vec<Server>>, Error> {
+    /// Whether HAProxy runs beside the plugin, and not in a container of its own.
+    pub(crate) async fn is_local(&self) -> bool {
+        let name =
+            self.workers().await.ok().and_then(|it| std::fs::read(format!("/proc/{}/comm", it[0])).ok());
+        name.is_some_and(|it| it.starts_with(b"haproxy"))
+    }
+
+    /// Those of the current worker.
+    pub(crate) async fn proxies(&self) -> Result<Proxies, Error> {
         let workers = self.workers().await?;
         let current = self.send(&format!("@!{} show stat -1 6 -1", workers[0])).await?;
         let mut proxies =
@@ -73,11 +93,8 @@ impl Master {
             let old = parse_stats(&self.send(&format!("@!{worker} show stat -1 6 -1")).await?);
             for (proxy, servers) in old.unwrap_or_default() {
                 let Some(known) = proxies.get_mut(&proxy) else { continue };
-                for server in servers.into_iter().filter(|it| it.sessions > 0) {
-                    match known.iter_mut().find(|it| it.name == server.name) {
-                        Some(same) => same.sessions += server.sessions,
-                        None => known.push(server),
-                    }
+                for (name, server) in servers.into_iter().filter(|(_, it)| it.sessions > 0) {
+                    known.entry(name).and_modify(|it| it.sessions += server.sessions).or_insert(server);
                 }
             }
         }
@@ -86,11 +103,15 @@ impl Master {
 
     /// Waits for a new worker. Before version 2.7, the command itself has no response.
     pub(crate) async fn reload(&self) -> Result<(), Error> {
-        let (before, until) = (self.workers().await?, Instant::now() + RELOAD_TIMEOUT);
+        let (before, until) = (self.send("show proc").await?, Instant::now() + RELOAD_TIMEOUT);
         let response = self.send("reload").await.unwrap_or_default();
         while Instant::now() < until && !response.starts_with("Success=0") {
-            if self.workers().await.is_ok_and(|it| !before.contains(&it[0])) {
+            let now = self.send("show proc").await.unwrap_or_default();
+            if workers_in(&now).first().is_some_and(|it| !workers_in(&before).contains(it)) {
                 return Ok(());
+            }
+            if failed_reloads(&now) > failed_reloads(&before) {
+                break;
             }
             sleep(Duration::from_millis(25)).await;
         }
@@ -108,11 +129,17 @@ fn workers_in(processes: &str) -> Vec<u32> {
     processes.lines().filter_map(pid).collect()
 }
 
+/// How many reloads in a row have failed.
+fn failed_reloads(processes: &str) -> u32 {
+    let count = processes.split_once("[failed: ").and_then(|it| it.1.split_once(']'));
+    count.and_then(|it| it.0.parse().ok()).unwrap_or(0)
+}
+
 /// `None` unless the text is a whole table, which ends with an empty line.
-fn parse_stats(text: &str) -> Option<BTreeMap<String, Vec<Server>>> {
+fn parse_stats(text: &str) -> Option<Proxies> {
     let mut lines = text.strip_prefix("# ")?.strip_suffix("\n\n")?.lines();
     let columns: Vec<&str> = lines.next()?.split(',').collect();
-    let mut proxies = BTreeMap::<String, Vec<Server>>::new();
+    let mut proxies = Proxies::new();
     for line in lines {
         let row = cells(line);
         let cell = |name: &str| {
@@ -120,13 +147,15 @@ fn parse_stats(text: &str) -> Option<BTreeMap<String, Vec<Server>>> {
         };
         let servers = proxies.entry(cell("pxname").to_owned()).or_default();
         if cell("type") == "2" {
-            servers.push(Server {
-                name: cell("svname").to_owned(),
-                address: cell("addr").parse::<SocketAddr>().ok().map(|it| it.ip()),
-                status: cell("status").to_owned(),
-                check: cell("check_status").to_owned(),
-                sessions: ["scur", "qcur"].iter().filter_map(|it| cell(it).parse::<u64>().ok()).sum(),
-            });
+            servers.insert(
+                cell("svname").to_owned(),
+                Server {
+                    address: cell("addr").parse().ok(),
+                    status: cell("status").to_owned(),
+                    check: cell("check_status").to_owned(),
+                    sessions: ["scur", "qcur"].iter().filter_map(|it| cell(it).parse::<u64>().ok()).sum(),
+                },
+            );
         }
     }
     Some(proxies)
@@ -152,7 +181,7 @@ mod tests {
             "# pxname,svname,qcur,scur,last_chk,status,type\na,s1,1,2,\"x, y\",UP,2\nb,BACKEND,0,0,,UP,1\n\n";
         let proxies = parse_stats(text).expect("a whole table");
         assert_eq!(
-            (proxies["a"][0].sessions, proxies["a"][0].status.as_str(), proxies["b"].len()),
+            (proxies["a"]["s1"].sessions, proxies["a"]["s1"].status.as_str(), proxies["b"].len()),
             (3, "UP", 0)
         );
         assert!((0..text.len()).all(|end| parse_stats(&text[..end]).is_none()));

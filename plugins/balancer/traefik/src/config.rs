@@ -1,24 +1,28 @@
 //! Renders the routes as Traefik's dynamic configuration. It is JSON, which is also YAML.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::path::Path;
 
-use kit::route_table::{self, Entry, RouteTable};
+use kit::route_table::{self, Entry, RouteTable, Site};
 use serde_json::{Value, json};
 
-pub(crate) fn service_name(port: u32) -> String {
-    format!("infrakit-{port}")
+pub(crate) fn service_name(Site { port, host }: &Site) -> String {
+    if host.is_empty() {
+        format!("infrakit-{port}")
+    } else {
+        format!("infrakit-{port}-{}", host.replace('.', "_"))
+    }
 }
 
 /// A backend as Traefik names it.
-pub(crate) fn server_of(entry: &Entry, address: IpAddr) -> String {
+pub(crate) fn server_of(entry: &Entry, target: SocketAddr) -> String {
     let scheme = match (entry.is_http(), entry.has_tls_backends()) {
         (true, true) => "https://",
         (true, false) => "http://",
         (false, _) => "",
     };
-    format!("{scheme}{}", entry.target(address))
+    format!("{scheme}{target}")
 }
 
 /// `entry_points` has Traefik's name for each port.
@@ -30,24 +34,34 @@ pub(crate) fn render(
     // Traefik ignores an empty configuration, and would keep the last route.
     let mut all = json!({"http": {"serversTransports": {"infrakit": {"insecureSkipVerify": true}}}});
     let mut files = Vec::new();
-    for (port, entry) in table {
-        let (name, is_http) = (service_name(*port), entry.is_http());
+    for (site, entry) in table {
+        let (name, is_http) = (service_name(site), entry.is_http());
         let (Some(entry_point), Ok(certificate)) =
-            (entry_points.get(port), route_table::certificate(&entry.route, certificates))
+            (entry_points.get(&site.port), route_table::certificate(&entry.route, certificates))
         else {
             continue;
         };
-        if entry.backends.is_empty() && !is_http {
+        if entry.is_pending || entry.backends.is_empty() && !is_http {
             continue;
         }
-        // The lowest priority, so that the operator's own routers on the entry point come first.
-        let rule = if is_http { "PathPrefix(`/`)" } else { "HostSNI(`*`)" };
-        let mut router = json!({"entryPoints": [entry_point], "rule": rule, "priority": 1, "service": name});
+        // The lowest priorities, so that the operator's own routers on the entry point come first.
+        let is_named = !site.host.is_empty()
+            && route_table::on_port(table, site.port).filter(|it| !it.1.is_pending).nth(1).is_some();
+        let (rule, priority) = match is_http {
+            true if is_named => (format!("Host(`{}`)", site.host), 2),
+            true => ("PathPrefix(`/`)".to_owned(), 1),
+            false => ("HostSNI(`*`)".to_owned(), 1),
+        };
+        let mut router =
+            json!({"entryPoints": [entry_point], "rule": rule, "priority": priority, "service": name});
         if let Some(file) = certificate {
             router["tls"] = json!({});
             files.push(json!({"certFile": file, "keyFile": file}));
         }
         let section = &mut all[if is_http { "http" } else { "tcp" }];
+        if !is_http && entry.has_tls_backends() {
+            section["serversTransports"]["infrakit"] = json!({"tls": {"insecureSkipVerify": true}});
+        }
         section["routers"][&name] = router;
         section["services"][&name] = json!({"loadBalancer": balancer(entry)});
     }
@@ -59,21 +73,26 @@ pub(crate) fn render(
 }
 
 fn balancer(entry: &Entry) -> Value {
-    let server = |it: &IpAddr| match entry.is_http() {
-        true => json!({"url": server_of(entry, *it)}),
-        false => json!({"address": server_of(entry, *it), "tls": entry.has_tls_backends()}),
+    let server = |(_, it): (&String, SocketAddr)| match entry.is_http() {
+        true => json!({"url": server_of(entry, it)}),
+        false => json!({"address": server_of(entry, it), "tls": entry.has_tls_backends()}),
     };
-    let mut balancer = if entry.is_http() { json!({"serversTransport": "infrakit"}) } else { json!({}) };
+    let has_transport = entry.is_http() || entry.has_tls_backends();
+    let mut balancer = if has_transport { json!({"serversTransport": "infrakit"}) } else { json!({}) };
     if !entry.backends.is_empty() {
-        balancer["servers"] = entry.backends.values().map(server).collect();
+        balancer["servers"] = entry.targets().map(server).collect();
     }
     if let Some(path) = entry.route.health_monitor_path.as_ref().filter(|_| entry.is_http()) {
         balancer["healthCheck"] = match entry.check {
             Some(it) => {
-                json!({"path": path, "port": it.port, "interval": format!("{}ms", it.interval), "timeout": format!("{}ms", it.timeout)})
+                json!({"path": path, "interval": format!("{}ms", it.interval), "timeout": format!("{}ms", it.timeout)})
             }
             None => json!({"path": path}),
         };
+        // Without a port, each backend is checked on its own.
+        if let Some(check) = entry.check.filter(|it| it.port != entry.route.port) {
+            balancer["healthCheck"]["port"] = check.port.into();
+        }
     }
     balancer
 }

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use kit::route_table::{self, RouteTable};
+use kit::route_table::{self, RouteTable, Site};
 use spi::{
-    Backend, BackendState, BalancerState, Balancers, Error, HealthCheck, Kind, KindOption, NotMade, Plugin,
-    Route, Schema, Setup,
+    Backend, BackendState, BalancerFeatures, BalancerState, Balancers, Error, HealthCheck, Kind, KindOption,
+    NotMade, Plugin, Route, Schema, Setup,
 };
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -88,15 +88,15 @@ impl Traefik {
     }
 
     /// Waits until Traefik sends requests on this port to no server that the table lacks.
-    async fn until_applied(&self, table: &RouteTable, port: u32) -> Result<(), Error> {
+    async fn until_applied(&self, table: &RouteTable, site: &Site) -> Result<(), Error> {
         let until = Instant::now() + APPLY_TIMEOUT;
         let wanted: Vec<String> = table
-            .get(&port)
+            .get(site)
             .iter()
-            .flat_map(|entry| entry.backends.values().map(|it| server_of(entry, *it)))
+            .flat_map(|entry| entry.targets().map(|(_, it)| server_of(entry, it)))
             .collect();
         loop {
-            let servers = self.api.services().await?.remove(&service_name(port)).unwrap_or_default();
+            let servers = self.api.services().await?.remove(&service_name(site)).unwrap_or_default();
             if servers.keys().all(|it| wanted.contains(it)) {
                 return Ok(());
             }
@@ -125,51 +125,62 @@ impl Balancers for Traefik {
     }
 
     async fn describe(&self, name: &str) -> Result<BalancerState, Error> {
-        route_table::check_name(name)?;
+        let host = route_table::host_of(name)?;
         let (table, services) = (route_table::load(&self.file)?, self.api.services().await?);
         // Traefik does not report open connections.
         let mut state = BalancerState { reports_draining: false, ..BalancerState::default() };
-        for (port, entry) in table {
-            let backend = |(id, address): (&String, &std::net::IpAddr)| {
+        for (site, entry) in table.into_iter().filter(|(it, _)| it.host == host) {
+            let backend = |(id, target): (&String, std::net::SocketAddr)| {
                 let state = match services
-                    .get(&service_name(port))
-                    .and_then(|it| it.get(&server_of(&entry, *address)))
+                    .get(&service_name(&site))
+                    .and_then(|it| it.get(&server_of(&entry, target)))
                 {
                     Some(true) => BackendState::Serving,
                     Some(false) => BackendState::Unhealthy,
                     None => BackendState::Starting,
                 };
-                Backend { id: id.clone(), address: address.to_string(), state }
+                Backend { id: id.clone(), address: entry.address_of(id).unwrap_or_default(), state }
             };
-            state.backends.insert(port, entry.backends.iter().map(backend).collect());
-            state.routes.push(entry.route);
+            state.backends.insert(site.port, entry.targets().map(backend).collect());
+            state.routes.push(entry.described_route(self.certificates.as_deref()));
         }
         Ok(state)
     }
 
     async fn put_route(&self, name: &str, route: &Route, check: Option<&HealthCheck>) -> Result<(), Error> {
         self.validate(name, route).await?;
+        let site = Site::of(name, route.load_balancer_port)?;
         let put = |table: &mut RouteTable| {
-            let entry = table.entry(route.load_balancer_port).or_default();
-            (entry.route, entry.check) = (route.clone(), check.map(Into::into));
+            let entry = route_table::entry_of(table, &site);
+            entry.set_route(route, check.map(Into::into), self.certificates.as_deref());
         };
         self.change(put).await.map(drop)
     }
 
-    async fn remove_route(&self, _: &str, port: u32) -> Result<(), Error> {
-        self.change(|table| table.remove(&port)).await.map(drop)
+    async fn remove_route(&self, name: &str, port: u32) -> Result<(), Error> {
+        let site = Site::of(name, port)?;
+        self.change(|table| table.remove(&site)).await.map(drop)
     }
 
-    async fn register(&self, _: &str, port: u32, backends: &[Backend]) -> Result<(), Error> {
-        let (_, added) = self.change(|table| table.get_mut(&port).map(|it| it.add(backends))).await?;
+    async fn register(&self, name: &str, port: u32, backends: &[Backend]) -> Result<(), Error> {
+        let site = Site::of(name, port)?;
+        let add = |entry: &mut route_table::Entry| {
+            let added = entry.add(backends);
+            entry.is_pending &= entry.backends.is_empty();
+            added
+        };
+        let (_, added) = self.change(|table| table.get_mut(&site).map(add)).await?;
         added.unwrap_or_else(|| Err(Error::not_found(format!("port {port} has no route"))))
     }
 
-    async fn deregister(&self, _: &str, port: u32, ids: &[String]) -> Result<(), Error> {
-        let remove = |table: &mut RouteTable| {
-            table.get_mut(&port).map(|it| it.backends.retain(|id, _| !ids.contains(id)))
-        };
+    async fn deregister(&self, name: &str, port: u32, ids: &[String]) -> Result<(), Error> {
+        let site = Site::of(name, port)?;
+        let remove = |table: &mut RouteTable| table.get_mut(&site).map(|it| it.remove(ids));
         // The managers count the drain from the return of this call.
-        self.until_applied(&self.change(remove).await?.0, port).await
+        self.until_applied(&self.change(remove).await?.0, &site).await
+    }
+
+    async fn features(&self, _: &str) -> Result<BalancerFeatures, Error> {
+        Ok(BalancerFeatures::default().with_backend_ports().with_virtual_hosts())
     }
 }

@@ -15,6 +15,7 @@ use crate::call::Call;
 use crate::client::Client;
 use crate::error::{Class, Error};
 use crate::object::{Interface, Method, Object};
+use crate::reply::Fault;
 use crate::rpc::{self, Request, Typed};
 
 /// Its name and version.
@@ -30,6 +31,7 @@ pub(crate) static INTERFACE: Interface = Interface {
         Method::plain("RemoveRoute"),
         Method::plain("Register"),
         Method::plain("Deregister"),
+        Method::plain("Features"),
     ],
 };
 
@@ -75,6 +77,33 @@ pub struct BalancerState {
     pub reports_draining: bool,
 }
 
+/// The optional abilities of a load balancer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct BalancerFeatures {
+    /// The address of a backend may be `IP:PORT`. That port replaces the route's, and a description has the address as it was given.
+    pub backend_ports: bool,
+    /// The name `vhost:HOST` stands for the HTTP and HTTPS routes of one host name, which can share their ports with other routes.
+    pub virtual_hosts: bool,
+}
+
+impl BalancerFeatures {
+    /// The same with `backend_ports`.
+    #[must_use]
+    pub fn with_backend_ports(mut self) -> Self {
+        self.backend_ports = true;
+        self
+    }
+
+    /// The same with `virtual_hosts`.
+    #[must_use]
+    pub fn with_virtual_hosts(mut self) -> Self {
+        self.virtual_hosts = true;
+        self
+    }
+}
+
 /// The keys of a JSON object are strings, and the reader of replies does not convert them.
 fn by_port<'de, D: serde::Deserializer<'de>>(from: D) -> Result<BTreeMap<u32, Vec<Backend>>, D::Error> {
     let parsed =
@@ -104,6 +133,11 @@ pub trait Balancers: Send + Sync + 'static {
 
     /// Stops sending new requests to these backends. Requests in progress must be allowed to finish.
     async fn deregister(&self, name: &str, port: u32, ids: &[String]) -> Result<(), Error>;
+
+    /// What the load balancer can do beyond the required methods.
+    async fn features(&self, _name: &str) -> Result<BalancerFeatures, Error> {
+        Ok(BalancerFeatures::default())
+    }
 }
 
 /// The parameters of all methods.
@@ -141,6 +175,7 @@ impl Object for Served {
         let route = route.ok_or_else(|| Error::invalid("Route is missing"));
         match method {
             "Describe" => return rpc::done(&self.0.describe(&name).await?),
+            "Features" => return rpc::done(&self.0.features(&name).await?),
             "Validate" => self.0.validate(&name, &route?).await?,
             "PutRoute" => {
                 self.0.put_route(&name, &route?, health_check.map(HealthCheck::from).as_ref()).await?
@@ -196,6 +231,16 @@ impl Balancers for RemoteBalancers {
 
     async fn deregister(&self, name: &str, port: u32, ids: &[String]) -> Result<(), Error> {
         self.send("Balancer.Deregister", Params { ids: ids.to_vec(), ..Params::of(name, port) }).await
+    }
+
+    async fn features(&self, name: &str) -> Result<BalancerFeatures, Error> {
+        match self.0.call("Balancer.Features", &Params::of(name, 0), &Call::default()).await {
+            // Plugins of 0.4.0 lack the method, and each says so in its own words.
+            Err(Fault::Said { class: None | Some(Class::InvalidSpec), .. }) => {
+                Ok(BalancerFeatures::default())
+            }
+            reply => reply.map_err(|fault| fault.into_error(Class::Internal)),
+        }
     }
 }
 
