@@ -93,6 +93,7 @@ fn resize(group: &mut Group, size: u32, since: Timestamp) {
             instance,
             state: MemberState::Booting,
             since,
+            slot: number as u32,
             stays: false,
             is_current: true,
             node: None,

@@ -20,6 +20,7 @@ mod runner;
 mod selector;
 mod shared;
 pub(crate) mod status;
+mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -42,7 +42,10 @@ pub use pki::https::{CertificateFiles, Https};
 pub use pki::keyfile;
 use pki::{ca, keys};
 pub use raft::Profile;
-pub use spi::{Backend, BackendState, BalancerState, Balancers, Error as PluginError, HealthCheck, Route};
+pub use spi::{
+    Backend, BackendState, BalancerFeatures, BalancerState, Balancers, Error as PluginError, HealthCheck,
+    Route,
+};
 pub use telemetry::Telemetry;
 /// The name in 0.3.0.
 pub use world::InstanceEvent as Told;

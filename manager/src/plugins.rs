@@ -438,10 +438,7 @@ impl World for Plugins {
 
     async fn validate(&self, spec: &GroupSpec) -> Vec<Rejection> {
         // A spec that waited for its plugins has not been checked against the other groups yet.
-        let is_new = self
-            .state()
-            .group(&spec.id)
-            .is_none_or(|it| it.lifecycle == model::state::Lifecycle::PendingValidation);
+        let is_new = self.state().group(&spec.id).is_none_or(|it| it.awaits_validation());
         self.validate_among(spec, if is_new { std::slice::from_ref(spec) } else { &[] }).await
     }
 }

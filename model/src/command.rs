@@ -391,19 +391,31 @@ pub struct Declaration {
     pub spec: Spec,
     /// Refuse when the stored revision is another; 0 means "does not exist yet".
     pub if_revision: Option<Revision>,
-    /// Its plugins could not validate it: nothing is provisioned before they have accepted it.
+    /// Its plugins could not validate it: nothing is provisioned from it before they have accepted it.
     pub unvalidated: bool,
+    /// Its rollout does not wait for an update window. Since feature level 4.
+    pub ignores_windows: bool,
     pub origin: Origin,
 }
 
 impl Declaration {
     /// A declaration without a condition or an origin, of a spec that its plugins have validated.
     pub fn of(spec: impl Into<Spec>) -> Self {
-        Self { spec: spec.into(), if_revision: None, unvalidated: false, origin: Origin::default() }
+        Self {
+            spec: spec.into(),
+            if_revision: None,
+            unvalidated: false,
+            ignores_windows: false,
+            origin: Origin::default(),
+        }
     }
 
     fn level(&self) -> u32 {
-        if self.origin == Origin::default() { self.spec.level() } else { 3 }
+        match self.origin == Origin::default() {
+            _ if self.ignores_windows => 4,
+            true => self.spec.level(),
+            false => 3,
+        }
     }
 }
 

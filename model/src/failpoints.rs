@@ -69,6 +69,20 @@ pub enum Protection {
     RemovalCommitted,
     /// The failed first replacement in a quorum is replaced from the stable template.
     QuorumRestored,
+    /// A failed check of a member that no listing has shown to this leader gives no verdict.
+    UnlistedIsUnknown,
+    /// Unhealthy members stay in a load balancer while the breaker is open, or while nothing else serves.
+    DistrustedStay,
+    /// An autoscaler does not count members that are cut off, and falls back from a provider that cannot be listed.
+    ReachableCapacity,
+    /// An interrupted member serves until its successor does.
+    InterruptedServes,
+    /// A backend keeps the port of its own template.
+    BackendPorts,
+    /// A group heals and scales from its stable template while its plugins have not accepted the target.
+    StableWhileUnvalidated,
+    /// A restart also replaces the warm pool.
+    WarmPoolRestart,
 }
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
@@ -106,6 +120,18 @@ pub const OF_ROLLOUTS: [(&str, &[Protection]); 9] = [
     ("replaced-reason", &[Protection::ReplacedReason]),
     ("stop-first", &[Protection::StopFirst]),
     ("rename-in-turn", &[Protection::RenameInTurn]),
+];
+
+/// The failpoints that only the simulation of whole stacks notices. The breaker also keeps the backends that a new leader
+/// misjudges, so that protection is left out together with `UnlistedIsUnknown`.
+pub const OF_STACKS: [(&str, &[Protection]); 7] = [
+    ("unlisted-is-unknown+distrusted-stay", &[Protection::UnlistedIsUnknown, Protection::DistrustedStay]),
+    ("distrusted-stay", &[Protection::DistrustedStay]),
+    ("reachable-capacity", &[Protection::ReachableCapacity]),
+    ("interrupted-serves", &[Protection::InterruptedServes]),
+    ("backend-ports", &[Protection::BackendPorts]),
+    ("stable-while-unvalidated", &[Protection::StableWhileUnvalidated]),
+    ("warm-pool-restart", &[Protection::WarmPoolRestart]),
 ];
 
 /// Those that real processes can leave out, in the same way.

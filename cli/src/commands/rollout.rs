@@ -8,7 +8,7 @@ use super::group::{Wait, about, as_spec, finish_commit, wait_for};
 use super::{client, duration, request_id};
 use crate::global::{Format, Global};
 use crate::output::{self, ago, rfc3339};
-use crate::report::Failure;
+use crate::report::{Failure, warn};
 
 #[derive(Subcommand)]
 pub(crate) enum RolloutVerb {
@@ -74,6 +74,9 @@ pub(crate) enum RolloutVerb {
         /// template differs from the current template]
         #[arg(long, value_name = "REVISION")]
         to_revision: Option<u64>,
+        /// Do not wait for an update window (Updating.Windows)
+        #[arg(long)]
+        now: bool,
         #[command(flatten)]
         wait: Wait,
     },
@@ -125,10 +128,17 @@ pub(crate) async fn run(verb: RolloutVerb, global: &Global) -> Result<u8, Failur
             let reply = client.call(async |c| c.rollouts().restart(about.clone()).await).await?;
             finish_commit(&client, reply, &wait, global).await
         }
-        RolloutVerb::Undo { name, to_revision, wait } => {
-            let request = pb::UndoRequest { request_id: request_id(), group: name, to_revision };
+        RolloutVerb::Undo { name, to_revision, now, wait } => {
+            let request = pb::UndoRequest { request_id: request_id(), group: name.clone(), to_revision, now };
             let client = client(global).await?;
             let reply = client.call(async |c| c.rollouts().undo(request.clone()).await).await?;
+            // The change is stored, so a failure to read the status must not fail the command.
+            let rollout = client.call(async |c| c.rollouts().status(about(&name)).await).await;
+            if rollout.is_ok_and(|it| it.phase == "Running" && it.window_opens_ms.is_some()) {
+                warn(&format!(
+                    "the rollout waits for the next update window; to begin immediately, run `infrakit rollout undo {name} --now`"
+                ));
+            }
             finish_commit(&client, reply, &wait, global).await
         }
         RolloutVerb::History { name, revision } => history(name, revision, global).await,

@@ -26,6 +26,25 @@ async fn until_phase(cluster: &Cluster, phase: &str) -> pb::Rollout {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_undo_says_that_it_waits_for_a_window_and_can_skip_it() {
+    let cluster = Cluster::of(1).await;
+    for image in ["v1", "v2"] {
+        cluster.commit(&group("web", 2, image)).await.expect("it is accepted");
+        cluster.settles("web", 2).await;
+    }
+    let hour = (std::time::UNIX_EPOCH.elapsed().expect("a time").as_secs() / 3600 + 12) % 24;
+    cluster
+        .commit(&updated(2, "v2", &format!("{{Windows: ['{hour:02}:00-{hour:02}:30']}}")))
+        .await
+        .expect("it is accepted");
+    let (_, warning) = cluster.expect(0, "rollout undo web");
+    assert!(warning.contains("infrakit rollout undo web --now"), "{warning}");
+    let (_, warning) = cluster.expect(0, "rollout undo web --now --wait");
+    assert!(!warning.contains("window"), "{warning}");
+    assert!(cluster.expect(0, "group inspect web").0.contains("v1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rollout_goes_on_when_its_leader_dies_and_nothing_is_made_twice() {
     let options = Options {
         simulator: ["--set", "provision-delay=200ms"].map(String::from).into(),

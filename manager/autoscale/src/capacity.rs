@@ -3,7 +3,7 @@
 use model::{Millis, Timestamp};
 
 use crate::decision::{Level, members};
-use crate::inputs::{Group, MemberState};
+use crate::inputs::Group;
 use crate::memory::{Allocation, Exhausted};
 use crate::pass::Pass;
 
@@ -53,7 +53,11 @@ impl Pass<'_> {
         for (at, group, cause) in refusing {
             if has_alternative {
                 self.resizes[at].to = group.limits.nearest(group.filled()).min(group.size);
-                self.counted[at] = group.filled().saturating_sub(group.retrying).min(group.size);
+                self.counted[at] = group
+                    .filled()
+                    .saturating_sub(group.retrying)
+                    .min(group.size)
+                    .saturating_sub(group.absent());
                 self.skip_scale_up_delay();
             } else {
                 self.note(
@@ -75,9 +79,9 @@ impl Pass<'_> {
         let Some(group) = position(self.groups, &allocation.group).map(|at| &self.groups[at]) else { return };
         let end = Timestamp(allocation.began) + deadline;
         let is_old = |since: Timestamp| since.0 < allocation.began;
-        let ready =
-            group.members.iter().filter(|it| it.state == MemberState::Ready || is_old(it.since)).count()
-                as u32;
+        let ready = group.members.iter().filter(|it| it.state.is_healthy() || is_old(it.since)).count()
+            as u32
+            + group.absent();
         if ready >= group.size {
             return self.events.push(format!("group/{} has all its {}", group.id, members(group.size)));
         }
@@ -107,7 +111,7 @@ impl Pass<'_> {
         let Some(at) = position(self.groups, &allocation.group) else { return };
         let group = &self.groups[at];
         let floor = group.limits.nearest(allocation.from);
-        self.counted[at] = floor.min(group.size);
+        self.counted[at] = floor.min(group.size).saturating_sub(group.absent());
         if group.is_paused {
             return self.memory.releasing.push(allocation);
         }

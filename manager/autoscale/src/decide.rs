@@ -11,6 +11,10 @@ const WORKLOADS: &str = "workloads";
 
 pub fn decide(policy: &Policy, inputs: &Inputs<'_>, memory: &Memory) -> Decision {
     let mut pass = Pass::new(policy, inputs.groups, memory.clone(), inputs.now);
+    // Members that an operator has added get the whole delay.
+    if memory.size.is_some_and(|before| inputs.groups.iter().map(|it| it.size).sum::<u32>() > before) {
+        pass.memory.enough.clear();
+    }
     pass.handle_refusals();
     let (total, mut demand) = (pass.total(), Demand::default());
     let cluster = inputs.cluster.as_ref().and_then(|it| pass.value(WORKLOADS, it, &mut demand));
@@ -27,17 +31,19 @@ pub fn decide(policy: &Policy, inputs: &Inputs<'_>, memory: &Memory) -> Decision
     if withdrawn > 0 && !demand.is_complete() {
         demand.raise(total + withdrawn, "the size is held while a signal has no data".to_owned());
     }
-    if demand.size > policy.max {
+    let max = policy.max.saturating_sub(inputs.groups.iter().map(|it| it.drained).sum());
+    if demand.size > max {
         pass.note(
             "limit",
             Level::Steady,
             format!("{} are wanted, but Max is {}", members(demand.size), policy.max),
         );
     }
-    let desired = demand.size.min(policy.max);
+    let desired = demand.size.min(max);
 
     if demand.missing.is_some() {
-        pass.memory.enough.clear();
+        // No value of the signal could ask for more.
+        pass.memory.record_demand(max, total, inputs.now);
     } else if demand.is_complete() || desired > total {
         pass.memory.record_demand(desired, total, inputs.now);
     }
@@ -46,18 +52,21 @@ pub fn decide(policy: &Policy, inputs: &Inputs<'_>, memory: &Memory) -> Decision
     } else if !demand.is_awaited {
         pass.memory.shortage_since = None;
     }
-    if demand.is_complete() && !pass.is_resized() && pass.memory.releasing.is_empty() {
-        if desired < total {
+    if !pass.is_resized() && pass.memory.releasing.is_empty() {
+        if demand.missing.is_some() && max < total {
+            pass.shrink(max, &removals, &format!("Max is {}", policy.max));
+        } else if demand.is_complete() && desired < total {
             pass.shrink(desired, &removals, &demand.reason);
-        } else if desired == total && pass.is_settled() {
+        } else if demand.is_complete() && desired == total && pass.is_settled() {
             pass.add_temporary_members(layout);
         }
     }
-    let desired = if demand.is_complete() { desired } else { desired.max(total) };
+    let desired = if demand.is_complete() { desired } else { desired.max(total.min(max)) };
     if policy.dry_run {
         pass.only_recommend(memory);
     }
     pass.memory.grown.take_if(|_| inputs.signals.is_empty());
+    pass.memory.size = Some(pass.resizes.iter().map(|it| it.to).sum());
     pass.finish(desired)
 }
 

@@ -52,7 +52,7 @@ impl Pass<'_> {
 
     fn lacks(&mut self, name: &str, why: &str, demand: &mut Demand) {
         demand.missing.get_or_insert_with(|| name.to_owned());
-        self.note(name, Level::Trouble, format!("no data, so no member is removed: {why}"));
+        self.note(name, Level::Trouble, format!("no data, so no member within Max is removed: {why}"));
     }
 
     /// Adds `Spare` to a measured need.
@@ -65,7 +65,7 @@ impl Pass<'_> {
     }
 
     pub(crate) fn ready(&self) -> u32 {
-        self.groups.iter().map(|it| it.count(MemberState::Ready)).sum()
+        self.groups.iter().map(|it| it.count(MemberState::Doubtful)).sum()
     }
 
     pub(crate) fn read_signal(&mut self, Signal { name, reading }: &Signal, demand: &mut Demand) {

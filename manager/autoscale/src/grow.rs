@@ -112,7 +112,7 @@ impl<'a> Pass<'a> {
                 return;
             }
             self.add(first, 1, "to take over from a member of a fallback group");
-        } else if first == 0 && last_used == 0 {
+        } else if first == 0 && last_used == 0 && !groups[0].is_rolling {
             let missing = self.policy.warm_pool.saturating_sub(groups[0].warm);
             let count = missing.min(self.room(0)).min(self.policy.max.saturating_sub(total));
             if count == 0 || self.now.0 < self.memory.no_return_until {

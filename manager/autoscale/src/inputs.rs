@@ -69,8 +69,12 @@ pub struct Group {
     pub id: GroupId,
     pub size: u32,
     pub limits: SizeLimits,
-    /// One for each slot that has an instance and stays.
+    /// One for each slot that has an instance and stays, except those in `unreachable` and `drained`.
     pub members: Vec<Member>,
+    /// Members in a lasting outage of their zone or provider. They are no capacity, and cannot be removed.
+    pub unreachable: u32,
+    /// Members that an operator has drained. They are no capacity either, but count toward `Max`.
+    pub drained: u32,
     /// Slots with a create call under way.
     pub creating: u32,
     /// How many of those calls repeat one that was refused for lack of capacity.
@@ -86,6 +90,8 @@ pub struct Group {
     pub no_shrink: Option<String>,
     /// The node of a new member.
     pub template: Node,
+    /// Its rollout is not complete, so a new member might not have the template that the warm pool needs.
+    pub is_rolling: bool,
     /// The instances in its warm pool, including those that are still stopping.
     pub warm: u32,
     /// Those that can be started now.
@@ -97,7 +103,9 @@ pub struct Member {
     pub instance: InstanceRef,
     pub state: MemberState,
     pub since: Timestamp,
-    /// It is protected, or a manager runs on it.
+    /// The number of its slot.
+    pub slot: u32,
+    /// It is protected, a manager runs on it, it cannot be reached, or it is being replaced.
     pub stays: bool,
     /// It has the group's target template, so it may go to the warm pool.
     pub is_current: bool,
@@ -110,10 +118,22 @@ pub struct Member {
 /// In the order in which members are removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemberState {
-    /// Unhealthy, or drained by an operator.
+    /// Unhealthy or stopped.
     Unusable,
     Booting,
+    /// Healthy, but a load balancer does not serve it, or an outage has just begun.
+    Doubtful,
+    /// Healthy and new. Its load balancers do not serve it yet.
+    Registering,
+    /// It serves.
     Ready,
+}
+
+impl MemberState {
+    /// Whether the member is healthy, so that it can have workloads and is part of an average.
+    pub(crate) fn is_healthy(self) -> bool {
+        self >= MemberState::Doubtful
+    }
 }
 
 impl Group {
@@ -124,6 +144,8 @@ impl Group {
             size: 0,
             limits: SizeLimits::default(),
             members: Vec::new(),
+            unreachable: 0,
+            drained: 0,
             creating: 0,
             retrying: 0,
             leaving: 0,
@@ -132,23 +154,35 @@ impl Group {
             no_growth: None,
             no_shrink: None,
             template: Node::default(),
+            is_rolling: false,
             warm: 0,
             startable: Vec::new(),
         }
     }
 
-    /// The slots that have or are getting an instance.
-    pub(crate) fn filled(&self) -> u32 {
-        self.members.len() as u32 + self.creating
+    /// The slots whose member is no capacity, and is not replaced.
+    pub(crate) fn absent(&self) -> u32 {
+        self.unreachable + self.drained
     }
 
+    /// The slots that have or are getting an instance.
+    pub(crate) fn filled(&self) -> u32 {
+        self.members.len() as u32 + self.absent() + self.creating
+    }
+
+    /// The smallest size at which `Allocation.Min` members can serve.
+    pub(crate) fn min_size(&self) -> u32 {
+        self.limits.nearest(0) + self.absent()
+    }
+
+    /// How many members are in this state or a better one.
     pub(crate) fn count(&self, state: MemberState) -> u32 {
-        self.members.iter().filter(|it| it.state == state).count() as u32
+        self.members.iter().filter(|it| it.state >= state).count() as u32
     }
 
     /// Nothing is on its way in or out.
     pub(crate) fn is_settled(&self) -> bool {
-        self.members.len() as u32 == self.size
-            && self.creating + self.leaving + self.count(MemberState::Booting) == 0
+        let is_coming = |it: &Member| matches!(it.state, MemberState::Booting | MemberState::Registering);
+        self.filled() == self.size && self.creating + self.leaving == 0 && !self.members.iter().any(is_coming)
     }
 }

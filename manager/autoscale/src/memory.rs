@@ -15,6 +15,8 @@ pub struct Memory {
     pub(crate) shortage_since: Option<u64>,
     /// The sizes that would have been enough, from the largest and oldest to the smallest and newest.
     pub(crate) enough: Vec<Step>,
+    /// The sum of the groups' sizes after the last decision.
+    pub(crate) size: Option<u32>,
     /// When the groups last grew, and how many members were ready then.
     pub(crate) grown: Option<(u64, u32)>,
     /// The groups without capacity.

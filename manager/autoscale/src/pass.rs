@@ -11,7 +11,7 @@ pub(crate) struct Pass<'a> {
     pub(crate) policy: &'a Policy,
     pub(crate) groups: &'a [Group],
     pub(crate) now: Timestamp,
-    /// For each group, the slots that count toward the total. Slots that cannot be filled do not.
+    /// For each group, the slots that count toward the total. Slots that cannot be filled do not, nor those of absent members.
     pub(crate) counted: Vec<u32>,
     /// One for each group, changed or not.
     pub(crate) resizes: Vec<GroupResize>,
@@ -27,7 +27,7 @@ impl<'a> Pass<'a> {
             policy,
             groups,
             now,
-            counted: groups.iter().map(|it| it.size).collect(),
+            counted: groups.iter().map(|it| it.size.saturating_sub(it.absent())).collect(),
             resizes: groups.iter().map(|it| GroupResize::new(it.id.clone(), it.size, it.size)).collect(),
             memory,
             events: Vec::new(),

@@ -27,15 +27,25 @@ impl Pass<'_> {
         };
         let draining = self.groups.iter().map(|it| it.leaving as usize).sum::<usize>();
         let mut obstacle = removals.obstacle.clone();
-        for unit in removals.units.iter().take((self.total() - step.size) as usize) {
+        // Members that do not serve may have to stay. No serving member goes in their place.
+        let mut spare = [MemberState::Doubtful, MemberState::Ready].map(|state| {
+            (state, self.groups.iter().map(|it| it.count(state)).sum::<u32>().saturating_sub(step.size))
+        });
+        for unit in removals.units.iter().take(self.total().saturating_sub(step.size) as usize) {
+            let counts = |state: MemberState| unit.member.is_some_and(|it| it.state >= state);
+            if spare.iter().any(|(state, left)| counts(*state) && *left == 0) {
+                obstacle.get_or_insert_with(|| "too few other members serve".to_owned());
+                break;
+            }
             if self.resizes.iter().map(|it| it.remove.len() + it.park.len()).sum::<usize>() + draining
                 >= MAX_DRAINS
             {
                 obstacle = Some(format!("{draining} members are still being drained"));
                 break;
             }
-            if let Err(why) = self.remove(unit) {
-                obstacle = Some(why);
+            match self.remove(unit) {
+                Ok(()) => spare.iter_mut().filter(|it| counts(it.0)).for_each(|it| it.1 -= 1),
+                Err(why) => obstacle = Some(why),
             }
         }
         if !self.is_resized() {
@@ -71,7 +81,7 @@ impl Pass<'_> {
         let (group, resize) = (&self.groups[unit.group], &mut self.resizes[unit.group]);
         let staying = group.filled() - (resize.remove.len() + resize.park.len()) as u32;
         match (unit.member, &group.no_shrink) {
-            _ if resize.to <= group.limits.nearest(0) => {
+            _ if resize.to <= group.min_size() => {
                 return Err(format!("group/{} is at its Allocation.Min", group.id));
             }
             (None, _) if resize.to <= staying => return Err("a create call is under way".to_owned()),
@@ -83,7 +93,7 @@ impl Pass<'_> {
             (Some(member), None) => {
                 let has_room =
                     unit.group == 0 && group.warm + (resize.park.len() as u32) < self.policy.warm_pool;
-                let parks = has_room && member.is_current && member.state == MemberState::Ready;
+                let parks = has_room && member.is_current && member.state.is_healthy();
                 if parks { &mut resize.park } else { &mut resize.remove }.push(member.instance.clone());
             }
         }

@@ -164,16 +164,16 @@ impl<'a> Layout<'a> {
         sorted
     }
 
-    /// Empty slots and members that are not ready come first, and then the emptiest members. With `last_group_first`, the members
-    /// of a fallback group come before those of a preferred one.
+    /// Empty slots and members that do not serve come first, and then the emptiest members. With `last_group_first`, the members
+    /// of a fallback group come before those of a preferred one. Otherwise the highest slot goes first, as in `group scale`. Slots
+    /// take turns in the zones, so that keeps the zones balanced.
     pub(crate) fn removals(mut self, groups: &[Group], last_group_first: bool) -> Removals<'a> {
         let (mut units, targets) = (std::mem::take(&mut self.units), self.fullest_first());
-        let mut spare: Vec<u32> =
-            groups.iter().map(|it| it.size - it.limits.nearest(0).min(it.size)).collect();
+        let mut spare: Vec<u32> = groups.iter().map(|it| it.size.saturating_sub(it.min_size())).collect();
         units.sort_by_cached_key(|it| {
             let load = it.bins.iter().map(|at| self.packing.bins[*at].load()).max();
             let preference = Reverse(if last_group_first { it.group } else { 0 });
-            (it.member.map(|it| it.state), preference, load, Reverse(it.member.map(|it| it.since)))
+            (it.member.map(|it| it.state), preference, load, Reverse(it.member.map(|it| it.slot)))
         });
         let (mut removals, mut kept) = (Removals::default(), Vec::new());
         for unit in units {
@@ -205,9 +205,9 @@ impl<'a> Layout<'a> {
         if unit.member.is_some_and(|it| it.stays)
             || unit.bins.iter().any(|it| self.packing.bins[*it].node.manager)
         {
-            return Err(format!("{name} is protected or runs a manager"));
+            return Err(format!("{name} is protected, runs a manager, is unreachable or is being replaced"));
         }
-        if unit.member.is_some_and(|it| it.state == MemberState::Ready) {
+        if unit.member.is_some_and(|it| it.state.is_healthy()) {
             if self.has_cluster && unit.bins.is_empty() {
                 return Err(format!("the orchestrator shows no node for {name}"));
             }

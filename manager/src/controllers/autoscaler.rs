@@ -15,7 +15,7 @@ use model::objects::ObjectSpec;
 use model::objects::autoscaler::Autoscaler;
 use model::objects::change::ReportedChanges;
 
-use super::context::Context;
+use super::context::{Context, GroupView};
 use super::controller::{Controller, Preview, Proposal};
 use super::status::{Item, Progress, Status, counted};
 use crate::world::World;
@@ -81,8 +81,10 @@ impl<W: World> Controller<W> for AutoscalerController {
         let signals = self.signals.read(&self.spec, &views, &records, context);
         let (snapshots, cluster) = self.signals.cluster(&self.spec, &views);
         let merged = snapshots.iter().find_map(|it| *it);
-        let describe =
-            |(view, snapshot)| groups::describe(&context.state, view, snapshot, merged, &mut records);
+        let describe = |(view, snapshot): (&GroupView, _)| {
+            let ingresses = context.ingresses_of(&view.state.spec.id);
+            groups::describe(&context.state, view, &ingresses, snapshot, merged, &mut records)
+        };
         let groups: Vec<_> = views.iter().zip(snapshots).map(describe).collect();
         let now = context.now();
         let Decision { memory, resizes, events, notes, desired, wake_at } = autoscale::decide(

@@ -22,6 +22,7 @@ use super::balancer_states::RecentStates;
 use super::observer::Latest;
 use super::shared::{Assessment, Shared};
 use super::status::{Item, Progress};
+use super::traffic::Ingresses;
 use crate::world::World;
 
 pub(crate) struct Context<W: World> {
@@ -42,7 +43,7 @@ pub(crate) struct Context<W: World> {
 pub(super) struct GroupView {
     pub(super) state: Arc<GroupState>,
     pub(super) assessment: Option<Arc<Assessment>>,
-    now: Timestamp,
+    pub(super) now: Timestamp,
 }
 
 impl GroupView {
@@ -151,7 +152,11 @@ impl<W: World> Context<W> {
         Some(GroupView { state, assessment: self.shared.assessments.of(id), now: self.shared.clock.now() })
     }
 
-    /// The same for a group that belongs to this object.
+    pub(super) fn ingresses_of(&self, group: &GroupId) -> Ingresses {
+        Ingresses::of(group, &self.state, &self.shared.assessments)
+    }
+
+    /// The same as [`Context::group`], for a group that belongs to this object.
     pub(super) fn owned(&mut self, id: &GroupId) -> Option<GroupView> {
         if self.object.owned.contains(id) { self.group(id) } else { None }
     }

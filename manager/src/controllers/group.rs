@@ -260,7 +260,7 @@ impl<W: World> Reconciler<W> {
         self.observed.bounds = published.state.bounds(published.index, &self.id);
         if self.validated.0 != group.revision {
             // Whoever declared it has asked the plugins, unless it waits for them.
-            let waits = group.lifecycle == Lifecycle::PendingValidation;
+            let waits = group.awaits_validation();
             self.validated = (group.revision, if waits { Timestamp(0) } else { now });
             self.observed.unaccepted.clear();
         }
@@ -326,6 +326,7 @@ impl<W: World> Reconciler<W> {
         for (plugin, view) in &mut self.observed.views {
             view.follow(plugin, &group.roster);
         }
+        self.refresh_departures(&published.state, group);
         let Observed { unchecked, health, .. } = &mut self.observed;
         unchecked.retain(|it| !health.contains_key(it));
         // Samples of ready members are dropped, so that a large group costs little. A member of an abandoned template keeps the

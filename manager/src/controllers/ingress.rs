@@ -3,29 +3,40 @@
 //! It records a route or a backend before it adds one, and changes only what it has recorded. It also holds each member that it
 //! registers, which keeps the member from being destroyed until it is deregistered and drained.
 
+mod calls;
+mod leaving;
 mod plan;
+mod ports;
 mod preview;
 mod record;
+mod sites;
+mod sources;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::join_all;
+use model::failpoints::{Protection, is_left_out};
 use model::objects::ObjectSpec;
 use model::objects::change::ReportedChanges;
 use model::objects::ingress::Ingress;
-use model::{InstanceRef, PluginName};
-use spi::{Balancers, Class};
+use model::state::ObjectState;
+use model::{InstanceRef, PluginName, State};
+use spi::{BalancerState, Balancers, Class};
 use tokio::time::Instant;
 
 use super::context::Context;
 use super::controller::{Controller, Preview, Proposal};
 use super::status::{Progress, Status, counted};
 use crate::world::World;
-use plan::{Drains, Inputs, Steps};
-use record::Records;
-use wanted::{Sources, Wanted};
+use calls::Calls;
+use plan::{Carrying, Drains, Inputs, Steps};
+use record::{Member, Records};
+use sources::Sources;
+use wanted::Wanted;
 
 const DEFAULT_SYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// The default interval grows by this for each object of the cluster, so that all together sync at most 20 times a second.
@@ -37,6 +48,9 @@ pub(super) struct IngressController {
     spec: Ingress,
     sources: Sources,
     drains: BTreeMap<PluginName, Drains>,
+    carrying: Carrying,
+    /// Since when each load balancer has not answered.
+    failing_since: BTreeMap<PluginName, Instant>,
     last: Option<LastSync>,
 }
 
@@ -51,7 +65,14 @@ struct LastSync {
 impl IngressController {
     pub(super) fn new(spec: &ObjectSpec) -> Self {
         let spec = spec.read(Ingress::read);
-        Self { sources: Sources::new(&spec), spec, drains: BTreeMap::new(), last: None }
+        Self {
+            sources: Sources::new(&spec),
+            spec,
+            drains: BTreeMap::new(),
+            carrying: Carrying::new(),
+            failing_since: BTreeMap::new(),
+            last: None,
+        }
     }
 
     fn sync_interval(&self, objects: usize) -> Duration {
@@ -68,28 +89,45 @@ impl IngressController {
         let mut status = Status::new(String::new(), wanted.notes.clone());
         let mut names: BTreeSet<PluginName> = wanted.balancers.keys().cloned().collect();
         names.extend(Records::all(&context.object).into_keys());
-        let mut not_serving = BTreeSet::new();
-        for name in &names {
-            match self.sync(context, name, wanted, newer_than).await {
+        let (mut not_serving, mut silent) = (BTreeSet::new(), BTreeSet::new());
+        let mut unconfirmed = BTreeSet::<&InstanceRef>::new();
+        let mut results = BTreeMap::new();
+        for of_plugin in Vec::from_iter(&names).chunk_by(|one, next| one.lookup() == next.lookup()) {
+            results.extend(self.sync(context, of_plugin, wanted, newer_than).await);
+        }
+        for (name, result) in results {
+            match result {
                 Ok(steps) => {
                     status.items.extend(steps.items);
+                    status.traffic.unserved.extend(steps.unserved);
                     not_serving.extend(steps.not_serving);
+                    self.failing_since.remove(name);
+                    self.carrying.insert(name.clone(), steps.carrying);
                 }
                 Err(why) => {
                     status.items.push(Progress::Stalled.of(name.as_str(), why));
-                    not_serving
-                        .extend(wanted.balancers.get(name).into_iter().flat_map(|it| it.members()).cloned());
+                    let members = wanted.balancers.get(name).into_iter().flat_map(|it| it.members());
+                    // After one lost reply, a backend may still be draining.
+                    let since = self.failing_since.entry(name.clone()).or_insert_with(Instant::now);
+                    if since.elapsed() >= Duration::from_millis(self.spec.drain_timeout.0) {
+                        unconfirmed.extend(members);
+                        silent.insert(name);
+                    } else {
+                        not_serving.extend(members.cloned());
+                    }
+                    self.carrying.remove(name);
                 }
             }
         }
         let members = wanted.balancers.values().flat_map(|it| it.members());
-        status.serving =
-            members.chain(&wanted.unrouted).filter(|it| !not_serving.contains(*it)).cloned().collect();
+        (status.traffic.unconfirmed, status.traffic.served) = members
+            .chain(&wanted.unrouted)
+            .filter(|it| !not_serving.contains(*it))
+            .cloned()
+            .partition(|it| unconfirmed.contains(it));
         let records = Records::all(&context.object);
-        let held: BTreeSet<&InstanceRef> = records.values().flat_map(Records::members).collect();
-        let release = context.object.holds.iter().filter(|it| !held.contains(it)).cloned().collect();
         let deleted = context.object.deleting && records.is_empty();
-        context.write(ReportedChanges { release, deleted, ..ReportedChanges::default() }).await?;
+        context.write(ReportedChanges { deleted, ..holds(&context.state, &context.object, &silent) }).await?;
         let backends: BTreeSet<_> =
             records.values().flat_map(|it| it.backends.keys().map(|(_, id)| id)).collect();
         let routes = records.values().map(|it| it.routes.len()).sum();
@@ -97,115 +135,122 @@ impl IngressController {
         Ok(status)
     }
 
-    /// Brings one load balancer a step closer. A call that fails does not keep the others from being made.
-    async fn sync<W: World>(
+    /// Brings the load balancers or sites of one plugin a step closer. Their calls are concurrent, so the plugin can combine them.
+    async fn sync<'a, W: World>(
         &mut self,
         context: &mut Context<W>,
-        name: &PluginName,
+        names: &[&'a PluginName],
         wanted: &Wanted,
         newer_than: Option<Instant>,
-    ) -> Result<Steps, String> {
-        let mut records = Records::all(&context.object).remove(name).unwrap_or_default();
-        let balancer = context.world().balancer(name).await.map_err(|it| it.message)?;
-        let described = context.balancer_states().describe(&*balancer, name, newer_than).await;
-        let actual = match described {
-            Err(error) if error.class == Class::NotFound => {
-                // It has no routes and no backends, so it must not keep members from being destroyed.
-                context.write(Records::default().changes_since(&records, name)).await?;
-                return if wanted.balancers.contains_key(name) {
-                    Err(error.message)
-                } else {
-                    Ok(Steps::default())
-                };
+    ) -> Vec<(&'a PluginName, Result<Steps, String>)> {
+        let mut records = Records::all(&context.object);
+        let found = join_all(names.iter().map(|it| find(context, it, wanted, newer_than))).await;
+        let (mut results, mut planned) = (Vec::new(), Vec::new());
+        for (&name, found) in names.iter().zip(found) {
+            let records = records.remove(name).unwrap_or_default();
+            let found = match found {
+                Ok(Ok(it)) => it,
+                Ok(Err(missing)) => {
+                    // It has no routes and no backends, so it must not keep members from being destroyed.
+                    let written = context.write(Records::default().changes_since(&records, name)).await;
+                    let result =
+                        if wanted.balancers.contains_key(name) { Err(missing) } else { Ok(Steps::default()) };
+                    results.push((name, written.and(result)));
+                    continue;
+                }
+                Err(why) => {
+                    results.push((name, Err(why)));
+                    continue;
+                }
+            };
+            let inputs = Inputs {
+                state: &context.state,
+                key: context.key(),
+                name,
+                wanted,
+                actual: &found.actual,
+                listed: plan::listed(&found.actual, wanted.balancers.get(name), &records),
+                records: &records,
+                carrying: &self.carrying,
+                has_backend_ports: found.has_backend_ports,
+                drains: self.drains.entry(name.clone()).or_default(),
+                drain_timeout: Duration::from_millis(self.spec.drain_timeout.0),
+            };
+            let steps = inputs.plan();
+            match context.write(steps.records.changes_since(&records, name)).await {
+                Ok(()) => planned.push((name, found, steps, self.drains.remove(name).unwrap_or_default())),
+                Err(why) => results.push((name, Err(why))),
             }
-            other => other.map_err(|it| it.message)?,
-        };
-        let drains = self.drains.entry(name.clone()).or_default();
-        let drain_timeout = Duration::from_millis(self.spec.drain_timeout.0);
-        let inputs = Inputs {
-            state: &context.state,
-            key: context.key(),
-            name,
-            wanted,
-            actual: &actual,
-            records: &records,
-            drains,
-            drain_timeout,
-        };
-        let mut steps = inputs.plan();
-        context.write(steps.records.changes_since(&records, name)).await?;
-        records = steps.records.clone();
-        let events = execute(context, &*balancer, name, &mut steps, drains).await;
-        context.write(ReportedChanges { events, ..steps.records.changes_since(&records, name) }).await?;
-        Ok(steps)
+        }
+        let lease = context.lease();
+        let made = join_all(planned.into_iter().map(|(name, found, mut steps, mut drains)| async move {
+            let before = steps.records.clone();
+            let calls = Calls {
+                balancer: &*found.balancer,
+                name,
+                lease,
+                is_sequential: found.actual.shared_backends,
+            };
+            let events = calls.make(&mut steps, &mut drains).await;
+            (name, ReportedChanges { events, ..steps.records.changes_since(&before, name) }, steps, drains)
+        }));
+        for (name, changes, steps, drains) in made.await {
+            self.drains.insert(name.clone(), drains);
+            results.push((name, context.write(changes).await.map(|()| steps)));
+        }
+        results
     }
 }
 
-/// Makes the calls, and updates `steps.records` by their results. Returns the events.
-async fn execute<W: World>(
+/// A load balancer that has answered.
+struct Found {
+    balancer: Arc<dyn Balancers>,
+    actual: Arc<BalancerState>,
+    has_backend_ports: bool,
+}
+
+/// The inner error means that the load balancer certainly does not exist.
+async fn find<W: World>(
     context: &Context<W>,
-    balancer: &dyn Balancers,
     name: &PluginName,
-    steps: &mut Steps,
-    drains: &mut Drains,
-) -> Vec<String> {
-    let (subtype, mut events) = (name.subtype(), Vec::new());
-    let mut succeeded = |what: String, result: Result<(), spi::Error>| match result {
-        Ok(()) => true,
-        Err(error) => {
-            steps.items.push(Progress::Stalled.of(name.as_str(), format!("cannot {what}: {error}")));
-            false
-        }
+    wanted: &Wanted,
+    newer_than: Option<Instant>,
+) -> Result<Result<Found, String>, String> {
+    let balancer = context.world().balancer(name).await.map_err(|it| it.message)?;
+    let actual = match context.balancer_states().describe(&*balancer, name, newer_than).await {
+        Err(error) if error.class == Class::NotFound => return Ok(Err(error.message)),
+        other => other.map_err(|it| it.message)?,
     };
-    let gone_is_fine = |result: Result<(), spi::Error>| {
-        result.or_else(|it| if it.class == Class::NotFound { Ok(()) } else { Err(it) })
-    };
-    drains.retain(|backend, _| steps.leaving.contains(backend));
-    for (pool, ids) in &steps.deregister {
-        context.lease().held().await;
-        if succeeded(
-            format!("deregister {}", listed(ids)),
-            gone_is_fine(balancer.deregister(subtype, *pool, ids).await),
-        ) {
-            ids.iter().for_each(|id| _ = drains.entry((*pool, id.clone())).or_insert_with(Instant::now));
-        }
-    }
-    for config in &steps.put_routes {
-        let port = config.route.load_balancer_port;
-        context.lease().held().await;
-        if succeeded(
-            format!("route port {port}"),
-            balancer.put_route(subtype, &config.route, config.check.as_ref()).await,
-        ) {
-            if steps.records.routes.insert(port, config.encode()).is_none_or(|it| it != config.encode()) {
-                events.push(format!("routed port {port} of {name} to port {}", config.route.port));
-            }
-        } else {
-            steps.register.remove(&port);
-        }
-    }
-    for (pool, backends) in &steps.register {
-        context.lease().held().await;
-        succeeded(
-            format!("register {}", listed(backends.iter().map(|it| &it.id))),
-            balancer.register(subtype, *pool, backends).await,
-        );
-    }
-    for port in &steps.remove_routes {
-        context.lease().held().await;
-        if succeeded(
-            format!("remove the route of port {port}"),
-            gone_is_fine(balancer.remove_route(subtype, *port).await),
-        ) {
-            steps.records.routes.remove(port);
-            events.push(format!("removed the route of port {port} of {name}"));
-        }
-    }
-    events
+    let has_backend_ports = wanted.balancers.get(name).is_some_and(|it| it.changes_a_port(&actual))
+        && !is_left_out(Protection::BackendPorts)
+        && balancer.features(name.subtype()).await.map_err(|it| it.message)?.backend_ports;
+    Ok(Ok(Found { balancer, actual, has_backend_ports }))
 }
 
-fn listed<'a>(ids: impl IntoIterator<Item = &'a String>) -> String {
-    model::problem::excerpt(&Vec::from_iter(ids.into_iter().map(String::as_str)).join(", "))
+/// Whether the instance is a member that is not ready, or is about to be taken away by its provider.
+fn is_expendable(state: &State, (group, member): &Member) -> bool {
+    state.group(group).is_some_and(|group| {
+        group.occupied(member).map_or_else(|| group.given_up.contains_key(member), |it| !it.is_ready())
+    })
+}
+
+/// The members to hold and to release. A load balancer that does not answer holds only what it may be serving, or a failed member
+/// could not be healed. The record stays, so the member is deregistered when the load balancer answers again.
+fn holds(state: &State, object: &ObjectState, silent: &BTreeSet<&PluginName>) -> ReportedChanges {
+    let records = Records::all(object);
+    let held = records.iter().flat_map(|(name, it)| {
+        it.members().filter(move |member| !silent.contains(name) || !is_expendable(state, member))
+    });
+    let held: BTreeMap<&InstanceRef, &Member> = held.map(|it| (&it.1, it)).collect();
+    let can_be_held = |(group, it): &&Member| {
+        let member = state.group(group).and_then(|group| group.occupied(it));
+        !object.holds.contains(it) && member.is_some_and(|it| it.terminating.is_none())
+    };
+    ReportedChanges {
+        hold: held.values().copied().filter(can_be_held).cloned().collect(),
+        release: object.holds.iter().filter(|it| !held.contains_key(it)).cloned().collect(),
+        ..ReportedChanges::default()
+    }
 }
 
 #[async_trait]

@@ -34,6 +34,8 @@ struct Latest {
     /// For the controllers that read a group.
     watchers: BTreeMap<GroupId, watch::Sender<()>>,
     statuses: BTreeMap<ObjectKey, (Revision, Arc<Status>)>,
+    /// The few statuses that have unserved members.
+    with_unserved: BTreeMap<ObjectKey, Arc<Status>>,
 }
 
 impl Latest {
@@ -144,11 +146,24 @@ impl Assessments {
     }
 
     pub(super) fn put_status(&self, key: &ObjectKey, revision: Revision, status: Status) {
-        self.all().statuses.insert(key.clone(), (revision, Arc::new(status)));
+        let (mut all, status) = (self.all(), Arc::new(status));
+        match status.traffic.unserved.is_empty() {
+            true => all.with_unserved.remove(key),
+            false => all.with_unserved.insert(key.clone(), status.clone()),
+        };
+        all.statuses.insert(key.clone(), (revision, status));
     }
 
     pub(super) fn drop_status(&self, key: &ObjectKey) {
         self.all().statuses.remove(key);
+        self.all().with_unserved.remove(key);
+    }
+
+    /// The ready members of the group that a load balancer reports as not serving.
+    pub(super) fn unserved(&self, group: &GroupState) -> BTreeSet<InstanceRef> {
+        let statuses = Vec::from_iter(self.all().with_unserved.values().cloned());
+        let members = statuses.iter().flat_map(|it| &it.traffic.unserved);
+        members.filter(|it| group.occupied(it).is_some_and(|it| it.is_ready())).cloned().collect()
     }
 
     pub(crate) fn clear(&self) {

@@ -6,6 +6,17 @@ use std::sync::Arc;
 use model::observed::Item as Instance;
 use model::{GroupId, InstanceRef};
 
+/// What the load balancers of one ingress do with the members that should get requests.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Traffic {
+    /// They get requests on all their routes.
+    pub(super) served: BTreeSet<InstanceRef>,
+    /// Every load balancer that answers serves them, but another one does not answer.
+    pub(super) unconfirmed: BTreeSet<InstanceRef>,
+    /// A load balancer reports that it does not serve them on a route of the spec.
+    pub(super) unserved: BTreeSet<InstanceRef>,
+}
+
 /// Ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) enum Progress {
@@ -46,13 +57,13 @@ pub(crate) struct Status {
     /// The summary while all items have converged.
     pub(crate) totals: String,
     pub(crate) items: Vec<Item>,
-    /// The members that get requests on all their routes.
-    pub(crate) serving: BTreeSet<InstanceRef>,
+    /// Empty unless the object is an ingress.
+    pub(super) traffic: Traffic,
 }
 
 impl Status {
     pub(super) fn new(totals: String, items: Vec<Item>) -> Self {
-        Self { totals, items, serving: BTreeSet::new() }
+        Self { totals, items, traffic: Traffic::default() }
     }
 
     /// That of the worst item.

@@ -3,7 +3,7 @@
 use api::proto::rollouts_server::Rollouts;
 use api::{Code, Error, proto as pb};
 use model::bounds::Bounds;
-use model::command::{Steer, Verb};
+use model::command::{Origin, Steer, Verb};
 use model::state::Accepted;
 use model::{Answer, Change, GroupState, ObjectKey, Revision, Timestamp};
 use tonic::{Request, Response};
@@ -66,6 +66,7 @@ impl Rollouts for Service {
         let group = state.group(&request.group.as_str().into()).ok_or_else(|| no_group(&request.group))?;
         let earlier = match request.to_revision {
             Some(revision) => kept(group, revision)?,
+            None if request.now && is_waiting_undo(group, self.clock.now()) => kept(group, group.revision.0)?,
             None => group.undo_revision().and_then(|at| group.revisions.get(&at)).ok_or_else(|| {
                 Error::new(
                     Code::Conflict,
@@ -83,15 +84,12 @@ impl Rollouts for Service {
         };
         // What a rollout rolled: the size and the rules of updates stay as they are now.
         let spec = earlier.spec.rolled_into(&group.spec);
-        let commit = pb::CommitRequest {
-            request_id: request.request_id,
-            items: vec![pb::CommitItem {
-                spec: Some(api::spec(&spec, Revision(0))),
-                if_revision: Some(group.revision.0),
-            }],
-            allow_missing_plugins: false,
-        };
-        Ok(Response::new(self.commit_now(commit, &by).await?))
+        let id = api::request_id(&request.request_id)?;
+        let item =
+            pb::CommitItem { spec: Some(api::spec(&spec, Revision(0))), if_revision: Some(group.revision.0) };
+        let (mut items, waits) = self.commits(vec![item], false).await?;
+        items.iter_mut().for_each(|it| it.ignores_windows = request.now);
+        Ok(Response::new(self.store(id, &by, (items, waits), Origin::default()).await?))
     }
 
     async fn history(&self, request: Request<pb::HistoryRequest>) -> Answered<pb::HistoryReply> {
@@ -108,6 +106,16 @@ impl Rollouts for Service {
         };
         Ok(Response::new(pb::HistoryReply { revisions }))
     }
+}
+
+/// Whether the group returns to a template that it has had, and waits for an update window. Whoever then adds `--now` to the same
+/// command wants that rollout to begin, and not to be undone.
+fn is_waiting_undo(group: &GroupState, now: Timestamp) -> bool {
+    let has_had = |it: &Accepted| it.rolled_out && it.spec.template == group.spec.template;
+    group.phase.is_rolling_forward()
+        && group.fallback().is_some()
+        && group.windows().open_next(now).is_some()
+        && group.revisions.values().any(has_had)
 }
 
 pub(super) fn kept(group: &GroupState, revision: u64) -> Result<&Accepted, Error> {
@@ -166,6 +174,6 @@ pub(super) fn rollout(group: &GroupState, shown: pb::Group, now: Timestamp) -> p
         waits: shown.waits,
         // With a fallback, the restart is part of a rollout to a new template, which `abort` rolls back.
         restart: group.rollout.restart && group.fallback().is_none(),
-        window_opens_ms: group.spec.updating.windows.open_next(now).map(|at| at.0),
+        window_opens_ms: group.windows().open_next(now).map(|at| at.0),
     }
 }

@@ -80,7 +80,7 @@ fn noted<'a>(group: &'a GroupState, observed: Option<&'a Observed>) -> Vec<&'a S
         let by_id = stopped.chain(observed.bounds.hosts.ids()).flat_map(|id| roster.with_id(id));
         let single = [&observed.leader_on, &observed.leading_member, &observed.restarting];
         let members = observed.health.keys().chain(observed.missing.keys()).chain(&observed.unchecked);
-        let members = members.chain(single.into_iter().flatten());
+        let members = members.chain(&observed.unserved).chain(single.into_iter().flatten());
         noted.extend(members.chain(by_id).filter_map(|it| roster.slot_of(it)));
         noted.extend(observed.backoff.keys());
     }

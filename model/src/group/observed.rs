@@ -5,6 +5,7 @@ mod compared;
 mod compressed;
 mod health;
 mod listing;
+mod service;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ pub use backoff::{Absence, Backoff, Trouble, Unsure};
 pub use compressed::Compressed;
 pub use health::{Flaps, Health, HealthSample};
 pub use listing::{Description, InstanceState, Item, Items, Listing, ListingHistory, RunStatus};
+pub use service::Service;
 pub use view::{Scope, Seen, View};
 
 /// A listing that may show all that a group had before it was declared again.
@@ -89,6 +91,10 @@ pub struct Observed {
     pub held_at: Timestamp,
     /// New members that their flavor calls healthy, and that become ready once their load balancers serve them.
     pub awaiting_balancer: BTreeSet<InstanceRef>,
+    /// Ready members that a load balancer reports as not serving.
+    pub unserved: BTreeSet<InstanceRef>,
+    /// Interrupted instances whose successors do not serve yet, each with the time at which its drain must begin anyway.
+    pub departing: BTreeMap<InstanceRef, Timestamp>,
     /// Members that are being restarted, drained or updated in place, and must get no requests meanwhile.
     pub in_maintenance: BTreeSet<InstanceRef>,
     /// Members whose destruction waits for an object, such as an ingress that is draining them.

@@ -89,7 +89,13 @@ impl Planner<'_> {
             Allocation::LogicalIds(_) => self.converge_logical_ids(),
         };
         self.check_attachments();
-        if !self.observed.unaccepted.is_empty() {
+        if self.group.rollout.unvalidated {
+            let message = self.observed.unaccepted.clone();
+            self.plan.waits.insert(0, Wait::Validation { message, was_accepted: false });
+            if self.plan.stop_first.is_none() {
+                self.remediate();
+            }
+        } else if !self.observed.unaccepted.is_empty() {
             // A member that is destroyed now would get no successor.
             let message = self.observed.unaccepted.clone();
             self.plan.waits.insert(0, Wait::Validation { message, was_accepted: true });

@@ -79,6 +79,11 @@ pub struct Rollout {
     pub growth: u32,
     /// What a plugin reported about the cause, such as `quota exceeded`.
     pub detail: String,
+    /// The plugins have not accepted the target yet, so only the stable template is used. This field and the following one are set
+    /// since feature level 4.
+    pub unvalidated: bool,
+    /// The operator has asked this rollout not to wait for an update window.
+    pub ignores_windows: bool,
 }
 
 /// Why a rollout does not go on to its target.
@@ -156,10 +161,18 @@ impl fmt::Display for NoSteer {
 }
 
 impl Rollout {
-    /// The rollout that begins at `at`. Only the stable revision and template carry over.
+    /// The rollout that begins at `at`. Only what is known about the templates carries over.
     pub(crate) fn next(&self, at: Timestamp) -> Self {
-        let Rollout { stable, stable_template, .. } = *self;
-        Rollout { began: at, since: at, progressed: at, stable, stable_template, ..Rollout::default() }
+        let Rollout { stable, stable_template, unvalidated, .. } = *self;
+        Rollout {
+            began: at,
+            since: at,
+            progressed: at,
+            stable,
+            stable_template,
+            unvalidated,
+            ..Rollout::default()
+        }
     }
 
     /// Why it is paused, rolls back or has failed, as a sentence; empty if there is no cause.

@@ -98,8 +98,13 @@ impl GroupProgress {
     }
 }
 
+/// A group that keeps its stable template running meanwhile is pending too.
+fn shown_lifecycle(group: &GroupState) -> Lifecycle {
+    if group.awaits_validation() { Lifecycle::PendingValidation } else { group.lifecycle }
+}
+
 fn progress(group: &GroupState, converged: bool, stalled: bool) -> GroupProgress {
-    match (group.lifecycle, group.phase) {
+    match (shown_lifecycle(group), group.phase) {
         _ if group.paused.is_some() => GroupProgress::Paused,
         (Lifecycle::PendingValidation, _) => GroupProgress::PendingValidation,
         (Lifecycle::Destroying, _) => GroupProgress::Destroying,
@@ -279,7 +284,7 @@ pub fn status(
         revision: group.revision,
         committed_at: group.committed_at,
         committed_by: group.committed_by.to_string(),
-        lifecycle: group.lifecycle,
+        lifecycle: shown_lifecycle(group),
         phase: group.phase,
         target: group.target,
         hash: group.template().hash.clone(),
@@ -405,7 +410,7 @@ fn summary(
     converged: bool,
 ) -> String {
     let desired = group.desired();
-    match group.lifecycle {
+    match shown_lifecycle(group) {
         Lifecycle::PendingValidation => "waiting for its plugins to validate the spec".to_owned(),
         Lifecycle::Destroying => format!("being destroyed: {running} still running"),
         Lifecycle::Releasing => {

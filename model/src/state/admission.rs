@@ -8,7 +8,7 @@
 //!   successor, the destroy must respect `MaxUnavailable`, unless an operator ordered it.
 //! * Healing requires that the member is not ready, that the circuit breaker is closed, and that the slot has
 //!   not been replaced too often.
-//! * An unproven target template gets only as many members as its trial allows.
+//! * An unproven target template gets only as many members as its trial allows, and none before its plugins accept it.
 //! * The machine of a manager is destroyed only after the manager's removal from the Raft membership is committed.
 //! * Open intents, the cluster's instances and the creation rate stay within the bounds in `limits.rs`.
 //!
@@ -120,6 +120,9 @@ impl GroupState {
         if creation.stable {
             return Ok(self.fallback().unwrap_or(self.target));
         }
+        if self.rollout.unvalidated {
+            return Err(Denial::GroupNotManaged);
+        }
         let is_full = || {
             self.instances_on_trial().count() + self.pending_of_target()
                 >= self.trial_limit(self.disruption(bounds))
@@ -213,6 +216,9 @@ impl GroupState {
         bounds: &Bounds,
     ) -> Result<Task, Denial> {
         let End { instance, slot, template, reason } = *end;
+        if self.rollout.unvalidated && reason == Reason::RollingUpdate {
+            return Err(Denial::GroupNotManaged);
+        }
         let of_template = InstanceRef::new(self.plugin_of(template), instance);
         if bounds.hosts.has(&of_template) {
             return Err(Denial::HostsManager);

@@ -16,7 +16,7 @@ use crate::limits::{
 };
 use crate::remediation::{Breaker, Care};
 use crate::rollout::{Cause, Phase, Rollout};
-use crate::spec::{Allocation, Disruption, GroupSpec, Template};
+use crate::spec::{Allocation, Disruption, GroupSpec, Template, Windows};
 use crate::state::{Member, Occupied, Roster, Verdict};
 use crate::time::{Millis, Timestamp};
 use crate::took::Took;
@@ -266,6 +266,7 @@ impl GroupState {
             group.keep_alike();
             group.reset_replacement_limits(context);
         }
+        group.rollout.unvalidated = false;
         let phase = group.phase.with_target(group.target);
         if context.level >= 2 && (before.is_none() || phase != group.phase || group.target != target) {
             group.rollout = group.rollout.next(context.at);
@@ -337,6 +338,17 @@ impl GroupState {
             let Some(oldest) = spare.min_by_key(|at| Some(**at) == undo).copied() else { return };
             self.revisions.remove(&oldest);
         }
+    }
+
+    /// Whether the plugins still have to accept the spec.
+    pub fn awaits_validation(&self) -> bool {
+        self.lifecycle == Lifecycle::PendingValidation
+            || self.lifecycle == Lifecycle::Managed && self.rollout.unvalidated
+    }
+
+    /// The update windows that apply to the current rollout.
+    pub fn windows(&self) -> Windows {
+        if self.rollout.ignores_windows { Windows::default() } else { self.spec.updating.windows }
     }
 
     /// The template that members should have.

@@ -8,6 +8,7 @@ use super::group::{GroupState, Lifecycle, Paused};
 use crate::answer::{Answer, Committed, ObjectRefusal, Refusal};
 use crate::command::{Declaration, Steer, Verb};
 use crate::event::Kind;
+use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{GroupId, ObjectKey, Revision};
 use crate::spec::{Allocation, GroupSpec, Spec};
 
@@ -23,6 +24,9 @@ impl State {
             Spec::Group(spec) => {
                 let committed = self.declare_group(context, spec, item);
                 self.move_to_apply_set(&spec.id, &item.origin.apply_set);
+                if item.ignores_windows {
+                    self.ignore_windows(context, &spec.id);
+                }
                 committed
             }
         });
@@ -34,6 +38,15 @@ impl State {
         let moves = !set.is_empty() && self.groups.get(id).is_some_and(|it| it.apply_set != set);
         if moves && let Some(group) = self.groups.get_mut(id) {
             set.clone_into(&mut Arc::make_mut(group).apply_set);
+        }
+    }
+
+    /// This also applies to an unchanged spec, whose rollout may be waiting for a window already.
+    fn ignore_windows(&mut self, context: &Context<'_>, id: &GroupId) {
+        if let Some(group) = self.groups.get_mut(id).filter(|it| !it.phase.is_complete()).map(Arc::make_mut) {
+            group.rollout.ignores_windows = true;
+            // The time outside the windows must not count toward the `ProgressDeadline` now.
+            group.rollout.progressed = context.at;
         }
     }
 
@@ -56,6 +69,14 @@ impl State {
         }
         let revision = Revision(self.revisions.get(&key).map_or(0, |last| last.0) + 1);
         let mut group = GroupState::committed(before.as_deref(), spec, unvalidated, revision, context);
+        // Only the rollout has to wait for the plugins. An object's own group must not get another member of an earlier spec.
+        let keeps_running = self.level >= 4
+            && before.as_ref().is_some_and(|it| it.lifecycle == Lifecycle::Managed)
+            && !self.owners.contains_key(id)
+            && !is_left_out(Protection::StableWhileUnvalidated);
+        if unvalidated && keeps_running && group.is_on_trial() {
+            (group.lifecycle, group.rollout.unvalidated) = (Lifecycle::Managed, true);
+        }
         if self.level >= 2 {
             group.keep_revision(context);
         }
@@ -170,10 +191,10 @@ impl State {
 // Each returns what the event is to say, and nothing when it changed nothing.
 
 fn accept(group: &mut Arc<GroupState>, context: &Context<'_>, revision: Revision) -> Option<String> {
-    let waits = group.revision == revision && group.lifecycle == Lifecycle::PendingValidation;
+    let waits = group.revision == revision && group.awaits_validation();
     waits.then(|| {
         let group = Arc::make_mut(group);
-        group.lifecycle = Lifecycle::Managed;
+        (group.lifecycle, group.rollout.unvalidated) = (Lifecycle::Managed, false);
         group.begin_anew(context);
         "the group's plugins accepted its spec".into()
     })

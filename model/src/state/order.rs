@@ -229,7 +229,9 @@ impl GroupState {
         };
         let spec = GroupSpec { allocation, ..(*self.spec).clone() };
         let revision = Revision(self.revision.0 + 1);
+        let unvalidated = self.rollout.unvalidated;
         *self = GroupState::committed(Some(self), &spec, false, revision, context);
+        self.rollout.unvalidated = unvalidated;
         self.keep_revision(context);
     }
 

@@ -248,10 +248,8 @@ fn several_documents_are_committed_all_or_none() {
     let mut machine = Machine::new();
     machine.commit(spec("api", Allocation::Size(1)));
     let item = |id: &str, size, if_revision| Declaration {
-        spec: spec(id, Allocation::Size(size)).into(),
         if_revision,
-        unvalidated: false,
-        origin: Default::default(),
+        ..Declaration::of(spec(id, Allocation::Size(size)))
     };
     let answer = machine
         .apply(Change::Declare { items: vec![item("web", 1, None), item("api", 2, Some(Revision(9)))] });
@@ -476,14 +474,7 @@ fn a_cluster_that_begins_anew_keeps_everything_but_whom_it_cannot_know() {
     };
     machine.apply(token(true, "once"));
     machine.apply(token(false, "often"));
-    machine.apply(Change::Declare {
-        items: vec![Declaration {
-            spec: spec("web", Allocation::Size(2)).into(),
-            if_revision: None,
-            unvalidated: false,
-            origin: Default::default(),
-        }],
-    });
+    machine.apply(Change::Declare { items: vec![Declaration::of(spec("web", Allocation::Size(2)))] });
     let claims = vec![Claim::provision(Slot::Ordinal(0))];
     machine.apply(Change::Report(
         Report::new(ObjectKey::group(&"web".into()), Revision(1), Term(1)).with_claims(claims),

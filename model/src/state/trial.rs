@@ -25,7 +25,7 @@ impl GroupState {
     /// Whether the target still has to prove itself.
     pub fn is_on_trial(&self) -> bool {
         let is_proven = self.rollout.promoted || self.rollout.proven && self.spec.updating.canary.is_none();
-        !is_proven && !self.phase.is_complete() && self.fallback().is_some()
+        (!is_proven || self.rollout.unvalidated) && !self.phase.is_complete() && self.fallback().is_some()
     }
 
     /// Whether a failure, rather than an operator, has stopped the rollout.
@@ -115,7 +115,8 @@ impl GroupState {
         if context.level >= 3 && self.phase.is_complete() && self.desired() > 0 && !self.target_is_stable() {
             self.phase = Phase::Running { to: self.target };
             self.rollout = self.rollout.next(context.at);
-            self.rollout.growth = self.desired() as u32;
+            // Since level 4, the members are not kept waiting for a template that may be broken.
+            self.rollout.growth = if context.level < 4 { self.desired() as u32 } else { 0 };
         }
     }
 

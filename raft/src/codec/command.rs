@@ -330,6 +330,7 @@ fn declaration(item: &Declaration) -> pb::CommitItem {
         spec: Some(object(&item.spec)),
         if_revision: item.if_revision.map(|revision| revision.0),
         unvalidated: item.unvalidated,
+        ignores_windows: item.ignores_windows,
         note: item.origin.note.clone(),
         apply_set: item.origin.apply_set.clone(),
     }
@@ -340,6 +341,7 @@ fn from_declaration(item: pb::CommitItem) -> Result<Declaration, Corrupt> {
         spec: from_object(item.spec)?,
         if_revision: item.if_revision.map(Revision),
         unvalidated: item.unvalidated,
+        ignores_windows: item.ignores_windows,
         origin: Origin { note: item.note, apply_set: item.apply_set },
     })
 }

@@ -139,6 +139,8 @@ fn rollout(it: &Rollout) -> pb::Rollout {
         proven: it.proven,
         growth: it.growth,
         detail: it.detail.clone(),
+        unvalidated: it.unvalidated,
+        ignores_windows: it.ignores_windows,
         forgiven: it.forgiven.iter().map(|(slot, of)| generation(slot, *of)).collect(),
         ready_at: it
             .ready_at
@@ -170,6 +172,8 @@ fn from_rollout(read: Option<pb::Rollout>) -> Result<Rollout, Corrupt> {
         proven: read.proven,
         growth: read.growth,
         detail: read.detail,
+        unvalidated: read.unvalidated,
+        ignores_windows: read.ignores_windows,
         forgiven: read.forgiven.into_iter().map(from_generation).collect::<Result<_, Corrupt>>()?,
         ready_at: read.ready_at.into_iter().map(ready_at).collect::<Result<_, Corrupt>>()?,
     })

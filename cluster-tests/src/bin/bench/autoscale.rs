@@ -70,6 +70,7 @@ fn fit() -> Row {
         instance: model::InstanceRef { plugin: "p".into(), id: it.name.as_str().into() },
         state: MemberState::Ready,
         since: Timestamp(0),
+        slot: 0,
         stays: false,
         is_current: true,
         node: Some(it.name.clone()),

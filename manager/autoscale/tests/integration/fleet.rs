@@ -141,6 +141,7 @@ fn booting(instance: InstanceRef, since: Timestamp) -> Member {
         instance,
         state: MemberState::Booting,
         since,
+        slot: 0,
         stays: false,
         is_current: true,
         node: None,

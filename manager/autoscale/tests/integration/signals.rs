@@ -1,6 +1,6 @@
 //! Metrics, delays, limits and the warm pool.
 
-use autoscale::{Measure, Reading};
+use autoscale::{Measure, MemberState, Reading};
 use model::Millis;
 
 use crate::fleet::{DELAY, Fleet, load};
@@ -142,4 +142,57 @@ fn a_drain_that_hangs_does_not_stop_other_members_from_going() {
     let mut fleet = with_load(20.0);
     (fleet.groups[0].leaving, fleet.signals, fleet.policy.scale_down_delay) = (1, vec![load(0.0)], Millis(0));
     assert_eq!(fleet.decide().resizes[0].remove.len(), 9);
+}
+
+#[test]
+fn a_lower_max_holds_while_a_signal_has_no_data() {
+    let mut fleet = with_load(8.0);
+    (fleet.signals, fleet.policy.max) = (vec![Reading::Missing("NaN".into())], 3);
+    fleet.run(DELAY - 1);
+    assert_eq!(fleet.sizes(), [8]);
+    fleet.run(2 * DELAY);
+    assert_eq!(fleet.sizes(), [3]);
+}
+
+#[test]
+fn members_that_an_operator_adds_stay_for_the_whole_delay() {
+    let mut fleet = with_load(2.0);
+    (fleet.signals, fleet.groups[0].limits.min) = (vec![load(1.0)], Some(2));
+    fleet.run(2 * DELAY);
+    fleet.groups[0].size = 10;
+    fleet.run(DELAY);
+    assert_eq!(fleet.sizes(), [10]);
+    fleet.run(2);
+    assert_eq!(fleet.sizes(), [2]);
+}
+
+#[test]
+fn the_highest_slots_go_first_whatever_their_age() {
+    let mut fleet = with_load(4.0);
+    fleet.groups[0].members.iter_mut().zip([2, 3, 0, 1]).for_each(|(member, slot)| member.slot = slot);
+    (fleet.signals, fleet.policy.scale_down_delay) = (vec![load(2.0)], Millis(0));
+    fleet.run(1);
+    assert_eq!(Vec::from_iter(fleet.groups[0].members.iter().map(|it| it.slot)), [0, 1]);
+}
+
+#[test]
+fn no_serving_member_goes_in_place_of_one_that_cannot_be_reached() {
+    let mut fleet = with_load(6.0);
+    for member in &mut fleet.groups[0].members[..2] {
+        (member.state, member.stays) = (MemberState::Doubtful, true);
+    }
+    (fleet.signals, fleet.policy.scale_down_delay) = (vec![load(1.0)], Millis(0));
+    assert!(fleet.run(5).contains("1 would be enough"));
+    assert_eq!(fleet.groups[0].members.iter().filter(|it| it.state == MemberState::Ready).count(), 1);
+}
+
+#[test]
+fn a_drained_member_is_no_capacity_but_counts_toward_max() {
+    for (max, size) in [(100, 4), (3, 3)] {
+        let mut fleet = with_load(3.0);
+        fleet.groups[0].members.pop();
+        (fleet.groups[0].drained, fleet.policy.max) = (1, max);
+        fleet.decide();
+        assert_eq!(fleet.sizes(), [size]);
+    }
 }

@@ -3,13 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use autoscale::{Group, Member, MemberState};
+use model::failpoints::{Protection, is_left_out};
+use model::observed::{Service, Trouble};
 use model::remediation::Asked;
 use model::state::{Lifecycle, Occupied, Verdict};
-use model::{GroupState, InstanceRef, LogIndex, State};
+use model::{GroupState, InstanceRef, Intent, LogIndex, Millis, Observed, Phase, Slot, State, Task};
 use spi::workloads::{Node, Snapshot};
 
-use super::records::{MeasuredTemplate, Records, WarmPhase};
+use super::records::{MeasuredTemplate, Records, WarmInstance, WarmPhase};
 use crate::controllers::context::GroupView;
+use crate::controllers::traffic::Ingresses;
+
+/// A shorter outage of a zone or a provider moves no capacity.
+const MIN_OUTAGE: Millis = Millis::seconds(15);
 
 /// A flavor's answer about one group.
 pub(super) struct Observation {
@@ -42,6 +48,7 @@ pub(super) fn departing<'a>(view: &GroupView, observation: &'a Observation) -> V
 pub(super) fn describe(
     state: &State,
     view: &GroupView,
+    ingresses: &Ingresses,
     observation: Option<&Observation>,
     merged: Option<&Observation>,
     records: &mut Records,
@@ -50,33 +57,66 @@ pub(super) fn describe(
     let bounds = state.bounds(LogIndex(0), id);
     let nodes = observation.iter().flat_map(|it| &it.snapshot.nodes).filter(|it| !it.instance.is_empty());
     let nodes: BTreeMap<&str, &Node> = nodes.map(|it| (it.instance.as_str(), it)).collect();
+    let unobserved = Observed::default();
+    let observed = view.assessment.as_ref().map_or(&unobserved, |it| &it.observed);
+    let sees_outages = !is_left_out(Protection::ReachableCapacity);
+    let outage = |it: &Occupied| observed.outage(&it.instance).filter(|_| sees_outages);
+    let lasts = |it: &Trouble| sees_outages && view.now.since(it.since) >= MIN_OUTAGE;
     let member = |it: &Occupied| {
-        let mark = group.care.mark(&it.instance);
+        let (mark, slot) = (group.care.mark(&it.instance), group.roster.slot_of(&it.instance));
+        let is_paired = slot.and_then(|it| group.roster.get(it)).is_some_and(|it| it.incoming.is_some());
+        // The ingresses know more recently than the group's reconciler what they serve.
+        let is_served = ingresses.not_serving(&it.instance).is_none();
+        let is_young = view.now.since(it.since) < group.spec.updating.healthy_within();
         Member {
             instance: it.instance.clone(),
-            state: match it.health {
-                Verdict::Booting => MemberState::Booting,
-                Verdict::Ready => MemberState::Ready,
-                Verdict::Unhealthy { .. } => MemberState::Unusable,
+            state: match observed.service(group, it) {
+                _ if it.health == Verdict::Booting => MemberState::Booting,
+                Service::Drained | Service::Down | Service::Unhealthy => MemberState::Unusable,
+                _ if outage(it).is_some() => MemberState::Doubtful,
+                Service::Unserved if is_served => MemberState::Ready,
+                _ if is_young && !is_served => MemberState::Registering,
+                Service::Booting | Service::Unserved => MemberState::Doubtful,
+                Service::Serving => MemberState::Ready,
             },
             since: it.since,
-            stays: mark.protected || mark.drained.is_some() || bounds.hosts.has(&it.instance),
+            slot: if let Some(Slot::Ordinal(number)) = slot { *number } else { 0 },
+            stays: mark.protected || bounds.hosts.has(&it.instance) || outage(it).is_some() || is_paired,
             is_current: it.template == group.target,
             node: nodes.get(it.instance.id.as_str()).map(|it| it.name.clone()),
             is_new: merged.is_none_or(|seen| !seen.ready.contains(&it.instance)),
         }
     };
-    let members: Vec<Member> = representatives(group).map(member).collect();
-    let (refusal, retrying) = refusals(view);
+    let (mut members, mut unreachable, mut drained) = (Vec::new(), 0, 0);
+    for it in representatives(group) {
+        match observed.service(group, it) {
+            Service::Drained => drained += 1,
+            _ if outage(it).is_some_and(lasts) => unreachable += 1,
+            _ => members.push(member(it)),
+        }
+    }
+    if observed.views.values().flat_map(|it| it.unreachable.values()).any(lasts) {
+        unreachable += creations_in_doubt(group, observed);
+    }
+    let occupied = members.len() + (unreachable + drained) as usize;
+    let creating = group.staying().saturating_sub(occupied) as u32;
+    let provider_outage =
+        observed.troubles.get(group.plugin_of(group.fill_template())).filter(|it| lasts(it));
+    let provider_outage =
+        provider_outage.map(|it| format!("cannot be listed: {}", model::problem::excerpt(&it.message)));
+    let (refusal, retrying) =
+        provider_outage.clone().map_or_else(|| refusals(view), |why| (Some(why), creating));
+    let is_unlisted = view.assessment.is_none() || observed.awaited_listing.is_some();
     let paused = (group.paused.is_some() || group.lifecycle != Lifecycle::Managed)
         .then(|| "is paused or not validated".to_owned());
     let breaker = group.breaker(&bounds).map(|it| format!("is not healed: {it}"));
-    let is_replacing = !group.phase.is_complete() || group.roster.pairs() > 0;
+    // A rollout that waits for a window, a promotion or an operator does not hold the size.
+    let is_replacing = matches!(group.phase, Phase::Running { .. } | Phase::RollingBack { .. })
+        && group.roster.other_than(group.target) > 0
+        && (group.roster.pairs() > 0 || group.roster.existing() > group.roster.ready());
     let warm = || records.warm.iter().filter(|it| it.is_of(id));
-    let is_startable = |phase, fingerprint: &String| {
-        phase == WarmPhase::Stopped
-            && *fingerprint == group.template().hash
-            && group.fill_template() == group.target
+    let is_startable = |it: &&WarmInstance| {
+        it.phase == WarmPhase::Stopped && it.is_current(group) && group.fill_template() == group.target
     };
     let stopping = warm().filter(|it| it.phase == WarmPhase::Stopping).count();
     let is_leaving = |it: &&InstanceRef| group.care.mark(it).asked == Some(Asked::Shrink);
@@ -84,24 +124,37 @@ pub(super) fn describe(
         id: id.clone(),
         size: group.desired() as u32,
         limits: group.spec.size_limits,
-        creating: group.staying().saturating_sub(members.len()) as u32,
+        unreachable,
+        drained,
+        creating,
         retrying,
         leaving: (stopping + group.care.marks.keys().filter(is_leaving).count()) as u32,
-        refusal: refusal.filter(|_| members.len() < group.desired()),
+        refusal: refusal.filter(|_| occupied < group.desired()),
         is_paused: paused.is_some(),
         no_growth: paused
             .clone()
-            .or(breaker.clone())
+            .or(provider_outage)
             .or_else(|| group.spec.allocation.logical_ids().map(|_| "has LogicalIDs".to_owned())),
-        no_shrink: paused.or(breaker).or_else(|| is_replacing.then(|| "is replacing members".to_owned())),
+        no_shrink: paused
+            .or(breaker)
+            .or_else(|| is_replacing.then(|| "is replacing members".to_owned()))
+            .or_else(|| is_unlisted.then(|| "has not been listed yet".to_owned())),
+        is_rolling: !group.phase.is_complete(),
         warm: warm().filter(|it| it.phase != WarmPhase::Starting).count() as u32,
-        startable: warm()
-            .filter(|it| is_startable(it.phase, &it.fingerprint))
-            .map(|it| it.instance())
-            .collect(),
+        startable: warm().filter(is_startable).map(|it| it.instance()).collect(),
         template: observation.map(|it| template(group, it, &nodes, records)).unwrap_or_default(),
         members,
     }
+}
+
+/// How many empty slots have a create call whose outcome is unknown. It stays unknown while a zone cannot be listed.
+fn creations_in_doubt(group: &GroupState, observed: &Observed) -> u32 {
+    let is_in_doubt = |it: &&Intent| {
+        let is_empty = |slot| group.roster.get(slot).is_some_and(|it| it.instances().next().is_none());
+        matches!(&it.task, Task::Provision { slot, .. } if is_empty(slot))
+            && (it.attempt > 1 || it.since < observed.leading_since || observed.unsure.contains_key(&it.id))
+    };
+    group.intents.values().filter(is_in_doubt).count() as u32
 }
 
 /// The provider's refusal of an empty slot for lack of capacity, and how many refused slots are being tried again.

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use autoscale::Memory;
+use model::failpoints::{Protection, is_left_out};
 use model::objects::change::ReportedChanges;
 use model::state::ObjectState;
-use model::{GroupId, InstanceRef};
+use model::{GroupId, GroupState, InstanceRef};
 use serde::{Deserialize, Serialize};
 use spi::workloads::Node;
 
@@ -37,6 +38,9 @@ pub(super) struct WarmInstance {
     pub(super) plugin: String,
     pub(super) id: String,
     pub(super) fingerprint: String,
+    /// The template's key in its group, which `rollout restart` changes. Records of 0.4.0 have none.
+    #[serde(default)]
+    pub(super) template: Option<u64>,
     pub(super) phase: WarmPhase,
 }
 
@@ -51,6 +55,13 @@ pub(super) enum WarmPhase {
 impl WarmInstance {
     pub(super) fn instance(&self) -> InstanceRef {
         InstanceRef { plugin: self.plugin.as_str().into(), id: self.id.as_str().into() }
+    }
+
+    /// Whether a new member of the group would be like this instance.
+    pub(super) fn is_current(&self, group: &GroupState) -> bool {
+        self.fingerprint == group.template().hash
+            && (self.template.is_none_or(|it| it == group.target.0)
+                || is_left_out(Protection::WarmPoolRestart))
     }
 
     pub(super) fn is_of(&self, group: &GroupId) -> bool {

@@ -53,6 +53,7 @@ pub(super) fn record(resize: &GroupResize, state: &State, records: &mut Records)
         plugin: it.plugin.to_string(),
         id: it.id.to_string(),
         fingerprint: group.template().hash.clone(),
+        template: Some(group.target.0),
         phase: WarmPhase::Stopping,
     }));
 }
@@ -88,7 +89,10 @@ impl WarmPool {
             if calls.stops != stops {
                 *calls = Calls { stops, ..Calls::default() };
             }
-            let is_outdated = it.fingerprint != group.template().hash
+            if it.is_current(group) {
+                it.template = Some(group.target.0);
+            }
+            let is_outdated = !it.is_current(group)
                 && (group.phase.is_complete() || *group.plugin_of(group.target) != instance.plugin);
             let is_surplus = stopped >= size || spec.groups.first() != Some(&id) || is_outdated;
             let is_useless = match it.phase {

@@ -4,9 +4,10 @@
 //! it, which an ingress does from before it registers the member until the member has drained.
 
 use model::state::Verdict;
-use model::{GroupState, Health, InstanceRef, Intent, ObjectKey, State, Task};
+use model::{GroupState, Health, InstanceRef, Intent, State, Task};
 
 use super::Reconciler;
+use crate::controllers::traffic::Ingresses;
 use crate::world::World;
 
 impl<W: World> Reconciler<W> {
@@ -25,16 +26,12 @@ impl<W: World> Reconciler<W> {
             return (health, message);
         }
         let state = self.shared.replica.published().state;
-        let key = state.owners.get(&self.id).cloned().unwrap_or_else(|| ObjectKey::group(&self.id));
-        let serves = |ingress: &ObjectKey| {
-            self.shared.assessments.status(ingress).is_some_and(|(_, it)| it.serving.contains(member))
+        let ingresses = Ingresses::of(&self.id, &state, &self.shared.assessments);
+        let ingress = match heals(group, member) {
+            true => ingresses.not_serving_where_reachable(member),
+            false => ingresses.not_serving(member),
         };
-        let target = key.into();
-        let Some(ingress) =
-            state.declared_users(&target).find(|it| it.kind.as_str() == "ingress" && !serves(it))
-        else {
-            return (health, message);
-        };
+        let Some(ingress) = ingress else { return (health, message) };
         self.observed.awaiting_balancer.insert(member.clone());
         let name = ingress.path();
         (Health::Unknown, format!("its load balancer does not serve it yet; see `infrakit why {name}`"))
@@ -51,8 +48,9 @@ impl<W: World> Reconciler<W> {
         };
         let is_new = group.occupied(member).is_some_and(|it| it.health == Verdict::Booting);
         // When a rollout destroys first, no old member is left beside its last new one.
-        let is_rolling = group.roster.other_than(group.target) > 0
-            || !group.phase.is_complete() && group.templates.len() > 1;
+        let is_rolling = (group.roster.other_than(group.target) > 0
+            || !group.phase.is_complete() && group.templates.len() > 1)
+            && group.occupied(member).is_some_and(|it| it.template == group.target);
         is_new && (is_rolling || is_incoming()) || self.is_brought(member, group)
     }
 
@@ -64,6 +62,7 @@ impl<W: World> Reconciler<W> {
             Task::Provision { .. } | Task::Label { .. } => None,
         };
         self.observed.held = group.intents.values().filter_map(held).collect();
+        self.observed.unserved = self.shared.assessments.unserved(group);
         let is_open = |it: &InstanceRef| {
             group.occupied(it).is_some_and(|it| it.health == Verdict::Booting)
                 || group.care.mark(it).is_updating()
@@ -72,4 +71,12 @@ impl<W: World> Reconciler<W> {
         // Until the remarks are in the log, the state does not show that a member was drained.
         self.observed.in_maintenance.retain(|it| self.tending.contains(it) || !self.remarks.is_empty());
     }
+}
+
+/// Whether the member succeeds one that does not serve, with a template that needs no proof. A load balancer that does not answer
+/// must not delay such a member.
+fn heals(group: &GroupState, member: &InstanceRef) -> bool {
+    let holder = group.roster.slot_of(member).and_then(|it| group.roster.get(it)?.occupied());
+    holder.is_some_and(|it| it.instance != *member && !it.is_ready())
+        && group.occupied(member).is_some_and(|it| it.template == group.fill_template())
 }

@@ -10,7 +10,7 @@ use model::intent::Task;
 use model::limits::{HEALTH_EVERY, OUT_OF_SIGHT};
 use model::observed::{Backoff, Flaps, HealthSample, Unsure};
 use model::report::{Claim, Fact};
-use model::state::{Lifecycle, Occupied};
+use model::state::Occupied;
 use model::{
     Change, GroupState, Health, InstanceId, InstanceRef, IntentId, Millis, ObjectKey, Outcome, Revision,
     Slot, Timestamp,
@@ -343,7 +343,7 @@ impl<W: World> Reconciler<W> {
     }
 
     fn on_validation(&mut self, group: &GroupState, mut rejections: Vec<Rejection>, now: Timestamp) {
-        let waits = group.lifecycle == Lifecycle::PendingValidation;
+        let waits = group.awaits_validation();
         // What has accepted it, and cannot be asked, may accept it still.
         rejections.retain(|it| waits || !it.absent);
         let told = rejections.iter().map(|Rejection { plugin, absent, message, .. }| {

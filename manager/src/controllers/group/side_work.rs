@@ -1,5 +1,6 @@
 //! Calls beside the log: they make and destroy nothing at a provider.
 
+use model::failpoints::{Protection, is_left_out};
 use model::limits::{HEALTH_AT_REST, HEALTH_EVERY, LARGEST_BATCH, LARGEST_ROUND};
 use model::report::Fact;
 use model::state::Lifecycle;
@@ -65,6 +66,9 @@ impl<W: World> Reconciler<W> {
             let template = occupied.map_or(group.target, |it| it.template);
             let known = group.template_of(template).clone();
             let description = self.described(group, &known, slot, instance);
+            // Without a listing, the flavor lacks the member's address and most of its tags.
+            let is_blind =
+                self.observed.seen(instance).is_none() && !is_left_out(Protection::UnlistedIsUnknown);
             let (world, completion, instance) =
                 (self.shared.world.clone(), self.completion.clone(), instance.clone());
             let (asks, asked) = (self.asks.clone(), occupied.map(holder));
@@ -78,6 +82,9 @@ impl<W: World> Reconciler<W> {
                 let _turn = asks.acquire().await;
                 let said = caught(world.health(&known.template.flavor, &description)).await;
                 let mut verdict = said.unwrap_or_else(|| Verdict::new(Health::Unknown, DEFECT.into()));
+                if is_blind && verdict.health == Health::Unhealthy {
+                    verdict.health = Health::Unknown;
+                }
                 if needs_log
                     && (verdict.health != Health::Healthy || lacks_manager)
                     && let Some(log) = caught(world.boot_log(&instance)).await.flatten()
@@ -108,6 +115,7 @@ impl<W: World> Reconciler<W> {
         }
         let every = match group.lifecycle {
             Lifecycle::PendingValidation => Some(Millis::seconds(1)),
+            Lifecycle::Managed if group.awaits_validation() => Some(Millis::seconds(1)),
             Lifecycle::Managed if self.observed.unaccepted.is_empty() => Some(ACCEPTED_EVERY),
             Lifecycle::Managed => Some(HEALTH_AT_REST),
             Lifecycle::Destroying | Lifecycle::Releasing => None,

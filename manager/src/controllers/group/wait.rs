@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use model::limits::LARGEST_BATCH;
 use model::observed::View;
-use model::state::Lifecycle;
 use model::{GroupState, Health, InstanceRef, Millis, Timestamp};
 use tokio::sync::watch;
 
@@ -50,7 +49,7 @@ impl<W: World> Reconciler<W> {
         now: Timestamp,
     ) {
         // The plugins are asked about a pending group every second; otherwise the observers wake us.
-        let pending = (group.lifecycle == Lifecycle::PendingValidation).then_some(now + Millis::seconds(1));
+        let pending = group.awaits_validation().then_some(now + Millis::seconds(1));
         let rests = !plan_waits && group.declared_again.is_none();
         // Waking a process costs several times what a health check does, so many groups wake together.
         let is_one_of_many =

@@ -9,12 +9,31 @@ use model::{InstanceRef, ObjectKey, PluginName, State};
 use spi::{Backend, BackendState, BalancerState, Route};
 use tokio::time::Instant;
 
-use super::record::{BackendKey, Member, Records, record_name};
-use super::wanted::{RouteConfig, Wanted, WantedEntry};
+use super::ports::with_port;
+use super::record::{BackendKey, Records, record_name};
+use super::wanted::{RouteConfig, Wanted, WantedBalancer, WantedEntry};
 use crate::controllers::status::{Item, Progress};
 
 /// When this leader deregistered each backend that is still recorded.
 pub(super) type Drains = BTreeMap<BackendKey, Instant>;
+
+/// For each load balancer, the pools in which enough backends served at its latest sync.
+pub(super) type Carrying = BTreeMap<PluginName, BTreeSet<u32>>;
+
+/// The wanted backends of one pool.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Capacity {
+    pub(super) serving: usize,
+    /// They are being registered, or wait for their first check.
+    pub(super) starting: usize,
+    pub(super) floor: usize,
+}
+
+impl Capacity {
+    pub(super) fn is_enough(self) -> bool {
+        self.serving >= self.floor.max(1)
+    }
+}
 
 pub(super) struct Inputs<'a> {
     pub(super) state: &'a State,
@@ -22,7 +41,12 @@ pub(super) struct Inputs<'a> {
     pub(super) name: &'a PluginName,
     pub(super) wanted: &'a Wanted,
     pub(super) actual: &'a BalancerState,
+    /// See [`listed`].
+    pub(super) listed: BTreeMap<(u32, &'a str), &'a Backend>,
     pub(super) records: &'a Records,
+    pub(super) carrying: &'a Carrying,
+    /// A backend can have another port than its route. This is known only while the port of a route changes.
+    pub(super) has_backend_ports: bool,
     pub(super) drains: &'a Drains,
     pub(super) drain_timeout: Duration,
 }
@@ -38,11 +62,30 @@ pub(super) struct Steps {
     /// The backends that are being deregistered or drained.
     pub(super) leaving: BTreeSet<BackendKey>,
     pub(super) not_serving: BTreeSet<InstanceRef>,
+    /// Those of `not_serving` that a route of the spec does not serve.
+    pub(super) unserved: BTreeSet<InstanceRef>,
+    pub(super) carrying: BTreeSet<u32>,
+    /// The new port of each route that still leads to another one.
+    next_ports: BTreeMap<u32, u32>,
     pub(super) items: Vec<Item>,
 }
 
 /// The entries whose backends belong on each port, or on port 0 if the routes share their backends.
-type Pools<'a> = BTreeMap<u32, Vec<&'a WantedEntry>>;
+pub(super) type Pools<'a> = BTreeMap<u32, Vec<&'a WantedEntry>>;
+
+/// The backends of this object's pools, by pool and ID. The description also has those of all other objects.
+pub(super) fn listed<'a>(
+    actual: &'a BalancerState,
+    wanted: Option<&WantedBalancer>,
+    records: &Records,
+) -> BTreeMap<(u32, &'a str), &'a Backend> {
+    let routes = wanted.into_iter().flat_map(WantedBalancer::routes).map(|it| it.load_balancer_port);
+    let recorded = records.routes.keys().copied().chain(records.backends.keys().map(|it| it.0));
+    let pools: BTreeSet<u32> = routes.chain(recorded).chain([0]).collect();
+    let backends =
+        |pool| actual.backends.get(&pool).into_iter().flatten().map(move |it| ((pool, it.id.as_str()), it));
+    pools.into_iter().flat_map(backends).collect()
+}
 
 /// Health checks are left out, because not every load balancer reports them.
 fn is_same(one: &Route, other: &Route) -> bool {
@@ -59,18 +102,12 @@ impl<'a> Inputs<'a> {
         let routed = self.plan_routes(entries, &mut steps);
         let pools =
             if self.actual.shared_backends { [(0, entries.iter().collect())].into() } else { routed.clone() };
-        let listed = self
-            .actual
-            .backends
-            .iter()
-            .flat_map(|(pool, all)| all.iter().map(|it| ((*pool, it.id.clone()), it)))
-            .collect();
-        let served = self.plan_wanted_backends(&pools, &listed, &mut steps);
-        self.plan_other_backends(&pools, &listed, &served, &mut steps);
+        let capacities = self.plan_wanted_backends(&pools, &mut steps);
+        steps.carrying = capacities.iter().filter(|(_, it)| it.is_enough()).map(|(pool, _)| *pool).collect();
+        let busy = self.plan_leaving_backends(&pools, &capacities, &mut steps);
         for port in self.records.routes.keys().filter(|it| !routed.contains_key(it)) {
             // Removing a route may cut its connections.
-            let pool = if self.actual.shared_backends { 0 } else { *port };
-            if !steps.leaving.iter().any(|it| it.0 == pool) {
+            if !busy.contains(if self.actual.shared_backends { &0 } else { port }) {
                 steps.remove_routes.push(*port);
             }
             steps.items.push(Progress::Converging.of(claim(self.name, *port), "being removed"));
@@ -81,6 +118,8 @@ impl<'a> Inputs<'a> {
     /// Returns the routes that this object keeps.
     fn plan_routes(&self, entries: &'a [WantedEntry], steps: &mut Steps) -> Pools<'a> {
         let mut routed = Pools::new();
+        let routes: BTreeMap<u32, &Route> =
+            self.actual.routes.iter().map(|it| (it.load_balancer_port, it)).collect();
         for (entry, config) in entries.iter().flat_map(|entry| entry.routes.iter().map(move |it| (entry, it)))
         {
             let (route, port) = (&config.route, config.route.load_balancer_port);
@@ -88,8 +127,7 @@ impl<'a> Inputs<'a> {
             if routed.contains_key(&port) {
                 continue;
             }
-            let (name, actual) =
-                (claim(self.name, port), self.actual.routes.iter().find(|it| it.load_balancer_port == port));
+            let (name, actual) = (claim(self.name, port), routes.get(&port).copied());
             let recorded = self.records.routes.get(&port);
             if let Some(why) = recorded.is_none().then(|| self.other_owner(route, actual)).flatten() {
                 steps.items.push(Progress::Stalled.of(name, why));
@@ -105,7 +143,12 @@ impl<'a> Inputs<'a> {
                 steps.items.push(Progress::Converged.of(name, what));
             } else {
                 steps.records.routes.entry(port).or_default();
-                steps.put_routes.push(config.clone());
+                let old_port =
+                    actual.map(|it| it.port).filter(|it| *it != route.port && self.has_backend_ports);
+                steps.next_ports.extend(old_port.map(|_| (port, route.port)));
+                if old_port.is_none_or(|it| self.keep_ports(entry, route, it, steps)) {
+                    steps.put_routes.push(config.clone());
+                }
                 steps.items.push(Progress::Converging.of(name, format!("routing {what}")));
             }
         }
@@ -117,6 +160,33 @@ impl<'a> Inputs<'a> {
             }
         }
         routed
+    }
+
+    /// Gives the backends that stay on the route's old port an address with that port. Returns whether all have one, so that the
+    /// route can change.
+    fn keep_ports(&self, entry: &WantedEntry, route: &Route, old_port: u32, steps: &mut Steps) -> bool {
+        let pool = route.load_balancer_port;
+        let ports = steps.records.ports.entry(pool).or_default();
+        ports.change(old_port, route.port, &entry.groups, self.state);
+        let mut is_ready = true;
+        for ((_, id), member) in self.records.backends.range((pool, String::new())..(pool + 1, String::new()))
+        {
+            let listed =
+                self.listed.get(&(pool, id.as_str())).filter(|it| it.state != BackendState::Draining);
+            let Some(address) = listed.and_then(|it| with_port(&it.address, old_port)) else { continue };
+            if entry.backends.contains_key(id) {
+                // `plan_wanted_backends` registers it.
+                is_ready &= member.as_ref().is_none_or(|it| ports.of(it, self.state).is_none());
+            } else {
+                steps.register.entry(pool).or_default().push(Backend {
+                    id: id.clone(),
+                    address,
+                    ..Backend::default()
+                });
+                is_ready = false;
+            }
+        }
+        is_ready
     }
 
     /// The entry of a recorded route that no entry lists now. Its backends tell which one it is.
@@ -148,101 +218,67 @@ impl<'a> Inputs<'a> {
         }
     }
 
-    /// Returns the pools in which a wanted backend serves.
-    fn plan_wanted_backends(
-        &self,
-        pools: &Pools<'_>,
-        listed: &BTreeMap<BackendKey, &Backend>,
-        steps: &mut Steps,
-    ) -> BTreeSet<u32> {
-        let (mut served, mut room) = (BTreeSet::new(), LARGEST_BATCH);
+    fn plan_wanted_backends(&self, pools: &Pools<'_>, steps: &mut Steps) -> BTreeMap<u32, Capacity> {
+        let (mut capacities, mut room) = (BTreeMap::new(), LARGEST_BATCH);
+        let routes =
+            self.wanted.balancers.get(self.name).into_iter().flat_map(|it| &it.0).flat_map(|it| &it.routes);
+        let declared = routes.filter(|it| !it.is_discovered).flat_map(|it| [0, it.route.load_balancer_port]);
+        let declared: BTreeSet<u32> = declared.collect();
         for (pool, entries) in pools {
             let backends: BTreeMap<_, _> = entries.iter().flat_map(|it| &it.backends).collect();
+            let floor = entries.iter().map(|it| it.floor).max().unwrap_or(0);
+            let capacity = capacities.entry(*pool).or_insert(Capacity { floor, ..Capacity::default() });
             for (id, (address, member)) in backends {
                 let key = (*pool, id.clone());
-                let is_current = |it: &&&Backend| {
-                    it.state != BackendState::Draining && (it.address.is_empty() || it.address == *address)
+                let port = steps
+                    .records
+                    .ports
+                    .get(pool)
+                    .zip(member.as_ref())
+                    .and_then(|(all, it)| all.of(it, self.state));
+                // A backend that is on the new port already can follow the route only when the route has changed.
+                let listed = self.listed.get(&(*pool, id.as_str()));
+                let is_on = |port: &u32| {
+                    listed.is_some_and(|it| with_port(address, *port).as_ref() == Some(&it.address))
                 };
-                let state = listed.get(&key).filter(is_current).map(|it| it.state);
+                let port = port.or_else(|| steps.next_ports.get(pool).copied().filter(is_on));
+                let address = port.and_then(|it| with_port(address, it)).unwrap_or_else(|| address.clone());
+                let is_current = |it: &&&Backend| {
+                    it.state != BackendState::Draining && (it.address.is_empty() || it.address == address)
+                };
+                let state = listed.filter(is_current).map(|it| it.state);
                 if room > 0 && (state.is_none() || self.records.backends.get(&key) != Some(member)) {
                     room -= 1;
                     steps.records.backends.insert(key.clone(), member.clone());
-                    let backend = Backend { id: id.clone(), address: address.clone(), ..Backend::default() };
+                    let backend = Backend { id: id.clone(), address, ..Backend::default() };
                     steps.register.entry(*pool).or_default().push(backend);
                 }
-                let (progress, message) = match state {
-                    Some(BackendState::Serving) => (Progress::Converged, "serving"),
-                    Some(BackendState::Unhealthy) => {
-                        (Progress::Stalled, "fails the load balancer's health check")
+                let (progress, message) = match (state, port) {
+                    (Some(BackendState::Serving), None) => (Progress::Converged, "serving".to_owned()),
+                    (Some(BackendState::Serving), Some(port)) => {
+                        (Progress::Converged, format!("serving on port {port}, which its template had"))
                     }
-                    Some(_) => (Progress::Converging, "waiting for the load balancer to serve it"),
-                    None => (Progress::Converging, "registering"),
+                    (Some(BackendState::Unhealthy), _) => {
+                        (Progress::Stalled, "fails the load balancer's health check".to_owned())
+                    }
+                    (Some(_), _) => {
+                        (Progress::Converging, "waiting for the load balancer to serve it".to_owned())
+                    }
+                    (None, _) => (Progress::Converging, "registering".to_owned()),
                 };
-                if progress == Progress::Converged {
-                    served.insert(*pool);
-                } else {
-                    steps.not_serving.extend(member.as_ref().map(|(_, it)| it.clone()));
+                capacity.serving += usize::from(progress == Progress::Converged);
+                capacity.starting += usize::from(progress == Progress::Converging);
+                if let Some((_, member)) = member.as_ref().filter(|_| progress != Progress::Converged) {
+                    steps.not_serving.insert(member.clone());
+                    steps.unserved.extend(declared.contains(pool).then(|| member.clone()));
                 }
                 steps.items.push(progress.of(self.backend_name(&key), message));
             }
         }
-        served
+        capacities
     }
 
-    fn plan_other_backends(
-        &self,
-        pools: &Pools<'_>,
-        listed: &BTreeMap<BackendKey, &Backend>,
-        served: &BTreeSet<u32>,
-        steps: &mut Steps,
-    ) {
-        for (key @ (pool, id), member) in &self.records.backends {
-            let entries = pools.get(pool).map_or(&[][..], Vec::as_slice);
-            let is_undecided = |(group, it): &Member| {
-                self.wanted.undecided.contains(it) && entries.iter().any(|it| it.groups.contains(group))
-            };
-            if entries.iter().any(|it| it.backends.contains_key(id))
-                || member.as_ref().is_some_and(is_undecided)
-            {
-                continue;
-            }
-            let occupied = member.as_ref().and_then(|(group, it)| self.state.group(group)?.occupied(it));
-            let name = self.backend_name(key);
-            // When the spec moves a route to other groups, the old group serves until the new one does.
-            let was_replaced = |(group, _): &Member| {
-                entries.iter().any(|it| !it.groups.is_empty())
-                    && entries.iter().all(|it| !it.groups.contains(group))
-            };
-            if member.as_ref().is_some_and(was_replaced)
-                && !served.contains(pool)
-                && occupied.is_some_and(|it| it.is_ready() && it.terminating.is_none())
-            {
-                steps
-                    .items
-                    .push(Progress::Converging.of(name, "stays until a member of the new groups serves"));
-                continue;
-            }
-            let state = listed.get(key).map(|it| it.state);
-            // A listing may lag behind a registration, so every backend is deregistered at least once.
-            let since = self.drains.get(key).filter(|_| state.is_none_or(|it| it == BackendState::Draining));
-            let is_lost = member.is_some() && occupied.is_none();
-            let is_idle = self.actual.reports_draining && state.is_none();
-            match since {
-                Some(since) if is_lost || is_idle || since.elapsed() >= self.drain_timeout => {
-                    steps.records.backends.remove(key);
-                    continue;
-                }
-                Some(_) => steps.items.push(Progress::Converging.of(name, "draining")),
-                None => {
-                    steps.deregister.entry(*pool).or_default().push(id.clone());
-                    steps.items.push(Progress::Converging.of(name, "deregistering"));
-                }
-            }
-            steps.leaving.insert(key.clone());
-        }
-    }
-
-    fn backend_name(&self, (pool, id): &BackendKey) -> String {
+    pub(super) fn backend_name(&self, (pool, id): &BackendKey) -> String {
         match pool {
             0 => format!("{id} on {}", self.name),
             port => format!("{id} on {}", claim(self.name, *port)),
@@ -252,7 +288,7 @@ impl<'a> Inputs<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::wanted::WantedBalancer;
+    use super::super::record::Member;
     use super::*;
 
     fn member(group: &str) -> Member {
@@ -266,6 +302,10 @@ mod tests {
     }
 
     fn plan(entries: Vec<WantedEntry>, records: &Records) -> Steps {
+        plan_for(entries, records, &BalancerState::default())
+    }
+
+    fn plan_for(entries: Vec<WantedEntry>, records: &Records, actual: &BalancerState) -> Steps {
         let name = PluginName::from("lb");
         Inputs {
             state: &State::default(),
@@ -275,8 +315,11 @@ mod tests {
                 balancers: [(name.clone(), WantedBalancer(entries))].into(),
                 ..Wanted::default()
             },
-            actual: &BalancerState::default(),
+            actual,
+            listed: listed(actual, None, records),
             records,
+            carrying: &Carrying::new(),
+            has_backend_ports: true,
             drains: &Drains::new(),
             drain_timeout: Duration::ZERO,
         }
@@ -294,6 +337,30 @@ mod tests {
         let steps = plan(entries.into(), &records);
         assert_eq!(steps.records.backends, records.backends);
         assert!(steps.deregister.is_empty() && steps.remove_routes.is_empty());
+    }
+
+    #[test]
+    fn a_reverted_change_of_port_leaves_the_backends_on_the_original_port() {
+        let route = |port| Route { load_balancer_port: 80, port, ..Route::default() };
+        let (mut records, mut backends) = (Records::default(), Vec::new());
+        records.routes.insert(80, String::new());
+        for (id, address) in [("web", "10.0.0.1:8080"), ("broken", "10.0.0.2")] {
+            records.backends.insert((80, id.to_owned()), Some(member(id)));
+            backends.push(Backend { id: id.into(), address: address.into(), state: BackendState::Serving });
+        }
+        let actual = BalancerState {
+            routes: vec![route(9090)],
+            backends: [(80, backends)].into(),
+            ..BalancerState::default()
+        };
+        let wanted = WantedEntry {
+            routes: vec![RouteConfig { route: route(8080), check: None, is_discovered: false }],
+            backends: [("web".to_owned(), ("10.0.0.1".to_owned(), Some(member("web"))))].into(),
+            ..entry("web")
+        };
+        let steps = plan_for(vec![wanted], &records, &actual);
+        assert!(steps.put_routes.is_empty());
+        assert!(steps.register.values().flatten().all(|it| it.id != "web"), "{:?}", steps.register);
     }
 
     #[test]

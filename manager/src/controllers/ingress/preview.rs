@@ -14,7 +14,9 @@ use crate::world::World;
 fn routes(spec: &Ingress) -> BTreeMap<String, (&Route, &Entry)> {
     spec.entries
         .iter()
-        .flat_map(|entry| entry.routes.iter().map(move |it| (claim(&entry.balancer, it.listen), (it, entry))))
+        .flat_map(|entry| {
+            entry.routes.iter().map(move |it| (claim(&entry.site_of(it), it.listen), (it, entry)))
+        })
         .collect()
 }
 
@@ -67,7 +69,26 @@ async fn ask<W: World>(
                 ..it
             })?;
         }
-        balancer.describe(name.subtype()).await
+        let actual = balancer.describe(name.subtype()).await?;
+        if entry.host.is_some() && !balancer.features(name.subtype()).await?.virtual_hosts {
+            for claim in entry.routes.iter().map(|it| claim(&entry.balancer, it.listen)) {
+                if preview.claims.contains(&claim) {
+                    preview
+                        .problems
+                        .push(format!("{claim} has two routes, and that load balancer ignores Vhost"));
+                }
+                preview.claims.push(claim);
+            }
+        }
+        let moves = |it: &Route| {
+            actual.routes.iter().any(|old| old.load_balancer_port == it.listen && old.port != it.port)
+        };
+        if entry.routes.iter().any(moves) && !balancer.features(name.subtype()).await?.backend_ports {
+            preview.actions.push(format!(
+                "note: {name} changes the port of all backends at once; members that do not listen on the new port stop serving"
+            ));
+        }
+        Ok::<_, spi::Error>(actual)
     };
     match asked.await {
         Ok(actual) if actual.shared_backends => {

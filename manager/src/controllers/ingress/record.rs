@@ -1,6 +1,7 @@
 //! What an ingress owns on each load balancer.
 //!
-//! The name of a record is the JSON list `[BALANCER, PORT, null]` for a route, and `[BALANCER, PORT, ID]` for a backend.
+//! The name of a record is the JSON list `[BALANCER, PORT, null]` for a route, `[BALANCER, PORT, ID]` for a backend, and
+//! `[BALANCER, PORT]` for the ports of a route's templates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +9,8 @@ use model::objects::change::ReportedChanges;
 use model::state::ObjectState;
 use model::{GroupId, InstanceRef, PluginName};
 use serde_json::json;
+
+use super::ports::TemplatePorts;
 
 /// The port of a backend's route, or 0 if all routes share their backends, and the backend's ID.
 pub(super) type BackendKey = (u32, String);
@@ -19,6 +22,8 @@ pub(super) struct Records {
     pub(super) routes: BTreeMap<u32, String>,
     /// `None` for a backend that the spec lists by ID.
     pub(super) backends: BTreeMap<BackendKey, Option<Member>>,
+    /// By the port of the route. Only a route whose `Port` has changed has an entry.
+    pub(super) ports: BTreeMap<u32, TemplatePorts>,
 }
 
 pub(super) fn record_name(balancer: &PluginName, port: u32, backend: Option<&str>) -> String {
@@ -29,6 +34,10 @@ impl Records {
     pub(super) fn all(object: &ObjectState) -> BTreeMap<PluginName, Self> {
         let mut all = BTreeMap::<PluginName, Self>::new();
         for (name, value) in &object.records {
+            if let Ok((balancer, port)) = serde_json::from_str::<(String, u32)>(name) {
+                let ports = serde_json::from_str(value).unwrap_or_default();
+                all.entry(balancer.into()).or_default().ports.insert(port, ports);
+            }
             let Ok((balancer, port, backend)) = serde_json::from_str::<(String, u32, Option<String>)>(name)
             else {
                 continue;
@@ -47,8 +56,8 @@ impl Records {
         all
     }
 
-    pub(super) fn members(&self) -> impl Iterator<Item = &InstanceRef> {
-        self.backends.values().flatten().map(|(_, member)| member)
+    pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
+        self.backends.values().flatten()
     }
 
     /// The report that turns `before` into these records, and holds their new members.
@@ -57,6 +66,12 @@ impl Records {
         for port in BTreeSet::from_iter(self.routes.keys().chain(before.routes.keys())) {
             if self.routes.get(port) != before.routes.get(port) {
                 changes.records.push((record_name(balancer, *port, None), self.routes.get(port).cloned()));
+            }
+        }
+        for port in BTreeSet::from_iter(self.ports.keys().chain(before.ports.keys())) {
+            if self.ports.get(port) != before.ports.get(port) {
+                let value = self.ports.get(port).map(|it| json!(it).to_string());
+                changes.records.push((json!([balancer.as_str(), port]).to_string(), value));
             }
         }
         let (mut added, mut removed) = (BTreeSet::new(), BTreeSet::new());

@@ -67,8 +67,8 @@ impl<'a> Rehearsal<'a> {
         // What is known now is what it is foretold with.
         group.declared_again = None;
         self.provider.observed.unaccepted.clear();
-        if group.lifecycle == Lifecycle::PendingValidation {
-            group.lifecycle = Lifecycle::Managed;
+        if group.awaits_validation() {
+            (group.lifecycle, group.rollout.unvalidated) = (Lifecycle::Managed, false);
         }
         let of = (self.state.cluster.as_ref(), self.id);
         for (slot, member) in group.roster.iter() {

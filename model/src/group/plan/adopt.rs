@@ -15,7 +15,7 @@ use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{InstanceId, InstanceRef, IntentId, PluginName, Revision, Slot};
 use crate::intent::{Intent, Reason, Task};
-use crate::limits::LISTINGS_LAG;
+use crate::limits::{HEALTH_EVERY, LISTINGS_LAG};
 use crate::objects::owned;
 use crate::observed::{Backoff, Seen, View};
 use crate::report::Adoption;
@@ -131,7 +131,11 @@ impl<'a> Planner<'a> {
     fn newcomer(&mut self, instance: &InstanceRef, seen: &Seen) {
         let plugin = &instance.plugin;
         if self.group.given_up.contains_key(instance) && !seen.is_another_clusters() {
-            // An operator says so; until it is gone, it is a stray.
+            if let Some(until) = self.observed.departing.get(instance).copied().filter(|it| self.now < *it) {
+                self.wake(until.min(self.now + HEALTH_EVERY));
+                return self.plan.waits.push(Wait::Successor { instance: instance.id.clone(), until });
+            }
+            // It was interrupted, or an operator has given it up. Until it is gone, it is a stray.
             self.plan.strays.push(instance.clone());
             self.destroy_stray(instance, template_of(self.group, plugin, seen));
             return;

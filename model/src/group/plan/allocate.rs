@@ -159,10 +159,14 @@ impl<'a> Planner<'a> {
             self.wake_slots(self.group.roster.with_template(template).rev(), count);
         }
         let preferred = self.group.fill_template();
+        // While the breaker distrusts their verdicts, unhealthy members may be serving. A booting member is not.
+        let is_open = self.group.breaker(&self.observed.bounds).is_some();
+        let may_serve =
+            |it: &RunningMember<'a>| is_open && it.health.is_settled() && self.not_running(it).is_none();
         let value = |member: &RunningMember<'a>| {
             let health = self
                 .running_in(member.slot)
-                .map(|it| (!self.is_unhealthy(it), it.is_ready(), !self.is_silent(it)))
+                .map(|it| (may_serve(it), !self.is_unhealthy(it), it.is_ready(), !self.is_silent(it)))
                 .max();
             (
                 self.stays(member.instance),

@@ -59,7 +59,7 @@ impl Planner<'_> {
         if acts && self.group.spec.healing.start && state.can_be_started() {
             self.start(slot, instance, since, state);
         } else if !overdue {
-            let (until, state) = (self.remedy_due_at(member), state.clone());
+            let (until, state) = (self.announced_remedy(member), state.clone());
             self.plan.waits.push(Wait::NotRunning { slot, instance: instance.id, since, until, state });
         }
     }
@@ -97,7 +97,7 @@ impl Planner<'_> {
             instance: member.instance.id.clone(),
             since: member.since,
             deadline,
-            replaced: self.remedy_due_at(member).is_some(),
+            replaced: self.announced_remedy(member).is_some(),
             message: message.to_owned(),
         });
         true
@@ -216,7 +216,7 @@ impl Planner<'_> {
             slot: member.slot.clone(),
             instance: member.instance.id.clone(),
             since,
-            until: self.remedy_due_at(member),
+            until: self.announced_remedy(member),
             message,
         });
     }

@@ -233,9 +233,11 @@ impl<'a> Planner<'a> {
         member.health.is_settled() && !member.unreachable && !self.is_unhealthy(member)
     }
 
-    /// Whether the flavor's latest answer about the member is `Unknown`.
+    /// Whether the member may not serve although it is ready: its flavor's latest answer is `Unknown`, or a load balancer does
+    /// not serve it. Such a member is destroyed first, and no other member is destroyed in reliance on it.
     pub(super) fn is_silent(&self, member: &RunningMember<'_>) -> bool {
         self.sample_of(member).is_some_and(|it| it.health == Health::Unknown)
+            || member.noted && self.observed.unserved.contains(member.instance)
     }
 
     /// Plans again at `at` at the latest.

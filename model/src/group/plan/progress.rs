@@ -117,7 +117,7 @@ impl<'a> Planner<'a> {
             _ => updating.progress_within(),
         };
         // Only time within the update windows counts. A rollback ignores the windows.
-        let windows = if rolls_back { Windows::default() } else { updating.windows };
+        let windows = if rolls_back { Windows::default() } else { self.group.windows() };
         let since =
             self.group.rollout.progressed.max(self.observed.leading_since).max(self.observed.outage_ended_at);
         let elapsed = windows.open_between(since.max(self.observed.held_at), self.now);

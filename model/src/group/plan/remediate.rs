@@ -11,12 +11,12 @@ use super::planner::{Planner, RunningMember};
 use super::steps::Action;
 use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
-use crate::ids::{InstanceRef, Slot};
+use crate::ids::{InstanceRef, Revision, Slot};
 use crate::intent::Reason;
 use crate::limits::{CRASH_BACKOFF, HEALTH_EVERY, REMEDIES_WINDOW};
 use crate::observed::{Backoff, Health, RunStatus, Seen};
 use crate::remediation::Asked;
-use crate::state::{Lifecycle, Occupied, Verdict};
+use crate::state::{Lifecycle, Member, Occupied, Verdict};
 use crate::tags;
 use crate::time::Timestamp;
 
@@ -144,6 +144,25 @@ impl<'a> Planner<'a> {
         let cured =
             mark.updated.filter(|_| outlived).map(|it| it.since + self.group.spec.updating.healthy_within());
         Some((from + healing.patience()).max(cured.unwrap_or_default()))
+    }
+
+    /// The time of the remedy that the status announces; none if healing will leave the member as it is.
+    pub(super) fn announced_remedy(&self, member: &RunningMember<'_>) -> Option<Timestamp> {
+        let due = self.remedy_due_at(member)?;
+        if member.incoming {
+            let holder = self.group.roster.get(member.slot).and_then(Member::occupied);
+            let is_kept = holder.is_some_and(|it| !self.is_for_healing(it.template, member.template))
+                && !self.weakens_quorum(member);
+            return (!is_kept).then_some(due);
+        }
+        let can_act = !self.stays(member.instance) || self.remedy_for(member) == Remedy::Restart;
+        can_act.then(|| due.max(self.group.care.remedy_from(member.slot)))
+    }
+
+    /// Whether healing, rather than a rollout, decides about a slot whose holder and successor have these templates.
+    fn is_for_healing(&self, old: Revision, new: Revision) -> bool {
+        let target = self.group.target;
+        self.group.remedies_now() || self.heals_with(new) || old == target && new == target
     }
 
     /// Whether the group's members vote, as managers or in the flavor's own consensus group.
@@ -356,8 +375,11 @@ impl<'a> Planner<'a> {
         {
             let begun = self.plan.actions.iter().filter(|it| matches!(it, Action::Replace { .. })).count();
             let above = self.surge_in_use() + begun;
-            // A rollout can hold the surge for hours. A member that does not serve need not wait for that.
-            let is_blocked = above >= may.surge && !serves && !self.group.remedies_now();
+            // A rollout, or a load balancer that does not answer, can hold the surge for hours. A member that does not serve need not
+            // wait for that.
+            let is_held =
+                !self.group.remedies_now() || self.observed.held.keys().any(|it| self.is_scaled_away(it));
+            let is_blocked = above >= may.surge && !serves && is_held;
             let stops_first = self.has_crashed(member)
                 || !is_scarce && (is_blocked || may_stop_first && self.cannot_surge(member, template));
             if !stops_first {
@@ -374,6 +396,11 @@ impl<'a> Planner<'a> {
         } else if may_stop_first && self.may_be_refilled() && self.rate_allows() {
             self.destroy(member, Reason::Remediation);
         }
+    }
+
+    /// Whether the instance is being destroyed without a successor in its slot.
+    fn is_scaled_away(&self, instance: &InstanceRef) -> bool {
+        self.group.roster.slot_of(instance).is_some_and(|it| !self.is_being_replaced(it))
     }
 
     /// Finishes the replacements of healing. Of the two members of a slot the healthy one stays: the old one if it recovers
@@ -394,10 +421,7 @@ impl<'a> Planner<'a> {
             let is_hopeless = self.plan.overdue.contains(new.instance)
                 || retry_at.is_some_and(|at| at <= self.now)
                 || matches!(new.health, Verdict::Unhealthy { since } if evidence::age(self.observed, since, self.now) >= timeout);
-            let is_for_healing = self.group.remedies_now()
-                || self.heals_with(new.template)
-                || old.template == target && new.template == target;
-            if !is_for_healing {
+            if !self.is_for_healing(old.template, new.template) {
                 // A stopped rollout keeps a failed successor for inspection, but not in the way of healing the holder.
                 let is_useless = !self.serves(&new) && (is_hopeless || self.has_failed(&new));
                 if is_useless

@@ -123,7 +123,7 @@ impl<'a> Planner<'a> {
         if matches!(self.group.phase, Phase::RollingBack { .. }) {
             return false;
         }
-        let Some(until) = self.group.spec.updating.windows.open_next(self.now) else { return false };
+        let Some(until) = self.group.windows().open_next(self.now) else { return false };
         self.wake(until);
         self.plan.waits.push(Wait::Window { until });
         true

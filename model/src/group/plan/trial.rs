@@ -80,9 +80,10 @@ impl Planner<'_> {
     fn is_trial_running(&self) -> bool {
         self.group.is_on_trial()
             && self.group.phase.is_rolling_forward()
+            && !self.group.rollout.unvalidated
             && self.observed.unaccepted.is_empty()
             && self.hold().is_none_or(str::is_empty)
-            && self.group.spec.updating.windows.open_next(self.now).is_none()
+            && self.group.windows().open_next(self.now).is_none()
             && !self.observed.troubles.contains_key(self.plugin_of(self.group.target))
     }
 }

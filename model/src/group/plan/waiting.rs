@@ -129,6 +129,9 @@ pub enum Wait {
     /// A member is about to be destroyed, but a load balancer still has it. The managers continue when the
     /// ingress has deregistered and drained the member. If that takes long, run `infrakit why` on the ingress.
     Draining { instance: InstanceId, by: crate::ObjectKey },
+    /// The provider is about to take an instance away. The instance serves until its successor does, or until
+    /// the provider's deadline requires its drain.
+    Successor { instance: InstanceId, until: Timestamp },
     /// A manager was recently unhealthy or unreachable. To protect the quorum, no other manager's machine is
     /// replaced until the managers have been stable for a while.
     Unsettled { until: Timestamp },
@@ -211,6 +214,7 @@ impl Wait {
             Wait::Window { .. } => "OutsideUpdateWindows",
             Wait::Held { .. } => "HeldByFlavor",
             Wait::Draining { .. } => "DrainingFromLoadBalancer",
+            Wait::Successor { .. } => "SuccessorAwaited",
             Wait::Unsettled { .. } => "ManagersUnsettled",
             Wait::Tried { .. } => "FailedTooOften",
             Wait::Canary { until: None, .. } => "PromotionAwaited",
@@ -239,6 +243,7 @@ impl Wait {
             | Wait::Monitor { until }
             | Wait::Remedies { until, .. }
             | Wait::Window { until }
+            | Wait::Successor { until, .. }
             | Wait::Unsettled { until }
             | Wait::Rate { until } => Some(*until),
             Wait::Start { until, .. }
@@ -297,6 +302,7 @@ impl Wait {
             Wait::Label { instance, .. }
             | Wait::Stray { instance, .. }
             | Wait::Draining { instance, .. }
+            | Wait::Successor { instance, .. }
             | Wait::Protected { instance }
             | Wait::Manager { instance, .. }
             | Wait::Retires { instance, .. } => instance.to_string(),
@@ -510,6 +516,9 @@ impl fmt::Display for Wait {
             }
             Wait::Draining { instance, by } => {
                 write!(f, "Waiting for {} to deregister and drain instance {instance}.", by.path())
+            }
+            Wait::Successor { instance, .. } => {
+                write!(f, "Instance {instance} was interrupted, and serves until its successor does.")
             }
             Wait::Held { message } => {
                 write!(f, "Waiting for the flavor to allow the rollout{}.", because(message))

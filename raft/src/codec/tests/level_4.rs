@@ -15,6 +15,8 @@ pub(super) fn changes() -> Vec<Change> {
     };
     let key = ObjectKey::group(&"web".into());
     let adopted = Adoption { slot: Slot::Ordinal(0), instance: "i-1".into(), template: Revision(1) };
+    let ready = Fact::Ready { slot: Slot::Ordinal(0), instance: of_compute("i-1") };
+    let next = Declaration::of(spec("web", "v2", Allocation::Size(1)));
     vec![
         Change::Bootstrap {
             cluster: "c".into(),
@@ -26,13 +28,19 @@ pub(super) fn changes() -> Vec<Change> {
         Change::SetMemberRole { nodes: vec![NodeId(2)], role: MemberRole::Removed },
         Change::Declare { items: vec![Declaration::of(spec("web", "v1", Allocation::Size(1)))] },
         Change::Report(Report::new(key.clone(), Revision(1), Term(1)).with_facts([Fact::Adopted(adopted)])),
-        Change::Object { key, verb: Verb::Destroy },
+        Change::Object { key: key.clone(), verb: Verb::Destroy },
+        Change::Report(
+            Report::new(key, Revision(1), Term(1)).with_facts([ready, Fact::AllReplaced(Revision(1))]),
+        ),
+        Change::Declare { items: vec![Declaration { unvalidated: true, ignores_windows: true, ..next }] },
     ]
 }
 
 #[test]
 fn the_changes_set_the_new_fields() {
     let state = replay(State::default(), &entries(changes()));
+    let rollout = &state.group(&"web".into()).expect("the group").rollout;
+    assert!(rollout.unvalidated && rollout.ignores_windows, "{rollout:?}");
     assert!(state.leaving.contains_key(&NodeId(2)));
     assert!(state.answers.iter().any(|(_, it)| matches!(it, Answer::Refused(Refusal::LastManagers { .. }))));
 }

@@ -29,6 +29,60 @@ fn healing_and_scaling_leave_one_canary() {
     story.settles().is_as_declared();
 }
 
+#[test]
+fn a_group_heals_and_scales_from_the_stable_template_until_its_plugins_accept_the_target() {
+    let mut story = Story::of(3).settles();
+    let item = Declaration { unvalidated: true, ..Declaration::of(spec("v2", Allocation::Size(3))) };
+    story.apply(Change::Declare { items: vec![item] });
+    story.provider.retain(|(id, ..)| id.as_str() != "i003");
+    story.resize(5);
+    story.steps(20);
+    assert_eq!((story.of_image("v1"), story.of_image("v2")), (5, 0));
+    assert_eq!(story.plan().waits[0].reason(), "PluginsHaveNotAccepted");
+    let claim = Claim::Replace { slot: Slot::Ordinal(0), creation: Default::default() };
+    let answer = story.apply(Change::Report(story.report().with_claims([claim])));
+    assert_eq!(answer, Answer::Admitted(vec![Admission::Denied(Denial::GroupNotManaged)]));
+    story.apply(Change::Object { key: ObjectKey::group(&web()), verb: Verb::Accept(story.group().revision) });
+    story.settles().is_as_declared();
+}
+
+#[test]
+fn a_group_that_grows_from_zero_tries_one_member_of_an_unproven_template() {
+    let mut story = Story::of(2)
+        .settles()
+        .wants("v1", Allocation::Size(0))
+        .settles()
+        .wants("v2", Allocation::Size(0))
+        .settles();
+    story.resize(5);
+    let mut chance = seeded(1);
+    (0..6).for_each(|_| story.turn("v2", Health::Unhealthy, 9, &mut chance));
+    assert_eq!((story.of_image("v1"), story.of_image("v2")), (4, 1));
+}
+
+#[test]
+fn no_replacement_is_announced_for_a_failed_member_that_a_paused_rollout_keeps() {
+    let (mut story, mut chance) = (Story::of(3).settles().wants("v2", Allocation::Size(3)), seeded(3));
+    for _ in 0..=story.group().spec.healing.boots_within().max(HEALTHY_WITHIN).0 / 1000 + 10 {
+        story.turn("v2", Health::Unhealthy, 9, &mut chance);
+    }
+    let waits = story.plan().waits;
+    assert!(waits.iter().any(|it| matches!(it, Wait::Overdue { replaced: false, .. })), "{waits:?}");
+}
+
+#[test]
+fn scale_in_takes_the_member_that_its_load_balancer_does_not_serve() {
+    let mut story = Story::of(3).settles();
+    let unserved = story.held_by(&Slot::Ordinal(0)).expect("a member").instance.clone();
+    story.observed.unserved.insert(unserved);
+    story.resize(2);
+    story.look();
+    assert_eq!(
+        Vec::from_iter(story.plan().actions.iter().filter_map(Action::destroys_in)),
+        [Slot::Ordinal(0)]
+    );
+}
+
 /// The drain or the destroy may be refused, and the group would then have both canaries.
 #[test]
 fn a_canary_that_scale_in_destroys_keeps_its_place_until_it_is_gone() {
