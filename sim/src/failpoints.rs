@@ -4,13 +4,13 @@ use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::Mutex;
 
-use model::failpoints::{OF_ROLLOUTS, PROTECTIONS, Protection};
-use sim::Kind::{Everything, GroundTruth, Healing, Managers};
+use model::failpoints::{OF_ROLLOUTS, OF_STACKS, PROTECTIONS, Protection};
+use sim::Kind::{Everything, GroundTruth, Healing, Managers, Stacks};
 use sim::{Kind, Plan, run};
 
 /// For each failpoint: the kind of run, its [`Plan::only_faults`], a seed to try first, and a part of the violation that the
 /// failpoint must cause. A seed that no longer causes the violation only costs time, because the search continues with others.
-const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUTS.len()] = [
+const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUTS.len() + OF_STACKS.len()] = [
     ("vote-sync", Everything, &[11], 501, "accepted.committed_vote"),
     ("barrier+admission", Everything, &[7, 12], 507, "were wanted by then"),
     ("admission", Everything, &[7, 12], 505, "were wanted by then"),
@@ -38,7 +38,14 @@ const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUT
     ("return-is-rollback", GroundTruth, &[], 506, ": Baking"),
     ("replaced-reason", GroundTruth, &[], 501, "was deleted while the slot exists"),
     ("stop-first", GroundTruth, &[], 504, "got an empty disk"),
-    ("rename-in-turn", GroundTruth, &[], 505, "must serve"),
+    ("rename-in-turn", GroundTruth, &[], 510, "must serve"),
+    ("unlisted-is-unknown+distrusted-stay", Stacks, &[0], 502, "a leader change alone has changed"),
+    ("distrusted-stay", Stacks, &[1], 502, "must serve"),
+    ("reachable-capacity", Stacks, &[2], 501, "the demand is not met during a zone outage"),
+    ("interrupted-serves", Stacks, &[3], 501, "must serve"),
+    ("backend-ports", Stacks, &[4], 501, "routing to port"),
+    ("stable-while-unvalidated", Stacks, &[5], 501, "the demand is not met during a pending resource"),
+    ("warm-pool-restart", Stacks, &[6], 501, "was created before the restart"),
 ];
 
 /// Checks the failpoint of this name, or `each`, and prints a table.
@@ -47,8 +54,12 @@ pub(crate) fn check(name: &str, plan: &Plan, seeds: Range<u64>, jobs: usize) -> 
         println!("this build has no failpoints; build it with --features failpoints");
         return ExitCode::FAILURE;
     }
-    let chosen: Vec<_> =
-        PROTECTIONS.iter().chain(&OF_ROLLOUTS).filter(|it| name == "each" || name == it.0).collect();
+    let chosen: Vec<_> = PROTECTIONS
+        .iter()
+        .chain(&OF_ROLLOUTS)
+        .chain(&OF_STACKS)
+        .filter(|it| name == "each" || name == it.0)
+        .collect();
     if chosen.is_empty() {
         println!("there is no failpoint `{name}`; choose from: each, {}", EXPECTED.map(|it| it.0).join(", "));
         return ExitCode::FAILURE;

@@ -55,6 +55,9 @@ struct Args {
     /// The managers run on a group that goes from 3 to 5, 3, 1 and 3 members and gets a broken template, and keep their quorum
     #[arg(long, conflicts_with_all = ["sweep", "without", "rollouts", "healing", "ground_truth", "objects"])]
     managers: bool,
+    /// Random stacks of groups, an ingress and an autoscaler go through faults and changes, and keep serving
+    #[arg(long, conflicts_with_all = ["sweep", "without", "rollouts", "healing", "ground_truth", "objects", "managers"])]
+    stacks: bool,
     /// Faults in one run
     #[arg(long, default_value_t = 10)]
     faults: u32,
@@ -82,6 +85,7 @@ fn main() -> ExitCode {
         (_, _, true) => Kind::GroundTruth,
         _ if args.objects => Kind::Objects,
         _ if args.managers => Kind::Managers,
+        _ if args.stacks => Kind::Stacks,
         _ => Kind::Everything,
     };
     let plan = Plan { faults: args.faults, story, size, ..Plan::default() };
@@ -165,6 +169,7 @@ fn tell_violations(seed: u64, plan: &Plan, violations: &[String]) {
         Kind::Rollouts => " --rollouts",
         Kind::Objects => " --objects",
         Kind::Managers => " --managers",
+        Kind::Stacks => " --stacks",
         Kind::Healing => " --healing",
         Kind::GroundTruth => " --ground-truth",
     };

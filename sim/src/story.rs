@@ -41,6 +41,8 @@ pub enum Kind {
     Objects,
     /// The managers run on the members of a group that grows, shrinks and rolls out.
     Managers,
+    /// Groups, an ingress and an autoscaler, checked against what clients would see.
+    Stacks,
 }
 
 /// How a run is made.
@@ -50,7 +52,7 @@ pub struct Plan {
     /// Members of each of the three groups.
     pub size: u32,
     pub faults: u32,
-    /// Draws only these faults, by their numbers in `faults.rs`, to reach a rare situation sooner. Empty means all.
+    /// Draws only these faults, by their numbers in `faults.rs` or `episodes.rs`, to reach a rare situation sooner. Empty means all.
     pub only_faults: &'static [u64],
     /// The simulated time over which the faults come.
     pub lasts: Duration,
@@ -126,6 +128,7 @@ pub fn run(seed: u64, plan: &Plan) -> Run {
         Kind::Rollouts => runtime.block_on(story.roll()),
         Kind::Objects => runtime.block_on(story.run_objects()),
         Kind::Managers => runtime.block_on(story.run_managers(seed)),
+        Kind::Stacks => runtime.block_on(story.check_stack()),
         Kind::Healing => runtime.block_on(story.heal()),
         Kind::GroundTruth => runtime.block_on(story.check_ground_truth()),
     }));

@@ -8,6 +8,8 @@ mod checks;
 mod limits;
 mod plugins;
 mod provider;
+mod site;
+mod stack;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -75,7 +77,7 @@ fn random_updating(needs_downtime: bool) -> Updating {
 impl Story {
     pub(crate) async fn check_ground_truth(mut self) -> Run {
         self.groups.clear();
-        let plugins = Plugins(Arc::default());
+        let plugins = Plugins::with_balancers(0);
         let cluster = self.found_with(Some(plugins.clone())).await;
         let (has_disks, has_names) = one_of(&[(false, false), (false, false), (true, false), (true, true)]);
         let mut scenario = Scenario {

@@ -18,6 +18,9 @@ impl Provider {
     pub(super) fn check_availability(&mut self, id: &InstanceId) {
         let Some(at) = self.instances.iter().position(|it| it.id == *id && !it.is_doomed) else { return };
         self.instances[at].is_doomed = true;
+        if self.site.is_some() {
+            return;
+        }
         let victim = &self.instances[at];
         let others = self.instances.iter().filter(|it| !it.is_doomed && self.serves(it, GRACE));
         let serving: BTreeSet<&Slot> = others.map(|it| &it.slot).collect();

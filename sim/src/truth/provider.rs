@@ -10,6 +10,7 @@ use model::{InstanceId, Opaque, Part, Slot};
 use tokio::time::Instant;
 
 use super::limits::Limits;
+use super::site::Site;
 
 pub(super) const ZONES: usize = 3;
 
@@ -41,7 +42,11 @@ pub(super) struct Instance {
     pub(super) version: usize,
     pub(super) behaviour: Behaviour,
     pub(super) tags: Tags,
+    pub(super) created_at: Instant,
     pub(super) booted_at: Instant,
+    /// It is in a warm pool, or has been.
+    pub(super) is_stopped: bool,
+    pub(super) was_stopped: bool,
     /// When it stops serving, because of its version or of a fault.
     pub(super) fails_at: Option<Instant>,
     /// When it stops existing.
@@ -82,7 +87,11 @@ pub(crate) struct Provider {
     pub(super) full_zone: Option<usize>,
     /// The longest time that a listing takes, in milliseconds.
     pub(super) listing_time: u64,
+    /// The longest time by which a boot exceeds `BOOT_TIME`, in milliseconds.
+    pub(super) extra_boot_time: u64,
+    /// The guarantees of a single group are checked by `limits`, and those of a whole stack by `site`.
     pub(super) limits: Limits,
+    pub(super) site: Option<Site>,
     pub(super) violations: BTreeSet<String>,
     /// What has happened since the log was last read.
     pub(super) log: Vec<(Instant, String)>,
@@ -112,6 +121,15 @@ impl Provider {
         self.instances.iter().filter(move |it| it.exists(now))
     }
 
+    pub(super) fn running(&self) -> impl Iterator<Item = &Instance> {
+        self.existing().filter(|it| !it.is_stopped)
+    }
+
+    /// Whether calls about machines in this zone fail.
+    pub(super) fn is_unreachable(&self, zone: usize) -> bool {
+        self.is_down(zone) || self.site.as_ref().is_some_and(|it| it.is_api_down)
+    }
+
     pub(super) fn is_down(&self, zone: usize) -> bool {
         self.outage.is_some_and(|(down, _)| down == zone)
     }
@@ -120,7 +138,10 @@ impl Provider {
     pub(super) fn serves(&self, instance: &Instance, grace: Duration) -> bool {
         let now = Instant::now();
         let outage = self.outage.filter(|(zone, _)| *zone == instance.zone).map(|(_, since)| since);
-        instance.service(now).is_some_and(|(_, end)| now - outage.map_or(end, |it| it.min(end)) <= grace)
+        !instance.is_stopped
+            && instance
+                .service(now)
+                .is_some_and(|(_, end)| now - outage.map_or(end, |it| it.min(end)) <= grace)
     }
 
     pub(super) fn created_for(&self, token: &str) -> Option<InstanceId> {
@@ -142,7 +163,7 @@ impl Provider {
             self.attach_disk(slot, zone, &id);
         }
         let after = |(least, most)| Duration::from_millis(raft::between(least, most));
-        let booted_at = Instant::now() + after(BOOT_TIME);
+        let booted_at = Instant::now() + after((BOOT_TIME.0, BOOT_TIME.1 + self.extra_boot_time));
         let fails = matches!(behaviour, Behaviour::Crashes | Behaviour::Vanishes | Behaviour::FallsSilent);
         let fails_at = fails.then(|| booted_at + after(LIFETIME));
         self.instances.push(Instance {
@@ -152,7 +173,10 @@ impl Provider {
             version,
             behaviour,
             tags,
+            created_at: Instant::now(),
             booted_at,
+            is_stopped: false,
+            was_stopped: false,
             fails_at,
             gone_at: fails_at.filter(|_| behaviour == Behaviour::Vanishes),
             is_doomed: false,
@@ -160,7 +184,9 @@ impl Provider {
             failed_rollout: false,
         });
         self.by_token.insert(token.to_owned(), id.clone());
-        self.check_unproven(version);
+        if self.site.is_none() {
+            self.check_unproven(version);
+        }
         id
     }
 

@@ -1,0 +1,68 @@
+//! The ground truth of a whole stack: what clients need, and which machines answer them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use model::InstanceId;
+use tokio::time::Instant;
+
+/// How long the managers may act on an earlier demand, or count on a machine that has failed. It covers `ScaleDownDelay`, a
+/// health check, a slow listing and an election.
+const GRACE: Duration = Duration::from_secs(90);
+
+#[derive(Default)]
+pub(crate) struct Site {
+    /// The members that clients need, each since a time.
+    demands: Vec<(usize, Instant)>,
+    /// `MaxUnavailable`.
+    pub(super) unavailable: usize,
+    /// The port of each version, by its number.
+    pub(super) ports: Vec<u32>,
+    /// The flavor checks each member at its address. Otherwise it calls every member healthy.
+    pub(super) has_probe: bool,
+    /// These machines fail the flavor's check although they serve.
+    pub(super) misjudged: BTreeSet<InstanceId>,
+    /// The machines that a fault has taken out of service, each from a time and until a time.
+    losses: BTreeMap<InstanceId, (Instant, Option<Instant>)>,
+    /// The provider's API does not answer. The machines still serve.
+    pub(super) is_api_down: bool,
+    /// The autoscaler's query has no data.
+    pub(super) is_signal_silent: bool,
+    /// A version that refers to a resource that does not exist yet.
+    pub(super) pending_version: Option<usize>,
+}
+
+impl Site {
+    pub(super) fn demand(&self) -> usize {
+        self.demands.last().map_or(0, |it| it.0)
+    }
+
+    pub(super) fn set_demand(&mut self, demand: usize) {
+        self.demands.push((demand, Instant::now()));
+    }
+
+    /// The managers are not to blame if this machine is missing from `from` until shortly after [`Site::end_losses`].
+    pub(super) fn lose(&mut self, id: &InstanceId, from: Instant) {
+        self.losses.insert(id.clone(), (from, None));
+    }
+
+    /// The announced losses count from now on. A new leader's clock can be days ahead, and then their deadlines have passed.
+    pub(super) fn hasten_losses(&mut self) {
+        self.losses.values_mut().for_each(|(from, _)| *from = Instant::now().min(*from));
+    }
+
+    pub(super) fn end_losses(&mut self) {
+        self.losses.values_mut().for_each(|(_, until)| _ = until.get_or_insert_with(Instant::now));
+    }
+
+    pub(super) fn floor(&self) -> usize {
+        let recent = self.demands.iter().rposition(|(_, since)| since.elapsed() > GRACE).unwrap_or(0);
+        let demand = self.demands[recent..].iter().map(|it| it.0).min().unwrap_or(0);
+        let counts = |(from, until): &&(Instant, Option<Instant>)| {
+            *from <= Instant::now() && until.is_none_or(|it| it.elapsed() <= GRACE)
+        };
+        let floor = demand.saturating_sub(self.unavailable + self.losses.values().filter(counts).count());
+        // The managers trust a check that fails for only a few members, but never empty the load balancer for it.
+        if self.misjudged.is_empty() { floor } else { floor.min(1) }
+    }
+}

@@ -1,0 +1,200 @@
+//! A random stack of groups, an ingress and an autoscaler, against a provider that knows the ground truth.
+//!
+//! A run is a series of episodes. Each has one lasting fault or one change, with random actions on top, and ends at rest. The load
+//! balancers check every call against the serving floor, and the provider checks that no machine goes while requests reach it.
+
+mod episodes;
+mod shape;
+mod specs;
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
+
+use model::event::Kind;
+use model::{GroupState, State, tags};
+use tokio::time::Instant;
+
+use self::shape::{FIRST, Shape};
+use super::provider::{Behaviour, Instance};
+use super::site::Site;
+use super::{Plugins, one_of};
+use crate::balancer::Balancer;
+use crate::cluster::Cluster;
+use crate::damage::Damage;
+use crate::story::{Run, Story};
+
+const EPISODES: usize = 3;
+
+/// How long the stack may take to meet the demand or to come to rest, besides the time of its listings.
+const TIMEOUT: Duration = Duration::from_secs(600);
+/// An idle plugin is listed for a tenth of the time, and the return from a fallback group needs listings for every member.
+const LISTINGS_PER_TIMEOUT: u32 = 40;
+
+struct Stack {
+    story: Story,
+    cluster: Cluster,
+    damage: Damage,
+    plugins: Plugins,
+    shape: Shape,
+    /// The `Port` of the route.
+    port: u32,
+    /// No running machine may be older than this when the stack is at rest.
+    restarted_at: Option<Instant>,
+    history: DefaultHasher,
+    /// What the managers last did to the provider or a load balancer, and when.
+    last_change: (Instant, String),
+}
+
+impl Story {
+    pub(crate) async fn check_stack(mut self) -> Run {
+        self.groups.clear();
+        let shape = Shape::random();
+        let plugins = Plugins::with_balancers(shape.balancers);
+        {
+            let mut provider = plugins.provider();
+            provider.listing_time = one_of(&[20, 4000, 4000, 30_000]);
+            provider.extra_boot_time = one_of(&[0, 20_000]);
+            let site = provider.site.insert(Site::default());
+            (site.has_probe, site.unavailable) = (shape.has_probe, shape.unavailable as usize);
+            site.set_demand(raft::between(2, 5) as usize);
+            self.tell(format!("{shape:?}, listings take up to {} ms", provider.listing_time));
+        }
+        let cluster = self.found_with(Some(plugins.clone())).await;
+        let mut stack = Stack {
+            story: self,
+            cluster,
+            damage: Damage::none(),
+            plugins,
+            shape,
+            port: 8080,
+            restarted_at: None,
+            history: DefaultHasher::new(),
+            last_change: (Instant::now(), String::new()),
+        };
+        stack.apply(Behaviour::Works).await;
+        let mut settled_in = stack.come_to_rest("the first apply").await;
+        // The first leader may have a clock that is days behind the commands. The next one continues from the time in the log.
+        stack.kill_leader();
+        for _ in 0..EPISODES {
+            if stack.plugins.provider().violations.is_empty() {
+                let name = stack.run_episode().await;
+                settled_in = settled_in.max(stack.come_to_rest(name).await);
+            }
+        }
+        Run { settled_in, ..stack.result() }
+    }
+}
+
+impl Stack {
+    fn site<T>(&self, read: impl FnOnce(&mut Site) -> T) -> T {
+        read(self.plugins.provider().site.as_mut().expect("a stack has a site"))
+    }
+
+    fn balancer(&self, at: usize) -> MutexGuard<'_, Balancer> {
+        self.plugins.balancers[at].lock().expect("the lock is not poisoned")
+    }
+
+    fn violate(&self, what: String) {
+        self.plugins.provider().violate(what);
+    }
+
+    fn kill_leader(&mut self) {
+        self.site(Site::hasten_losses);
+        self.story.end_leader(&mut self.cluster, &mut self.damage);
+    }
+
+    fn state(&self) -> Option<Arc<State>> {
+        Some(self.cluster.replica(self.cluster.leader()?)?.published().state)
+    }
+
+    /// How many machines cost money.
+    fn running(&self) -> usize {
+        self.plugins.provider().running().count()
+    }
+
+    fn is_demand_met(&self) -> bool {
+        let demand = self.site(|it| it.demand());
+        (0..self.shape.balancers).map(|it| self.balancer(it)).all(|it| it.is_silent || it.serving() >= demand)
+    }
+
+    /// Whether exactly the demand runs and serves, in the preferred group, and the managers agree that nothing is left to do.
+    fn is_at_rest(&self) -> bool {
+        let (demand, provider) = (self.site(|it| it.demand()), self.plugins.provider());
+        let is_wanted = |it: &Instance| it.behaviour == Behaviour::Works && it.tags[tags::GROUP] == FIRST;
+        let is_exact = provider.running().count() == demand
+            && provider.running().all(is_wanted)
+            && provider.existing().count() == demand + self.shape.warm_pool as usize;
+        drop(provider);
+        let is_done = |it: &Arc<GroupState>| {
+            it.phase.is_complete() && it.intents.is_empty() && it.roster.ready() == it.desired()
+        };
+        is_exact && self.is_demand_met() && self.state().is_some_and(|it| it.groups.values().all(is_done))
+    }
+
+    async fn come_to_rest(&mut self, after: &str) -> Duration {
+        let began = Instant::now();
+        self.expect(&format!("the stack is not at rest after {after}"), Self::is_at_rest).await;
+        let old = self
+            .plugins
+            .provider()
+            .running()
+            .find(|it| Some(it.created_at) < self.restarted_at)
+            .map(|it| it.id.clone());
+        if let Some(id) = old {
+            self.violate(format!("{id} runs, although it was created before the restart"));
+        }
+        self.site(Site::end_losses);
+        began.elapsed()
+    }
+
+    /// Waits until the condition holds, and reports `failure` if it never does.
+    async fn expect(&mut self, failure: &str, holds: impl Fn(&Self) -> bool) {
+        let listing = Duration::from_millis(self.plugins.provider().listing_time);
+        let deadline = Instant::now() + TIMEOUT + listing * LISTINGS_PER_TIMEOUT;
+        while !holds(self) && self.plugins.provider().violations.is_empty() {
+            if Instant::now() > deadline {
+                let serving = Vec::from_iter((0..self.shape.balancers).map(|it| self.balancer(it).serving()));
+                let (demand, running) = (self.site(|it| it.demand()), self.running());
+                return self.violate(format!(
+                    "{failure}: the demand is {demand}, {running} run, and {serving:?} serve"
+                ));
+            }
+            self.pass(Duration::from_secs(2)).await;
+        }
+    }
+
+    /// Lets time pass, and collects what has happened.
+    async fn pass(&mut self, span: Duration) {
+        self.story.pass(&mut self.cluster, &mut self.damage, Instant::now() + span).await;
+        let mut log = std::mem::take(&mut self.plugins.provider().log);
+        for at in 0..self.shape.balancers {
+            let mut balancer = self.balancer(at);
+            log.extend(balancer.log.drain(..).map(|(when, what)| (when, format!("lb-{at}: {what}"))));
+            balancer.violations.drain(..).for_each(|it| self.violate(format!("lb-{at}: {it}")));
+        }
+        log.sort();
+        for (at, what) in log {
+            what.hash(&mut self.history);
+            self.story.tell_at(at, &what);
+            self.last_change = (at, what);
+        }
+    }
+
+    fn result(mut self) -> Run {
+        if let Some(replica) =
+            self.cluster.leader().and_then(|it| self.cluster.replica(it)).filter(|_| self.story.plan.loud)
+        {
+            for event in replica.events().0.iter().filter(|it| it.kind != Kind::VariableSet) {
+                self.story.tell(format!("event at {}: {:?} {}", event.at.0, event.kind, event.message));
+            }
+        }
+        let mut run = self.story.judge(&self.cluster);
+        let provider = self.plugins.provider();
+        run.violations.extend(provider.violations.iter().cloned());
+        run.made = provider.instances.len();
+        run.destroyed = provider.instances.iter().filter(|it| it.is_doomed).count();
+        run.history = self.history.finish();
+        run
+    }
+}

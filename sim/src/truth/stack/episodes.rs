@@ -1,0 +1,265 @@
+//! The faults and changes that a stack goes through.
+
+use std::time::Duration;
+
+use model::command::{Declaration, Steer, Verb};
+use model::{Change, InstanceId, ObjectKey, tags};
+use tokio::time::Instant;
+
+use super::Stack;
+use super::shape::FIRST;
+use super::specs::closed_windows;
+use crate::truth::one_of;
+use crate::truth::provider::Behaviour;
+
+/// Longer than an autoscaler's delays, and than an election with a slow first listing.
+const QUIET_TIME: Duration = Duration::from_secs(90);
+/// A provider takes an interrupted machine away after the first time. Its drain must begin after the second.
+const NOTICE: (Duration, Duration) = (Duration::from_secs(120), Duration::from_secs(55));
+
+/// `Plan::only_faults` has positions in this list.
+const EPISODES: [Episode; 12] = [
+    Episode::Failover,
+    Episode::BrokenCheck,
+    Episode::ZoneOutage,
+    Episode::Interruptions,
+    Episode::PortChange,
+    Episode::PendingResource,
+    Episode::Restart,
+    Episode::Rollout,
+    Episode::ClosedWindow,
+    Episode::SilentBalancer,
+    Episode::FullZone,
+    Episode::ApiOutage,
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Episode {
+    Failover,
+    BrokenCheck,
+    ZoneOutage,
+    Interruptions,
+    PortChange,
+    PendingResource,
+    Restart,
+    Rollout,
+    ClosedWindow,
+    SilentBalancer,
+    FullZone,
+    ApiOutage,
+}
+
+impl Episode {
+    fn name(self) -> &'static str {
+        match self {
+            Episode::Failover => "a leader change at rest",
+            Episode::BrokenCheck => "a broken health check",
+            Episode::ZoneOutage => "a zone outage",
+            Episode::Interruptions => "interruptions",
+            Episode::PortChange => "a change of the port",
+            Episode::PendingResource => "a pending resource",
+            Episode::Restart => "a restart",
+            Episode::Rollout => "a rollout",
+            Episode::ClosedWindow => "a closed update window",
+            Episode::SilentBalancer => "a load balancer that does not answer",
+            Episode::FullZone => "a full zone",
+            Episode::ApiOutage => "an outage of the provider's API",
+        }
+    }
+}
+
+impl Stack {
+    /// Returns the episode's name. Its fault has ended by then.
+    pub(super) async fn run_episode(&mut self) -> &'static str {
+        let episode = match self.story.plan.only_faults {
+            [] => one_of(&EPISODES),
+            only => EPISODES[one_of(only) as usize],
+        };
+        let name = episode.name();
+        self.story.count(name);
+        match episode {
+            Episode::Failover => self.change_leader_at_rest().await,
+            Episode::BrokenCheck => self.break_check(name).await,
+            Episode::ZoneOutage => self.cut_off_zone(name).await,
+            Episode::Interruptions => self.interrupt().await,
+            Episode::PortChange | Episode::Rollout => {
+                self.port += u32::from(episode == Episode::PortChange);
+                self.apply(one_of(&[
+                    Behaviour::Works,
+                    Behaviour::Works,
+                    Behaviour::NeverHealthy,
+                    Behaviour::NeverRuns,
+                ]))
+                .await;
+                self.act(true).await;
+            }
+            Episode::PendingResource => {
+                let version = self.new_version(Behaviour::Works);
+                self.site(|it| it.pending_version = Some(version));
+                self.commit(Declaration { unvalidated: true, ..Declaration::of(self.group(FIRST, version)) })
+                    .await;
+                self.act_and_expect_demand(name).await;
+                self.site(|it| it.pending_version = None);
+            }
+            Episode::Restart => self.restart().await,
+            Episode::ClosedWindow => self.wait_for_window(name).await,
+            Episode::SilentBalancer => {
+                self.balancer(0).is_silent = true;
+                self.act_and_expect_demand(name).await;
+                self.balancer(0).is_silent = false;
+            }
+            Episode::FullZone => {
+                self.plugins.provider().full_zone = Some(0);
+                self.act_and_expect_demand(name).await;
+                self.plugins.provider().full_zone = None;
+            }
+            Episode::ApiOutage => {
+                self.site(|it| it.is_api_down = true);
+                self.act(true).await;
+                self.site(|it| it.is_api_down = false);
+            }
+        }
+        name
+    }
+
+    /// A few random actions and small faults.
+    async fn act(&mut self, mut may_fail: bool) {
+        for _ in 0..raft::between(1, 4) {
+            self.pass(Duration::from_millis(raft::between(100, 30_000))).await;
+            match raft::between(0, 5) {
+                0 => self.kill_leader(),
+                1 if std::mem::take(&mut may_fail) => self.fail_a_machine(),
+                2 => {
+                    self.story.count("a signal without data");
+                    self.site(|it| it.is_signal_silent = true);
+                    self.pass(Duration::from_secs(40)).await;
+                    self.site(|it| it.is_signal_silent = false);
+                }
+                _ => self.change_demand(raft::between(2, 7) as usize).await,
+            }
+        }
+    }
+
+    async fn act_and_expect_demand(&mut self, fault: &str) {
+        self.act(true).await;
+        self.expect_demand(fault).await;
+    }
+
+    async fn expect_demand(&mut self, fault: &str) {
+        self.expect(&format!("the demand is not met during {fault}"), Self::is_demand_met).await;
+    }
+
+    async fn change_demand(&mut self, demand: usize) {
+        self.story.count("a new demand");
+        self.story.tell(format!("the demand is {demand}"));
+        self.site(|it| it.set_demand(demand));
+        if !self.shape.is_autoscaled {
+            let resize = Change::Resize { group: FIRST.into(), size: demand as u32, if_revision: None };
+            self.story.propose(&mut self.cluster, resize).await;
+        }
+    }
+
+    fn machines(&self) -> Vec<InstanceId> {
+        let provider = self.plugins.provider();
+        provider.running().filter(|it| provider.serves(it, Duration::ZERO)).map(|it| it.id.clone()).collect()
+    }
+
+    /// Without a probe, the managers notice only a machine that disappears.
+    fn fail_a_machine(&mut self) {
+        let (machines, now) = (self.machines(), Instant::now());
+        if machines.is_empty() {
+            return;
+        }
+        let (id, disappears) = (one_of(&machines), !self.shape.has_probe || one_of(&[true, false]));
+        self.story.count(if disappears { "a member that disappeared" } else { "an unhealthy member" });
+        self.story.tell(format!("{id} fails"));
+        self.site(|it| it.lose(&id, now));
+        for it in self.plugins.provider().instances.iter_mut().filter(|it| it.id == id) {
+            (it.fails_at, it.gone_at) = (Some(now), disappears.then_some(now));
+        }
+    }
+
+    async fn change_leader_at_rest(&mut self) {
+        let is_quiet = |it: &Self| it.is_at_rest() && it.last_change.0.elapsed() > QUIET_TIME;
+        self.expect("the stack does not stay at rest", is_quiet).await;
+        let before = self.last_change.clone();
+        self.kill_leader();
+        self.pass(QUIET_TIME).await;
+        if self.last_change != before {
+            self.violate(format!("a leader change alone has changed something: {}", self.last_change.1));
+        }
+    }
+
+    async fn break_check(&mut self, name: &str) {
+        let machines = self.machines();
+        self.site(|it| it.misjudged.extend(machines.into_iter().filter(|_| it.has_probe)));
+        self.pass(Duration::from_secs(20)).await;
+        self.act(false).await;
+        self.expect_demand(name).await;
+        let now = Instant::now();
+        self.site(|site| std::mem::take(&mut site.misjudged).iter().for_each(|id| site.lose(id, now)));
+    }
+
+    /// A group of a fixed size waits for its zone, so only an autoscaler must meet the demand meanwhile.
+    async fn cut_off_zone(&mut self, name: &str) {
+        let now = Instant::now();
+        self.plugins.provider().outage = Some((0, now));
+        let cut_off = Vec::from_iter(
+            self.plugins.provider().existing().filter(|it| it.zone == 0).map(|it| it.id.clone()),
+        );
+        self.site(|site| cut_off.iter().for_each(|id| site.lose(id, now)));
+        self.act(false).await;
+        if self.shape.is_autoscaled {
+            self.expect_demand(name).await;
+        }
+        self.plugins.provider().outage = None;
+    }
+
+    async fn interrupt(&mut self) {
+        let (now, machines) = (Instant::now(), self.machines());
+        let count = raft::between(1, machines.len().max(1) as u64) as usize;
+        // Spot capacity is often short when machines are taken away.
+        let is_full = self.shape.has_fallback && one_of(&[true, false]);
+        self.plugins.provider().full_zone = is_full.then_some(0);
+        for id in machines.iter().take(count) {
+            self.story.tell(format!("{id} is interrupted"));
+            self.site(|it| it.lose(id, now + NOTICE.1));
+            for it in self.plugins.provider().instances.iter_mut().filter(|it| it.id == *id) {
+                it.tags.insert(tags::INTERRUPTED.to_owned(), "soon".to_owned());
+                it.gone_at = Some(now + NOTICE.0);
+            }
+        }
+        self.act(false).await;
+        self.pass(NOTICE.0).await;
+        self.plugins.provider().full_zone = None;
+    }
+
+    /// Afterwards the group grows, so that it uses its warm pool.
+    async fn restart(&mut self) {
+        let change =
+            Change::Object { key: ObjectKey::group(&FIRST.into()), verb: Verb::Rollout(Steer::Restart) };
+        self.restarted_at = Some(Instant::now());
+        self.story.propose(&mut self.cluster, change).await;
+        // A failed member would roll the restart back.
+        self.act(false).await;
+        self.come_to_rest("a restart").await;
+        self.change_demand(self.site(|it| it.demand()) + 1).await;
+    }
+
+    /// The group follows the demand in both directions while its rollout waits.
+    async fn wait_for_window(&mut self, name: &str) {
+        let version = self.new_version(Behaviour::Works);
+        let spec = |it: &Self| {
+            let mut spec = it.group(FIRST, version);
+            spec.updating.windows = closed_windows();
+            Declaration::of(spec)
+        };
+        self.commit(spec(self)).await;
+        self.act_and_expect_demand(name).await;
+        let has_no_surplus = |it: &Self| it.running() <= it.site(|it| it.demand());
+        self.expect(&format!("the surplus stays during {name}"), has_no_surplus).await;
+        self.commit(Declaration { ignores_windows: true, ..spec(self) }).await;
+        self.come_to_rest("a rollout that ignores the windows").await;
+        self.commit(Declaration::of(self.group(FIRST, version))).await;
+    }
+}
