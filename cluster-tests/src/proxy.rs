@@ -132,6 +132,16 @@ impl Proxy {
         self.plugins.kill();
     }
 
+    pub fn plugins_pid(&self) -> u32 {
+        self.plugins.pid()
+    }
+
+    /// How often HAProxy has been reloaded.
+    pub fn reloads(&self) -> u32 {
+        let log = std::fs::read_to_string(self.directory.join("server.log")).unwrap_or_default();
+        log.matches("Reloading HAProxy").count() as u32
+    }
+
     /// Where routes find their certificates.
     pub fn certificates(&self) -> &std::path::Path {
         &self.directory

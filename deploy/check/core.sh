@@ -40,7 +40,7 @@ suite_docs() {
 suite_smoke() {
     local name
     for name in a_member_keeps_its_address_and_volume_through_replacements_and_a_plugin_crash \
-        haproxy_sends_requests_to_the_current_members_only; do
+        haproxy_sends_requests_to_the_current_members_only objects::routes::haproxy_; do
         nextest run --run-ignored only "$name"
     done
     run_web_tests cluster-tests/web/test_dashboard.py::test_plan_apply_canary_promote_leader_kill_and_undo

@@ -5,6 +5,7 @@ mod creators;
 mod ingress;
 mod observers;
 mod proxies;
+mod routes;
 
 use cluster_tests::{Cluster, group, until};
 use model::Description;

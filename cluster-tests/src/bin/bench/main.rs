@@ -22,11 +22,13 @@ mod machines;
 mod objects;
 mod retry;
 mod rollout;
+mod serving;
 mod soak;
 mod socket;
 mod steady;
 mod table;
 mod wait;
+mod web_provider;
 mod writes;
 
 use load::{cpu_seconds, resident_mib};
@@ -100,6 +102,12 @@ async fn main() {
     }
     if !all && (wants("objects") || wants("objects-idle")) {
         rows.push(objects::idle().await);
+    }
+    if !all && (wants("objects") || wants("objects-routes")) {
+        rows.extend(serving::routes().await);
+    }
+    if !all && wants("objects-site") {
+        rows.push(serving::site().await);
     }
     if wants("socket") {
         rows.extend(socket::run().await);

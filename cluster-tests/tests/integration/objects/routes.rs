@@ -1,0 +1,172 @@
+//! Routes on real HAProxy and Traefik, to web servers on loopback addresses.
+
+use cluster_tests::{Proxy, free_ports};
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::*;
+
+/// A web server that answers with its name and the request's headers. `/ready` fails unless the name is `ready`.
+async fn serve(name: &'static str, ip: &'static str, port: u16) {
+    let listener = TcpListener::bind((ip, port)).await.expect("the port is free");
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                let (mut lines, mut head) = (BufReader::new(stream).lines(), String::new());
+                while let Some(line) = lines.next_line().await?.filter(|it| !it.is_empty()) {
+                    head += &line.to_lowercase();
+                }
+                let status = if head.starts_with("get /ready") && name != "ready" { 503 } else { 200 };
+                lines
+                    .get_mut()
+                    .write_all(format!("HTTP/1.0 {status} X\r\n\r\n{name} {head}").as_bytes())
+                    .await
+            });
+        }
+    });
+}
+
+/// The body of the response.
+async fn get(port: u16, host: &str) -> Option<String> {
+    let (mut stream, mut response) = (TcpStream::connect(("127.0.0.1", port)).await.ok()?, String::new());
+    stream.write_all(format!("GET / HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes()).await.ok()?;
+    stream.read_to_string(&mut response).await.ok()?;
+    Some(response.split_once("\r\n\r\n")?.1.to_owned())
+}
+
+async fn until_answered_by(name: &str, port: u16, host: &str) -> String {
+    let sentence = format!("{name} answers for {host}");
+    until(&sentence, async || get(port, host).await.filter(|it| it.starts_with(&format!("{name} ")))).await
+}
+
+fn ingress(name: &str, entry: &str, [front, back]: [u16; 2], route: &str) -> String {
+    format!(
+        "---\nkind: ingress\nmetadata: {{name: {name}}}\noptions: {{DrainTimeout: 1s, SyncInterval: 1s}}\n\
+         properties: [{{{entry}, HealthChecks: [{{BackendPort: {back}, Interval: 1s, Timeout: 20s}}],\n  \
+         Routes: [{{LoadBalancerPort: {front}, LoadBalancerProtocol: http, Port: {back}, Protocol: http, {route}}}]}}]\n"
+    )
+}
+
+async fn shares_a_port(kind: &'static str) {
+    let cluster = Cluster::of(1).await;
+    let proxy = Proxy::without_docker(kind, &cluster).await;
+    let ports @ [front, back] = [proxy.ports[0], free_ports(1)[0]];
+    for (name, ip) in [("a", "127.0.0.2"), ("b", "127.0.0.3"), ("c", "127.0.0.4")] {
+        serve(name, ip, back).await;
+    }
+    let site = |name: &str, host: &str, ip: &str| {
+        ingress(
+            name,
+            &format!("L4Plugin: {kind}, Vhost: '{host}', Backends: {{Instances: [{ip}]}}"),
+            ports,
+            "",
+        )
+    };
+    apply(&cluster, &site("a", "a.example", "127.0.0.2"));
+    let page = until_answered_by("a", front, "other.example").await;
+    assert!(page.contains("x-forwarded-proto: http"), "{page}");
+    assert_refused(&cluster, 65, "plan -", &site("b", "A.example", "127.0.0.3"), "both claim port");
+    // A new site takes its requests only when it can serve them.
+    apply(&cluster, &site("b", "b.example", ""));
+    until_answered_by("a", front, "b.example").await;
+    apply(&cluster, &(site("b", "b.example", "127.0.0.3") + &site("c", "", "127.0.0.4")));
+    for (name, host) in [("a", "a.example"), ("b", "B.example:80"), ("c", "other.example")] {
+        until_answered_by(name, front, host).await;
+    }
+    // A route that has served every host name keeps doing so, as does one with a `Vhost` that 0.4.0 created.
+    apply(&cluster, &site("c", "c.example", "127.0.0.4"));
+    run(&cluster, 0, "delete ingress/a --yes --wait", "");
+    for (name, host) in [("c", "a.example"), ("b", "b.example"), ("c", "c.example")] {
+        until_answered_by(name, front, host).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy: ./deploy/test smoke"]
+async fn haproxy_routes_by_host_name() {
+    shares_a_port("haproxy").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy: ./deploy/test smoke"]
+async fn haproxy_keeps_the_route_for_all_hosts_and_changes_the_sites_of_a_port_together() {
+    let cluster = Cluster::of(1).await;
+    let proxy = Proxy::without_docker("haproxy", &cluster).await;
+    let (front, back) = (proxy.ports[0], free_ports(1)[0]);
+    for (name, ip) in [("a", "127.0.0.2"), ("b", "127.0.0.3"), ("c", "127.0.0.4")] {
+        serve(name, ip, back).await;
+    }
+    let web = |protocol: &str, sites: &[(&str, &str)]| {
+        let route = json!({"LoadBalancerPort": front, "LoadBalancerProtocol": protocol, "Port": back, "Protocol": "http",
+            "Certificate": (protocol == "https").then_some("site.pem")});
+        let entry = |(host, ip): &(&str, &str)| json!({"L4Plugin": "haproxy", "Vhost": host, "Routes": [route], "Backends": {"Instances": [ip]}});
+        json!({"kind": "ingress", "metadata": {"name": "web"}, "options": {"DrainTimeout": "1s"},
+            "properties": Vec::from_iter(sites.iter().map(entry))})
+        .to_string()
+    };
+    apply(&cluster, &web("http", &[("", "127.0.0.2")]));
+    for (name, ip) in [("a", "127.0.0.2"), ("c", "127.0.0.4")] {
+        apply(&cluster, &web("http", &[("b.example", "127.0.0.3"), ("a.example", ip)]));
+        until_answered_by(name, front, "other.example").await;
+        until_answered_by("b", front, "b.example").await;
+    }
+    let issued = rcgen::generate_simple_self_signed(["a.example".to_owned()]).expect("a certificate");
+    let pem = issued.cert.pem() + &issued.signing_key.serialize_pem();
+    std::fs::write(proxy.certificates().join("site.pem"), pem).expect("it is written");
+    apply(&cluster, &web("https", &[("b.example", "127.0.0.3"), ("a.example", "127.0.0.4")]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Traefik: ./deploy/test traefik"]
+async fn traefik_routes_by_host_name() {
+    shares_a_port("traefik").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy: ./deploy/test smoke"]
+async fn haproxy_gives_no_request_to_a_backend_that_has_not_passed_its_check() {
+    let cluster = Cluster::of(1).await;
+    let proxy = Proxy::without_docker("haproxy", &cluster).await;
+    let (front, back) = (proxy.ports[0], free_ports(1)[0]);
+    serve("ready", "127.0.0.2", back).await;
+    serve("starting", "127.0.0.3", back).await;
+    let web = |ips: &str| {
+        let entry = format!("L4Plugin: haproxy, Backends: {{Instances: [{ips}]}}");
+        ingress("web", &entry, [front, back], "HealthMonitorPath: /ready")
+    };
+    apply(&cluster, &web("127.0.0.2"));
+    // The second ingress causes a reload, after which HAProxy has forgotten the failed checks.
+    let other = ingress("other", "L4Plugin: haproxy", [proxy.ports[1], back], "");
+    for (text, name, shown) in [
+        (web("127.0.0.2, 127.0.0.3"), "ingress/web", "fails the load"),
+        (other, "ingress/other", "Converged"),
+    ] {
+        run(&cluster, 0, "apply -", &text);
+        until("the change has taken effect", async || {
+            for _ in 0..10 {
+                assert!(!get(front, "web").await.unwrap_or_default().starts_with("starting"));
+            }
+            describe(&cluster, name)["items"].to_string().contains(shown).then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy: ./deploy/test smoke"]
+async fn haproxy_refuses_what_it_cannot_load_and_applies_the_other_routes() {
+    let cluster = Cluster::of(1).await;
+    let proxy = Proxy::without_docker("haproxy", &cluster).await;
+    let (entry, back) = ("L4Plugin: haproxy, Backends: {Instances: [127.0.0.1]}", free_ports(1)[0]);
+    serve("a", "127.0.0.1", back).await;
+    std::fs::write(proxy.certificates().join("bad.pem"), "no certificate").expect("it is written");
+    let tls = ingress("tls", entry, [proxy.ports[1], back], "Certificate: bad.pem");
+    let tls = tls.replace("LoadBalancerProtocol: http", "LoadBalancerProtocol: https");
+    assert_refused(&cluster, 65, "plan -", &tls, "HAProxy cannot load the route");
+    let both =
+        ingress("taken", entry, [back, back], "") + &ingress("good", entry, [proxy.ports[0], back], "");
+    run(&cluster, 0, "apply -", &both);
+    until_shown(&cluster, "ingress/taken", &format!("port {back} is in use")).await;
+    until_answered_by("a", proxy.ports[0], "good").await;
+}
