@@ -16,6 +16,9 @@ pub(crate) trait Machines: Send {
     /// The slot of the machine, if the machine answers requests on this port.
     fn answers(&self, id: &str, port: u32) -> Option<String>;
 
+    /// Whether the provider's deadline requires the machine's drain, however few others serve.
+    fn is_due(&self, id: &str) -> bool;
+
     /// No call may take the number of slots that serve below this.
     fn floor(&self) -> usize;
 }
@@ -70,15 +73,25 @@ impl Balancer {
 
     /// How many slots get requests and answer them.
     pub(crate) fn serving(&self) -> usize {
-        let serving = self.backends.keys().filter(|it| self.state_of(it) == Some(BackendState::Serving));
+        self.serving_of(|_| true)
+    }
+
+    /// The same without the machines that must go anyway.
+    fn staying(&self) -> usize {
+        self.serving_of(|id| self.machines.as_ref().is_none_or(|it| !it.is_due(id)))
+    }
+
+    fn serving_of(&self, counts: impl Fn(&str) -> bool) -> usize {
+        let serving =
+            self.backends.keys().filter(|it| counts(it) && self.state_of(it) == Some(BackendState::Serving));
         BTreeSet::from_iter(serving.filter_map(|it| self.slot_of(it))).len()
     }
 
     fn change(&mut self, what: String, effect: impl FnOnce(&mut Self)) {
-        let before = self.serving();
+        let (before, staying) = (self.serving(), self.staying());
         effect(self);
         let (left, floor) = (self.serving(), self.machines.as_ref().map_or(0, |it| it.floor()));
-        if left < before && left < floor {
+        if self.staying() < staying && left < floor {
             self.violations
                 .push(format!("{what} leaves {left} of {before} backends where {floor} must serve"));
         }

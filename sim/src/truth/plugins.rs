@@ -291,6 +291,15 @@ impl Machines for Arc<Mutex<Provider>> {
             .then(|| format!("{}/{slot}", it.tags[tags::GROUP]))
     }
 
+    fn is_due(&self, id: &str) -> bool {
+        let provider = self.lock().expect("the lock is not poisoned");
+        let deadline = provider
+            .find(&id.into())
+            .filter(|it| it.tags.contains_key(tags::INTERRUPTED))
+            .and_then(|it| it.gone_at);
+        deadline.is_some_and(|it| it <= Instant::now() + Duration::from_secs(60))
+    }
+
     fn floor(&self) -> usize {
         self.lock().expect("the lock is not poisoned").site.as_ref().map_or(0, |it| it.floor())
     }

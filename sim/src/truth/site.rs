@@ -1,6 +1,6 @@
 //! The ground truth of a whole stack: what clients need, and which machines answer them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::InstanceId;
@@ -23,7 +23,7 @@ pub(crate) struct Site {
     /// These machines fail the flavor's check although they serve.
     pub(super) misjudged: BTreeSet<InstanceId>,
     /// The machines that a fault has taken out of service, each from a time and until a time.
-    losses: BTreeMap<InstanceId, (Instant, Option<Instant>)>,
+    losses: Vec<(InstanceId, Instant, Option<Instant>)>,
     /// The provider's API does not answer. The machines still serve.
     pub(super) is_api_down: bool,
     /// The autoscaler's query has no data.
@@ -43,25 +43,26 @@ impl Site {
 
     /// The managers are not to blame if this machine is missing from `from` until shortly after [`Site::end_losses`].
     pub(super) fn lose(&mut self, id: &InstanceId, from: Instant) {
-        self.losses.insert(id.clone(), (from, None));
+        self.losses.push((id.clone(), from, None));
     }
 
     /// The announced losses count from now on. A new leader's clock can be days ahead, and then their deadlines have passed.
     pub(super) fn hasten_losses(&mut self) {
-        self.losses.values_mut().for_each(|(from, _)| *from = Instant::now().min(*from));
+        self.losses.iter_mut().for_each(|(_, from, _)| *from = Instant::now().min(*from));
     }
 
     pub(super) fn end_losses(&mut self) {
-        self.losses.values_mut().for_each(|(_, until)| _ = until.get_or_insert_with(Instant::now));
+        self.losses.iter_mut().for_each(|(.., until)| _ = until.get_or_insert_with(Instant::now));
     }
 
     pub(super) fn floor(&self) -> usize {
         let recent = self.demands.iter().rposition(|(_, since)| since.elapsed() > GRACE).unwrap_or(0);
         let demand = self.demands[recent..].iter().map(|it| it.0).min().unwrap_or(0);
-        let counts = |(from, until): &&(Instant, Option<Instant>)| {
+        let counts = |(_, from, until): &&(InstanceId, Instant, Option<Instant>)| {
             *from <= Instant::now() && until.is_none_or(|it| it.elapsed() <= GRACE)
         };
-        let floor = demand.saturating_sub(self.unavailable + self.losses.values().filter(counts).count());
+        let lost = BTreeSet::from_iter(self.losses.iter().filter(counts).map(|it| &it.0));
+        let floor = demand.saturating_sub(self.unavailable + lost.len());
         // The managers trust a check that fails for only a few members, but never empty the load balancer for it.
         if self.misjudged.is_empty() { floor } else { floor.min(1) }
     }
