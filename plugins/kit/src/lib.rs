@@ -5,6 +5,7 @@
 #![warn(missing_docs)]
 
 pub mod boot;
+pub mod certificate_copies;
 pub mod escape;
 pub mod instance_log;
 pub mod listing;

@@ -82,6 +82,9 @@ pub struct Entry {
     /// Identifies the content that the certificate's file had when the route was set.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub certificate_version: String,
+    /// See [`crate::certificate_copies`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_copy: Option<PathBuf>,
     /// The site is new, and another route may be serving its host name. That route keeps the requests until the site can serve them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_pending: bool,
@@ -141,7 +144,13 @@ impl Entry {
     /// Replaces the route, and keeps the backends.
     pub fn set_route(&mut self, route: &Route, check: Option<Check>, certificates: Option<&Path>) {
         (self.route, self.check) = (route.clone(), check);
-        self.certificate_version = certificate_version(route, certificates);
+        (self.certificate_version, self.certificate_copy) = (certificate_version(route, certificates), None);
+    }
+
+    /// The certificate's file for the load balancer's configuration.
+    pub fn certificate(&self, certificates: Option<&Path>) -> Result<Option<PathBuf>, Error> {
+        let copy = self.certificate_copy.clone().filter(|it| it.is_file());
+        copy.map_or_else(|| certificate(&self.route, certificates), |it| Ok(Some(it)))
     }
 
     /// The route for a description. If its certificate has been renewed under the same name, it differs from the spec's, so that

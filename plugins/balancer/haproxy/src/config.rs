@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-use kit::route_table::{self, Entry, RouteTable, Site};
+use kit::route_table::{Entry, RouteTable, Site};
 use kit::tags::Codec;
 use spi::Error;
 
@@ -49,7 +49,7 @@ pub(crate) fn server_settings(entry: &Entry, id: &str, target: SocketAddr) -> St
 
 pub(crate) fn render(table: &RouteTable, settings: &Settings) -> String {
     // HAProxy would not start with a certificate that has been deleted. The managers report the missing route.
-    let certificate = |it: &Entry| route_table::certificate(&it.route, settings.certificates.as_deref()).ok();
+    let certificate = |it: &Entry| it.certificate(settings.certificates.as_deref()).ok();
     let sites =
         Vec::from_iter(table.iter().filter_map(|(site, entry)| Some((site, entry, certificate(entry)?))));
     let mut lines = Vec::new();
@@ -65,7 +65,7 @@ pub(crate) fn render(table: &RouteTable, settings: &Settings) -> String {
         let named = || on_port.iter().filter(|it| !it.0.host.is_empty());
         let is_shared = on_port.iter().filter(|it| !it.1.is_pending).count() > 1;
         for (site, ..) in named().filter(|it| !it.1.is_pending) {
-            let condition = format!(" if {{ req.hdr(host),field(1,:) -i -m str {} }}", site.host);
+            let condition = format!(" if {{ req.hdr(host),field(1,:) -i -m str {0} {0}. }}", site.host);
             lines.push(format!(
                 "  use_backend {}{}",
                 proxy_name(site),

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use kit::certificate_copies::CertificateCopies;
 use kit::route_table::{self, Entry, RouteTable, Site};
 use spi::{Backend, BackendState, BalancerState, Error};
 
@@ -160,7 +161,12 @@ impl Proxy {
         }
         let mut table = before.clone();
         requests.iter().for_each(|it| self.apply(it, &mut table));
+        let copies = CertificateCopies::new(self.settings.certificates.as_deref(), &self.file);
+        for request in requests {
+            table.get_mut(&request.site).into_iter().for_each(|it| copies.keep(it));
+        }
         self.reload(&before, &mut table, &proxies).await?;
+        copies.remove_unused(&table);
         let loaded = self.master.proxies().await?;
         if requests
             .iter()

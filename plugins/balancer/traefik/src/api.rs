@@ -11,6 +11,9 @@ use tokio::time::Instant;
 const TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_RESPONSE: usize = 64 << 20;
 
+/// The services of the file provider, with their servers and whether each is up.
+pub(crate) type Services = BTreeMap<String, BTreeMap<String, bool>>;
+
 pub(crate) struct Api {
     url: String,
     http: http::Client,
@@ -59,8 +62,7 @@ impl Api {
             .collect())
     }
 
-    /// The services of the file provider, with their servers and whether each is up.
-    pub(crate) async fn services(&self) -> Result<BTreeMap<String, BTreeMap<String, bool>>, Error> {
+    pub(crate) async fn services(&self) -> Result<Services, Error> {
         let all = self.get("rawdata").await?;
         let read = |(name, service): (&String, &Value)| {
             let server = |it: &Value| {

@@ -7,6 +7,11 @@ use std::path::Path;
 use kit::route_table::{self, Entry, RouteTable, Site};
 use serde_json::{Value, json};
 
+/// The path that Traefik checks on the backends of a route.
+pub(crate) fn health_path(entry: &Entry) -> Option<&String> {
+    entry.route.health_monitor_path.as_ref().filter(|_| entry.is_http())
+}
+
 pub(crate) fn service_name(Site { port, host }: &Site) -> String {
     if host.is_empty() {
         format!("infrakit-{port}")
@@ -37,7 +42,7 @@ pub(crate) fn render(
     for (site, entry) in table {
         let (name, is_http) = (service_name(site), entry.is_http());
         let (Some(entry_point), Ok(certificate)) =
-            (entry_points.get(&site.port), route_table::certificate(&entry.route, certificates))
+            (entry_points.get(&site.port), entry.certificate(certificates))
         else {
             continue;
         };
@@ -79,10 +84,12 @@ fn balancer(entry: &Entry) -> Value {
     };
     let has_transport = entry.is_http() || entry.has_tls_backends();
     let mut balancer = if has_transport { json!({"serversTransport": "infrakit"}) } else { json!({}) };
-    if !entry.backends.is_empty() {
-        balancer["servers"] = entry.targets().map(server).collect();
+    let servers: Vec<Value> =
+        entry.targets().filter(|it| !entry.unchecked.contains(it.0)).map(server).collect();
+    if !servers.is_empty() {
+        balancer["servers"] = servers.into();
     }
-    if let Some(path) = entry.route.health_monitor_path.as_ref().filter(|_| entry.is_http()) {
+    if let Some(path) = health_path(entry) {
         balancer["healthCheck"] = match entry.check {
             Some(it) => {
                 json!({"path": path, "interval": format!("{}ms", it.interval), "timeout": format!("{}ms", it.timeout)})

@@ -2,14 +2,17 @@
 //! Traefik's API what has taken effect.
 
 mod api;
+mod checks;
 mod config;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use kit::route_table::{self, RouteTable, Site};
+use kit::certificate_copies::CertificateCopies;
+use kit::route_table::{self, Entry, RouteTable, Site};
 use spi::{
     Backend, BackendState, BalancerFeatures, BalancerState, Balancers, Error, HealthCheck, Kind, KindOption,
     NotMade, Plugin, Route, Schema, Setup,
@@ -17,8 +20,9 @@ use spi::{
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
-use api::Api;
-use config::{server_of, service_name};
+use api::{Api, Services};
+use checks::Prober;
+use config::{health_path, server_of, service_name};
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
@@ -58,8 +62,10 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     let api = Api::at(setup.options.get("api").map_or("http://127.0.0.1:8080", String::as_str))
         .map_err(NotMade::Options)?;
     Ok(Plugin::default().with_balancers(Arc::new(Traefik {
+        copies: CertificateCopies::new(path("certificates").as_deref(), &file),
         file,
         certificates: path("certificates"),
+        prober: Prober::new().map_err(NotMade::Failed)?,
         api,
         turn: Mutex::new(()),
     })))
@@ -68,23 +74,57 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
 struct Traefik {
     file: PathBuf,
     certificates: Option<PathBuf>,
+    copies: CertificateCopies,
     api: Api,
+    prober: Prober,
     /// Held from reading the file until it is written.
     turn: Mutex<()>,
 }
 
 impl Traefik {
+    /// Traefik forgets its checks when the file changes, so the backends that fail theirs are left out of it.
     async fn change<T>(&self, change: impl FnOnce(&mut RouteTable) -> T) -> Result<(RouteTable, T), Error> {
-        let entry_points = self.api.entry_points().await?;
+        let (entry_points, before) = (self.api.entry_points().await?, route_table::load(&self.file)?);
+        let mut failing = Vec::new();
+        if before.values().any(|it| health_path(it).is_some()) {
+            let services = self.api.services().await?;
+            let down = backends(&before, |site, entry, id| is_up(&services, site, entry, id) == Some(false));
+            failing = self.prober.failing(&before, down).await;
+        }
         let _turn = self.turn.lock().await;
         let mut table = route_table::load(&self.file)?;
+        for (site, id) in failing {
+            table.get_mut(&site).filter(|it| it.backends.contains_key(&id)).map(|it| it.unchecked.insert(id));
+        }
         let result = change(&mut table);
-        route_table::save(
-            &self.file,
-            &table,
-            &config::render(&table, &entry_points, self.certificates.as_deref()),
-        )?;
+        for entry in table.values_mut() {
+            if health_path(entry).is_none() {
+                entry.unchecked.clear();
+            }
+            entry.is_pending &= entry.backends.len() == entry.unchecked.len();
+        }
+        let configuration = config::render(&table, &entry_points, self.certificates.as_deref());
+        route_table::save(&self.file, &table, &configuration)?;
+        self.copies.remove_unused(&table);
         Ok((table, result))
+    }
+
+    /// Gives Traefik the backends of one host name that no longer fail their check. Returns the table after that.
+    async fn admit(&self, host: &str) -> Result<RouteTable, Error> {
+        let table = route_table::load(&self.file)?;
+        let mut waiting =
+            backends(&table, |site, entry, id| site.host == host && entry.unchecked.contains(id));
+        let failing = BTreeSet::from_iter(self.prober.failing(&table, waiting.clone()).await);
+        waiting.retain(|it| !failing.contains(it));
+        if waiting.is_empty() {
+            return Ok(table);
+        }
+        let admit = |table: &mut RouteTable| {
+            for (site, id) in &waiting {
+                table.get_mut(site).map(|it| it.unchecked.remove(id));
+            }
+        };
+        Ok(self.change(admit).await?.0)
     }
 
     /// Waits until Traefik sends requests on this port to no server that the table lacks.
@@ -111,10 +151,26 @@ impl Traefik {
     }
 }
 
+/// The sites and IDs of the backends that meet a condition.
+fn backends(table: &RouteTable, condition: impl Fn(&Site, &Entry, &str) -> bool) -> Vec<(Site, String)> {
+    let all = table.iter().flat_map(|(site, entry)| entry.backends.keys().map(move |id| (site, entry, id)));
+    all.filter(|(site, entry, id)| condition(site, entry, id))
+        .map(|(site, _, id)| (site.clone(), id.clone()))
+        .collect()
+}
+
+/// `None` if Traefik does not have the backend.
+fn is_up(services: &Services, site: &Site, entry: &Entry, id: &str) -> Option<bool> {
+    services.get(&service_name(site))?.get(&server_of(entry, entry.target_of(id)?)).copied()
+}
+
 #[async_trait]
 impl Balancers for Traefik {
     async fn validate(&self, name: &str, route: &Route) -> Result<(), Error> {
         route_table::check(name, route, self.certificates.as_deref())?;
+        if let Some(path) = route_table::certificate(route, self.certificates.as_deref())? {
+            checks::check_certificate(&path)?;
+        }
         let port = route.load_balancer_port;
         match self.api.entry_points().await?.contains_key(&port) {
             true => Ok(()),
@@ -126,22 +182,20 @@ impl Balancers for Traefik {
 
     async fn describe(&self, name: &str) -> Result<BalancerState, Error> {
         let host = route_table::host_of(name)?;
-        let (table, services) = (route_table::load(&self.file)?, self.api.services().await?);
+        let (table, services) = (self.admit(host).await?, self.api.services().await?);
         // Traefik does not report open connections.
         let mut state = BalancerState { reports_draining: false, ..BalancerState::default() };
         for (site, entry) in table.into_iter().filter(|(it, _)| it.host == host) {
-            let backend = |(id, target): (&String, std::net::SocketAddr)| {
-                let state = match services
-                    .get(&service_name(&site))
-                    .and_then(|it| it.get(&server_of(&entry, target)))
-                {
+            let backend = |id: &String| {
+                let state = match is_up(&services, &site, &entry, id) {
+                    _ if entry.unchecked.contains(id) => BackendState::Unhealthy,
                     Some(true) => BackendState::Serving,
                     Some(false) => BackendState::Unhealthy,
                     None => BackendState::Starting,
                 };
                 Backend { id: id.clone(), address: entry.address_of(id).unwrap_or_default(), state }
             };
-            state.backends.insert(site.port, entry.targets().map(backend).collect());
+            state.backends.insert(site.port, entry.backends.keys().map(backend).collect());
             state.routes.push(entry.described_route(self.certificates.as_deref()));
         }
         Ok(state)
@@ -153,6 +207,7 @@ impl Balancers for Traefik {
         let put = |table: &mut RouteTable| {
             let entry = route_table::entry_of(table, &site);
             entry.set_route(route, check.map(Into::into), self.certificates.as_deref());
+            self.copies.keep(entry);
         };
         self.change(put).await.map(drop)
     }
@@ -164,9 +219,12 @@ impl Balancers for Traefik {
 
     async fn register(&self, name: &str, port: u32, backends: &[Backend]) -> Result<(), Error> {
         let site = Site::of(name, port)?;
-        let add = |entry: &mut route_table::Entry| {
+        let add = |entry: &mut Entry| {
+            let before = Vec::from_iter(backends.iter().map(|it| (&it.id, entry.target_of(&it.id))));
             let added = entry.add(backends);
-            entry.is_pending &= entry.backends.is_empty();
+            let new =
+                Vec::from_iter(before.into_iter().filter(|(id, target)| entry.target_of(id) != *target));
+            entry.unchecked.extend(new.into_iter().map(|it| it.0.clone()));
             added
         };
         let (_, added) = self.change(|table| table.get_mut(&site).map(add)).await?;
