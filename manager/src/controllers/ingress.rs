@@ -4,6 +4,7 @@
 //! registers, which keeps the member from being destroyed until it is deregistered and drained.
 
 mod calls;
+mod handover;
 mod leaving;
 mod plan;
 mod ports;

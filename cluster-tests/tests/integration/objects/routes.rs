@@ -48,6 +48,13 @@ fn ingress(name: &str, entry: &str, [front, back]: [u16; 2], route: &str) -> Str
     )
 }
 
+fn write_certificate(proxy: &Proxy, has_its_key: bool) {
+    let [one, other] = [(); 2]
+        .map(|()| rcgen::generate_simple_self_signed(["a.example".to_owned()]).expect("a certificate"));
+    let key = if has_its_key { &one } else { &other }.signing_key.serialize_pem();
+    std::fs::write(proxy.certificates().join("site.pem"), one.cert.pem() + &key).expect("it is written");
+}
+
 async fn shares_a_port(kind: &'static str) {
     let cluster = Cluster::of(1).await;
     let proxy = Proxy::without_docker(kind, &cluster).await;
@@ -111,9 +118,7 @@ async fn haproxy_keeps_the_route_for_all_hosts_and_changes_the_sites_of_a_port_t
         until_answered_by(name, front, "other.example").await;
         until_answered_by("b", front, "b.example").await;
     }
-    let issued = rcgen::generate_simple_self_signed(["a.example".to_owned()]).expect("a certificate");
-    let pem = issued.cert.pem() + &issued.signing_key.serialize_pem();
-    std::fs::write(proxy.certificates().join("site.pem"), pem).expect("it is written");
+    write_certificate(&proxy, true);
     apply(&cluster, &web("https", &[("b.example", "127.0.0.3"), ("a.example", "127.0.0.4")]));
 }
 
@@ -123,21 +128,19 @@ async fn traefik_routes_by_host_name() {
     shares_a_port("traefik").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs HAProxy: ./deploy/test smoke"]
-async fn haproxy_gives_no_request_to_a_backend_that_has_not_passed_its_check() {
+async fn waits_for_a_passed_check(kind: &'static str) {
     let cluster = Cluster::of(1).await;
-    let proxy = Proxy::without_docker("haproxy", &cluster).await;
+    let proxy = Proxy::without_docker(kind, &cluster).await;
     let (front, back) = (proxy.ports[0], free_ports(1)[0]);
     serve("ready", "127.0.0.2", back).await;
     serve("starting", "127.0.0.3", back).await;
     let web = |ips: &str| {
-        let entry = format!("L4Plugin: haproxy, Backends: {{Instances: [{ips}]}}");
+        let entry = format!("L4Plugin: {kind}, Backends: {{Instances: [{ips}]}}");
         ingress("web", &entry, [front, back], "HealthMonitorPath: /ready")
     };
     apply(&cluster, &web("127.0.0.2"));
-    // The second ingress causes a reload, after which HAProxy has forgotten the failed checks.
-    let other = ingress("other", "L4Plugin: haproxy", [proxy.ports[1], back], "");
+    // The second ingress causes a reload, after which the proxy has forgotten the failed checks.
+    let other = ingress("other", &format!("L4Plugin: {kind}"), [proxy.ports[1], back], "");
     for (text, name, shown) in [
         (web("127.0.0.2, 127.0.0.3"), "ingress/web", "fails the load"),
         (other, "ingress/other", "Converged"),
@@ -169,4 +172,93 @@ async fn haproxy_refuses_what_it_cannot_load_and_applies_the_other_routes() {
     run(&cluster, 0, "apply -", &both);
     until_shown(&cluster, "ingress/taken", &format!("port {back} is in use")).await;
     until_answered_by("a", proxy.ports[0], "good").await;
+}
+
+async fn moves_a_site_without_a_failed_request(kind: &'static str) {
+    let cluster = Cluster::of(1).await;
+    let proxy = Proxy::without_docker(kind, &cluster).await;
+    let ports @ [front, back] = [proxy.ports[0], free_ports(1)[0]];
+    serve("a", "127.0.0.2", back).await;
+    serve("b", "127.0.0.3", back).await;
+    let site = |name: &str, host: &str, ip: &str| {
+        ingress(
+            name,
+            &format!("L4Plugin: {kind}, Vhost: '{host}', Backends: {{Instances: [{ip}]}}"),
+            ports,
+            "",
+        )
+    };
+    let unrelated = |name: &str| ingress(name, &format!("L4Plugin: {kind}"), [proxy.ports[1], back], "");
+    apply(&cluster, &(site("one", "a.example", "127.0.0.2") + &unrelated("two")));
+    let client = tokio::spawn(async move {
+        loop {
+            let page = get(front, "a.example").await.unwrap_or_default();
+            assert!(page.starts_with("a ") || page.starts_with("b "), "{page}");
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    });
+    for text in [
+        unrelated("one") + &site("two", "a.example", "127.0.0.2"),
+        unrelated("two") + &site("one", "a.example", "127.0.0.3"),
+        site("one", "", "127.0.0.2"),
+    ] {
+        apply(&cluster, &text);
+    }
+    until_answered_by("a", front, "a.example").await;
+    client.abort();
+    assert!(client.await.is_err_and(|it| it.is_cancelled()), "a request has failed");
+}
+
+async fn survives_a_bad_renewal(kind: &'static str) {
+    let cluster = Cluster::of(1).await;
+    let proxy = Proxy::without_docker(kind, &cluster).await;
+    let (entry, back) = (format!("L4Plugin: {kind}, Backends: {{Instances: [127.0.0.1]}}"), free_ports(1)[0]);
+    serve("a", "127.0.0.1", back).await;
+    write_certificate(&proxy, true);
+    let tls = ingress("tls", &entry, [proxy.ports[1], back], "Certificate: site.pem");
+    apply(&cluster, &tls.replace("LoadBalancerProtocol: http", "LoadBalancerProtocol: https"));
+    write_certificate(&proxy, false);
+    until_shown(&cluster, "ingress/tls", "private key").await;
+    // This makes the proxy load its whole configuration again.
+    apply(&cluster, &ingress("plain", &entry, [proxy.ports[0], back], ""));
+    let url = format!("https://127.0.0.1:{}/", proxy.ports[1]);
+    let page =
+        std::process::Command::new("curl").args(["-sk", "--noproxy", "*", &url]).output().expect("curl runs");
+    assert!(page.stdout.starts_with(b"a "), "{page:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy: ./deploy/test smoke"]
+async fn haproxy_waits_for_a_passed_check() {
+    waits_for_a_passed_check("haproxy").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Traefik: ./deploy/test traefik"]
+async fn traefik_waits_for_a_passed_check() {
+    waits_for_a_passed_check("traefik").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy: ./deploy/test smoke"]
+async fn haproxy_moves_a_site_without_a_failed_request() {
+    moves_a_site_without_a_failed_request("haproxy").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Traefik: ./deploy/test traefik"]
+async fn traefik_moves_a_site_without_a_failed_request() {
+    moves_a_site_without_a_failed_request("traefik").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy: ./deploy/test smoke"]
+async fn haproxy_survives_a_bad_renewal() {
+    survives_a_bad_renewal("haproxy").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Traefik: ./deploy/test traefik"]
+async fn traefik_survives_a_bad_renewal() {
+    survives_a_bad_renewal("traefik").await;
 }

@@ -6,6 +6,7 @@ use model::PluginName;
 use model::objects::ingress::{SITE_PREFIX, claim};
 use spi::{BackendState, Route};
 
+use super::handover::Heir;
 use super::plan::{Capacity, Inputs, Pools, Steps};
 use super::record::{BackendKey, Member};
 use super::wanted::WantedEntry;
@@ -20,6 +21,10 @@ impl Inputs<'_> {
         steps: &mut Steps,
     ) -> BTreeSet<u32> {
         let mut busy = BTreeSet::new();
+        let unwanted = BTreeSet::from_iter(
+            self.records.backends.keys().map(|it| it.0).filter(|it| !pools.contains_key(it)),
+        );
+        let heirs = BTreeMap::from_iter(unwanted.into_iter().filter_map(|it| Some((it, self.heir(it)?))));
         for (key @ (pool, id), member) in &self.records.backends {
             let (entries, member) = (pools.get(pool).map_or(&[][..], Vec::as_slice), member.as_ref());
             let is_undecided = |(group, it): &Member| {
@@ -28,11 +33,25 @@ impl Inputs<'_> {
             if entries.iter().any(|it| it.backends.contains_key(id)) || member.is_some_and(is_undecided) {
                 continue;
             }
+            let heir = heirs.get(pool);
+            if heir.is_some_and(|it| it.has_backend(id)) {
+                steps.records.backends.remove(key);
+                continue;
+            }
+            // While the site exists, its requests would fail instead of reaching that route. So the site goes before its backends.
+            if heir.is_none()
+                && entries.is_empty()
+                && self.records.routes.contains_key(pool)
+                && self.route_for_all_hosts(*pool) == Some(true)
+            {
+                continue;
+            }
             let (name, state) =
                 (self.backend_name(key), self.listed.get(&(*pool, id.as_str())).map(|it| it.state));
             let capacity = capacities.get(pool).copied().unwrap_or_default();
             let serves = matches!(state, Some(BackendState::Serving | BackendState::Starting));
-            if let Some(until) = serves.then(|| self.awaited(key, member, entries, capacity)).flatten() {
+            if let Some(until) = serves.then(|| self.awaited(key, member, entries, capacity, heir)).flatten()
+            {
                 steps.items.push(Progress::Converging.of(name, format!("stays until {until}")));
                 busy.insert(*pool);
                 continue;
@@ -66,6 +85,7 @@ impl Inputs<'_> {
         member: Option<&Member>,
         entries: &[&WantedEntry],
         capacity: Capacity,
+        heir: Option<&Heir<'_>>,
     ) -> Option<String> {
         let group = member.and_then(|(group, _)| self.state.group(group));
         let occupied = group.zip(member).and_then(|(group, (_, it))| group.occupied(it));
@@ -76,10 +96,12 @@ impl Inputs<'_> {
         // Only the spec has removed it.
         let is_usable = member.is_none() || is_ready && occupied.is_some_and(|it| it.terminating.is_none());
         if entries.is_empty() {
-            return self
-                .successor_route(*pool, id, member)
-                .filter(|_| is_usable)
-                .map(|it| format!("{it} serves"));
+            let successor = match (heir, self.route_for_all_hosts(*pool)) {
+                (Some(heir), _) => (!heir.serves(self.actual)).then(|| heir.key.path()),
+                (None, Some(false)) => Some(claim(&self.name.lookup().into(), *pool)),
+                (None, _) => self.successor_route(*pool, id, member),
+            };
+            return successor.filter(|_| is_usable).map(|it| format!("{it} serves"));
         }
         let has_moved = entries.iter().all(|it| !it.has(id, member))
             && entries.iter().any(|it| !it.groups.is_empty() || !it.backends.is_empty());
@@ -95,6 +117,22 @@ impl Inputs<'_> {
         (is_succeeded || has_moved && is_usable && !capacity.is_enough()).then(|| {
             format!("enough other backends serve: {} of {}", capacity.serving, capacity.floor.max(1))
         })
+    }
+
+    /// If this is a site, and the object has a route that would get the site's requests: whether that route serves.
+    fn route_for_all_hosts(&self, port: u32) -> Option<bool> {
+        let name =
+            PluginName::from(self.name.subtype().starts_with(SITE_PREFIX).then(|| self.name.lookup())?);
+        let own = self.actual.routes.iter().find(|it| it.load_balancer_port == port)?;
+        let is_alike = |it: &Route| {
+            it.load_balancer_port == port && it.load_balancer_protocol == own.load_balancer_protocol
+        };
+        self.wanted
+            .balancers
+            .get(&name)?
+            .routes()
+            .any(is_alike)
+            .then(|| self.carrying.get(&name).is_some_and(|it| it.contains(&port)))
     }
 
     /// The route that takes over from one that the spec has removed, if none serves yet. A successor leads to the same port of the

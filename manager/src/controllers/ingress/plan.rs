@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use model::limits::LARGEST_BATCH;
 use model::objects::ingress::claim;
+use model::state::ObjectState;
 use model::{InstanceRef, ObjectKey, PluginName, State};
 use spi::{Backend, BackendState, BalancerState, Route};
 use tokio::time::Instant;
 
+use super::handover::{Heir, OFFERED};
 use super::ports::with_port;
 use super::record::{BackendKey, Records, record_name};
 use super::wanted::{RouteConfig, Wanted, WantedBalancer, WantedEntry};
@@ -106,6 +108,17 @@ impl<'a> Inputs<'a> {
         steps.carrying = capacities.iter().filter(|(_, it)| it.is_enough()).map(|(pool, _)| *pool).collect();
         let busy = self.plan_leaving_backends(&pools, &capacities, &mut steps);
         for port in self.records.routes.keys().filter(|it| !routed.contains_key(it)) {
+            if let Some(heir) = self.heir(*port) {
+                if heir.has_route() {
+                    steps.records.routes.remove(port);
+                    steps.records.ports.remove(port);
+                } else {
+                    steps.records.routes.insert(*port, OFFERED.to_owned());
+                }
+                let message = format!("being handed over to {}", heir.key.path());
+                steps.items.push(Progress::Converging.of(claim(self.name, *port), message));
+                continue;
+            }
             // Removing a route may cut its connections.
             if !busy.contains(if self.actual.shared_backends { &0 } else { port }) {
                 steps.remove_routes.push(*port);
@@ -113,6 +126,11 @@ impl<'a> Inputs<'a> {
             steps.items.push(Progress::Converging.of(claim(self.name, *port), "being removed"));
         }
         steps
+    }
+
+    /// The object that takes over a route which this one no longer wants.
+    pub(super) fn heir(&self, port: u32) -> Option<Heir<'a>> {
+        Heir::of(self.state, self.key, self.name, port).filter(|_| !self.actual.shared_backends)
     }
 
     /// Returns the routes that this object keeps.
@@ -205,9 +223,11 @@ impl<'a> Inputs<'a> {
         let port = route.load_balancer_port;
         let (record, claim) = (record_name(self.name, port, None), claim(self.name, port));
         let mut others = self.state.objects.iter().filter(|(key, _)| *key != self.key);
+        let is_offered = |it: &ObjectState| it.records.get(&record).is_some_and(|it| **it == *OFFERED);
         match others
             .find(|(_, it)| it.records.contains_key(&record) || it.spec.relations.claims.contains(&claim))
         {
+            Some((_, it)) if is_offered(it) => None,
             Some((owner, _)) => Some(format!("{} has this route", owner.path())),
             None => actual.filter(|it| !is_same(it, route)).map(|it| {
                 format!(
