@@ -269,7 +269,7 @@ impl<W: World> Reconciler<W> {
             .and_then(|it| it.instance.as_ref())
             .and_then(|machine| group.roster.with_id(&machine.id).find(|it| machine.may_be(it)).cloned());
         // What failed in a slot that is no longer wanted says nothing of the next one with its number.
-        let is_full = group.roster.present() >= group.desired();
+        let is_full = !self.observed.backoff.is_empty() && group.staying() >= group.desired();
         self.observed.backoff.retain(|slot, _| {
             let is_held = group.roster.get(slot).is_some_and(|member| !member.is_free());
             is_held || !is_full && group.wants(slot)
