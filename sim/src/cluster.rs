@@ -1,6 +1,6 @@
 //! Some managers in one thread, with the power switch of each.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -12,10 +12,10 @@ use raft::{
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::cloud::Cloud;
 use crate::moment::Moment;
 use crate::net::{Net, answer};
-use crate::sight::Sight;
+use crate::plugins::Plugins;
+use crate::provider::Provider;
 use crate::truth;
 
 pub(crate) const CLUSTER: &str = "0123456789abcdef0123456789abcdef";
@@ -44,8 +44,8 @@ struct Running {
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
     pub(crate) net: Net,
-    pub(crate) cloud: Arc<Mutex<Cloud>>,
-    /// The managers use these plugins instead of `cloud`, if there are any.
+    provider: Arc<Mutex<Provider>>,
+    /// The managers use these plugins instead of `provider`, if there are any.
     ground_truth: Option<truth::Plugins>,
     clock: Clock,
 }
@@ -75,17 +75,21 @@ impl Cluster {
         };
         let nodes: Vec<Node> = (0..n).map(new).collect();
         let net = Net::of(nodes.iter().map(|node| node.disk.clone()).collect());
-        let mut cloud = Cloud::default();
+        let mut provider = Provider::default();
         if let Some(Moment::Call(moment)) = dies_at {
-            cloud.dies_at = Some(moment);
+            provider.dies_at = Some(moment);
         }
-        let cloud = Arc::new(Mutex::new(cloud));
+        let provider = Arc::new(Mutex::new(provider));
         let mut cluster =
-            Cluster { nodes, net, cloud, ground_truth, clock: Clock::simulated(Timestamp(1_000_000_000)) };
+            Cluster { nodes, net, provider, ground_truth, clock: Clock::simulated(Timestamp(1_000_000_000)) };
         for node in 0..n {
             cluster.start(node).await;
         }
         cluster
+    }
+
+    pub(crate) fn provider(&self) -> MutexGuard<'_, Provider> {
+        self.provider.lock().expect("the lock is not poisoned")
     }
 
     pub(crate) fn now(&self) -> Timestamp {
@@ -127,8 +131,8 @@ impl Cluster {
         let work = match self.ground_truth.clone() {
             Some(plugins) => tokio::spawn(reconcile_while_leading(replica.clone(), Arc::new(plugins), clock)),
             None => {
-                let sight = Sight::new(self.cloud.clone(), node, replica.watch_state());
-                tokio::spawn(reconcile_while_leading(replica.clone(), Arc::new(sight), clock))
+                let plugins = Plugins::new(self.provider.clone(), node, replica.watch_state());
+                tokio::spawn(reconcile_while_leading(replica.clone(), Arc::new(plugins), clock))
             }
         };
         let role = replica.watch_role();
@@ -172,7 +176,7 @@ impl Cluster {
         running.work.abort();
         // It can neither write nor speak any more; this only ends its tasks.
         tokio::spawn(async move { running.replica.shutdown().await });
-        self.cloud.lock().expect("nobody panics while holding the cloud").frozen.retain(|it| *it != node);
+        self.provider().frozen.retain(|it| *it != node);
     }
 
     /// Keeps a copy of a disk.
@@ -244,7 +248,7 @@ impl Cluster {
         let disks = self.nodes.iter().enumerate().flat_map(|(node, it)| {
             (0..it.disk.operations()).map(move |operation| Moment::Disk { node, operation })
         });
-        let calls = self.cloud.lock().expect("nobody panics while holding the cloud").moments;
+        let calls = self.provider().moments;
         disks.chain((0..calls).map(Moment::Call)).collect()
     }
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 use model::{GroupId, NodeId};
 use tokio::time::Instant;
 
-use crate::cloud::Cloud;
 use crate::cluster::Cluster;
 use crate::damage::Damage;
 use crate::judge::Group;
+use crate::provider::Provider;
 use crate::story::Story;
 
 /// How long after a group was declared again its members may not be known yet, for their plugin shows them late.
@@ -78,8 +78,8 @@ struct Fault<'a> {
 }
 
 impl Fault<'_> {
-    fn cloud(&self) -> MutexGuard<'_, Cloud> {
-        self.cluster.cloud.lock().expect("the cloud")
+    fn provider(&self) -> MutexGuard<'_, Provider> {
+        self.cluster.provider()
     }
 
     fn kill(&mut self, name: &'static str, node: usize) {
@@ -99,7 +99,7 @@ impl Fault<'_> {
     /// An older copy of a follower's disk is put in its place, while the others know what it agreed to. It must find out
     /// and take no part.
     async fn set_a_disk_back(&mut self, leader: usize, follower: usize) {
-        let calm = self.damage.is_over() && self.cluster.is_whole() && self.cloud().terminating.is_none();
+        let calm = self.damage.is_over() && self.cluster.is_whole() && self.provider().terminating.is_none();
         let applied = self.cluster.replica(follower).map_or(0, |it| it.published().index.0);
         let role = self.cluster.working(leader).map(|it| it.role);
         if !calm || self.cluster.leader() != Some(leader) || !self.cluster.set_back(follower).await {
@@ -127,8 +127,8 @@ impl Fault<'_> {
         let after = raft::between(0, 1) == 1;
         let moment = if after { "after" } else { "before" };
         self.story.tell(format!("m{leader} is to die {moment} its next call"));
-        self.cloud().terminating = Some((leader, after));
-        self.cloud().lose_one();
+        self.provider().terminating = Some((leader, after));
+        self.provider().lose_one();
     }
 
     /// Two who cannot hear each other, and a voter between them that forgets.
@@ -171,7 +171,7 @@ impl Fault<'_> {
     fn freeze(&mut self, leader: usize) {
         self.story.count("the leader frozen");
         self.isolate(leader);
-        self.cloud().frozen.push(leader);
+        self.provider().frozen.push(leader);
         self.damage.healed_at = self.heal;
     }
 
@@ -194,7 +194,7 @@ impl Fault<'_> {
 
     fn trouble_provider(&mut self) {
         self.story.count("provider trouble");
-        self.cloud().trouble = raft::between(10, 60);
+        self.provider().trouble = raft::between(10, 60);
         self.lose_instances(8);
         self.damage.healed_at = self.heal;
     }
@@ -205,21 +205,21 @@ impl Fault<'_> {
             return;
         }
         self.story.count("tags lost");
-        self.cloud().tags_lost = true;
+        self.provider().tags_lost = true;
         self.damage.healed_at = self.heal;
     }
 
     /// Whoever is to go stays until its flavor lets it go, or an operator has waited for it.
     fn refuse_drains(&mut self) {
         self.story.count("drains refused");
-        self.cloud().drains_refused = true;
+        self.provider().drains_refused = true;
         self.damage.healed_at = soon(5000, 90_000);
     }
 
     /// A plugin lists all that it has under one name, whatever they are tagged with.
     fn confuse_names(&mut self) {
         self.story.count("all listed under one name");
-        self.cloud().one_name = Some("pet-000".into());
+        self.provider().one_name = Some("pet-000".into());
         self.damage.healed_at = soon(1000, 40_000);
     }
 
@@ -228,8 +228,8 @@ impl Fault<'_> {
     async fn free_a_group(&mut self) {
         let at = any_group(2);
         // Nobody remembers its members then: only their tags tell whose they are.
-        let shown =
-            !self.cloud().tags_lost && self.cloud().hidden.values().all(|until| *until < Instant::now());
+        let shown = !self.provider().tags_lost
+            && self.provider().hidden.values().all(|until| *until < Instant::now());
         if !shown || !self.rests(at) {
             return;
         }
@@ -252,7 +252,7 @@ impl Fault<'_> {
             self.confuse_names();
         }
         self.story.declare(self.cluster, at).await;
-        self.cloud().freed = Some(Instant::now());
+        self.provider().freed = Some(Instant::now());
     }
 
     /// Whether the members of a group that was declared again may not be known yet. What it does not want any more then,
@@ -260,7 +260,7 @@ impl Fault<'_> {
     fn is_forgotten(&self) -> bool {
         let waits = |state: &model::State| state.groups.values().any(|it| it.declared_again.is_some());
         let leader = self.cluster.leader().and_then(|leader| self.cluster.replica(leader));
-        self.cloud().freed.is_some_and(|at| at.elapsed() < FORGOTTEN)
+        self.provider().freed.is_some_and(|at| at.elapsed() < FORGOTTEN)
             || leader.is_some_and(|it| waits(&it.published().state))
     }
 
@@ -281,12 +281,12 @@ impl Fault<'_> {
     /// It is replaced if that lasts, and must not be destroyed when it is listed again.
     fn hide_a_pet(&mut self) {
         self.story.count("one with a name hidden");
-        self.cloud().hide_a_pet(soon(5000, 70_000));
+        self.provider().hide_a_pet(soon(5000, 70_000));
     }
 
     fn lose_instances(&self, most: u64) {
         for _ in 0..raft::between(1, most) {
-            self.cloud().lose_one();
+            self.provider().lose_one();
         }
     }
 

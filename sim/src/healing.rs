@@ -45,7 +45,7 @@ impl Story {
     /// Declares one group, whose members fall ill again and again, and kills leaders meanwhile.
     pub(crate) async fn heal(mut self) -> Run {
         let mut cluster = self.found().await;
-        cluster.cloud.lock().expect("the cloud").boots = BOOTS;
+        cluster.provider().boots = BOOTS;
         self.groups.truncate(1);
         self.groups[0].size = raft::between(4, 12) as u32;
         self.groups[0].most = self.groups[0].size;
@@ -74,25 +74,25 @@ impl Story {
         // The successor goes again when one gets well first, or when it was made twice.
         group.may_destroy += 2 * ill.len() as u32;
         {
-            let mut cloud = cluster.cloud.lock().expect("the cloud");
-            cloud.restarted = true;
-            cloud.ill.clone_from(&ill);
+            let mut provider = cluster.provider();
+            provider.restarted = true;
+            provider.ill.clone_from(&ill);
         }
         self.until_whole(cluster, damage, true).await;
         let left: Vec<InstanceRef> = self::members(cluster).intersection(&ill).cloned().collect();
         if !left.is_empty() {
             self.break_promise(format!("{left:?} are ill and stay after {HEALED_IN:?}"));
         }
-        cluster.cloud.lock().expect("the cloud").ill.clear();
+        cluster.provider().ill.clear();
     }
 
     async fn many_fall_ill(&mut self, cluster: &mut Cluster, damage: &mut Damage) {
         self.count("many members ill at once");
         let members = members(cluster);
         let ill = some_of(&members, raft::between(3, members.len() as u64) as usize);
-        cluster.cloud.lock().expect("the cloud").ill = ill;
+        cluster.provider().ill = ill;
         self.is_left_alone(cluster, damage, "many were ill at once").await;
-        cluster.cloud.lock().expect("the cloud").ill.clear();
+        cluster.provider().ill.clear();
         let until = Instant::now() + PATIENCE;
         self.pass(cluster, damage, until).await;
     }
@@ -102,9 +102,9 @@ impl Story {
         let Some(flapping) = some_of(&members(cluster), 1).pop_first() else { return };
         self.groups[0].may_destroy += 2;
         {
-            let mut cloud = cluster.cloud.lock().expect("the cloud");
-            cloud.restarted = true;
-            cloud.flaps = Some(flapping.clone());
+            let mut provider = cluster.provider();
+            provider.restarted = true;
+            provider.flaps = Some(flapping.clone());
         }
         let until = Instant::now() + HEALED_IN;
         let mut deaths = raft::between(0, 2);
@@ -114,15 +114,15 @@ impl Story {
         if members(cluster).contains(&flapping) {
             self.break_promise(format!("{flapping} flaps and stays after {HEALED_IN:?}"));
         }
-        cluster.cloud.lock().expect("the cloud").flaps = None;
+        cluster.provider().flaps = None;
         self.until_whole(cluster, damage, false).await;
     }
 
     /// Whatever leaders die meanwhile, nobody is made and nobody destroyed.
     async fn is_left_alone(&mut self, cluster: &mut Cluster, damage: &mut Damage, why: &str) {
         let count = |cluster: &Cluster| {
-            let cloud = cluster.cloud.lock().expect("the cloud");
-            (cloud.instances.len(), cloud.running().count())
+            let provider = cluster.provider();
+            (provider.instances.len(), provider.existing().count())
         };
         let before = count(cluster);
         let until = Instant::now() + LEFT_ALONE;
@@ -159,7 +159,7 @@ impl Story {
         let until = Instant::now() + HEALED_IN;
         while Instant::now() < until {
             let is_ill = {
-                let ill = cluster.cloud.lock().expect("the cloud").ill.clone();
+                let ill = cluster.provider().ill.clone();
                 members(cluster).iter().any(|it| ill.contains(it))
             };
             if !is_ill && !rolls(cluster) && judge::missing(cluster, &self.groups).is_empty() {

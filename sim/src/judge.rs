@@ -7,8 +7,8 @@ use model::spec::Disruption;
 use model::spec::Healing;
 use model::{Allocation, GroupId, InstanceRef, LogIndex, Slot, State, Task, Updating, tags};
 
-use crate::cloud::{Cloud, Instance};
 use crate::cluster::Cluster;
+use crate::provider::{Instance, Provider};
 
 /// A group as it was declared, over the whole run.
 pub(crate) struct Group {
@@ -80,10 +80,10 @@ pub(crate) fn missing(cluster: &Cluster, groups: &[Group]) -> Vec<String> {
         return vec!["nobody leads".into()];
     };
     let published = replica.published();
-    let cloud = cluster.cloud.lock().expect("the cloud");
+    let provider = cluster.provider();
     let mut missing = Vec::new();
-    if cloud.to_come > 0 {
-        missing.push(format!("{} calls are still to take effect", cloud.to_come));
+    if provider.to_come > 0 {
+        missing.push(format!("{} calls are still to take effect", provider.to_come));
     }
     for group in groups {
         let Some(state) = published.state.group(&GroupId::new(group.name)) else {
@@ -92,15 +92,15 @@ pub(crate) fn missing(cluster: &Cluster, groups: &[Group]) -> Vec<String> {
         };
         let there = members(&published.state, group.name)
             .into_iter()
-            .filter(|member| cloud.running().any(|it| it.at == *member))
+            .filter(|member| provider.existing().any(|it| it.at == *member))
             .count();
         // What came when it was given up is destroyed again.
         let of_group = |it: &&Instance| {
             it.tags.get(tags::GROUP).map(String::as_str) == Some(group.name)
-                && !cloud.half_made.contains(&it.at)
+                && !provider.half_made.contains(&it.at)
         };
-        let surplus = cloud.running().filter(of_group).filter(|it| is_given_up(&cloud, it)).count();
-        if surplus > 0 && cloud.running().filter(of_group).count() > there {
+        let surplus = provider.existing().filter(of_group).filter(|it| is_given_up(&provider, it)).count();
+        if surplus > 0 && provider.existing().filter(of_group).count() > there {
             missing.push(format!("{} has instances too many", group.name));
         }
         if state.outdated().count() > 0
@@ -123,8 +123,8 @@ pub(crate) fn missing(cluster: &Cluster, groups: &[Group]) -> Vec<String> {
 /// How much longer it takes than with plugins that show what they have: an operator comes, and a call that
 /// was given up may still take effect.
 pub(crate) fn slow_to_show(cluster: &Cluster) -> Duration {
-    let cloud = cluster.cloud.lock().expect("the cloud");
-    Duration::from_secs(60 + if cloud.to_come > 0 { 40 } else { 0 })
+    let provider = cluster.provider();
+    Duration::from_secs(60 + if provider.to_come > 0 { 40 } else { 0 })
 }
 
 /// How many members have still to be replaced.
@@ -137,39 +137,39 @@ pub(crate) fn outdated(cluster: &Cluster) -> u32 {
 
 /// Every promise that was not kept, in words.
 pub(crate) fn violations(cluster: &Cluster, groups: &[Group]) -> Vec<String> {
-    let cloud = cluster.cloud.lock().expect("the cloud");
+    let provider = cluster.provider();
     let mut violations = Vec::new();
     if let Some(replica) = cluster.leader().and_then(|leader| cluster.replica(leader)) {
         let state = replica.published().state;
         for group in groups {
-            violations.extend(of_group(&cloud, &state, group));
-            violations.extend(unwanted(&cloud, group));
+            violations.extend(of_group(&provider, &state, group));
+            violations.extend(unwanted(&provider, group));
         }
     }
     violations.extend(diverged(cluster));
-    violations.extend(deposed(&cloud));
-    violations.extend(cloud.broken.iter().cloned());
-    violations.extend(destroyed_for_returning(&cloud));
+    violations.extend(deposed(&provider));
+    violations.extend(provider.violations.iter().cloned());
+    violations.extend(destroyed_for_returning(&provider));
     violations
 }
 
 /// Whether it was made under a token of which a call took effect after everybody had given it up.
-fn is_given_up(cloud: &Cloud, instance: &Instance) -> bool {
-    instance.tags.get(tags::INTENT).is_some_and(|token| cloud.given_up.contains(token))
+fn is_given_up(provider: &Provider, instance: &Instance) -> bool {
+    instance.tags.get(tags::INTENT).is_some_and(|token| provider.given_up.contains(token))
 }
 
 /// Whether it was not listed for a while: another may have been made in its place.
-fn was_hidden(cloud: &Cloud, instance: &Instance) -> bool {
-    cloud.hidden.contains_key(&instance.at)
+fn was_hidden(provider: &Provider, instance: &Instance) -> bool {
+    provider.hidden.contains_key(&instance.at)
 }
 
 /// What was a member is not destroyed because it came back.
-fn destroyed_for_returning(cloud: &Cloud) -> Vec<String> {
-    let returned = |call: &&crate::cloud::Call| match &call.task {
-        Task::Destroy { instance, slot: None, .. } => cloud.hidden.contains_key(instance),
+fn destroyed_for_returning(provider: &Provider) -> Vec<String> {
+    let returned = |call: &&crate::provider::Call| match &call.task {
+        Task::Destroy { instance, slot: None, .. } => provider.hidden.contains_key(instance),
         _ => false,
     };
-    cloud.calls.iter().filter(returned).map(|call| format!("{call}, which had come back")).collect()
+    provider.calls.iter().filter(returned).map(|call| format!("{call}, which had come back")).collect()
 }
 
 fn members(state: &State, group: &str) -> Vec<InstanceRef> {
@@ -177,20 +177,21 @@ fn members(state: &State, group: &str) -> Vec<InstanceRef> {
 }
 
 /// The provider's own record of one group, held against the promises.
-fn of_group(cloud: &Cloud, state: &State, group: &Group) -> Vec<String> {
+fn of_group(provider: &Provider, state: &State, group: &Group) -> Vec<String> {
     let mut violations = Vec::new();
     let ours = |it: &&Instance| {
-        it.tags.get(tags::GROUP).map(String::as_str) == Some(group.name) && !cloud.half_made.contains(&it.at)
+        it.tags.get(tags::GROUP).map(String::as_str) == Some(group.name)
+            && !provider.half_made.contains(&it.at)
     };
     let mut by_slot: BTreeMap<&str, Vec<&Instance>> = BTreeMap::new();
-    for instance in cloud.instances.iter().filter(ours) {
+    for instance in provider.instances.iter().filter(ours) {
         by_slot.entry(instance.tags.get(tags::SLOT).map_or("", String::as_str)).or_default().push(instance);
     }
     for (slot, instances) in &by_slot {
         for three in instances.windows(3) {
-            if three[0].gone.is_none_or(|gone| gone > three[2].born)
-                && three[1].gone.is_none_or(|gone| gone > three[2].born)
-                && !three.iter().any(|it| is_given_up(cloud, it) || was_hidden(cloud, it))
+            if three[0].gone_at.is_none_or(|gone| gone > three[2].created_at)
+                && three[1].gone_at.is_none_or(|gone| gone > three[2].created_at)
+                && !three.iter().any(|it| is_given_up(provider, it) || was_hidden(provider, it))
             {
                 violations
                     .push(format!("{} slot {slot}: three lived when {} was made", group.name, three[2].at));
@@ -198,9 +199,9 @@ fn of_group(cloud: &Cloud, state: &State, group: &Group) -> Vec<String> {
         }
         for pair in instances.windows(2) {
             // Class C: at most so many as were given up and came after all, and none in the end.
-            let given_up = pair.iter().any(|it| is_given_up(cloud, it) || was_hidden(cloud, it));
-            let replaced = !group.pets && takes_over(cloud, pair[1], pair[0]);
-            if pair[0].gone.is_none_or(|gone| gone > pair[1].born) && !given_up && !replaced {
+            let given_up = pair.iter().any(|it| is_given_up(provider, it) || was_hidden(provider, it));
+            let replaced = !group.pets && takes_over(provider, pair[1], pair[0]);
+            if pair[0].gone_at.is_none_or(|gone| gone > pair[1].created_at) && !given_up && !replaced {
                 violations.push(format!(
                     "{} slot {slot}: {} was made while {} lived",
                     group.name, pair[1].at, pair[0].at
@@ -208,23 +209,24 @@ fn of_group(cloud: &Cloud, state: &State, group: &Group) -> Vec<String> {
             }
         }
     }
-    violations.extend(too_many(cloud, group));
+    violations.extend(too_many(provider, group));
     let held = members(state, group.name);
     // Of two of one name an operator must say which one stays.
     let is_second = |it: &Instance| {
         let slot = it.tags.get(tags::SLOT);
         let of_slot = by_slot.get(slot.map_or("", String::as_str));
-        of_slot.is_some_and(|all| all.iter().any(|other| was_hidden(cloud, other) && other.gone.is_none()))
+        of_slot
+            .is_some_and(|all| all.iter().any(|other| was_hidden(provider, other) && other.gone_at.is_none()))
     };
-    for instance in cloud.running().filter(ours).filter(|it| !is_second(it)) {
+    for instance in provider.existing().filter(ours).filter(|it| !is_second(it)) {
         if !held.contains(&instance.at) {
             violations.push(format!("{}: {} lives and nobody knows it", group.name, instance.at));
         }
     }
-    let destroyed = cloud.instances.iter().filter(ours).filter(|it| it.ended_by.is_some()).count();
+    let destroyed = provider.instances.iter().filter(ours).filter(|it| it.ended_by.is_some()).count();
     // One that came back may take its slot again from one that was never ready.
-    let may_go = |it: &&Instance| is_given_up(cloud, it) || was_hidden(cloud, it);
-    let surplus = cloud.instances.iter().filter(ours).filter(may_go).count();
+    let may_go = |it: &&Instance| is_given_up(provider, it) || was_hidden(provider, it);
+    let surplus = provider.instances.iter().filter(ours).filter(may_go).count();
     let interim: usize = by_slot.values().map(|it| replaced_interim_members(it)).sum();
     if destroyed > group.may_destroy as usize + surplus + interim {
         violations.push(format!(
@@ -237,11 +239,11 @@ fn of_group(cloud: &Cloud, state: &State, group: &Group) -> Vec<String> {
 
 /// Whether one was made to take over the slot of the other: start-first, for another template, or the same one when the
 /// group was restarted. Generations begin again when a group was freed and is declared again.
-fn takes_over(cloud: &Cloud, new: &Instance, old: &Instance) -> bool {
+fn takes_over(provider: &Provider, new: &Instance, old: &Instance) -> bool {
     let tag = |it: &Instance, name: &str| it.tags.get(name).cloned();
     tag(new, tags::SLOT) == tag(old, tags::SLOT)
-        && (cloud.restarted || tag(new, tags::CONFIG_HASH) != tag(old, tags::CONFIG_HASH))
-        && (cloud.freed.is_some() || tag(new, tags::GENERATION) != tag(old, tags::GENERATION))
+        && (provider.restarted || tag(new, tags::CONFIG_HASH) != tag(old, tags::CONFIG_HASH))
+        && (provider.freed.is_some() || tag(new, tags::GENERATION) != tag(old, tags::GENERATION))
 }
 
 /// How many interim members of one slot the rollout had to replace in addition. One that follows a member that the managers
@@ -254,23 +256,24 @@ fn replaced_interim_members(slot: &[&Instance]) -> usize {
 
 /// Reports each instance that was claimed while the group already had its largest size. An instance does not count while a
 /// claim to destroy it is open.
-fn too_many(cloud: &Cloud, group: &Group) -> Vec<String> {
+fn too_many(provider: &Provider, group: &Group) -> Vec<String> {
     let of_group = |it: &&Instance| {
-        it.tags.get(tags::GROUP).map(String::as_str) == Some(group.name) && !cloud.half_made.contains(&it.at)
+        it.tags.get(tags::GROUP).map(String::as_str) == Some(group.name)
+            && !provider.half_made.contains(&it.at)
     };
-    let ours: Vec<&Instance> = cloud.instances.iter().filter(of_group).collect();
+    let ours: Vec<&Instance> = provider.instances.iter().filter(of_group).collect();
     let mut violations = Vec::new();
-    for instance in ours.iter().filter(|it| !is_given_up(cloud, it) && !was_hidden(cloud, it)) {
+    for instance in ours.iter().filter(|it| !is_given_up(provider, it) && !was_hidden(provider, it)) {
         let counts = |it: &&&Instance| {
             it.claim < instance.claim
-                && !is_given_up(cloud, it)
-                && !was_hidden(cloud, it)
-                && !cloud.was_terminating(&it.at, instance.claim)
-                && it.gone.is_none_or(|gone| gone > instance.born)
+                && !is_given_up(provider, it)
+                && !was_hidden(provider, it)
+                && !provider.was_terminating(&it.at, instance.claim)
+                && it.gone_at.is_none_or(|gone| gone > instance.created_at)
         };
         let beside: Vec<&&Instance> = ours.iter().filter(counts).collect();
         // Those that take slots over make as many more than are wanted as the group allows, and never more.
-        let takes_over = !group.pets && beside.iter().any(|it| takes_over(cloud, instance, it));
+        let takes_over = !group.pets && beside.iter().any(|it| takes_over(provider, instance, it));
         let there = if takes_over {
             // A claim that was repeated counts once, whatever became of each attempt.
             let claims = beside.iter().map(|it| it.claim).collect::<BTreeSet<_>>().len();
@@ -289,9 +292,9 @@ fn too_many(cloud: &Cloud, group: &Group) -> Vec<String> {
 }
 
 /// What was claimed after somebody changed their mind was not to be made any more. Only names can tell.
-fn unwanted(cloud: &Cloud, group: &Group) -> Vec<String> {
+fn unwanted(provider: &Provider, group: &Group) -> Vec<String> {
     let mut violations = Vec::new();
-    for call in cloud.calls.iter().filter(|call| call.group.as_str() == group.name) {
+    for call in provider.calls.iter().filter(|call| call.group.as_str() == group.name) {
         let Task::Provision { slot: Slot::Logical(name), .. } = &call.task else { continue };
         let claimed = call.claim.index;
         // A commit stands at or before the index that is known of it. The next one may have been in force
@@ -311,10 +314,10 @@ fn unwanted(cloud: &Cloud, group: &Group) -> Vec<String> {
 }
 
 /// Once a leader has made a call, none of an earlier term makes another: the lease keeps it.
-fn deposed(cloud: &Cloud) -> Vec<String> {
+fn deposed(provider: &Provider) -> Vec<String> {
     let mut newest = 0;
     let mut violations = Vec::new();
-    for call in &cloud.calls {
+    for call in &provider.calls {
         if call.term < newest {
             let at = format!("m{} of term {} calls: {call}", call.node, call.term);
             violations.push(format!("{at}, after a leader of term {newest} did"));
@@ -361,9 +364,9 @@ mod tests {
                 .collect(),
             claim: claim(claimed_at),
             is_interim: false,
-            born: now,
-            gone: None,
-            healthy_from: now,
+            created_at: now,
+            gone_at: None,
+            booted_at: now,
             listed_from: now,
             tagged_from: now,
             tags_at_first: Default::default(),
@@ -374,12 +377,13 @@ mod tests {
     #[test]
     fn a_member_counts_toward_the_size_again_after_its_destroy_is_refused() {
         for (refused_at, violations) in [(None, 0), (Some(6), 0), (Some(5), 1), (Some(3), 1)] {
-            let mut cloud = Cloud { instances: vec![instance("0", 1), instance("1", 5)], ..Cloud::default() };
-            cloud
+            let mut provider =
+                Provider { instances: vec![instance("0", 1), instance("1", 5)], ..Provider::default() };
+            provider
                 .destroy_claims
-                .insert(cloud.instances[0].at.clone(), [(claim(2), refused_at.map(LogIndex))].into());
+                .insert(provider.instances[0].at.clone(), [(claim(2), refused_at.map(LogIndex))].into());
             assert_eq!(
-                too_many(&cloud, &Group::new("web", "ours/a", false, 1)).len(),
+                too_many(&provider, &Group::new("web", "ours/a", false, 1)).len(),
                 violations,
                 "{refused_at:?}"
             );
@@ -390,13 +394,13 @@ mod tests {
     fn a_loop_of_interim_members_excuses_one_destroy_at_most() {
         let interim = |at| Instance {
             is_interim: true,
-            gone: Some(Instant::now()),
+            gone_at: Some(Instant::now()),
             ended_by: Some("token".into()),
             ..instance("0", at)
         };
         for (rounds, is_reported) in [(1, false), (2, true)] {
-            let cloud = Cloud { instances: (0..rounds).map(interim).collect(), ..Cloud::default() };
-            let violations = of_group(&cloud, &State::default(), &Group::new("web", "ours/a", false, 1));
+            let provider = Provider { instances: (0..rounds).map(interim).collect(), ..Provider::default() };
+            let violations = of_group(&provider, &State::default(), &Group::new("web", "ours/a", false, 1));
             assert_eq!(
                 violations.iter().any(|it| it.contains("were destroyed")),
                 is_reported,

@@ -13,7 +13,6 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 mod balancer;
-mod cloud;
 mod cluster;
 mod damage;
 mod faults;
@@ -25,9 +24,10 @@ mod net;
 mod objects;
 mod operator;
 mod panics;
+mod plugins;
+mod provider;
 mod register;
 mod rollout;
-mod sight;
 mod story;
 mod truth;
 

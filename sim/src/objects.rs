@@ -10,9 +10,9 @@ use model::draft::{self, Yaml};
 use model::{Change, ObjectKey, tags};
 use tokio::time::Instant;
 
-use crate::cloud::Instance;
 use crate::cluster::Cluster;
 use crate::damage::Damage;
+use crate::provider::Instance;
 use crate::rollout::{BOOTS, rolls};
 use crate::story::{Run, Story};
 
@@ -47,9 +47,8 @@ impl Story {
     pub(crate) async fn run_objects(mut self) -> Run {
         let mut cluster = self.found().await;
         self.groups.clear();
-        cluster.cloud.lock().expect("the cloud").boots = BOOTS;
-        let (balancer, mut damage) =
-            (cluster.cloud.lock().expect("the cloud").balancer.clone(), Damage::none());
+        cluster.provider().boots = BOOTS;
+        let (balancer, mut damage) = (cluster.provider().balancer.clone(), Damage::none());
         let surge = raft::between(0, 2);
         let (unavailable, mut keys) = (raft::between(u64::from(surge == 0), 1), Vec::new());
         for version in 1..=3 {
@@ -71,10 +70,10 @@ impl Story {
                 .await;
             // The members, their entries and three resources, of which one is replaced in each version.
             let is_whole = |cluster: &Cluster| {
-                let cloud = cluster.cloud.lock().expect("the cloud");
-                let created = cloud.instances.len() == 2 + version as usize * (2 * SIZE + 1);
+                let provider = cluster.provider();
+                let created = provider.instances.len() == 2 + version as usize * (2 * SIZE + 1);
                 created
-                    && cloud.running().count() == 2 * SIZE + 3
+                    && provider.existing().count() == 2 * SIZE + 3
                     && balancer.lock().expect("the balancer").serving() == SIZE
             };
             self.until_despite_kills(&mut cluster, &mut damage, "the stack is whole", |it| {
@@ -91,7 +90,7 @@ impl Story {
         };
         self.until_despite_kills(&mut cluster, &mut damage, "everything is deleted", is_empty).await;
         let mut run = self.judge(&cluster);
-        run.violations.extend(wrong_lives(&cluster.cloud.lock().expect("the cloud").instances));
+        run.violations.extend(wrong_lives(&cluster.provider().instances));
         let balancer = balancer.lock().expect("the balancer");
         run.violations.extend(
             balancer
@@ -120,10 +119,7 @@ impl Story {
             if kills > 0 && raft::between(0, 2) == 0 {
                 kills -= 1;
                 match cluster.leader().filter(|_| raft::between(0, 1) == 0) {
-                    Some(leader) => {
-                        cluster.cloud.lock().expect("the cloud").terminating =
-                            Some((leader, raft::between(0, 1) == 0))
-                    }
+                    Some(leader) => cluster.provider().terminating = Some((leader, raft::between(0, 1) == 0)),
                     None => self.end_leader(cluster, damage),
                 }
             }
@@ -135,7 +131,7 @@ fn wrong_lives(all: &[Instance]) -> Vec<String> {
     let of = |group: &'static str| all.iter().filter(move |it| group_of(it) == group);
     let mut wrong: Vec<String> = all
         .iter()
-        .filter(|it| it.gone.is_none())
+        .filter(|it| it.gone_at.is_none())
         .map(|it| format!("{} of {} is left", it.at, group_of(it)))
         .collect();
     for (used, user) in [(CHAIN[0], CHAIN[1]), (CHAIN[1], "resource.base.extra"), (CHAIN[1], CHAIN[2])] {
@@ -144,7 +140,8 @@ fn wrong_lives(all: &[Instance]) -> Vec<String> {
             continue;
         };
         // The simulated plugins do not resolve the references of a group, so only its end is in order.
-        let is_outside = |it: &&Instance| it.gone > only.gone || user != CHAIN[2] && it.born < only.born;
+        let is_outside =
+            |it: &&Instance| it.gone_at > only.gone_at || user != CHAIN[2] && it.created_at < only.created_at;
         wrong.extend(
             of(user).filter(is_outside).map(|it| format!("{} of {user} existed without {used}", it.at)),
         );

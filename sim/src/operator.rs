@@ -27,7 +27,7 @@ impl Operator {
         let Some(state) = replica.and_then(|replica| replica.published().state.group(&group).cloned()) else {
             return Vec::new();
         };
-        let cloud = cluster.cloud.lock().expect("the cloud");
+        let provider = cluster.provider();
         let incarnations = state.roster.values().flat_map(|member| member.incarnations());
         let pending = incarnations.filter_map(|it| match it {
             Incarnation::Pending(intent) => state.intents.get(intent),
@@ -36,10 +36,10 @@ impl Operator {
         let now = Instant::now();
         let due = pending.filter(|it| *self.open.entry(it.id).or_insert(now) + COMES_AFTER <= now);
         let settle = due.map(|intent| {
-            let claimed = |it: &&crate::cloud::Instance| {
+            let claimed = |it: &&crate::provider::Instance| {
                 it.claim == intent.id && it.tags.get(tags::GROUP).map(String::as_str) == Some("blind")
             };
-            let made = cloud.running().find(claimed).map(|it| it.at.id.clone());
+            let made = provider.existing().find(claimed).map(|it| it.at.id.clone());
             Settle { group: group.clone(), intent: intent.id, attempt: intent.attempt, made }
         });
         settle.collect()

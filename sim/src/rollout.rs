@@ -53,7 +53,7 @@ impl Story {
     /// Declares one group, changes its template again and again, and kills leaders meanwhile.
     pub(crate) async fn roll(mut self) -> Run {
         let mut cluster = self.found().await;
-        cluster.cloud.lock().expect("the cloud").boots = BOOTS;
+        cluster.provider().boots = BOOTS;
         self.groups.truncate(1);
         let size = self.groups[0].size;
         if raft::between(0, 2) == 0 {
@@ -71,7 +71,7 @@ impl Story {
             self.groups[0].may_destroy += self.groups[0].size + self.groups[0].may().surge as u32;
             if raft::between(0, 4) == 0 {
                 self.count("a restart");
-                cluster.cloud.lock().expect("the cloud").restarted = true;
+                cluster.provider().restarted = true;
                 let key = ObjectKey::group(&GroupId::new(self.groups[0].name));
                 let restart = Change::Object { key, verb: Verb::Rollout(Steer::Restart) };
                 self.propose(&mut cluster, restart).await;
@@ -136,7 +136,7 @@ impl Story {
             } else {
                 self.count("the leader is to die at a call");
                 let after = raft::between(0, 1) == 0;
-                cluster.cloud.lock().expect("the cloud").terminating = Some((leader, after));
+                cluster.provider().terminating = Some((leader, after));
             }
         }
     }
@@ -184,18 +184,23 @@ pub(crate) fn rolls(cluster: &Cluster) -> bool {
 
 /// How many were ready and how many were there, at each moment at which that changed.
 fn capacity(cluster: &Cluster, from: Instant, size: usize, may: Disruption) -> Vec<String> {
-    let cloud = cluster.cloud.lock().expect("the cloud");
+    let provider = cluster.provider();
     let group =
-        |it: &&crate::cloud::Instance| it.tags.get(tags::GROUP).is_some_and(|group| group == "cattle");
-    let all: Vec<_> = cloud.instances.iter().filter(group).collect();
-    let moments: BTreeSet<Instant> =
-        all.iter().flat_map(|it| [Some(it.born), it.gone]).flatten().filter(|at| *at >= from).collect();
-    let there =
-        |at: Instant| all.iter().filter(move |it| it.born <= at && it.gone.is_none_or(|gone| gone > at));
+        |it: &&crate::provider::Instance| it.tags.get(tags::GROUP).is_some_and(|group| group == "cattle");
+    let all: Vec<_> = provider.instances.iter().filter(group).collect();
+    let moments: BTreeSet<Instant> = all
+        .iter()
+        .flat_map(|it| [Some(it.created_at), it.gone_at])
+        .flatten()
+        .filter(|at| *at >= from)
+        .collect();
+    let there = |at: Instant| {
+        all.iter().filter(move |it| it.created_at <= at && it.gone_at.is_none_or(|gone| gone > at))
+    };
     let mut violations = Vec::new();
     for at in moments {
         let total = there(at).count();
-        let ready = there(at).filter(|it| it.healthy_from <= at).count();
+        let ready = there(at).filter(|it| it.booted_at <= at).count();
         let after = at - from;
         if ready + may.unavailable < size {
             violations.push(format!("after {after:?} only {ready} of {size} were ready"));

@@ -17,12 +17,12 @@ use model::{
 use tokio::time::Instant;
 
 use crate::Moment;
-use crate::cloud::Call;
 use crate::cluster::{CLUSTER, Cluster};
 use crate::damage::Damage;
 use crate::judge::{self, Group};
 use crate::operator::Operator;
 use crate::panics;
+use crate::provider::Call;
 use crate::register::{self, Register};
 use crate::truth;
 
@@ -241,8 +241,7 @@ impl Story {
 
     async fn run(mut self) -> Run {
         let mut cluster = self.found().await;
-        cluster.cloud.lock().expect("the cloud").boots =
-            BOOTS[raft::between(0, BOOTS.len() as u64 - 1) as usize];
+        cluster.provider().boots = BOOTS[raft::between(0, BOOTS.len() as u64 - 1) as usize];
         for at in 0..self.groups.len() {
             self.declare(&mut cluster, at).await;
         }
@@ -276,7 +275,7 @@ impl Story {
         let Some(stopped) = held(cluster).and_then(|group| group.members().next().cloned()) else { return };
         for (runs, within) in [(false, 40), (true, 60)] {
             let is_stopped = (!runs).then(|| stopped.clone());
-            cluster.cloud.lock().expect("the cloud").stopped = is_stopped;
+            cluster.provider().stopped = is_stopped;
             let began = Instant::now();
             let as_it_is = |cluster: &Cluster| {
                 let group = held(cluster)?;
@@ -307,7 +306,7 @@ impl Story {
                     register::use_once(&self.register, replica.clone(), cluster.now());
                 }
             }
-            let in_a_call = std::mem::take(&mut cluster.cloud.lock().expect("the cloud").died);
+            let in_a_call = std::mem::take(&mut cluster.provider().died);
             let in_a_vote = cluster.net.died();
             let in_a_write = cluster.failed_disks();
             for (died, longest) in [(in_a_call, 8000), (in_a_vote, 400), (in_a_write, 8000)] {
@@ -329,7 +328,7 @@ impl Story {
             }
             if damage.healed_at <= now {
                 cluster.net.heal();
-                cluster.cloud.lock().expect("the cloud").be_well();
+                cluster.provider().be_well();
             }
         }
     }
@@ -404,7 +403,7 @@ impl Story {
     pub(crate) async fn settle(&mut self, cluster: &mut Cluster) -> Duration {
         // One with a name is missed for a while before it is replaced.
         let named = Duration::from_millis(NAMED_GONE.0);
-        let boots = Duration::from_millis(cluster.cloud.lock().expect("the cloud").boots.1);
+        let boots = Duration::from_millis(cluster.provider().boots.1);
         let each = ONE_MEMBER + boots;
         let allowed = |cluster: &Cluster| {
             named + SETTLES_IN + each * judge::outdated(cluster) + judge::slow_to_show(cluster)
@@ -413,12 +412,12 @@ impl Story {
         let mut operator = Operator::default();
         cluster.mend().await;
         {
-            let mut cloud = cluster.cloud.lock().expect("the cloud");
-            cloud.be_well();
+            let mut provider = cluster.provider();
+            provider.be_well();
             let now = Instant::now();
-            cloud.hidden.values_mut().for_each(|until| *until = now.min(*until));
-            (cloud.terminating, cloud.dies_at) = (None, None);
-            cloud.died.clear();
+            provider.hidden.values_mut().for_each(|until| *until = now.min(*until));
+            (provider.terminating, provider.dies_at) = (None, None);
+            provider.died.clear();
         }
         for node in 0..cluster.size() {
             // Whoever was to die at a call stands still there: it dies now.
@@ -452,28 +451,30 @@ impl Story {
     pub(crate) fn judge(&mut self, cluster: &Cluster) -> Run {
         let mut violations = std::mem::take(&mut self.violations);
         violations.extend(judge::violations(cluster, &self.groups));
-        let cloud = cluster.cloud.lock().expect("the cloud");
+        let provider = cluster.provider();
         let register = self.register.lock().expect("nobody panics");
         violations.extend(register.violations.iter().cloned());
         let mut faults = std::mem::take(&mut self.faults);
-        for (fault, count) in &cloud.faults {
+        for (fault, count) in &provider.faults {
             *faults.entry(fault).or_default() += count;
         }
         if self.plan.loud {
-            for it in &cloud.instances {
+            for it in &provider.instances {
                 let tag = |name: &str| it.tags.get(name).map_or("", String::as_str);
-                let end = match (it.gone, &it.ended_by) {
+                let end = match (it.gone_at, &it.ended_by) {
                     (None, _) => "lives".to_owned(),
-                    (Some(at), None) => format!("died after {:.3?}", at - it.born),
-                    (Some(at), Some(token)) => format!("destroyed by {token} after {:.3?}", at - it.born),
+                    (Some(at), None) => format!("died after {:.3?}", at - it.created_at),
+                    (Some(at), Some(token)) => {
+                        format!("destroyed by {token} after {:.3?}", at - it.created_at)
+                    }
                 };
                 let (group, slot, token) = (tag(tags::GROUP), tag(tags::SLOT), tag(tags::INTENT));
                 self.say(
-                    it.born,
+                    it.created_at,
                     &format!("{} of {} is there: {group}/{slot} by {token}, {end}", it.at, it.at.plugin),
                 );
             }
-            for call in &cloud.calls {
+            for call in &provider.calls {
                 self.say(call.at, &format!("m{} asks: {call}", call.node));
             }
         }
@@ -482,11 +483,11 @@ impl Story {
             faults,
             violations,
             settled_in: Duration::ZERO,
-            made: cloud.instances.len(),
-            destroyed: cloud.instances.iter().filter(|it| it.ended_by.is_some()).count(),
+            made: provider.instances.len(),
+            destroyed: provider.instances.iter().filter(|it| it.ended_by.is_some()).count(),
             operations: register.operations,
             moments: std::mem::take(&mut self.moments),
-            history: digest(&cloud.calls, self.began),
+            history: digest(&provider.calls, self.began),
         }
     }
 }

@@ -35,10 +35,10 @@ pub(crate) struct Instance {
     pub(crate) claim: IntentId,
     /// It was created from the stable template during a rollout, so the rollout still has to replace it.
     pub(crate) is_interim: bool,
-    pub(crate) born: Instant,
-    pub(crate) gone: Option<Instant>,
+    pub(crate) created_at: Instant,
+    pub(crate) gone_at: Option<Instant>,
     /// From when its flavor calls it healthy.
-    pub(crate) healthy_from: Instant,
+    pub(crate) booted_at: Instant,
     /// From when it is listed, and from when with all its tags; and the tags that it is listed with until then.
     pub(crate) listed_from: Instant,
     pub(crate) tagged_from: Instant,
@@ -74,7 +74,7 @@ impl fmt::Display for Call {
 }
 
 #[derive(Default)]
-pub(crate) struct Cloud {
+pub(crate) struct Provider {
     /// How long an instance takes to be healthy, in milliseconds, at least and at most.
     pub(crate) boots: (u64, u64),
     pub(crate) instances: Vec<Instance>,
@@ -118,7 +118,7 @@ pub(crate) struct Cloud {
     /// An instance that does not run, whatever its flavor says.
     pub(crate) stopped: Option<InstanceRef>,
     /// Promises that were seen broken as it happened.
-    pub(crate) broken: BTreeSet<String>,
+    pub(crate) violations: BTreeSet<String>,
     /// Managers that are frozen: their calls go on when they wake.
     pub(crate) frozen: Vec<usize>,
     pub(crate) balancer: Arc<Mutex<Balancer>>,
@@ -142,7 +142,7 @@ pub(crate) enum Fate {
     HalfMade,
 }
 
-impl Cloud {
+impl Provider {
     /// Draws what happens to a call of this plugin.
     pub(crate) fn fate(&mut self, plugin: &PluginName) -> Fate {
         if raft::between(1, 100) > self.trouble {
@@ -193,9 +193,9 @@ impl Cloud {
             tags: work.tags.clone(),
             claim: work.intent.id,
             is_interim: work.known.template != work.spec.template,
-            born: Instant::now(),
-            healthy_from: Instant::now() + Duration::from_millis(boots),
-            gone: None,
+            created_at: Instant::now(),
+            booted_at: Instant::now() + Duration::from_millis(boots),
+            gone_at: None,
             listed_from,
             tagged_from,
             tags_at_first,
@@ -214,8 +214,8 @@ impl Cloud {
     /// Removes what was half made: its token is as if it had never been used.
     pub(crate) fn unmake(&mut self, made: &InstanceRef) {
         self.by_token.retain(|_, at| self.instances[*at].at != *made);
-        if let Some(instance) = self.instances.iter_mut().find(|it| it.at == *made && it.gone.is_none()) {
-            instance.gone = Some(Instant::now());
+        if let Some(instance) = self.instances.iter_mut().find(|it| it.at == *made && it.gone_at.is_none()) {
+            instance.gone_at = Some(Instant::now());
         }
     }
 
@@ -224,11 +224,11 @@ impl Cloud {
         match &work.intent.task {
             Task::Provision { .. } => self.provision(work).id,
             Task::Destroy { instance, reason, .. } => {
-                let living = self.running().any(|it| it.at == *instance);
+                let living = self.existing().any(|it| it.at == *instance);
                 let missed = self.missed_drain(instance, *reason).filter(|_| living);
-                self.broken.extend(missed);
+                self.violations.extend(missed);
                 let reached = self.balancer.lock().expect("the balancer").state_of(instance.id.as_str());
-                self.broken.extend(
+                self.violations.extend(
                     reached.map(|it| {
                         format!("{instance} was destroyed while it was {it:?} in the load balancer")
                     }),
@@ -274,8 +274,8 @@ impl Cloud {
     }
 
     fn destroy(&mut self, named: &InstanceRef, token: &str) {
-        if let Some(instance) = self.instances.iter_mut().find(|it| it.at == *named && it.gone.is_none()) {
-            instance.gone = Some(Instant::now());
+        if let Some(instance) = self.instances.iter_mut().find(|it| it.at == *named && it.gone_at.is_none()) {
+            instance.gone_at = Some(Instant::now());
             instance.ended_by = Some(token.to_owned());
         }
     }
@@ -288,11 +288,11 @@ impl Cloud {
             class(&it.at.plugin) != PluginClass::D || it.listed_from + Duration::from_secs(30) <= now
         };
         let running: Vec<usize> = (0..self.instances.len())
-            .filter(|at| self.instances[*at].gone.is_none() && shown(&self.instances[*at]))
+            .filter(|at| self.instances[*at].gone_at.is_none() && shown(&self.instances[*at]))
             .collect();
         if !running.is_empty() {
             let at = running[raft::between(0, running.len() as u64 - 1) as usize];
-            self.instances[at].gone = Some(Instant::now());
+            self.instances[at].gone_at = Some(Instant::now());
             *self.faults.entry("an instance that died").or_default() += 1;
         }
     }
@@ -302,7 +302,7 @@ impl Cloud {
         let named = |it: &&Instance| {
             it.tags.contains_key(model::tags::LOGICAL_ID) && !self.hidden.contains_key(&it.at)
         };
-        let pets: Vec<InstanceRef> = self.running().filter(named).map(|it| it.at.clone()).collect();
+        let pets: Vec<InstanceRef> = self.existing().filter(named).map(|it| it.at.clone()).collect();
         if !pets.is_empty() {
             let at = raft::between(0, pets.len() as u64 - 1) as usize;
             self.hidden.insert(pets[at].clone(), until);
@@ -333,12 +333,12 @@ impl Cloud {
 
     /// Whether its flavor calls an instance healthy now.
     pub(crate) fn is_healthy(&self, it: &Instance, now: Instant) -> bool {
-        let flaps = self.flaps.as_ref() == Some(&it.at) && (now - it.born).as_secs() % 10 < 5;
-        it.healthy_from <= now && !self.ill.contains(&it.at) && !flaps
+        let flaps = self.flaps.as_ref() == Some(&it.at) && (now - it.created_at).as_secs() % 10 < 5;
+        it.booted_at <= now && !self.ill.contains(&it.at) && !flaps
     }
 
-    pub(crate) fn running(&self) -> impl Iterator<Item = &Instance> {
-        self.instances.iter().filter(|it| it.gone.is_none())
+    pub(crate) fn existing(&self) -> impl Iterator<Item = &Instance> {
+        self.instances.iter().filter(|it| it.gone_at.is_none())
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::cloud::{Call, Cloud, Fate, class, lags};
+use crate::provider::{Call, Fate, Provider, class, lags};
 
 /// When a call takes effect that everybody has given up: after the longest time it may take, in seconds.
 const TOO_LATE: (u64, u64) = (31, 40);
@@ -27,34 +27,38 @@ const TURNS: usize = 8;
 
 /// The provider as one manager's plugins show it.
 #[derive(Clone)]
-pub(crate) struct Sight {
-    cloud: Arc<Mutex<Cloud>>,
+pub(crate) struct Plugins {
+    provider: Arc<Mutex<Provider>>,
     node: usize,
     turns: Arc<Semaphore>,
     published: watch::Receiver<Published>,
 }
 
-impl Sight {
-    pub(crate) fn new(cloud: Arc<Mutex<Cloud>>, node: usize, published: watch::Receiver<Published>) -> Self {
-        Self { cloud, node, turns: Arc::new(Semaphore::new(TURNS)), published }
+impl Plugins {
+    pub(crate) fn new(
+        provider: Arc<Mutex<Provider>>,
+        node: usize,
+        published: watch::Receiver<Published>,
+    ) -> Self {
+        Self { provider, node, turns: Arc::new(Semaphore::new(TURNS)), published }
     }
 
-    pub(crate) fn cloud(&self) -> MutexGuard<'_, Cloud> {
-        self.cloud.lock().expect("nobody panics while holding the cloud")
+    pub(crate) fn provider(&self) -> MutexGuard<'_, Provider> {
+        self.provider.lock().expect("the lock is not poisoned")
     }
 
     /// Dies here, when it is to.
     async fn fateful(&self, after: bool) {
         let dies = {
-            let mut cloud = self.cloud();
-            let moment = cloud.moments;
-            cloud.moments += 1;
-            let terminating = cloud.terminating == Some((self.node, after));
-            let dies = terminating || cloud.dies_at == Some(moment);
+            let mut provider = self.provider();
+            let moment = provider.moments;
+            provider.moments += 1;
+            let terminating = provider.terminating == Some((self.node, after));
+            let dies = terminating || provider.dies_at == Some(moment);
             if dies {
-                cloud.terminating = cloud.terminating.filter(|_| !terminating);
-                cloud.died.push(self.node);
-                *cloud
+                provider.terminating = provider.terminating.filter(|_| !terminating);
+                provider.died.push(self.node);
+                *provider
                     .faults
                     .entry(if after { "a death after a call" } else { "a death before a call" })
                     .or_default() += 1;
@@ -68,15 +72,15 @@ impl Sight {
 
     /// A frozen process goes on, in the middle of whatever it did, when it is woken.
     async fn awake(&self) {
-        while self.cloud().frozen.contains(&self.node) {
+        while self.provider().frozen.contains(&self.node) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
     /// Writes a call down. What happens to it, and how long it takes.
     fn record(&self, work: &Work) -> (Fate, Duration) {
-        let mut cloud = self.cloud();
-        cloud.calls.push(Call {
+        let mut provider = self.provider();
+        provider.calls.push(Call {
             at: Instant::now(),
             node: self.node,
             term: work.intent.term.0,
@@ -85,7 +89,7 @@ impl Sight {
             token: work.token.clone(),
             task: work.intent.task.clone(),
         });
-        (cloud.fate(&work.known.template.instance.plugin), Duration::from_millis(raft::between(20, 1500)))
+        (provider.fate(&work.known.template.instance.plugin), Duration::from_millis(raft::between(20, 1500)))
     }
 
     /// Drains the instance if it is to be destroyed, and calls the provider.
@@ -96,7 +100,7 @@ impl Sight {
         self.awake().await;
         if let model::Task::Destroy { instance, .. } = &work.intent.task {
             tokio::time::sleep(Duration::from_millis(raft::between(1, 500))).await;
-            if !self.cloud().drain(instance) && work.stays_undrained(false) {
+            if !self.provider().drain(instance) && work.stays_undrained(false) {
                 return Outcome::Refused { message: "simulated: not drained".into(), retryable: true };
             }
         }
@@ -116,7 +120,7 @@ impl Sight {
             it.state.group(&work.group).is_none_or(|group| !group.intents.contains_key(&claim))
         };
         let Ok(index) = self.published.wait_for(is_closed).await.map(|it| it.index) else { return };
-        self.cloud().destroy_claims.entry(instance).or_default().insert(claim, Some(index));
+        self.provider().destroy_claims.entry(instance).or_default().insert(claim, Some(index));
     }
 
     /// Carries a call out as its fate says.
@@ -162,12 +166,12 @@ impl Sight {
             return refused();
         }
         tokio::time::sleep(Duration::from_millis(raft::between(20, 500))).await;
-        let made = self.cloud().half_make(work);
+        let made = self.provider().half_make(work);
         // The plugin goes on, whatever becomes of its caller.
-        let (sight, shown) = (self.clone(), Duration::from_millis(raft::between(200, 5000)));
+        let (plugins, shown) = (self.clone(), Duration::from_millis(raft::between(200, 5000)));
         let removed = tokio::spawn(async move {
             tokio::time::sleep(shown).await;
-            sight.cloud().unmake(&made);
+            plugins.provider().unmake(&made);
         });
         drop(removed.await);
         if class(&work.known.template.instance.plugin).dedupes() {
@@ -179,24 +183,24 @@ impl Sight {
 
     /// The plugin's process carries it out after a delay, whatever becomes of its caller.
     fn takes_effect(&self, work: &Work, delay: Duration) -> JoinHandle<InstanceId> {
-        let (sight, work) = (self.clone(), work.clone());
+        let (plugins, work) = (self.clone(), work.clone());
         tokio::spawn(async move {
             tokio::time::sleep(delay).await;
-            sight.cloud().take_effect(&work)
+            plugins.provider().take_effect(&work)
         })
     }
 
     fn takes_effect_too_late(&self, work: &Work) {
         let delay = Duration::from_secs(raft::between(TOO_LATE.0, TOO_LATE.1));
         {
-            let mut cloud = self.cloud();
-            cloud.given_up.insert(work.token.clone());
-            cloud.to_come += 1;
+            let mut provider = self.provider();
+            provider.given_up.insert(work.token.clone());
+            provider.to_come += 1;
         }
-        let (effect, sight) = (self.takes_effect(work, delay), self.clone());
+        let (effect, plugins) = (self.takes_effect(work, delay), self.clone());
         tokio::spawn(async move {
             drop(effect.await);
-            sight.cloud().to_come -= 1;
+            plugins.provider().to_come -= 1;
         });
     }
 }
@@ -211,42 +215,42 @@ fn stopped() -> InstanceState {
     }
 }
 
-impl World for Sight {
+impl World for Plugins {
     async fn list(&self, plugin: &PluginName, _: &manager::Lease) -> Result<Listed, ListingError> {
         self.awake().await;
         tokio::time::sleep(Duration::from_millis(raft::between(1, 50))).await;
         self.awake().await;
-        let mut cloud = self.cloud();
+        let mut provider = self.provider();
         let now = Instant::now();
-        if raft::between(1, 100) <= cloud.trouble / 2 {
-            *cloud.faults.entry("a look that failed").or_default() += 1;
+        if raft::between(1, 100) <= provider.trouble / 2 {
+            *provider.faults.entry("a look that failed").or_default() += 1;
             return Err("simulated: it cannot be looked at".into());
         }
-        let items = cloud
-            .running()
+        let items = provider
+            .existing()
             .filter(|it| {
                 it.at.plugin == *plugin
                     && it.listed_from <= now
-                    && cloud.hidden.get(&it.at).is_none_or(|until| *until <= now)
+                    && provider.hidden.get(&it.at).is_none_or(|until| *until <= now)
             })
             .map(|it| {
                 let own = it.tags.get(tags::LOGICAL_ID).map(|id| id.as_str().into());
                 Arc::new(Description {
                     id: it.at.id.clone(),
-                    logical_id: own.map(|own| cloud.one_name.clone().unwrap_or(own)),
-                    tags: cloud.shown_tags(it, now),
+                    logical_id: own.map(|own| provider.one_name.clone().unwrap_or(own)),
+                    tags: provider.shown_tags(it, now),
                     properties: Some(Opaque::null()),
-                    state: (cloud.stopped.as_ref() == Some(&it.at)).then(stopped),
+                    state: (provider.stopped.as_ref() == Some(&it.at)).then(stopped),
                 })
             });
         let mut items: Vec<_> = items.collect();
-        if raft::between(1, 100) <= cloud.trouble / 4 {
+        if raft::between(1, 100) <= provider.trouble / 4 {
             if raft::between(0, 1) == 0 {
                 items.clear();
-                *cloud.faults.entry("an empty listing").or_default() += 1;
+                *provider.faults.entry("an empty listing").or_default() += 1;
             } else {
                 items.truncate(items.len() * raft::between(0, 45) as usize / 100);
-                *cloud.faults.entry("a truncated listing").or_default() += 1;
+                *provider.faults.entry("a truncated listing").or_default() += 1;
             }
         }
         let lists_within = match class(plugin) {
@@ -264,7 +268,12 @@ impl World for Sight {
 
     async fn perform(&self, work: &Work) -> Outcome {
         let model::Task::Destroy { instance, .. } = &work.intent.task else { return self.call(work).await };
-        self.cloud().destroy_claims.entry(instance.clone()).or_default().entry(work.intent.id).or_default();
+        self.provider()
+            .destroy_claims
+            .entry(instance.clone())
+            .or_default()
+            .entry(work.intent.id)
+            .or_default();
         let outcome = self.call(work).await;
         if matches!(outcome, Outcome::Refused { .. }) {
             tokio::spawn(self.clone().record_refusal(work.clone(), instance.clone()));
@@ -282,9 +291,9 @@ impl World for Sight {
         self.awake().await;
         lease.held().await;
         let at = InstanceRef::new(&known.template.instance.plugin, &instance.id);
-        let mut cloud = self.cloud();
-        if what == manager::Upkeep::Start && cloud.stopped.as_ref() == Some(&at) {
-            cloud.stopped = None;
+        let mut provider = self.provider();
+        if what == manager::Upkeep::Start && provider.stopped.as_ref() == Some(&at) {
+            provider.stopped = None;
         }
         Ok(())
     }
@@ -300,22 +309,22 @@ impl World for Sight {
         if flavor.plugin.as_str() == model::objects::owned::NO_FLAVOR {
             return Verdict::healthy();
         }
-        let mut cloud = self.cloud();
+        let mut provider = self.provider();
         // The flavor's properties name the instances' plugin.
         let plugin = flavor.properties.as_json().trim_matches('"').into();
         let at = InstanceRef::new(&plugin, &instance.id);
-        if cloud.half_made.contains(&at) {
-            cloud.broken.insert(format!("{at} was half made, and became a member"));
+        if provider.half_made.contains(&at) {
+            provider.violations.insert(format!("{at} was half made, and became a member"));
         }
-        let Some(it) = cloud.running().find(|it| it.at == at) else {
+        let Some(it) = provider.existing().find(|it| it.at == at) else {
             return Verdict::new(Health::Unknown, String::new());
         };
-        let healthy = cloud.is_healthy(it, Instant::now());
+        let healthy = provider.is_healthy(it, Instant::now());
         Verdict::new(if healthy { Health::Healthy } else { Health::Unhealthy }, String::new())
     }
 
     async fn balancer(&self, _: &PluginName) -> Result<Arc<dyn manager::Balancers>, manager::PluginError> {
-        Ok(Arc::new(crate::balancer::Remote(self.cloud().balancer.clone())))
+        Ok(Arc::new(crate::balancer::Remote(self.provider().balancer.clone())))
     }
 
     async fn validate(&self, _: &GroupSpec) -> Vec<Rejection> {
