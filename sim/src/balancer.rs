@@ -16,6 +16,9 @@ pub(crate) trait Machines: Send {
     /// The slot of the machine, if the machine answers requests on this port.
     fn answers(&self, id: &str, port: u32) -> Option<String>;
 
+    /// Whether the machine answers requests on any port.
+    fn serves(&self, id: &str) -> bool;
+
     /// Whether the provider's deadline requires the machine's drain, however few others serve.
     fn is_due(&self, id: &str) -> bool;
 
@@ -62,6 +65,13 @@ impl Balancer {
                 Some(if self.slot_of(id).is_some() { BackendState::Serving } else { BackendState::Unhealthy })
             }
         }
+    }
+
+    /// The state of a backend on which clients can have requests.
+    pub(crate) fn reaches(&self, id: &str) -> Option<BackendState> {
+        let gets_requests = |it: &BackendState| matches!(it, BackendState::Serving | BackendState::Draining);
+        let state = self.state_of(id)?;
+        self.machines.as_ref().is_none_or(|it| gets_requests(&state) && it.serves(id)).then_some(state)
     }
 
     /// The slot of a backend that answers on its port.

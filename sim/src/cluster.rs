@@ -1,6 +1,6 @@
 //! Some managers in one thread, with the power switch of each.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -14,9 +14,9 @@ use tokio::task::JoinHandle;
 
 use crate::moment::Moment;
 use crate::net::{Net, answer};
+use crate::outside::Outside;
 use crate::plugins::Plugins;
 use crate::provider::Provider;
-use crate::truth;
 
 pub(crate) const CLUSTER: &str = "0123456789abcdef0123456789abcdef";
 
@@ -44,9 +44,7 @@ struct Running {
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
     pub(crate) net: Net,
-    provider: Arc<Mutex<Provider>>,
-    /// The managers use these plugins instead of `provider`, if there are any.
-    ground_truth: Option<truth::Plugins>,
+    pub(crate) outside: Outside,
     clock: Clock,
 }
 
@@ -63,7 +61,7 @@ pub(crate) fn address(node: usize) -> String {
 }
 
 impl Cluster {
-    pub(crate) async fn of(n: usize, dies_at: Option<Moment>, ground_truth: Option<truth::Plugins>) -> Self {
+    pub(crate) async fn of(n: usize, dies_at: Option<Moment>) -> Self {
         let new = |at| {
             let disk = MemoryDisk::default();
             if let Some(Moment::Disk { node, operation }) = dies_at
@@ -75,13 +73,15 @@ impl Cluster {
         };
         let nodes: Vec<Node> = (0..n).map(new).collect();
         let net = Net::of(nodes.iter().map(|node| node.disk.clone()).collect());
-        let mut provider = Provider::default();
+        let mut cluster = Cluster {
+            nodes,
+            net,
+            outside: Outside::default(),
+            clock: Clock::simulated(Timestamp(1_000_000_000)),
+        };
         if let Some(Moment::Call(moment)) = dies_at {
-            provider.dies_at = Some(moment);
+            cluster.provider().dies_at = Some(moment);
         }
-        let provider = Arc::new(Mutex::new(provider));
-        let mut cluster =
-            Cluster { nodes, net, provider, ground_truth, clock: Clock::simulated(Timestamp(1_000_000_000)) };
         for node in 0..n {
             cluster.start(node).await;
         }
@@ -89,7 +89,7 @@ impl Cluster {
     }
 
     pub(crate) fn provider(&self) -> MutexGuard<'_, Provider> {
-        self.provider.lock().expect("the lock is not poisoned")
+        self.outside.provider()
     }
 
     pub(crate) fn now(&self) -> Timestamp {
@@ -128,13 +128,8 @@ impl Cluster {
             }
         };
         let clock = self.wrong_clock();
-        let work = match self.ground_truth.clone() {
-            Some(plugins) => tokio::spawn(reconcile_while_leading(replica.clone(), Arc::new(plugins), clock)),
-            None => {
-                let plugins = Plugins::new(self.provider.clone(), node, replica.watch_state());
-                tokio::spawn(reconcile_while_leading(replica.clone(), Arc::new(plugins), clock))
-            }
-        };
+        let plugins = Plugins::new(self.outside.clone(), node, replica.watch_state());
+        let work = tokio::spawn(reconcile_while_leading(replica.clone(), Arc::new(plugins), clock));
         let role = replica.watch_role();
         self.nodes[node].running = Some(Running { replica, role, work });
     }

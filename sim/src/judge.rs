@@ -95,10 +95,7 @@ pub(crate) fn missing(cluster: &Cluster, groups: &[Group]) -> Vec<String> {
             .filter(|member| provider.existing().any(|it| it.at == *member))
             .count();
         // What came when it was given up is destroyed again.
-        let of_group = |it: &&Instance| {
-            it.tags.get(tags::GROUP).map(String::as_str) == Some(group.name)
-                && !provider.half_made.contains(&it.at)
-        };
+        let of_group = |it: &&Instance| it.group() == group.name && !provider.half_made.contains(&it.at);
         let surplus = provider.existing().filter(of_group).filter(|it| is_given_up(&provider, it)).count();
         if surplus > 0 && provider.existing().filter(of_group).count() > there {
             missing.push(format!("{} has instances too many", group.name));
@@ -179,10 +176,7 @@ fn members(state: &State, group: &str) -> Vec<InstanceRef> {
 /// The provider's own record of one group, held against the promises.
 fn of_group(provider: &Provider, state: &State, group: &Group) -> Vec<String> {
     let mut violations = Vec::new();
-    let ours = |it: &&Instance| {
-        it.tags.get(tags::GROUP).map(String::as_str) == Some(group.name)
-            && !provider.half_made.contains(&it.at)
-    };
+    let ours = |it: &&Instance| it.group() == group.name && !provider.half_made.contains(&it.at);
     let mut by_slot: BTreeMap<&str, Vec<&Instance>> = BTreeMap::new();
     for instance in provider.instances.iter().filter(ours) {
         by_slot.entry(instance.tags.get(tags::SLOT).map_or("", String::as_str)).or_default().push(instance);
@@ -257,10 +251,7 @@ fn replaced_interim_members(slot: &[&Instance]) -> usize {
 /// Reports each instance that was claimed while the group already had its largest size. An instance does not count while a
 /// claim to destroy it is open.
 fn too_many(provider: &Provider, group: &Group) -> Vec<String> {
-    let of_group = |it: &&Instance| {
-        it.tags.get(tags::GROUP).map(String::as_str) == Some(group.name)
-            && !provider.half_made.contains(&it.at)
-    };
+    let of_group = |it: &&Instance| it.group() == group.name && !provider.half_made.contains(&it.at);
     let ours: Vec<&Instance> = provider.instances.iter().filter(of_group).collect();
     let mut violations = Vec::new();
     for instance in ours.iter().filter(|it| !is_given_up(provider, it) && !was_hidden(provider, it)) {
@@ -355,23 +346,10 @@ mod tests {
     }
 
     fn instance(slot: &str, claimed_at: u64) -> Instance {
-        let now = Instant::now();
-        Instance {
-            at: InstanceRef::new(&"ours/a".into(), &InstanceId::new(format!("i-{claimed_at}"))),
-            tags: [(tags::GROUP, "web"), (tags::SLOT, slot)]
-                .into_iter()
-                .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                .collect(),
-            claim: claim(claimed_at),
-            is_interim: false,
-            created_at: now,
-            gone_at: None,
-            booted_at: now,
-            listed_from: now,
-            tagged_from: now,
-            tags_at_first: Default::default(),
-            ended_by: None,
-        }
+        let at = InstanceRef::new(&"ours/a".into(), &InstanceId::new(format!("i-{claimed_at}")));
+        let tags =
+            [(tags::GROUP, "web"), (tags::SLOT, slot)].map(|(key, value)| (key.to_owned(), value.to_owned()));
+        Instance::new(at, Slot::Ordinal(0), tags.into(), claim(claimed_at))
     }
 
     #[test]

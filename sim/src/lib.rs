@@ -4,9 +4,8 @@
 //! A seed reproduces its run exactly. This requires that every `select!` is biased, and that tokio's own
 //! random choices are seeded, which needs `tokio_unstable` in `.cargo/config.toml`.
 //!
-//! Runs are checked against the provider's own record. With `--ground-truth`, the provider also knows which
-//! instances really serve and which disk holds which data, so the checks do not depend on what the managers
-//! believe.
+//! Runs are checked against the provider's own record. The provider also knows which instances really serve
+//! and which disk holds which data, so the checks do not depend on what the managers believe.
 
 /// Simulations and model checks copy states constantly, and glibc's allocator is slower at that.
 #[global_allocator]
@@ -23,6 +22,7 @@ mod moment;
 mod net;
 mod objects;
 mod operator;
+mod outside;
 mod panics;
 mod plugins;
 mod provider;

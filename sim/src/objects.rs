@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use model::command::{Declaration, Origin};
 use model::draft::{self, Yaml};
-use model::{Change, ObjectKey, tags};
+use model::{Change, ObjectKey};
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
@@ -34,13 +34,9 @@ fn stack(version: u64, surge: u64, unavailable: u64) -> String {
               Flavor: {{Plugin: flavor, Properties: ours/a}}}}}},
             {{kind: enrollment, metadata: {{name: shares}}, options: {{DestroyOnTerminate: true}},
               properties: {{List: web, Instance: {{Plugin: ours/a}}}}}},
-            {{kind: ingress, metadata: {{name: web}}, properties: [{{L4Plugin: lb, Backends: {{Groups: [web]}},
+            {{kind: ingress, metadata: {{name: web}}, properties: [{{L4Plugin: lb-0, Backends: {{Groups: [web]}},
               Routes: [{{LoadBalancerPort: 80, LoadBalancerProtocol: tcp, Port: 80, Protocol: tcp}}]}}]}}]"#
     )
-}
-
-fn group_of(instance: &Instance) -> &str {
-    instance.tags.get(tags::GROUP).map_or("", String::as_str)
 }
 
 impl Story {
@@ -48,7 +44,7 @@ impl Story {
         let mut cluster = self.found().await;
         self.groups.clear();
         cluster.provider().boots = BOOTS;
-        let (balancer, mut damage) = (cluster.provider().balancer.clone(), Damage::none());
+        let (balancer, mut damage) = (cluster.outside.balancers[0].clone(), Damage::none());
         let surge = raft::between(0, 2);
         let (unavailable, mut keys) = (raft::between(u64::from(surge == 0), 1), Vec::new());
         for version in 1..=3 {
@@ -128,11 +124,11 @@ impl Story {
 }
 
 fn wrong_lives(all: &[Instance]) -> Vec<String> {
-    let of = |group: &'static str| all.iter().filter(move |it| group_of(it) == group);
+    let of = |group: &'static str| all.iter().filter(move |it| it.group() == group);
     let mut wrong: Vec<String> = all
         .iter()
         .filter(|it| it.gone_at.is_none())
-        .map(|it| format!("{} of {} is left", it.at, group_of(it)))
+        .map(|it| format!("{} of {} is left", it.at, it.group()))
         .collect();
     for (used, user) in [(CHAIN[0], CHAIN[1]), (CHAIN[1], "resource.base.extra"), (CHAIN[1], CHAIN[2])] {
         let [only] = Vec::from_iter(of(used))[..] else {

@@ -24,7 +24,6 @@ use crate::operator::Operator;
 use crate::panics;
 use crate::provider::Call;
 use crate::register::{self, Register};
-use crate::truth;
 
 /// What a run is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -209,12 +208,8 @@ impl Story {
 
     /// The managers, and the first entry of their log.
     pub(crate) async fn found(&mut self) -> Cluster {
-        self.found_with(None).await
-    }
-
-    pub(crate) async fn found_with(&mut self, ground_truth: Option<truth::Plugins>) -> Cluster {
         self.began = Some(Instant::now());
-        let mut cluster = Cluster::of(self.plan.managers, self.plan.dies_at, ground_truth).await;
+        let mut cluster = Cluster::of(self.plan.managers, self.plan.dies_at).await;
         let found = Change::Bootstrap {
             cluster: ClusterId::new(CLUSTER),
             lineage: 1,
@@ -275,7 +270,7 @@ impl Story {
         let Some(stopped) = held(cluster).and_then(|group| group.members().next().cloned()) else { return };
         for (runs, within) in [(false, 40), (true, 60)] {
             let is_stopped = (!runs).then(|| stopped.clone());
-            cluster.provider().stopped = is_stopped;
+            cluster.provider().exited = is_stopped;
             let began = Instant::now();
             let as_it_is = |cluster: &Cluster| {
                 let group = held(cluster)?;
@@ -461,7 +456,7 @@ impl Story {
         if self.plan.loud {
             for it in &provider.instances {
                 let tag = |name: &str| it.tags.get(name).map_or("", String::as_str);
-                let end = match (it.gone_at, &it.ended_by) {
+                let end = match (it.gone_at.filter(|it| *it <= Instant::now()), &it.ended_by) {
                     (None, _) => "lives".to_owned(),
                     (Some(at), None) => format!("died after {:.3?}", at - it.created_at),
                     (Some(at), Some(token)) => {

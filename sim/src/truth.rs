@@ -6,12 +6,9 @@
 mod actions;
 mod checks;
 mod limits;
-mod plugins;
-mod provider;
 mod site;
 mod stack;
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,10 +18,12 @@ use model::spec::{Amount, Canary, OnFailure};
 use model::{Allocation, GroupId, GroupState, InstanceId, Millis, Phase, Updating};
 use tokio::time::Instant;
 
-pub(crate) use self::plugins::Plugins;
-use self::provider::{Behaviour, version_of};
+pub(crate) use self::limits::Limits;
+pub(crate) use self::site::Site;
 use crate::cluster::Cluster;
 use crate::damage::Damage;
+use crate::provider::{Behaviour, version_of};
+use crate::rollout::BOOTS;
 use crate::story::{Run, Story};
 
 const ROUNDS: usize = 3;
@@ -39,12 +38,10 @@ struct Scenario {
     story: Story,
     cluster: Cluster,
     damage: Damage,
-    plugins: Plugins,
     updating: Updating,
     /// Every committed version, in order.
     committed: Vec<usize>,
     names_used: usize,
-    history: DefaultHasher,
     /// The phase that was last logged.
     phase: Option<Phase>,
 }
@@ -77,18 +74,15 @@ fn random_updating(needs_downtime: bool) -> Updating {
 impl Story {
     pub(crate) async fn check_ground_truth(mut self) -> Run {
         self.groups.clear();
-        let plugins = Plugins::with_balancers(0);
-        let cluster = self.found_with(Some(plugins.clone())).await;
+        let cluster = self.found().await;
         let (has_disks, has_names) = one_of(&[(false, false), (false, false), (true, false), (true, true)]);
         let mut scenario = Scenario {
             story: self,
             cluster,
             damage: Damage::none(),
-            plugins,
             updating: random_updating(has_disks),
             committed: Vec::new(),
             names_used: 0,
-            history: DefaultHasher::new(),
             phase: None,
         };
         scenario.declare(has_disks, has_names).await;
@@ -96,12 +90,12 @@ impl Story {
         // The first leader may have a clock that is days behind the commands. The next one continues from the time in the log.
         scenario.story.end_leader(&mut scenario.cluster, &mut scenario.damage);
         for _ in 0..ROUNDS {
-            if scenario.plugins.provider().violations.is_empty() {
+            if scenario.cluster.provider().violations.is_empty() {
                 scenario.disturb_a_rollout().await;
                 settled_in = settled_in.max(scenario.come_to_rest().await);
             }
         }
-        Run { settled_in, ..scenario.result() }
+        Run { settled_in, ..scenario.story.judge(&scenario.cluster) }
     }
 }
 
@@ -115,8 +109,8 @@ impl Scenario {
         };
         self.story.tell(format!("{allocation:?}, disks: {has_disks}, {:?}", self.updating));
         {
-            let mut provider = self.plugins.provider();
-            provider.has_disks = has_disks;
+            let mut provider = self.cluster.provider();
+            (provider.has_disks, provider.boots) = (has_disks, BOOTS);
             provider.listing_time = one_of(&[20, 500, 3000]);
             provider.versions.push(Behaviour::Works);
             provider.limits.updating = self.updating;
@@ -174,7 +168,7 @@ impl Scenario {
         let group = self.group().await;
         let behaviour = self.behaviour(version_of(&group.spec.template));
         let what = format!("not at rest after {REST_TIMEOUT:?}: {:?} with {behaviour:?}", group.phase);
-        self.plugins.provider().violate(what);
+        self.cluster.provider().violate(what);
         began.elapsed()
     }
 
@@ -188,13 +182,13 @@ impl Scenario {
     }
 
     fn all_serve(&self, version: usize) -> bool {
-        let provider = self.plugins.provider();
-        provider.existing().count() == provider.limits.allocation().count()
-            && provider.existing().all(|it| it.version == version && provider.serves(it, Duration::ZERO))
+        let provider = self.cluster.provider();
+        provider.machines().count() == provider.limits.allocation().count()
+            && provider.machines().all(|it| it.version == version && provider.serves(it, Duration::ZERO))
     }
 
     fn behaviour(&self, version: usize) -> Behaviour {
-        self.plugins.provider().versions[version]
+        self.cluster.provider().versions[version]
     }
 
     /// The group as the leader has it. Waits for a leader.
@@ -217,30 +211,19 @@ impl Scenario {
             self.story.pass(&mut self.cluster, &mut self.damage, until).await;
             let group = self.group().await;
             let broken = stable_version(&group).filter(|it| self.behaviour(*it) != Behaviour::Works);
-            let mut provider = self.plugins.provider();
+            let mut provider = self.cluster.provider();
             if let Some(version) = broken {
                 provider.violations.insert(format!("the broken version {version} became stable"));
             }
             let failed = failed_members(&group);
-            provider.instances.iter_mut().for_each(|it| it.failed_rollout |= failed.contains(&&it.id));
+            provider.instances.iter_mut().for_each(|it| it.failed_rollout |= failed.contains(&&it.at.id));
             if self.phase.replace(group.phase) != Some(group.phase) {
                 provider.note(format!("{:?} {:?}", group.phase, group.rollout.cause));
             }
             for (at, what) in provider.log.drain(..) {
-                what.hash(&mut self.history);
                 self.story.tell_at(at, what);
             }
         }
-    }
-
-    fn result(mut self) -> Run {
-        let mut run = self.story.judge(&self.cluster);
-        let provider = self.plugins.provider();
-        run.violations.extend(provider.violations.iter().cloned());
-        run.made = provider.instances.len();
-        run.destroyed = provider.instances.iter().filter(|it| it.is_doomed).count();
-        run.history = self.history.finish();
-        run
     }
 }
 

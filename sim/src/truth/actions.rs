@@ -6,8 +6,8 @@ use model::spec::Healing;
 use model::{Allocation, Answer, Change, GroupSpec, LogicalId, Millis, ObjectKey};
 use tokio::time::Instant;
 
-use super::provider::{Behaviour, Instance, ZONES, template, version_of};
 use super::{Scenario, group_id, one_of};
+use crate::provider::{Behaviour, Instance, SELECTOR, ZONES, template, version_of};
 
 impl Scenario {
     /// One random operator action or fault.
@@ -36,7 +36,7 @@ impl Scenario {
         let behaviour = one_of(&[Works, Works, Works, NeverRuns, NeverHealthy, Crashes, Vanishes, silent]);
         self.story.count(if behaviour == Works { "a version that works" } else { "a broken version" });
         let version = {
-            let mut provider = self.plugins.provider();
+            let mut provider = self.cluster.provider();
             provider.versions.push(behaviour);
             provider.versions.len() - 1
         };
@@ -57,8 +57,8 @@ impl Scenario {
         let patience = Some(Millis::seconds(20));
         let spec = GroupSpec {
             id: group_id(),
-            allocation: self.plugins.provider().limits.allocation().clone(),
-            template: template(version),
+            allocation: self.cluster.provider().limits.allocation().clone(),
+            template: template(SELECTOR, version, ""),
             size_limits: Default::default(),
             majors: Default::default(),
             updating: self.updating,
@@ -81,7 +81,7 @@ impl Scenario {
             names.resize_with(size, || self.new_logical_id());
             return self.commit_logical_ids(names).await;
         }
-        self.plugins.provider().limits.allow(Allocation::Size(size as u32));
+        self.cluster.provider().limits.allow(Allocation::Size(size as u32));
         let resize = Change::Resize { group: group_id(), size: size as u32, if_revision: None };
         self.story.propose(&mut self.cluster, resize).await;
     }
@@ -95,7 +95,7 @@ impl Scenario {
     }
 
     pub(super) fn logical_ids(&self) -> Option<Vec<LogicalId>> {
-        self.plugins.provider().limits.allocation().logical_ids().map(|ids| ids.to_vec())
+        self.cluster.provider().limits.allocation().logical_ids().map(|ids| ids.to_vec())
     }
 
     pub(super) fn new_logical_id(&mut self) -> LogicalId {
@@ -106,7 +106,7 @@ impl Scenario {
     async fn commit_logical_ids(&mut self, names: Vec<LogicalId>) {
         let version = version_of(&self.group().await.spec.template);
         self.story.tell(format!("the logical IDs are {names:?}"));
-        self.plugins.provider().limits.allow(Allocation::LogicalIds(names.into_iter().collect()));
+        self.cluster.provider().limits.allow(Allocation::LogicalIds(names.into_iter().collect()));
         self.commit(version).await;
     }
 
@@ -117,9 +117,9 @@ impl Scenario {
             return;
         }
         // The managers may act before their answer arrives.
-        let is_new = self.plugins.provider().limits.trusted.insert(version);
+        let is_new = self.cluster.provider().limits.trusted.insert(version);
         if !self.try_to_steer(Steer::Promote, "a promotion").await && is_new {
-            self.plugins.provider().limits.trusted.remove(&version);
+            self.cluster.provider().limits.trusted.remove(&version);
         }
     }
 
@@ -140,21 +140,21 @@ impl Scenario {
 
     /// A working member disappears or becomes unhealthy. One at a time, so that healing is not suspended.
     pub(super) fn fail_a_member(&mut self, disappears: bool) {
-        let (now, mut provider) = (Instant::now(), self.plugins.provider());
+        let (now, mut provider) = (Instant::now(), self.cluster.provider());
         let works = |it: &&Instance| it.behaviour == Behaviour::Works;
-        let has_failed = provider.existing().filter(works).any(|it| it.fails_at.is_some());
+        let has_failed = provider.machines().filter(works).any(|it| it.fails_at.is_some());
         // Healing rightly waits for an hour in a slot that fails too often. One replacement is left for a broken version.
         let can_be_healed = |member: &&Instance| {
             let in_slot = provider.instances.iter().filter(works).filter(|it| it.slot == member.slot);
             in_slot.filter(|it| it.fails_at.is_some()).count() < MOST_REMEDIES - 1
         };
         let ids: Vec<_> =
-            provider.existing().filter(works).filter(can_be_healed).map(|it| it.id.clone()).collect();
+            provider.machines().filter(works).filter(can_be_healed).map(|it| it.at.id.clone()).collect();
         if has_failed || ids.is_empty() {
             return;
         }
         let id = one_of(&ids);
-        for instance in provider.instances.iter_mut().filter(|it| it.id == id) {
+        for instance in provider.instances.iter_mut().filter(|it| it.at.id == id) {
             (instance.fails_at, instance.gone_at) = (Some(now), disappears.then_some(now));
         }
         provider.note(format!("{id} fails"));
@@ -162,20 +162,24 @@ impl Scenario {
     }
 
     fn break_a_zone(&mut self) {
-        let (zone, mut provider) = (raft::between(0, ZONES as u64 - 1) as usize, self.plugins.provider());
+        let (zone, mut provider) = (raft::between(0, ZONES as u64 - 1) as usize, self.cluster.provider());
         if raft::between(0, 1) == 0 {
             provider.full_zone = Some(zone);
             self.story.count("a full zone");
         } else if provider.outage.is_none() {
             provider.outage = Some((zone, Instant::now()));
-            provider.instances.iter_mut().filter(|it| it.zone == zone).for_each(|it| it.was_cut_off = true);
+            provider
+                .instances
+                .iter_mut()
+                .filter(|it| it.zone == Some(zone))
+                .for_each(|it| it.was_cut_off = true);
             self.story.count("a zone outage");
         }
         provider.note(format!("zone {zone} is broken"));
     }
 
     pub(super) fn repair_zones(&mut self) {
-        let mut provider = self.plugins.provider();
+        let mut provider = self.cluster.provider();
         (provider.outage, provider.full_zone) = (None, None);
         provider.note("all zones work".into());
     }

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::{InstanceId, Slot};
+use model::{InstanceRef, Slot};
 use tokio::time::Instant;
 
 use super::limits::{GRACE, Limits};
-use super::provider::{Instance, Provider};
+use crate::provider::{Instance, Provider};
 
 /// How long the managers may take to notice that a new member serves.
 const READINESS_GRACE: Duration = Duration::from_secs(10);
@@ -15,9 +15,11 @@ const READINESS_GRACE: Duration = Duration::from_secs(10);
 impl Provider {
     /// Called when the managers first try to destroy an instance. That must not take the serving members below
     /// `size − MaxUnavailable`.
-    pub(super) fn check_availability(&mut self, id: &InstanceId) {
-        let Some(at) = self.instances.iter().position(|it| it.id == *id && !it.is_doomed) else { return };
+    pub(crate) fn check_availability(&mut self, id: &InstanceRef) {
+        let is_victim = |it: &Instance| it.at == *id && it.zone.is_some() && !it.is_doomed;
+        let Some(at) = self.instances.iter().position(is_victim) else { return };
         self.instances[at].is_doomed = true;
+        // The load balancers check the floor of a whole stack.
         if self.site.is_some() {
             return;
         }
@@ -32,7 +34,7 @@ impl Provider {
     }
 
     /// Called after an instance was created. An unproven version has no more members than the canary count plus the surge.
-    pub(super) fn check_unproven(&mut self, version: usize) {
+    pub(crate) fn check_unproven(&mut self, version: usize) {
         let Limits { updating, trusted, .. } = &self.limits;
         let bake = Duration::from_millis(updating.canary.map_or(0, |it| it.bake.0));
         let has_baked = |it: &Instance| {
@@ -46,7 +48,7 @@ impl Provider {
         let most = (canaries + updating.disruption(self.limits.allocation()).surge).max(1);
         // The guarantee excludes failed members. They are replaced before the next one is tried, unless an outage is in the way.
         let counts = |it: &&Instance| !(it.is_doomed || it.failed_rollout && it.was_cut_off);
-        let count = self.existing().filter(|it| it.version == version).filter(counts).count();
+        let count = self.machines().filter(|it| it.version == version).filter(counts).count();
         if count > most {
             self.violate(format!(
                 "the unproven version {version} has {count} members where {most} are allowed"
@@ -55,7 +57,7 @@ impl Provider {
     }
 
     /// Called after a disk was deleted. The operator must have removed its slot.
-    pub(super) fn check_disk_removal(&mut self, slot: &Slot) {
+    pub(crate) fn check_disk_removal(&mut self, slot: &Slot) {
         let limits = &mut self.limits;
         match slot {
             Slot::Logical(_) if limits.removed.contains(slot) => {}

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 pub(super) const GRACE: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
-pub(super) struct Limits {
+pub(crate) struct Limits {
     pub(super) updating: Updating,
     /// Every allocation so far, with the time at which it was replaced.
     allocations: Vec<(Allocation, Option<Instant>)>,

@@ -1,10 +1,15 @@
 //! The ground truth of a whole stack: what clients need, and which machines answer them.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use model::InstanceId;
+use model::spec::Template;
+use model::{InstanceId, tags};
 use tokio::time::Instant;
+
+use crate::balancer::Machines;
+use crate::provider::Provider;
 
 /// How long the managers may act on an earlier demand, or count on a machine that has failed. It covers `ScaleDownDelay`, a
 /// health check, a slow listing and an election.
@@ -19,21 +24,17 @@ pub(crate) struct Site {
     /// The port of each version, by its number.
     pub(super) ports: Vec<u32>,
     /// The flavor checks each member at its address. Otherwise it calls every member healthy.
-    pub(super) has_probe: bool,
-    /// These machines fail the flavor's check although they serve.
-    pub(super) misjudged: BTreeSet<InstanceId>,
+    pub(crate) has_probe: bool,
     /// The machines that a fault has taken out of service, each from a time and until a time.
     losses: Vec<(InstanceId, Instant, Option<Instant>)>,
-    /// The provider's API does not answer. The machines still serve.
-    pub(super) is_api_down: bool,
     /// The autoscaler's query has no data.
-    pub(super) is_signal_silent: bool,
-    /// A version that refers to a resource that does not exist yet.
-    pub(super) pending_version: Option<usize>,
+    pub(crate) is_signal_silent: bool,
+    /// A template that refers to a resource that does not exist yet.
+    pub(crate) pending: Option<Template>,
 }
 
 impl Site {
-    pub(super) fn demand(&self) -> usize {
+    pub(crate) fn demand(&self) -> usize {
         self.demands.last().map_or(0, |it| it.0)
     }
 
@@ -55,15 +56,41 @@ impl Site {
         self.losses.iter_mut().for_each(|(.., until)| _ = until.get_or_insert_with(Instant::now));
     }
 
-    pub(super) fn floor(&self) -> usize {
+    fn floor(&self) -> usize {
         let recent = self.demands.iter().rposition(|(_, since)| since.elapsed() > GRACE).unwrap_or(0);
         let demand = self.demands[recent..].iter().map(|it| it.0).min().unwrap_or(0);
         let counts = |(_, from, until): &&(InstanceId, Instant, Option<Instant>)| {
             *from <= Instant::now() && until.is_none_or(|it| it.elapsed() <= GRACE)
         };
         let lost = BTreeSet::from_iter(self.losses.iter().filter(counts).map(|it| &it.0));
-        let floor = demand.saturating_sub(self.unavailable + lost.len());
+        demand.saturating_sub(self.unavailable + lost.len())
+    }
+}
+
+impl Machines for Arc<Mutex<Provider>> {
+    fn answers(&self, id: &str, port: u32) -> Option<String> {
+        let provider = self.lock().expect("the lock is not poisoned");
+        let it = provider.find(id).filter(|it| provider.serves(it, Duration::ZERO))?;
+        // An instance from the warm pool has another slot than the one that it was created in.
+        let slot = if it.was_stopped { id.to_owned() } else { it.slot.to_string() };
+        (provider.site.as_ref()?.ports[it.version] == port).then(|| format!("{}/{slot}", it.group()))
+    }
+
+    fn serves(&self, id: &str) -> bool {
+        let provider = self.lock().expect("the lock is not poisoned");
+        provider.find(id).is_some_and(|it| provider.serves(it, Duration::ZERO))
+    }
+
+    fn is_due(&self, id: &str) -> bool {
+        let provider = self.lock().expect("the lock is not poisoned");
+        let interrupted = provider.find(id).filter(|it| it.tags.contains_key(tags::INTERRUPTED));
+        interrupted.and_then(|it| it.gone_at).is_some_and(|it| it <= Instant::now() + Duration::from_secs(60))
+    }
+
+    fn floor(&self) -> usize {
+        let provider = self.lock().expect("the lock is not poisoned");
+        let floor = provider.site.as_ref().map_or(0, Site::floor);
         // The managers trust a check that fails for only a few members, but never empty the load balancer for it.
-        if self.misjudged.is_empty() { floor } else { floor.min(1) }
+        if provider.ill.is_empty() { floor } else { floor.min(1) }
     }
 }

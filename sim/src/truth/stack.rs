@@ -7,21 +7,21 @@ mod episodes;
 mod shape;
 mod specs;
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use model::event::Kind;
-use model::{GroupState, State, tags};
+use model::{Allocation, GroupState, State};
 use tokio::time::Instant;
 
-use self::shape::{FIRST, Shape};
-use super::provider::{Behaviour, Instance};
+use self::shape::{FIRST, MAX_SIZE, Shape};
+use super::one_of;
 use super::site::Site;
-use super::{Plugins, one_of};
 use crate::balancer::Balancer;
 use crate::cluster::Cluster;
 use crate::damage::Damage;
+use crate::provider::{Behaviour, Instance};
+use crate::rollout::BOOTS;
 use crate::story::{Run, Story};
 
 const EPISODES: usize = 3;
@@ -35,13 +35,11 @@ struct Stack {
     story: Story,
     cluster: Cluster,
     damage: Damage,
-    plugins: Plugins,
     shape: Shape,
     /// The `Port` of the route.
     port: u32,
     /// No running machine may be older than this when the stack is at rest.
     restarted_at: Option<Instant>,
-    history: DefaultHasher,
     /// What the managers last did to the provider or a load balancer, and when.
     last_change: (Instant, String),
 }
@@ -50,26 +48,28 @@ impl Story {
     pub(crate) async fn check_stack(mut self) -> Run {
         self.groups.clear();
         let shape = Shape::random();
-        let plugins = Plugins::with_balancers(shape.balancers);
+        let cluster = self.found().await;
+        for at in 0..shape.balancers {
+            cluster.outside.balancer(at).machines = Some(Box::new(cluster.outside.provider.clone()));
+        }
         {
-            let mut provider = plugins.provider();
+            let mut provider = cluster.provider();
             provider.listing_time = one_of(&[20, 4000, 4000, 30_000]);
-            provider.extra_boot_time = one_of(&[0, 20_000]);
+            provider.boots = (BOOTS.0, BOOTS.1 + one_of(&[0, 20_000]));
+            provider.limits.updating = shape.updating();
+            provider.limits.allow(Allocation::Size(MAX_SIZE));
             let site = provider.site.insert(Site::default());
             (site.has_probe, site.unavailable) = (shape.has_probe, shape.unavailable as usize);
             site.set_demand(raft::between(2, 5) as usize);
             self.tell(format!("{shape:?}, listings take up to {} ms", provider.listing_time));
         }
-        let cluster = self.found_with(Some(plugins.clone())).await;
         let mut stack = Stack {
             story: self,
             cluster,
             damage: Damage::none(),
-            plugins,
             shape,
             port: 8080,
             restarted_at: None,
-            history: DefaultHasher::new(),
             last_change: (Instant::now(), String::new()),
         };
         stack.apply(Behaviour::Works).await;
@@ -77,7 +77,7 @@ impl Story {
         // The first leader may have a clock that is days behind the commands. The next one continues from the time in the log.
         stack.kill_leader();
         for _ in 0..EPISODES {
-            if stack.plugins.provider().violations.is_empty() {
+            if stack.cluster.provider().violations.is_empty() {
                 let name = stack.run_episode().await;
                 settled_in = settled_in.max(stack.come_to_rest(name).await);
             }
@@ -88,15 +88,15 @@ impl Story {
 
 impl Stack {
     fn site<T>(&self, read: impl FnOnce(&mut Site) -> T) -> T {
-        read(self.plugins.provider().site.as_mut().expect("a stack has a site"))
+        read(self.cluster.provider().site.as_mut().expect("a stack has a site"))
     }
 
     fn balancer(&self, at: usize) -> MutexGuard<'_, Balancer> {
-        self.plugins.balancers[at].lock().expect("the lock is not poisoned")
+        self.cluster.outside.balancer(at)
     }
 
     fn violate(&self, what: String) {
-        self.plugins.provider().violate(what);
+        self.cluster.provider().violate(what);
     }
 
     fn kill_leader(&mut self) {
@@ -110,7 +110,7 @@ impl Stack {
 
     /// How many machines cost money.
     fn running(&self) -> usize {
-        self.plugins.provider().running().count()
+        self.cluster.provider().running_machines().count()
     }
 
     fn is_demand_met(&self) -> bool {
@@ -120,11 +120,11 @@ impl Stack {
 
     /// Whether exactly the demand runs and serves, in the preferred group, and the managers agree that nothing is left to do.
     fn is_at_rest(&self) -> bool {
-        let (demand, provider) = (self.site(|it| it.demand()), self.plugins.provider());
-        let is_wanted = |it: &Instance| it.behaviour == Behaviour::Works && it.tags[tags::GROUP] == FIRST;
-        let is_exact = provider.running().count() == demand
-            && provider.running().all(is_wanted)
-            && provider.existing().count() == demand + self.shape.warm_pool as usize;
+        let (demand, provider) = (self.site(|it| it.demand()), self.cluster.provider());
+        let is_wanted = |it: &Instance| it.behaviour == Behaviour::Works && it.group() == FIRST;
+        let is_exact = provider.running_machines().count() == demand
+            && provider.running_machines().all(is_wanted)
+            && provider.machines().count() == demand + self.shape.warm_pool as usize;
         drop(provider);
         let is_done = |it: &Arc<GroupState>| {
             it.phase.is_complete() && it.intents.is_empty() && it.roster.ready() == it.desired()
@@ -136,11 +136,11 @@ impl Stack {
         let began = Instant::now();
         self.expect(&format!("the stack is not at rest after {after}"), Self::is_at_rest).await;
         let old = self
-            .plugins
+            .cluster
             .provider()
-            .running()
+            .running_machines()
             .find(|it| Some(it.created_at) < self.restarted_at)
-            .map(|it| it.id.clone());
+            .map(|it| it.at.id.clone());
         if let Some(id) = old {
             self.violate(format!("{id} runs, although it was created before the restart"));
         }
@@ -150,9 +150,9 @@ impl Stack {
 
     /// Waits until the condition holds, and reports `failure` if it never does.
     async fn expect(&mut self, failure: &str, holds: impl Fn(&Self) -> bool) {
-        let listing = Duration::from_millis(self.plugins.provider().listing_time);
+        let listing = Duration::from_millis(self.cluster.provider().listing_time);
         let deadline = Instant::now() + TIMEOUT + listing * LISTINGS_PER_TIMEOUT;
-        while !holds(self) && self.plugins.provider().violations.is_empty() {
+        while !holds(self) && self.cluster.provider().violations.is_empty() {
             if Instant::now() > deadline {
                 let serving = Vec::from_iter((0..self.shape.balancers).map(|it| self.balancer(it).serving()));
                 let (demand, running) = (self.site(|it| it.demand()), self.running());
@@ -167,7 +167,7 @@ impl Stack {
     /// Lets time pass, and collects what has happened.
     async fn pass(&mut self, span: Duration) {
         self.story.pass(&mut self.cluster, &mut self.damage, Instant::now() + span).await;
-        let mut log = std::mem::take(&mut self.plugins.provider().log);
+        let mut log = std::mem::take(&mut self.cluster.provider().log);
         for at in 0..self.shape.balancers {
             let mut balancer = self.balancer(at);
             log.extend(balancer.log.drain(..).map(|(when, what)| (when, format!("lb-{at}: {what}"))));
@@ -175,7 +175,6 @@ impl Stack {
         }
         log.sort();
         for (at, what) in log {
-            what.hash(&mut self.history);
             self.story.tell_at(at, &what);
             self.last_change = (at, what);
         }
@@ -189,12 +188,6 @@ impl Stack {
                 self.story.tell(format!("event at {}: {:?} {}", event.at.0, event.kind, event.message));
             }
         }
-        let mut run = self.story.judge(&self.cluster);
-        let provider = self.plugins.provider();
-        run.violations.extend(provider.violations.iter().cloned());
-        run.made = provider.instances.len();
-        run.destroyed = provider.instances.iter().filter(|it| it.is_doomed).count();
-        run.history = self.history.finish();
-        run
+        self.story.judge(&self.cluster)
     }
 }

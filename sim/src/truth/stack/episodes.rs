@@ -9,8 +9,8 @@ use tokio::time::Instant;
 use super::Stack;
 use super::shape::FIRST;
 use super::specs::closed_windows;
+use crate::provider::Behaviour;
 use crate::truth::one_of;
-use crate::truth::provider::Behaviour;
 
 /// Longer than an autoscaler's delays, and than an election with a slow first listing.
 const QUIET_TIME: Duration = Duration::from_secs(90);
@@ -95,11 +95,11 @@ impl Stack {
             }
             Episode::PendingResource => {
                 let version = self.new_version(Behaviour::Works);
-                self.site(|it| it.pending_version = Some(version));
-                self.commit(Declaration { unvalidated: true, ..Declaration::of(self.group(FIRST, version)) })
-                    .await;
+                let spec = self.group(FIRST, version);
+                self.site(|it| it.pending = Some(spec.template.clone()));
+                self.commit(Declaration { unvalidated: true, ..Declaration::of(spec) }).await;
                 self.act_and_expect_demand(name).await;
-                self.site(|it| it.pending_version = None);
+                self.site(|it| it.pending = None);
             }
             Episode::Restart => self.restart().await,
             Episode::ClosedWindow => self.wait_for_window(name).await,
@@ -109,14 +109,14 @@ impl Stack {
                 self.balancer(0).is_silent = false;
             }
             Episode::FullZone => {
-                self.plugins.provider().full_zone = Some(0);
+                self.cluster.provider().full_zone = Some(0);
                 self.act_and_expect_demand(name).await;
-                self.plugins.provider().full_zone = None;
+                self.cluster.provider().full_zone = None;
             }
             Episode::ApiOutage => {
-                self.site(|it| it.is_api_down = true);
+                self.cluster.provider().is_api_down = true;
                 self.act(true).await;
-                self.site(|it| it.is_api_down = false);
+                self.cluster.provider().is_api_down = false;
             }
         }
         name
@@ -160,8 +160,12 @@ impl Stack {
     }
 
     fn machines(&self) -> Vec<InstanceId> {
-        let provider = self.plugins.provider();
-        provider.running().filter(|it| provider.serves(it, Duration::ZERO)).map(|it| it.id.clone()).collect()
+        let provider = self.cluster.provider();
+        provider
+            .running_machines()
+            .filter(|it| provider.serves(it, Duration::ZERO))
+            .map(|it| it.at.id.clone())
+            .collect()
     }
 
     /// Without a probe, the managers notice only a machine that disappears.
@@ -174,7 +178,7 @@ impl Stack {
         self.story.count(if disappears { "a member that disappeared" } else { "an unhealthy member" });
         self.story.tell(format!("{id} fails"));
         self.site(|it| it.lose(&id, now));
-        for it in self.plugins.provider().instances.iter_mut().filter(|it| it.id == id) {
+        for it in self.cluster.provider().instances.iter_mut().filter(|it| it.at.id == id) {
             (it.fails_at, it.gone_at) = (Some(now), disappears.then_some(now));
         }
     }
@@ -191,28 +195,30 @@ impl Stack {
     }
 
     async fn break_check(&mut self, name: &str) {
-        let machines = self.machines();
-        self.site(|it| it.misjudged.extend(machines.into_iter().filter(|_| it.has_probe)));
+        let has_probe = self.shape.has_probe;
+        let machines = Vec::from_iter(self.cluster.provider().running_machines().map(|it| it.at.clone()));
+        self.cluster.provider().ill.extend(machines.into_iter().filter(|_| has_probe));
         self.pass(Duration::from_secs(20)).await;
         self.act(false).await;
         self.expect_demand(name).await;
         let now = Instant::now();
-        self.site(|site| std::mem::take(&mut site.misjudged).iter().for_each(|id| site.lose(id, now)));
+        let misjudged = std::mem::take(&mut self.cluster.provider().ill);
+        self.site(|site| misjudged.iter().for_each(|it| site.lose(&it.id, now)));
     }
 
     /// A group of a fixed size waits for its zone, so only an autoscaler must meet the demand meanwhile.
     async fn cut_off_zone(&mut self, name: &str) {
         let now = Instant::now();
-        self.plugins.provider().outage = Some((0, now));
+        self.cluster.provider().outage = Some((0, now));
         let cut_off = Vec::from_iter(
-            self.plugins.provider().existing().filter(|it| it.zone == 0).map(|it| it.id.clone()),
+            self.cluster.provider().machines().filter(|it| it.zone == Some(0)).map(|it| it.at.id.clone()),
         );
         self.site(|site| cut_off.iter().for_each(|id| site.lose(id, now)));
         self.act(false).await;
         if self.shape.is_autoscaled {
             self.expect_demand(name).await;
         }
-        self.plugins.provider().outage = None;
+        self.cluster.provider().outage = None;
     }
 
     async fn interrupt(&mut self) {
@@ -220,18 +226,18 @@ impl Stack {
         let count = raft::between(1, machines.len().max(1) as u64) as usize;
         // Spot capacity is often short when machines are taken away.
         let is_full = self.shape.has_fallback && one_of(&[true, false]);
-        self.plugins.provider().full_zone = is_full.then_some(0);
+        self.cluster.provider().full_zone = is_full.then_some(0);
         for id in machines.iter().take(count) {
             self.story.tell(format!("{id} is interrupted"));
             self.site(|it| it.lose(id, now + NOTICE.1));
-            for it in self.plugins.provider().instances.iter_mut().filter(|it| it.id == *id) {
+            for it in self.cluster.provider().instances.iter_mut().filter(|it| it.at.id == *id) {
                 it.tags.insert(tags::INTERRUPTED.to_owned(), "soon".to_owned());
                 it.gone_at = Some(now + NOTICE.0);
             }
         }
         self.act(false).await;
         self.pass(NOTICE.0).await;
-        self.plugins.provider().full_zone = None;
+        self.cluster.provider().full_zone = None;
     }
 
     /// Afterwards the group grows, so that it uses its warm pool.

@@ -1,9 +1,15 @@
 //! The parts that a stack has.
 
+use model::spec::{Amount, OnFailure};
+use model::{Millis, Updating};
+
 use crate::truth::one_of;
 
 /// The group that every stack has.
 pub(super) const FIRST: &str = "first";
+
+/// `Allocation.Max` of each group.
+pub(super) const MAX_SIZE: u32 = 30;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shape {
@@ -29,6 +35,16 @@ impl Shape {
             has_probe: one_of(&[true, true, false]),
             surge,
             unavailable: u32::from(surge == 0),
+        }
+    }
+
+    pub(super) fn updating(self) -> Updating {
+        Updating {
+            max_surge: Some(Amount::Members(self.surge)),
+            max_unavailable: Some(Amount::Members(self.unavailable)),
+            healthy_deadline: Some(Millis::seconds(150)),
+            on_failure: OnFailure::Rollback,
+            ..Updating::default()
         }
     }
 }

@@ -2,12 +2,12 @@
 
 use model::command::{Declaration, Origin};
 use model::draft::{self, Yaml};
-use model::spec::{Amount, Healing, OnFailure, SizeLimits, Window, Windows};
-use model::{Allocation, Change, GroupSpec, Millis, Updating};
+use model::spec::{Healing, SizeLimits, Window, Windows};
+use model::{Allocation, Change, GroupSpec, Millis};
 
 use super::Stack;
-use super::shape::FIRST;
-use crate::truth::provider::{Behaviour, template, zone_name};
+use super::shape::{FIRST, MAX_SIZE};
+use crate::provider::{Behaviour, SELECTOR, template, zone_name};
 
 const SECOND: &str = "second";
 
@@ -19,35 +19,30 @@ pub(super) fn closed_windows() -> Windows {
 impl Stack {
     pub(super) fn new_version(&mut self, behaviour: Behaviour) -> usize {
         self.site(|it| it.ports.push(self.port));
-        let mut provider = self.plugins.provider();
+        let mut provider = self.cluster.provider();
+        let version = provider.versions.len();
         provider.versions.push(behaviour);
-        self.story.tell(format!(
-            "version {} ({behaviour:?}) has the port {}",
-            provider.versions.len() - 1,
-            self.port
-        ));
-        provider.versions.len() - 1
+        // A group may create a working version freely, such as when it grows from zero. A broken version must stay within the surge.
+        provider.limits.trusted.extend((behaviour == Behaviour::Works).then_some(version));
+        self.story.tell(format!("version {version} ({behaviour:?}) has the port {}", self.port));
+        version
     }
 
     pub(super) fn group(&self, name: &str, version: usize) -> GroupSpec {
-        let mut template = template(version);
-        if self.shape.has_fallback {
-            template.instance.plugin = zone_name(usize::from(name == SECOND)).into();
-        }
+        let zone = zone_name(usize::from(name == SECOND));
+        let template = template(if self.shape.has_fallback { &zone } else { SELECTOR }, version, "");
         let size = if self.shape.is_autoscaled { 0 } else { self.site(|it| it.demand()) as u32 };
         GroupSpec {
             id: name.into(),
             allocation: Allocation::Size(size),
             template,
-            size_limits: SizeLimits { min: Some(0), max: Some(30), keeps_size: self.shape.is_autoscaled },
-            majors: Default::default(),
-            updating: Updating {
-                max_surge: Some(Amount::Members(self.shape.surge)),
-                max_unavailable: Some(Amount::Members(self.shape.unavailable)),
-                healthy_deadline: Some(Millis::seconds(150)),
-                on_failure: OnFailure::Rollback,
-                ..Updating::default()
+            size_limits: SizeLimits {
+                min: Some(0),
+                max: Some(MAX_SIZE),
+                keeps_size: self.shape.is_autoscaled,
             },
+            majors: Default::default(),
+            updating: self.shape.updating(),
             healing: Healing {
                 unhealthy_for: Some(Millis::seconds(30)),
                 boot_deadline: Some(Millis::seconds(200)),
