@@ -462,6 +462,10 @@ impl World for Tabletop {
         }
     }
 
+    fn may_serve(&self, _: &Part, extension: &str) -> bool {
+        extension == spi::interface::MAINTENANCE && self.see(|table| table.script.has_maintenance)
+    }
+
     async fn tend(
         &self,
         known: &TemplateRecord,

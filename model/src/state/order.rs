@@ -118,6 +118,9 @@ impl State {
             Order::Activate if before.drained.is_some() || before.asked == Some(Asked::Drain) => {
                 mark(group, |it| it.asked = Some(Asked::Activate));
             }
+            Order::Activate if before.asked == Some(Asked::Restart) && context.level >= 4 => {
+                mark(group, |it| it.asked = Some(Asked::Activate));
+            }
             Order::Activate => {}
             Order::Interrupt => group.interrupt(context, &slot, instance),
             Order::Preserve => {
@@ -296,6 +299,14 @@ impl GroupState {
         let what = format!("{instance} was restarted");
         let what = Sentence::about(what, self.roster.slot_of(instance), Some(&instance.id));
         context.emit(Some(id), Kind::InstanceRestarted, what);
+    }
+
+    /// The order to activate the member is stored, so that a later leader does not leave it drained.
+    pub(super) fn restarted_after_drain(&mut self, context: &mut Context<'_>, id: &GroupId, instance: &InstanceRef) {
+        self.restarted(context, id, instance);
+        if self.roster.slot_of(instance).is_some() {
+            self.care.update(instance, |it| it.asked = it.asked.or(Some(Asked::Activate)));
+        }
     }
 
     /// Whether it serves, and is about to be without work by an operator's word.

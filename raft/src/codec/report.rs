@@ -134,6 +134,10 @@ fn fact(fact: &Fact) -> pb::Fact {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
             }),
+            Fact::RestartedAfterDrain { instance } => Wire::RestartedAfterDrain(pb::Started {
+                instance: instance.id.to_string(),
+                plugin: instance.plugin.to_string(),
+            }),
             Fact::Drained { instance } => Wire::Drained(pb::Started {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
@@ -189,6 +193,9 @@ fn from_fact(read: pb::Fact) -> Result<Fact, Corrupt> {
         Wire::Restarted(it) => {
             Fact::Restarted { instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() } }
         }
+        Wire::RestartedAfterDrain(it) => Fact::RestartedAfterDrain {
+            instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() },
+        },
         Wire::Drained(it) => {
             Fact::Drained { instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() } }
         }
@@ -318,6 +325,7 @@ pub(super) fn round(report: &Report) -> pb::Round {
             | Fact::Failed { .. }
             | Fact::Started { .. }
             | Fact::Restarted { .. }
+            | Fact::RestartedAfterDrain { .. }
             | Fact::Drained { .. }
             | Fact::Activated { .. }
             | Fact::Updating { .. }

@@ -69,7 +69,11 @@ impl<W: World> Reconciler<W> {
         };
         self.observed.awaiting_balancer.retain(is_open);
         // Until the remarks are in the log, the state does not show that a member was drained.
-        self.observed.in_maintenance.retain(|it| self.tending.contains(it) || !self.remarks.is_empty());
+        let mut in_maintenance = std::mem::take(&mut self.observed.in_maintenance);
+        in_maintenance.retain(|it| {
+            self.tending.contains(it) || !self.remarks.is_empty() || self.drains_before_restart(group, it)
+        });
+        self.observed.in_maintenance = in_maintenance;
     }
 }
 

@@ -2,9 +2,12 @@
 
 use model::failpoints::{Protection, is_left_out};
 use model::limits::{HEALTH_AT_REST, HEALTH_EVERY, LARGEST_BATCH, LARGEST_ROUND};
+use model::remediation::Asked;
 use model::report::Fact;
 use model::state::Lifecycle;
 use model::{GroupState, Health, InstanceRef, Millis, Plan, Revision, Slot, Timestamp};
+
+use spi::interface::MAINTENANCE;
 
 use super::{ASKED_AT_ONCE, Completion, Reconciler, holder};
 use crate::controllers::caught::{DEFECT, caught};
@@ -152,6 +155,18 @@ impl<W: World> Reconciler<W> {
         });
     }
 
+    /// Whether the flavor moves the member's work away before a restart. It does for a restart that an operator has ordered. Healing
+    /// restarts only members that do not work.
+    pub(super) fn drains_before_restart(&self, group: &GroupState, member: &InstanceRef) -> bool {
+        let (mark, template) = (group.care.mark(member), group.occupied(member).map(|it| it.template));
+        let can_drain = |it| self.shared.world.may_serve(&group.template_of(it).template.flavor, MAINTENANCE);
+        mark.asked == Some(Asked::Restart)
+            && mark.drained.is_none()
+            && !group.spec.updating.skip_drain
+            && self.observed.bounds.level >= 4
+            && template.is_some_and(can_drain)
+    }
+
     /// Does something to a member that stays, unless something is being done to it.
     fn tend(&mut self, group: &GroupState, instance: &InstanceRef, what: Upkeep) {
         let Some(slot) = group.roster.slot_of(instance) else { return };
@@ -186,6 +201,9 @@ impl<W: World> Reconciler<W> {
         let template = group.occupied(instance).map_or(group.target, |it| it.template);
         let known = group.template_of(template).clone();
         let description = self.described(group, &known, slot, instance);
+        let drains = what == Upkeep::Restart && self.drains_before_restart(group, instance);
+        // A member that does not work may be unable to drain, and needs its restart most.
+        let must_drain = group.occupied(instance).is_some_and(|it| it.is_ready());
         let instance = instance.clone();
         let (world, completion) = (self.shared.world.clone(), self.completion.clone());
         let (lease, gate) = (self.shared.lease.clone(), self.shared.gate.clone());
@@ -200,7 +218,13 @@ impl<W: World> Reconciler<W> {
             let ended = if paused {
                 Some(Err("the group was paused".to_owned()))
             } else {
-                caught(world.tend(&known, &description, what, &lease)).await
+                let calls = async {
+                    if drains && let Err(why) = world.tend(&known, &description, Upkeep::Drain, &lease).await && must_drain {
+                        return Err(format!("it is drained first: {why}"));
+                    }
+                    world.tend(&known, &description, what, &lease).await
+                };
+                caught(calls).await
             };
             let ended = ended.unwrap_or_else(|| Err(DEFECT.into()));
             let _ = completion.send(Completion::Tended(instance, template, what, ended));

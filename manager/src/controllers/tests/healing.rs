@@ -394,6 +394,46 @@ async fn members_that_an_operator_restarts_go_one_after_the_other_is_well_again(
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_ordered_restart_drains_one_member_at_a_time_and_activates_it_when_it_is_back() {
+    let (world, manager) = impatient(3).await;
+    world.promises(Guarantees { restarts: true, ..foreign(Millis(0)) });
+    world.boots_in(Duration::from_secs(20));
+    world.has_maintenance();
+    world.next_end(CallKind::Drain, [Fate::Refused; 3]);
+    for number in [1, 0] {
+        assert_eq!(order(&manager, &holder(&manager, number), Order::Restart).await, Answer::Done);
+        world.until("a drain has begun", |table| table.calls(CallKind::Drain).count() > 0).await;
+    }
+    world.until("both are activated", |table| table.calls(CallKind::Activate).count() == 2).await;
+    let [drains, restarts, activations] =
+        [CallKind::Drain, CallKind::Restart, CallKind::Activate].map(|it| calls(&world, it));
+    assert_eq!((drains.len(), restarts.len()), (5, 2));
+    assert!(drains[3].at < restarts[0].at && drains[4].at < restarts[1].at, "{drains:?} {restarts:?}");
+    assert!(drains[4].at >= restarts[0].at + Duration::from_secs(20), "{drains:?} {restarts:?}");
+    assert!(activations[0].at >= restarts[0].at + Duration::from_secs(20), "{activations:?}");
+    manager.until_group("web", "no order is left", |it| it.care.marks.values().all(|it| it.asked.is_none())).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_that_never_ends_keeps_only_a_healthy_member_from_its_restart() {
+    let (world, manager) = impatient(3).await;
+    world.promises(Guarantees { restarts: true, ..foreign(Millis(0)) });
+    world.has_maintenance();
+    world.ends(CallKind::Drain, Fate::Refused);
+    let member = holder(&manager, 1);
+    order(&manager, &member, Order::Restart).await;
+    pass(600).await;
+    order(&manager, &member, Order::Activate).await;
+    pass(60).await;
+    assert_eq!([CallKind::Restart, CallKind::Activate].map(|it| calls(&world, it).len()), [0, 1]);
+    world.is(&member, Health::Unhealthy);
+    manager.until_group("web", "it is unhealthy", |it| it.roster.ready() == 2).await;
+    order(&manager, &member, Order::Restart).await;
+    pass(30).await;
+    assert_eq!(calls(&world, CallKind::Restart).len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_a_member_said_when_it_failed_is_in_one_event_whether_it_was_ready_or_not() {
     let (world, manager) = impatient(2).await;
     world.boots_in(Duration::from_secs(100));

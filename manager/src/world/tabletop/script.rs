@@ -84,6 +84,7 @@ pub(super) struct Script {
     pub(super) lists_at_most: usize,
     pub(super) hidden: BTreeSet<InstanceId>,
     pub(super) loses_tags: bool,
+    pub(super) has_maintenance: bool,
     /// Whether its plugins serve one provider, and each lists everything.
     pub(super) share: bool,
     /// How long nobody can say how a new instance is.
@@ -207,6 +208,11 @@ impl Tabletop {
     /// Whoever asks about this instance hears these next, one after another.
     pub(crate) fn is_next(&self, instance: &InstanceId, answers: impl IntoIterator<Item = Health>) {
         self.tell(|script| script.next_health.entry(instance.clone()).or_default().extend(answers));
+    }
+
+    /// The flavor declares that it can drain members that stay.
+    pub(crate) fn has_maintenance(&self) {
+        self.tell(|script| script.has_maintenance = true);
     }
 
     /// A change of the flavor's part takes effect in instances that run.

@@ -274,7 +274,9 @@ impl<'a> Planner<'a> {
 
     /// Whether the member is about to be drained or is being restarted, so that other disruptions cannot count on it.
     pub(super) fn is_going_away(&self, instance: &InstanceRef) -> bool {
-        self.is_to_be_drained(instance) || self.observed.restarting.as_ref() == Some(instance)
+        self.is_to_be_drained(instance)
+            || self.observed.restarting.as_ref() == Some(instance)
+            || self.is_draining_for_restart(instance)
     }
 
     pub(super) fn has_failed(&self, member: &RunningMember<'_>) -> bool {

@@ -16,6 +16,7 @@ pub(super) fn changes() -> Vec<Change> {
     let key = ObjectKey::group(&"web".into());
     let adopted = Adoption { slot: Slot::Ordinal(0), instance: "i-1".into(), template: Revision(1) };
     let ready = Fact::Ready { slot: Slot::Ordinal(0), instance: of_compute("i-1") };
+    let restarted = Fact::RestartedAfterDrain { instance: of_compute("i-1") };
     let next = Declaration::of(spec("web", "v2", Allocation::Size(1)));
     vec![
         Change::Bootstrap {
@@ -30,9 +31,10 @@ pub(super) fn changes() -> Vec<Change> {
         Change::Report(Report::new(key.clone(), Revision(1), Term(1)).with_facts([Fact::Adopted(adopted)])),
         Change::Object { key: key.clone(), verb: Verb::Destroy },
         Change::Report(
-            Report::new(key, Revision(1), Term(1)).with_facts([ready, Fact::AllReplaced(Revision(1))]),
+            Report::new(key.clone(), Revision(1), Term(1)).with_facts([ready, Fact::AllReplaced(Revision(1))]),
         ),
         Change::Declare { items: vec![Declaration { unvalidated: true, ignores_windows: true, ..next }] },
+        Change::Report(Report::new(key, Revision(2), Term(1)).with_facts([restarted])),
     ]
 }
 
