@@ -29,11 +29,15 @@ impl<'a> Pass<'a> {
     pub(crate) fn grow(&mut self, desired: u32, mut added: Vec<u32>, reason: &str) {
         let due =
             Timestamp(*self.memory.shortage_since.get_or_insert(self.now.0)) + self.policy.scale_up_delay;
-        if self.now < due {
-            let left = self.wait_until(due);
-            return self.note("size", Level::Waiting, format!("grows to {desired} in {left} (ScaleUpDelay)"));
-        }
         let mut room = self.available_room();
+        if self.now < due {
+            let (left, verb) = (self.wait_until(due), if self.policy.dry_run { "would grow" } else { "grows" });
+            let message = match room.iter().fold(self.total(), |sum, it| sum.saturating_add(*it)).min(desired) {
+                size if size > self.total() => format!("{verb} to {size} in {left} (ScaleUpDelay)"),
+                _ => format!("{desired} are needed, but {}", self.why_no_room()),
+            };
+            return self.note("size", Level::Waiting, message);
+        }
         if self.policy.all_or_nothing.is_some() {
             let only = added.iter().position(|it| *it > 0).or(room.iter().position(|it| *it > 0));
             room.iter_mut().enumerate().filter(|(at, _)| Some(*at) != only).for_each(|(_, it)| *it = 0);

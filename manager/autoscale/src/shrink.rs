@@ -14,14 +14,16 @@ impl Pass<'_> {
     pub(crate) fn shrink(&mut self, desired: u32, removals: &Removals<'_>, reason: &str) {
         let delay = self.policy.scale_down_delay;
         let Some(step) = self.memory.enough_for(delay, self.now, self.is_settled()) else {
-            let message = match self.memory.enough.first().map(|it| (it.size, it.since)) {
+            let verb = if self.policy.dry_run { "would shrink" } else { "shrinks" };
+            let (size, when) = match self.memory.enough.first().map(|it| (it.size, it.since)) {
                 Some((size, Some(since))) => {
-                    format!(
-                        "shrinks to {size} in {} (ScaleDownDelay)",
-                        self.wait_until(Timestamp(since) + delay)
-                    )
+                    (size, format!("in {} (ScaleDownDelay)", self.wait_until(Timestamp(since) + delay)))
                 }
-                _ => format!("shrinks to {desired} when the new members are ready"),
+                _ => (desired, "when the new members are ready".to_owned()),
+            };
+            let message = match self.why_none_can_go(removals) {
+                Some(why) => format!("{size} would be enough, but {why}"),
+                None => format!("{verb} to {size} {when}"),
             };
             return self.note("size", Level::Steady, message);
         };
@@ -76,21 +78,32 @@ impl Pass<'_> {
         }
     }
 
+    /// The obstacle to removing the unit that lasts beyond the calls under way.
+    fn lasting_obstacle(&self, unit: &Unit<'_>) -> Option<String> {
+        let group = &self.groups[unit.group];
+        if self.resizes[unit.group].to <= group.min_size() {
+            return Some(format!("group/{} is at its Allocation.Min", group.id));
+        }
+        unit.member.and(group.no_shrink.as_ref()).map(|why| format!("group/{} {why}", group.id))
+    }
+
+    fn why_none_can_go(&self, removals: &Removals<'_>) -> Option<String> {
+        let obstacles: Option<Vec<String>> = removals.units.iter().map(|it| self.lasting_obstacle(it)).collect();
+        obstacles?.into_iter().next().or_else(|| removals.obstacle.clone())
+    }
+
     /// A unit that cannot go now is not substituted, or a serving member would go in place of an empty slot.
     fn remove(&mut self, unit: &Unit<'_>) -> Result<(), String> {
+        self.lasting_obstacle(unit).map_or(Ok(()), Err)?;
         let (group, resize) = (&self.groups[unit.group], &mut self.resizes[unit.group]);
         let staying = group.filled() - (resize.remove.len() + resize.park.len()) as u32;
-        match (unit.member, &group.no_shrink) {
-            _ if resize.to <= group.min_size() => {
-                return Err(format!("group/{} is at its Allocation.Min", group.id));
-            }
-            (None, _) if resize.to <= staying => return Err("a create call is under way".to_owned()),
-            (None, _) => {}
-            (Some(_), Some(why)) => return Err(format!("group/{} {why}", group.id)),
-            (Some(_), None) if resize.to < staying => {
+        match unit.member {
+            None if resize.to <= staying => return Err("a create call is under way".to_owned()),
+            None => {}
+            Some(_) if resize.to < staying => {
                 return Err(format!("group/{} has more members than its size", group.id));
             }
-            (Some(member), None) => {
+            Some(member) => {
                 let has_room =
                     unit.group == 0 && group.warm + (resize.park.len() as u32) < self.policy.warm_pool;
                 let parks = has_room && member.is_current && member.state.is_healthy();

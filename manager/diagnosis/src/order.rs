@@ -29,10 +29,15 @@ fn natural(text: &str) -> Vec<(String, u64)> {
     pieces
 }
 
-/// A group's waits, with those that need an operator first.
+/// Whether the wait needs an operator, and stops all members.
+pub(crate) fn stops_the_group(wait: &pb::Wait) -> bool {
+    wait.acts == "Operator" && (wait.subject.is_empty() || wait.reason == "PluginUnreachable")
+}
+
+/// A group's waits, with those that need an operator first, beginning with those that stop the whole group.
 pub fn waits_in_order(group: &pb::Group) -> Vec<&pb::Wait> {
     let mut waits: Vec<&pb::Wait> = group.waits.iter().collect();
-    waits.sort_by_key(|it| it.acts != "Operator");
+    waits.sort_by_key(|it| (it.acts != "Operator", !stops_the_group(it)));
     waits
 }
 

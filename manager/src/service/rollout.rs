@@ -108,8 +108,8 @@ impl Rollouts for Service {
     }
 }
 
-/// Whether the group returns to a template that it has had, and waits for an update window. Whoever then adds `--now` to the same
-/// command wants that rollout to begin, and not to be undone.
+/// Whether an earlier `rollout undo` is waiting for an update window. In that case, `rollout undo --now` starts the waiting rollout
+/// instead of undoing it.
 fn is_waiting_undo(group: &GroupState, now: Timestamp) -> bool {
     let has_had = |it: &Accepted| it.rolled_out && it.spec.template == group.spec.template;
     group.phase.is_rolling_forward()

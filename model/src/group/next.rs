@@ -30,11 +30,20 @@ impl Acts {
             | Wait::Manager { .. }
             | Wait::Plugin { .. }
             | Wait::Validation { .. } => Acts::Operator,
-            Wait::Overdue { replaced: true, .. } => Acts::Managers,
+            Wait::Overdue { replaced: true, .. } | Wait::Held { .. } => Acts::Managers,
             // Nothing moves until then, and then by itself.
             wait if wait.is_at_rest() && wait.until().is_none() => Acts::Operator,
             _ => Acts::Managers,
         }
+    }
+}
+
+/// How likely the wait is the cause of the others; the lowest first. A wait for an operator that stops the whole group comes first.
+pub(crate) fn rank(wait: &Wait) -> u8 {
+    match Acts::for_the_end_of(wait) {
+        Acts::Operator if matches!(wait, Wait::Plugin { .. }) || wait.subject().is_empty() => 0,
+        Acts::Operator => 1,
+        Acts::Managers => 2,
     }
 }
 

@@ -274,7 +274,12 @@ pub fn status(
         && group.intents.is_empty()
         && seen.is_none_or(|(_, plan)| plan.is_at_rest());
     let all = seen.map_or(&[][..], |(_, plan)| &plan.waits[..]);
-    let waits: Vec<Wait> = all.iter().take(MOST_REASONS).cloned().collect();
+    // The waits of many members must not crowd out their cause. The order stays that of the plan.
+    let mut shown = Vec::from_iter(0..all.len());
+    shown.sort_by_cached_key(|at| crate::next::rank(&all[*at]));
+    shown.truncate(MOST_REASONS);
+    shown.sort_unstable();
+    let waits: Vec<Wait> = shown.into_iter().map(|at| all[at].clone()).collect();
     let observed_at = seen.and_then(|(observed, _)| observed.views.values().map(|view| view.taken_at).min());
     let conditions = conditions(group, &slots, &by_state, converged, seen, now);
     let stands_still = |it: &Condition| matches!(it.kind, ConditionType::Stalled | ConditionType::Degraded);

@@ -21,6 +21,7 @@ pub(super) fn lines(steps: &[Step], now: u64, width: Option<u16>) -> String {
     let mut row = |when: &str, ago: &str, what: &str| {
         table.add_row([when, ago, &escape::line(what)]);
     };
+    let is_blocked = steps.iter().any(|it| it.acts == "Operator");
     for step in steps {
         let lasted = step.at_ms.map(|at| span(now.saturating_sub(at) as i64 / 1000));
         let (when, ago) = match (step.holds, &lasted) {
@@ -36,13 +37,8 @@ pub(super) fn lines(steps: &[Step], now: u64, width: Option<u16>) -> String {
             let left = span((until - now).div_ceil(1000) as i64);
             row("", "", &format!("until {} ({left} left)", clock(until, now)));
         }
-        match &*step.acts {
-            "Operator" => row("", "", "Operator action required."),
-            "Managers" if step.reason.ends_with("Backoff") => {
-                row("", "", "Retrying automatically. If the error persists, fix its cause.")
-            }
-            "Managers" => row("", "", "No action needed; retrying automatically."),
-            _ => {}
+        if let Some(advice) = advice(step, is_blocked, now) {
+            row("", "", advice);
         }
         if !step.next.is_empty() {
             row("", "", &format!("Next step: {}", step.next));
@@ -52,6 +48,33 @@ pub(super) fn lines(steps: &[Step], now: u64, width: Option<u16>) -> String {
         column.set_padding((0, 2));
     }
     table.to_string().lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
+}
+
+/// The waits that end by themselves at their time. Any other wait can last for ever, so it gets no reassurance.
+const TIMED_WAITS: [&str; 7] = [
+    "MembersOfBeforeAwaited",
+    "MembersWatched",
+    "ManagersUnsettled",
+    "NotRunning",
+    "OutsideUpdateWindows",
+    "SuccessorAwaited",
+    "Unhealthy",
+];
+
+/// `is_blocked` means that some wait needs an operator. The others may depend on that one.
+fn advice(step: &Step, is_blocked: bool, now: u64) -> Option<&'static str> {
+    let reason = step.reason.as_str();
+    let is_retried = reason.ends_with("Backoff") || ["StartingAgain", "ComparisonAwaited", "OutcomeUnknown"].contains(&reason);
+    match &*step.acts {
+        "Operator" => Some("Operator action required."),
+        "Managers" if is_retried => Some("Retrying automatically. If the error persists, fix its cause."),
+        "Managers" if is_blocked => None,
+        "Managers" if TIMED_WAITS.contains(&reason) && step.until_ms.is_some_and(|it| it > now) => {
+            Some("No action needed until then.")
+        }
+        "Managers" => Some("The managers keep checking. If this wait persists, look for its cause."),
+        _ => None,
+    }
 }
 
 fn what(step: &Step) -> String {
@@ -120,6 +143,25 @@ now           for 20s  pending (NotHealthyYet): i-9 in slot 3 is not healthy
                        Next step: infrakit rollout abort web"
         );
         assert!(lines(&chain(), NOW, Some(50)).lines().all(|line| line.chars().count() <= 50));
+    }
+
+    #[test]
+    fn only_a_wait_that_ends_at_its_time_needs_no_action() {
+        let wait = |reason: &str, until_ms| Step { reason: reason.into(), acts: "Managers".into(), until_ms, ..Step::default() };
+        let reassures = |steps: &[Step]| lines(steps, NOW, None).contains("No action needed");
+        let window = wait("OutsideUpdateWindows", Some(NOW + 1));
+        assert!(reassures(std::slice::from_ref(&window)));
+        assert!(!reassures(&[&chain()[..], &[window]].concat()), "another wait needs an operator");
+        for (reason, until) in [
+            ("OutsideUpdateWindows", Some(NOW - 1)),
+            ("DrainingFromLoadBalancer", None),
+            ("Starting", None),
+            ("CanariesWatched", Some(NOW + 1)),
+            ("RateLimited", Some(NOW + 1)),
+            ("OfALaterRelease", Some(NOW + 1)),
+        ] {
+            assert!(!reassures(&[wait(reason, until)]), "{reason}");
+        }
     }
 
     #[test]

@@ -49,6 +49,21 @@ fn a_spike_that_is_shorter_than_the_scale_up_delay_is_ignored() {
 }
 
 #[test]
+fn a_countdown_is_shown_only_for_a_resize_that_can_happen() {
+    for (demand, countdown) in [(8.0, "grows to 8 in"), (1.0, "shrinks to 1 in")] {
+        let mut fleet = with_load(4.0);
+        fleet.policy.scale_up_delay = Millis::seconds(10);
+        fleet.signals = vec![load(demand)];
+        let notes = fleet.run(2);
+        assert!(notes.contains(countdown), "{notes}");
+        let group = &mut fleet.groups[0];
+        (group.no_growth, group.no_shrink) = (Some("is paused".into()), Some("is paused".into()));
+        let notes = fleet.run(1);
+        assert!(!notes.contains(countdown) && notes.contains("but group/g0 is paused"), "{notes}");
+    }
+}
+
+#[test]
 fn missing_data_restarts_the_delay_and_a_new_leader_does_not() {
     for (gap, size) in [(Reading::Missing("NaN".into()), 4), (Reading::Awaited, 0)] {
         let mut fleet = with_load(4.0);

@@ -3,7 +3,7 @@
 
 use api::proto as pb;
 
-use crate::order::waits_in_order;
+use crate::order::{stops_the_group, waits_in_order};
 
 /// What the API returned about a group.
 #[derive(Default)]
@@ -206,9 +206,9 @@ fn now(known: &Known, members: &[&pb::Slot], asked: bool) -> Vec<Link> {
         return links;
     }
     // What stops the whole group stops this member.
-    let about = |wait: &&pb::Wait| match &*wait.subject {
-        "" => wait.acts == "Operator",
-        subject => members.iter().any(|it| subject == it.slot || subject == it.instance),
+    let about = |wait: &&pb::Wait| {
+        let is_own = |it: &&pb::Slot| wait.subject == it.slot || wait.subject == it.instance;
+        stops_the_group(wait) || !wait.subject.is_empty() && members.iter().any(is_own)
     };
     let all = waits_in_order(group);
     let own: Vec<&pb::Wait> = all.iter().copied().filter(|wait| asked && about(wait)).collect();

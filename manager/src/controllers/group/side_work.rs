@@ -6,7 +6,6 @@ use model::remediation::Asked;
 use model::report::Fact;
 use model::state::Lifecycle;
 use model::{GroupState, Health, InstanceRef, Millis, Plan, Revision, Slot, Timestamp};
-
 use spi::interface::MAINTENANCE;
 
 use super::{ASKED_AT_ONCE, Completion, Reconciler, holder};

@@ -157,14 +157,19 @@ impl<'a> Planner<'a> {
 
     /// The time of the remedy that the status announces; none if healing will leave the member as it is.
     pub(super) fn announced_remedy(&self, member: &RunningMember<'_>) -> Option<Timestamp> {
-        let due = self.remedy_due_at(member)?;
+        let is_rejected = !self.group.rollout.unvalidated && !self.observed.unaccepted.is_empty();
+        let due = self.remedy_due_at(member).filter(|_| self.group.paused.is_none() && !is_rejected)?;
         if member.incoming {
             let holder = self.group.roster.get(member.slot).and_then(Member::occupied);
             let is_kept = holder.is_some_and(|it| !self.is_for_healing(it.template, member.template))
                 && !self.weakens_quorum(member);
             return (!is_kept).then_some(due);
         }
-        let can_act = !self.stays(member.instance) || self.remedy_for(member) == Remedy::Restart;
+        // Booting members count toward the breaker only when a remedy is due, because they may still become ready.
+        let bounds = &self.observed.bounds;
+        let breaker = if due <= self.now { self.group.breaker_now(bounds) } else { self.group.breaker(bounds) };
+        let can_act = (breaker.is_none() || self.has_crashed(member))
+            && (!self.stays(member.instance) || self.remedy_for(member) == Remedy::Restart);
         can_act.then(|| due.max(self.group.care.remedy_from(member.slot)))
     }
 

@@ -22,12 +22,12 @@ pub enum Wait {
     /// automatically.
     Plugin { plugin: PluginName, since: Timestamp, message: String },
     /// The leading manager has asked the instance plugin which instances exist, and is waiting for an
-    /// up-to-date answer. No action is needed.
+    /// up-to-date answer. If the wait persists, check that plugin and its zones.
     Listing { plugin: PluginName },
     /// A group of this name existed before, and its instances may still be running. To avoid duplicates, the
     /// managers give the instance plugin time to list those instances before they create new ones.
     Known { plugin: PluginName, until: Timestamp },
-    /// Plugin calls for the group are in progress. No action is needed.
+    /// Plugin calls for the group are in progress. If the wait persists, check the plugins.
     Calls { open: usize },
     /// A call to a plugin, such as a request to create an instance, timed out or its response was lost. The
     /// leading manager checks which instances exist to find out whether the call took effect.
@@ -143,7 +143,7 @@ pub enum Wait {
     /// for your approval: run `infrakit rollout promote` to update the remaining members.
     Canary { canaries: usize, until: Option<Timestamp> },
     /// All members have been updated. The rollout monitors them for the time `Updating.Monitor` before it
-    /// reports success. No action is needed.
+    /// reports success.
     Monitor { until: Timestamp },
     /// The managers are tagging an existing instance to make it a member of the group (adoption). The tagging
     /// failed or has not taken effect yet, and is retried automatically.

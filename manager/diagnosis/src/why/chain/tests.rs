@@ -147,6 +147,21 @@ fn members_that_wait_alike_are_one_link_and_an_operators_wait_comes_first() {
 }
 
 #[test]
+fn a_members_chain_has_the_unreachable_plugin_before_its_own_wait() {
+    let mut known = unwell();
+    let wait = |reason: &str, subject: &str| pb::Wait {
+        reason: reason.into(),
+        subject: subject.into(),
+        acts: "Operator".into(),
+        ..Default::default()
+    };
+    known.group.waits = vec![wait("NotRunning", "1"), wait("PluginUnreachable", "aws")];
+    let links = chain(&known, Some("1"));
+    let waits = Vec::from_iter(links.iter().filter(|it| it.kind == Kind::Wait).map(|it| &*it.reason));
+    assert_eq!(waits[..2], ["PluginUnreachable", "NotRunning"]);
+}
+
+#[test]
 fn a_chain_fits_a_screen() {
     let mut known = unwell();
     for at in 0..500 {

@@ -139,6 +139,38 @@ fn make_due(story: &mut Story, number: u32) {
 }
 
 #[test]
+fn a_remedy_is_announced_only_if_it_is_carried_out() {
+    type Obstacle = fn(&mut Story);
+    let obstacles: [(&str, Obstacle); 4] = [
+        ("none", |_| {}),
+        ("a rejected spec", |it| it.observed.unaccepted = "rejects".into()),
+        ("a pause", |it| drop(it.apply(Change::Object { key: ObjectKey::group(&web()), verb: Verb::Pause }))),
+        ("empty slots", |it| drop(it.apply(Change::Resize { group: web(), size: 9, if_revision: None }))),
+    ];
+    for (name, obstacle) in obstacles {
+        let mut story = Story::of(5).settles();
+        make_due(&mut story, 0);
+        obstacle(&mut story);
+        let plan = story.plan();
+        let is_announced = plan.waits.iter().any(|it| matches!(it, Wait::Unhealthy { until: Some(_), .. }));
+        let is_replaced = plan.actions.iter().any(|it| it.slot() == Some(&Slot::Ordinal(0)));
+        assert_eq!([is_announced, is_replaced], [name == "none"; 2], "{name}: {plan:?}");
+    }
+}
+
+#[test]
+fn the_status_of_many_stopped_members_has_the_breaker_and_announces_no_replacement() {
+    let mut story = Story::of(20).settles();
+    let stopped =
+        InstanceState { status: crate::RunStatus::Stopped, ended: true, exit_code: None, since: None, message: String::new() };
+    story.states.extend(story.provider.iter().map(|it| (it.0.clone(), stopped.clone())));
+    (0..3).for_each(|_| _ = story.step());
+    let status = crate::status::status(&web(), story.group(), Some((&story.observed, &story.plan())), story.now);
+    assert!(status.waits.iter().any(|it| matches!(it, Wait::Breaker { .. })), "{:?}", status.waits);
+    assert!(status.waits.iter().all(|it| it.until().is_none()), "{:?}", status.waits);
+}
+
+#[test]
 fn healing_waits_while_single_failed_checks_could_open_the_breaker() {
     for (failing, replaced) in [(1, 1), (2, 0)] {
         let mut story = Story::of(5).settles();

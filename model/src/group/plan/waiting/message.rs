@@ -67,8 +67,8 @@ impl fmt::Display for Wait {
                 write!(
                     f,
                     "Instance {instance} in slot {slot} {state}. Healing will not replace it. If its spec is \
-                     broken, commit a fix or roll back. Otherwise run `infrakit instance replace`, or set \
-                     {start}`Replace: true` in the group's `Healing`."
+                     broken, commit a fix or roll back. Otherwise run `infrakit instance replace`. Unless \
+                     healing is suspended, you can also set {start}`Replace: true` in the group's `Healing`."
                 )
             }
             Wait::Start { slot, instance, state, message, .. } => {
@@ -197,12 +197,12 @@ impl fmt::Display for Wait {
                  the remaining members."
             ),
             Wait::Canary { canaries, until: Some(until) } => {
-                write!(f, "Monitoring the canaries ({canaries}) until {} UTC.", time_of_week(*until))
+                write!(f, "Monitoring the canaries ({canaries}) at least until {} UTC.", time_of_week(*until))
             }
             Wait::Monitor { until } => {
                 write!(
                     f,
-                    "All members have the new template. Monitoring them until {} UTC.",
+                    "All members have the new template. Monitoring them at least until {} UTC.",
                     time_of_week(*until)
                 )
             }
