@@ -31,8 +31,10 @@ impl<'a> Pass<'a> {
             Timestamp(*self.memory.shortage_since.get_or_insert(self.now.0)) + self.policy.scale_up_delay;
         let mut room = self.available_room();
         if self.now < due {
-            let (left, verb) = (self.wait_until(due), if self.policy.dry_run { "would grow" } else { "grows" });
-            let message = match room.iter().fold(self.total(), |sum, it| sum.saturating_add(*it)).min(desired) {
+            let (left, verb) =
+                (self.wait_until(due), if self.policy.dry_run { "would grow" } else { "grows" });
+            let message = match room.iter().fold(self.total(), |sum, it| sum.saturating_add(*it)).min(desired)
+            {
                 size if size > self.total() => format!("{verb} to {size} in {left} (ScaleUpDelay)"),
                 _ => format!("{desired} are needed, but {}", self.why_no_room()),
             };

@@ -88,7 +88,8 @@ impl Pass<'_> {
     }
 
     fn why_none_can_go(&self, removals: &Removals<'_>) -> Option<String> {
-        let obstacles: Option<Vec<String>> = removals.units.iter().map(|it| self.lasting_obstacle(it)).collect();
+        let obstacles: Option<Vec<String>> =
+            removals.units.iter().map(|it| self.lasting_obstacle(it)).collect();
         obstacles?.into_iter().next().or_else(|| removals.obstacle.clone())
     }
 

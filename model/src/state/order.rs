@@ -302,7 +302,12 @@ impl GroupState {
     }
 
     /// The order to activate the member is stored, so that a later leader does not leave it drained.
-    pub(super) fn restarted_after_drain(&mut self, context: &mut Context<'_>, id: &GroupId, instance: &InstanceRef) {
+    pub(super) fn restarted_after_drain(
+        &mut self,
+        context: &mut Context<'_>,
+        id: &GroupId,
+        instance: &InstanceRef,
+    ) {
         self.restarted(context, id, instance);
         if self.roster.slot_of(instance).is_some() {
             self.care.update(instance, |it| it.asked = it.asked.or(Some(Asked::Activate)));

@@ -4,6 +4,7 @@
 
 #![warn(missing_docs)]
 
+pub mod backend_probe;
 pub mod boot;
 pub mod certificate_copies;
 pub mod escape;

@@ -130,6 +130,11 @@ impl Entry {
         Some(self.ports.get(id).map_or_else(|| self.target(address), |port| SocketAddr::new(address, *port)))
     }
 
+    /// The port on which a backend is checked. A check of the route's own port follows a backend that has another one.
+    pub fn check_port(&self, target: SocketAddr) -> u32 {
+        self.check.map(|it| it.port).filter(|it| *it != self.route.port).unwrap_or(target.port().into())
+    }
+
     /// The ID of each backend, and where it serves.
     pub fn targets(&self) -> impl Iterator<Item = (&String, SocketAddr)> {
         self.backends.keys().filter_map(|id| Some((id, self.target_of(id)?)))

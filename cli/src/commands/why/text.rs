@@ -64,7 +64,8 @@ const TIMED_WAITS: [&str; 7] = [
 /// `is_blocked` means that some wait needs an operator. The others may depend on that one.
 fn advice(step: &Step, is_blocked: bool, now: u64) -> Option<&'static str> {
     let reason = step.reason.as_str();
-    let is_retried = reason.ends_with("Backoff") || ["StartingAgain", "ComparisonAwaited", "OutcomeUnknown"].contains(&reason);
+    let is_retried = reason.ends_with("Backoff")
+        || ["StartingAgain", "ComparisonAwaited", "OutcomeUnknown"].contains(&reason);
     match &*step.acts {
         "Operator" => Some("Operator action required."),
         "Managers" if is_retried => Some("Retrying automatically. If the error persists, fix its cause."),
@@ -147,7 +148,12 @@ now           for 20s  pending (NotHealthyYet): i-9 in slot 3 is not healthy
 
     #[test]
     fn only_a_wait_that_ends_at_its_time_needs_no_action() {
-        let wait = |reason: &str, until_ms| Step { reason: reason.into(), acts: "Managers".into(), until_ms, ..Step::default() };
+        let wait = |reason: &str, until_ms| Step {
+            reason: reason.into(),
+            acts: "Managers".into(),
+            until_ms,
+            ..Step::default()
+        };
         let reassures = |steps: &[Step]| lines(steps, NOW, None).contains("No action needed");
         let window = wait("OutsideUpdateWindows", Some(NOW + 1));
         assert!(reassures(std::slice::from_ref(&window)));

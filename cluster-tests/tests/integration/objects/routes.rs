@@ -209,6 +209,37 @@ async fn moves_a_site_without_a_failed_request(kind: &'static str) {
     assert!(client.await.is_err_and(|it| it.is_cancelled()), "a request has failed");
 }
 
+async fn keeps_a_route_until_its_change_works(kind: &'static str) {
+    let cluster = Cluster::of(1).await;
+    let proxy = Proxy::without_docker(kind, &cluster).await;
+    let (front, backs) = (proxy.ports[0], free_ports(2));
+    let entry = format!("L4Plugin: {kind}, Backends: {{Instances: [127.0.0.2]}}");
+    let web = |back, path: &str| ingress("web", &entry, [front, back], &format!("HealthMonitorPath: {path}"));
+    serve("old", "127.0.0.2", backs[0]).await;
+    apply(&cluster, &web(backs[0], "/"));
+    let tls = web(backs[0], "/").replace(" Protocol: http", " Protocol: https");
+    for mistake in [web(backs[0], "/ready"), tls, web(backs[1], "/")] {
+        apply(&cluster, &web(backs[0], "/"));
+        run(&cluster, 0, "apply -", &mistake);
+        until_shown(&cluster, "ingress/web", "the route keeps its settings").await;
+        assert!(get(front, "a").await.is_some_and(|it| it.starts_with("old ")), "{mistake}");
+    }
+    serve("new", "127.0.0.2", backs[1]).await;
+    until_answered_by("new", front, "a").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy: ./deploy/test smoke"]
+async fn haproxy_keeps_a_route_until_its_change_works() {
+    keeps_a_route_until_its_change_works("haproxy").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Traefik: ./deploy/test traefik"]
+async fn traefik_keeps_a_route_until_its_change_works() {
+    keeps_a_route_until_its_change_works("traefik").await;
+}
+
 async fn survives_a_bad_renewal(kind: &'static str) {
     let cluster = Cluster::of(1).await;
     let proxy = Proxy::without_docker(kind, &cluster).await;

@@ -218,7 +218,10 @@ impl<W: World> Reconciler<W> {
                 Some(Err("the group was paused".to_owned()))
             } else {
                 let calls = async {
-                    if drains && let Err(why) = world.tend(&known, &description, Upkeep::Drain, &lease).await && must_drain {
+                    if drains
+                        && let Err(why) = world.tend(&known, &description, Upkeep::Drain, &lease).await
+                        && must_drain
+                    {
                         return Err(format!("it is drained first: {why}"));
                     }
                     world.tend(&known, &description, what, &lease).await

@@ -156,6 +156,11 @@ impl<'a> Inputs<'a> {
                 port,
                 if config.is_discovered && actual.is_none() { Vec::new() } else { vec![entry] },
             );
+            if let Some(ports) =
+                steps.records.ports.get_mut(&port).filter(|_| actual.is_some_and(|it| it.port == route.port))
+            {
+                ports.settle(route.port);
+            }
             let what = format!("{} to {} port {}", route.load_balancer_protocol, route.protocol, route.port);
             if recorded == Some(&config.encode()) && actual.is_some_and(|it| is_same(it, route)) {
                 steps.items.push(Progress::Converged.of(name, what));

@@ -36,6 +36,12 @@ impl TemplatePorts {
         }
     }
 
+    /// Takes in that the route leads to this port and is to stay there. A change that never took effect may have been recorded.
+    pub(super) fn settle(&mut self, port: u32) {
+        self.route = port;
+        self.templates.values_mut().for_each(|all| all.retain(|_, it| *it != port));
+    }
+
     /// The port of a member, unless it is the route's.
     pub(super) fn of(&self, (group, member): &(GroupId, InstanceRef), state: &State) -> Option<u32> {
         let (ports, group) = (self.templates.get(group.as_str())?, state.group(group)?);

@@ -411,7 +411,9 @@ async fn an_ordered_restart_drains_one_member_at_a_time_and_activates_it_when_it
     assert!(drains[3].at < restarts[0].at && drains[4].at < restarts[1].at, "{drains:?} {restarts:?}");
     assert!(drains[4].at >= restarts[0].at + Duration::from_secs(20), "{drains:?} {restarts:?}");
     assert!(activations[0].at >= restarts[0].at + Duration::from_secs(20), "{activations:?}");
-    manager.until_group("web", "no order is left", |it| it.care.marks.values().all(|it| it.asked.is_none())).await;
+    manager
+        .until_group("web", "no order is left", |it| it.care.marks.values().all(|it| it.asked.is_none()))
+        .await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -438,7 +438,10 @@ impl<'a> Planner<'a> {
         self.patrol();
         // These announce a retry, and a paused group makes none.
         self.plan.waits.retain(|it| {
-            !matches!(it, Wait::Settling { .. } | Wait::Backoff { .. } | Wait::Label { .. } | Wait::Stray { .. })
+            !matches!(
+                it,
+                Wait::Settling { .. } | Wait::Backoff { .. } | Wait::Label { .. } | Wait::Stray { .. }
+            )
         });
         let (since, by) = (paused.since, paused.by.to_string());
         self.plan.waits.insert(0, Wait::Paused { since, by });

@@ -167,7 +167,8 @@ impl<'a> Planner<'a> {
         }
         // Booting members count toward the breaker only when a remedy is due, because they may still become ready.
         let bounds = &self.observed.bounds;
-        let breaker = if due <= self.now { self.group.breaker_now(bounds) } else { self.group.breaker(bounds) };
+        let breaker =
+            if due <= self.now { self.group.breaker_now(bounds) } else { self.group.breaker(bounds) };
         let can_act = (breaker.is_none() || self.has_crashed(member))
             && (!self.stays(member.instance) || self.remedy_for(member) == Remedy::Restart);
         can_act.then(|| due.max(self.group.care.remedy_from(member.slot)))
@@ -312,7 +313,10 @@ impl<'a> Planner<'a> {
             self.plan.waits.push(Wait::Backoff { slot, until, message: format!("restart: {message}") });
         } else if self.restarting().is_some() {
             self.wake(self.now + HEALTH_EVERY);
-        } else if member.is_ready() && !self.is_draining_for_restart(member.instance) && !self.can_spare_another() {
+        } else if member.is_ready()
+            && !self.is_draining_for_restart(member.instance)
+            && !self.can_spare_another()
+        {
             self.plan.waits.push(Wait::OthersAway { slot: member.slot.clone() });
         } else {
             self.plan.restart.push(member.instance.clone());
@@ -325,7 +329,8 @@ impl<'a> Planner<'a> {
 
     /// Whether the drain before the member's restart has begun. It can take many calls.
     pub(super) fn is_draining_for_restart(&self, member: &InstanceRef) -> bool {
-        self.observed.in_maintenance.contains(member) && self.group.care.mark(member).asked == Some(Asked::Restart)
+        self.observed.in_maintenance.contains(member)
+            && self.group.care.mark(member).asked == Some(Asked::Restart)
     }
 
     /// How many members count as ready although their restart is under way.

@@ -25,14 +25,9 @@ pub(crate) fn server_name(id: &str) -> Result<String, Error> {
     name.ok_or_else(|| Error::invalid("the ID of a backend is empty, or too long for the name of a server"))
 }
 
-/// A check of the route's own port follows a backend that has another one.
-pub(crate) fn check_port(entry: &Entry, target: SocketAddr) -> u32 {
-    entry.check.map(|it| it.port).filter(|it| *it != entry.route.port).unwrap_or(target.port().into())
-}
-
 /// The same in the file and in `add server`, which ignores `default-server`.
 pub(crate) fn server_settings(entry: &Entry, id: &str, target: SocketAddr) -> String {
-    let port = check_port(entry, target);
+    let port = entry.check_port(target);
     let mut settings = format!("weight {} check port {port}", u8::from(!entry.unchecked.contains(id)));
     if let Some(it) = entry.check {
         settings += &format!(" inter {}ms rise {} fall {}", it.interval, it.healthy, it.unhealthy);

@@ -13,6 +13,7 @@ mod runtime;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use kit::backend_probe::Prober;
 use kit::route_table::{self, Entry, Site};
 use spi::{
     Backend, BalancerFeatures, BalancerState, Balancers, Error, HealthCheck, Kind, KindOption, NotMade,
@@ -63,7 +64,8 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     let bind = bind.parse().map_err(|_| NotMade::Options(format!("bind: `{bind}` is not an IP address")))?;
     let master = Master(path("socket").unwrap_or_else(|| "/run/haproxy-master.sock".into()));
     let settings = Settings { bind, certificates: path("certificates") };
-    let proxy = Proxy { file, settings: settings.clone(), master };
+    let proxy =
+        Proxy { file, settings: settings.clone(), master, prober: Prober::new().map_err(NotMade::Failed)? };
     // HAProxy does not start without the file.
     route_table::load(&proxy.file)
         .and_then(|it| proxy.save(&it))

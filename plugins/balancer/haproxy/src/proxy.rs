@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use futures_util::future::join_all;
+use kit::backend_probe::Prober;
 use kit::certificate_copies::CertificateCopies;
 use kit::route_table::{self, Entry, RouteTable, Site};
 use spi::{Backend, BackendState, BalancerState, Error};
@@ -19,6 +21,7 @@ pub(crate) struct Proxy {
     pub(crate) file: PathBuf,
     pub(crate) settings: Settings,
     pub(crate) master: Master,
+    pub(crate) prober: Prober,
 }
 
 fn answer_all<T>(requests: Vec<Request<T>>, result: &Result<(), Error>) {
@@ -86,8 +89,9 @@ impl Proxy {
         let changing: BTreeMap<Site, RouteChange> =
             requests.iter().map(|it| (it.site.clone(), it.change.clone())).collect();
         let mut accepted = Vec::new();
-        for request in requests {
-            let mut result = preflight::can_share_port(&request, &table, &changing);
+        let probed = join_all(requests.iter().map(|it| self.probe_change(it, &table))).await;
+        for (request, probed) in requests.into_iter().zip(probed) {
+            let mut result = preflight::can_share_port(&request, &table, &changing).and(probed);
             if request.change.is_some() && is_local && !listening.contains(&request.site.port) {
                 result = result.and(preflight::is_free(&self.settings, request.site.port));
             }
@@ -110,6 +114,13 @@ impl Proxy {
         for request in accepted.into_iter().filter(|it| !it.reply.is_closed()) {
             let result = self.reload_with(std::slice::from_ref(&request)).await;
             let _ = request.reply.send(result);
+        }
+    }
+
+    async fn probe_change(&self, request: &Request<RouteChange>, table: &RouteTable) -> Result<(), Error> {
+        match (table.get(&request.site), &request.change) {
+            (Some(entry), Some((route, check))) => self.prober.check_change(entry, route, *check).await,
+            _ => Ok(()),
         }
     }
 
@@ -224,7 +235,7 @@ impl Proxy {
                 Some(it) if is_in_use(entry, id, it) => continue,
                 Some(_) => {
                     // The result of its last check is outdated.
-                    let check_port = config::check_port(entry, target);
+                    let check_port = entry.check_port(target);
                     for setting in [
                         "weight 0".to_owned(),
                         format!("addr {} port {}", target.ip(), target.port()),

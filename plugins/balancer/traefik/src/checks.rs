@@ -1,59 +1,92 @@
 //! The checks that Traefik lacks. It calls a backend healthy until its first check, and again after every change of its
 //! configuration. It also drops a certificate that it cannot use, and reports that only in its log.
 
-use std::io::ErrorKind;
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
-use kit::http::{self, Bytes, Request};
-use kit::route_table::{Entry, RouteTable, Site};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Shared, join_all};
+use kit::backend_probe::{CONNECT_TIMEOUT, Probe, Probed, Prober};
+use kit::route_table::{RouteTable, Site};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use spi::Error;
-use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
-use crate::config::{health_path, server_of};
+use crate::config::health_path;
 
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a call waits for probes. A slower probe continues, and a later call gets its result.
+const WAIT: Duration = CONNECT_TIMEOUT.saturating_add(Duration::from_millis(200));
 const MAX_CONCURRENT_PROBES: usize = 256;
-const MAX_RESPONSE: usize = 1 << 20;
 
-pub(crate) struct Prober(http::Client);
+/// Decides which backends stay out of Traefik's configuration.
+pub(crate) struct Admission {
+    pub(crate) prober: Prober,
+    turns: Arc<Semaphore>,
+    memory: Mutex<Memory>,
+}
 
-impl Prober {
+#[derive(Default)]
+struct Memory {
+    /// The probes whose results no call has used yet.
+    running: BTreeMap<(Site, String, Probe), Shared<BoxFuture<'static, Probed>>>,
+    /// The sites of which a backend has answered, so that the plugin is known to be in their network.
+    reached: BTreeSet<Site>,
+}
+
+impl Admission {
     pub(crate) fn new() -> Result<Self, String> {
-        let tls = http::Tls { insecure: true, ..http::Tls::default() };
-        http::Client::new(&http::Config { tls, ..http::Config::default() })
-            .map(Self)
-            .map_err(|it| it.to_string())
+        let turns = Arc::new(Semaphore::new(MAX_CONCURRENT_PROBES));
+        Ok(Self { prober: Prober::new()?, turns, memory: Mutex::default() })
     }
 
-    /// Those of the backends that certainly fail their check. One that does not answer is left to Traefik, which may be in
-    /// another network than the plugin.
+    fn memory(&self) -> MutexGuard<'_, Memory> {
+        self.memory.lock().expect("the lock is not poisoned")
+    }
+
+    fn start(&self, probe: Probe) -> Shared<BoxFuture<'static, Probed>> {
+        let (prober, turns) = (self.prober.clone(), self.turns.clone());
+        let task = tokio::spawn(async move {
+            let _turn = turns.acquire().await;
+            prober.probe(&probe).await
+        });
+        task.map(|it| it.unwrap_or(Probed::Fails)).boxed().shared()
+    }
+
+    /// Those of the backends that fail their check, or have not answered yet. If the plugin has never reached a backend of the site,
+    /// an unreachable backend is left to Traefik, which may be in another network.
     pub(crate) async fn failing(
         &self,
         table: &RouteTable,
         backends: Vec<(Site, String)>,
     ) -> Vec<(Site, String)> {
-        let probes = Vec::from_iter(backends.into_iter().map(|(site, id)| async move {
-            self.fails(table.get(&site)?, &id).await?.then_some((site, id))
+        let probes = Vec::from_iter(backends.into_iter().filter_map(|(site, id)| {
+            let probe = Probe::of(table.get(&site).filter(|it| health_path(it).is_some())?, &id)?;
+            let key = (site, id, probe.clone());
+            let result =
+                self.memory().running.entry(key.clone()).or_insert_with(|| self.start(probe)).clone();
+            Some((key, result))
         }));
-        let results: Vec<_> = stream::iter(probes).buffer_unordered(MAX_CONCURRENT_PROBES).collect().await;
-        results.into_iter().flatten().collect()
-    }
-
-    async fn fails(&self, entry: &Entry, id: &str) -> Option<bool> {
-        let (path, target, until) = (health_path(entry)?, entry.target_of(id)?, Instant::now() + TIMEOUT);
-        let port = entry.check.map(|it| it.port).filter(|it| *it != entry.route.port);
-        let target = port.map_or(target, |it| SocketAddr::new(target.ip(), it as u16));
-        if let Err(error) = timeout_at(until, TcpStream::connect(target)).await.ok()? {
-            return Some(error.kind() == ErrorKind::ConnectionRefused);
+        let _ = timeout(WAIT, join_all(probes.iter().map(|it| it.1.clone()))).await;
+        let mut memory = self.memory();
+        memory
+            .running
+            .retain(|(site, id, _), _| table.get(site).is_some_and(|it| it.backends.contains_key(id)));
+        for (key, result) in &probes {
+            let Some(result) = result.peek() else { continue };
+            memory.running.remove(key);
+            memory.reached.extend((*result == Probed::Passes).then(|| key.0.clone()));
         }
-        let request = Request::get(format!("{}{path}", server_of(entry, target))).body(Bytes::new()).ok()?;
-        Some(self.0.send(request, MAX_RESPONSE, until).await.ok()?.status().as_u16() >= 400)
+        let fails = |site: &Site, result: Option<&Probed>| match result {
+            Some(Probed::Passes) => false,
+            Some(Probed::Unreachable) => memory.reached.contains(site),
+            Some(Probed::Fails) | None => true,
+        };
+        let failing = probes.into_iter().filter(|((site, ..), result)| fails(site, result.peek()));
+        failing.map(|((site, id, _), _)| (site, id)).collect()
     }
 }
 
@@ -74,5 +107,37 @@ pub(crate) fn check_certificate(path: &Path) -> Result<(), Error> {
     ) {
         Err(rustls::Error::InconsistentKeys(_)) => wrong("has the private key of another certificate"),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kit::route_table::Entry;
+    use spi::Route;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_backend_stays_out_until_it_has_answered() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let route = Route {
+            port: listener.local_addr().unwrap().port().into(),
+            load_balancer_protocol: "HTTP".into(),
+            health_monitor_path: Some("/".into()),
+            ..Route::default()
+        };
+        let entry =
+            Entry { route, backends: [("a".to_owned(), [127, 0, 0, 1].into())].into(), ..Entry::default() };
+        let (site, admission) = (Site::of("", 80).unwrap(), Admission::new().unwrap());
+        let (table, backends) = ([(site.clone(), entry)].into(), vec![(site, "a".to_owned())]);
+        assert_eq!(admission.failing(&table, backends.clone()).await, backends);
+        // The first connection only shows that the port is open.
+        listener.accept().await.unwrap();
+        let (mut stream, _) = listener.accept().await.unwrap();
+        assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0);
+        stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n").await.unwrap();
+        assert_eq!(admission.failing(&table, backends).await, []);
     }
 }

@@ -21,7 +21,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use api::{Api, Services};
-use checks::Prober;
+use checks::Admission;
 use config::{health_path, server_of, service_name};
 
 /// The kind of this plugin.
@@ -65,7 +65,7 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         copies: CertificateCopies::new(path("certificates").as_deref(), &file),
         file,
         certificates: path("certificates"),
-        prober: Prober::new().map_err(NotMade::Failed)?,
+        admission: Admission::new().map_err(NotMade::Failed)?,
         api,
         turn: Mutex::new(()),
     })))
@@ -76,7 +76,7 @@ struct Traefik {
     certificates: Option<PathBuf>,
     copies: CertificateCopies,
     api: Api,
-    prober: Prober,
+    admission: Admission,
     /// Held from reading the file until it is written.
     turn: Mutex<()>,
 }
@@ -89,7 +89,7 @@ impl Traefik {
         if before.values().any(|it| health_path(it).is_some()) {
             let services = self.api.services().await?;
             let down = backends(&before, |site, entry, id| is_up(&services, site, entry, id) == Some(false));
-            failing = self.prober.failing(&before, down).await;
+            failing = self.admission.failing(&before, down).await;
         }
         let _turn = self.turn.lock().await;
         let mut table = route_table::load(&self.file)?;
@@ -114,7 +114,7 @@ impl Traefik {
         let table = route_table::load(&self.file)?;
         let mut waiting =
             backends(&table, |site, entry, id| site.host == host && entry.unchecked.contains(id));
-        let failing = BTreeSet::from_iter(self.prober.failing(&table, waiting.clone()).await);
+        let failing = BTreeSet::from_iter(self.admission.failing(&table, waiting.clone()).await);
         waiting.retain(|it| !failing.contains(it));
         if waiting.is_empty() {
             return Ok(table);
@@ -204,12 +204,22 @@ impl Balancers for Traefik {
     async fn put_route(&self, name: &str, route: &Route, check: Option<&HealthCheck>) -> Result<(), Error> {
         self.validate(name, route).await?;
         let site = Site::of(name, route.load_balancer_port)?;
+        if let Some(entry) = route_table::load(&self.file)?.get(&site) {
+            self.admission.prober.check_change(entry, route, check.map(Into::into)).await?;
+        }
         let put = |table: &mut RouteTable| {
+            let mut changed = table.get(&site).cloned().unwrap_or_default();
+            changed.set_route(route, check.map(Into::into), self.certificates.as_deref());
+            self.copies.keep(&mut changed);
+            // The file may have been rewritten since it was validated.
+            changed
+                .certificate(self.certificates.as_deref())?
+                .map_or(Ok(()), |it| checks::check_certificate(&it))?;
             let entry = route_table::entry_of(table, &site);
-            entry.set_route(route, check.map(Into::into), self.certificates.as_deref());
-            self.copies.keep(entry);
+            *entry = Entry { is_pending: entry.is_pending, ..changed };
+            Ok(())
         };
-        self.change(put).await.map(drop)
+        self.change(put).await?.1
     }
 
     async fn remove_route(&self, name: &str, port: u32) -> Result<(), Error> {

@@ -31,7 +31,8 @@ pub(super) fn changes() -> Vec<Change> {
         Change::Report(Report::new(key.clone(), Revision(1), Term(1)).with_facts([Fact::Adopted(adopted)])),
         Change::Object { key: key.clone(), verb: Verb::Destroy },
         Change::Report(
-            Report::new(key.clone(), Revision(1), Term(1)).with_facts([ready, Fact::AllReplaced(Revision(1))]),
+            Report::new(key.clone(), Revision(1), Term(1))
+                .with_facts([ready, Fact::AllReplaced(Revision(1))]),
         ),
         Change::Declare { items: vec![Declaration { unvalidated: true, ignores_windows: true, ..next }] },
         Change::Report(Report::new(key, Revision(2), Term(1)).with_facts([restarted])),

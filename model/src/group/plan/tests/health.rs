@@ -161,11 +161,17 @@ fn a_remedy_is_announced_only_if_it_is_carried_out() {
 #[test]
 fn the_status_of_many_stopped_members_has_the_breaker_and_announces_no_replacement() {
     let mut story = Story::of(20).settles();
-    let stopped =
-        InstanceState { status: crate::RunStatus::Stopped, ended: true, exit_code: None, since: None, message: String::new() };
+    let stopped = InstanceState {
+        status: crate::RunStatus::Stopped,
+        ended: true,
+        exit_code: None,
+        since: None,
+        message: String::new(),
+    };
     story.states.extend(story.provider.iter().map(|it| (it.0.clone(), stopped.clone())));
     (0..3).for_each(|_| _ = story.step());
-    let status = crate::status::status(&web(), story.group(), Some((&story.observed, &story.plan())), story.now);
+    let status =
+        crate::status::status(&web(), story.group(), Some((&story.observed, &story.plan())), story.now);
     assert!(status.waits.iter().any(|it| matches!(it, Wait::Breaker { .. })), "{:?}", status.waits);
     assert!(status.waits.iter().all(|it| it.until().is_none()), "{:?}", status.waits);
 }
