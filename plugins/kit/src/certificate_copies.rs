@@ -30,8 +30,10 @@ impl CertificateCopies {
         let original = route_table::certificate(&entry.route, self.originals.as_deref()).ok().flatten();
         entry.certificate_copy = original.zip(self.directory()).and_then(|(original, directory)| {
             let copy = directory.join(format!("{}.pem", entry.certificate_version));
-            (stands_alone(&original) && (copy.is_file() || duplicate(&original, &directory, &copy).is_ok()))
-                .then_some(copy)
+            (stands_alone(&original)
+                && !would_expose(&original, &directory)
+                && (copy.is_file() || duplicate(&original, &directory, &copy).is_ok()))
+            .then_some(copy)
         });
     }
 
@@ -51,6 +53,15 @@ fn stands_alone(original: &Path) -> bool {
     let has_companion = |suffix: &&str| Path::new(&format!("{}.{suffix}", original.display())).exists();
     !["key", "ocsp", "issuer", "sctl"].iter().any(has_companion)
         && rustix::fs::getxattr(original, "system.posix_acl_access", &mut [0; 0]).is_err()
+}
+
+/// Whether the original is a link to a readable file that only a closed directory protects, such as `/etc/ssl/private`.
+fn would_expose(original: &Path, copies: &Path) -> bool {
+    let has_mode = |path: &Path, bits: u32| path.metadata().is_ok_and(|it| it.mode() & bits != 0);
+    let Ok(real) = original.canonicalize() else { return true };
+    let shared = copies.parent().and_then(|it| it.canonicalize().ok()).unwrap_or_default();
+    has_mode(&real, 0o044)
+        && real.ancestors().skip(1).any(|it| !shared.starts_with(it) && !has_mode(it, 0o001))
 }
 
 /// The copy has the owner and the permissions of the original.
@@ -104,5 +115,40 @@ mod tests {
         fs::write(directory.path().join("site.pem.ocsp"), "").unwrap();
         copies.keep(&mut entry);
         assert_eq!(entry.certificate(originals), Ok(Some(original)));
+    }
+
+    #[test]
+    fn a_copy_is_never_more_readable_than_its_original_and_is_missed_when_it_is_deleted() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (originals, original) = (Some(directory.path()), directory.path().join("site.pem"));
+        let (copies, mut entry) = (CertificateCopies::new(originals, Path::new("/routes")), Entry::default());
+        let route = Route {
+            load_balancer_protocol: "SSL".into(),
+            certificate: Some("site.pem".into()),
+            ..Route::default()
+        };
+        let mut follow = || {
+            assert_ne!(entry.described_route(originals), route);
+            entry.set_route(&route, None, originals);
+            copies.keep(&mut entry);
+            entry.certificate_copy.clone()
+        };
+        let set_mode = |path: &Path, mode| fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+        fs::write(&original, "key").unwrap();
+        for mode in [0o644, 0o600] {
+            set_mode(&original, mode);
+            let copy = follow().unwrap();
+            assert_eq!(copy.metadata().unwrap().mode() & 0o777, mode);
+        }
+        fs::remove_dir_all(copies.directory().unwrap()).unwrap();
+        assert!(follow().unwrap().is_file());
+
+        let private = tempfile::tempdir().expect("a directory");
+        let real = private.path().join("key.pem");
+        fs::rename(&original, &real).unwrap();
+        set_mode(&real, 0o644);
+        set_mode(private.path(), 0o710);
+        std::os::unix::fs::symlink(real, original).unwrap();
+        assert_eq!(follow(), None);
     }
 }

@@ -158,11 +158,12 @@ impl Entry {
         copy.map_or_else(|| certificate(&self.route, certificates), |it| Ok(Some(it)))
     }
 
-    /// The route for a description. If its certificate has been renewed under the same name, it differs from the spec's, so that
-    /// the managers set it again.
+    /// The route for a description. If its certificate has been renewed under the same name, or its copy has been deleted, it
+    /// differs from the spec's, so that the managers set it again.
     pub fn described_route(&self, certificates: Option<&Path>) -> Route {
         let mut route = self.route.clone();
-        if self.certificate_version != certificate_version(&route, certificates) {
+        let is_lost = self.certificate_copy.as_ref().is_some_and(|it| !it.is_file());
+        if is_lost || self.certificate_version != certificate_version(&route, certificates) {
             route.certificate = route.certificate.map(|it| format!("an earlier version of {it}"));
         }
         route
@@ -263,7 +264,11 @@ pub fn certificate(route: &Route, directory: Option<&Path>) -> Result<Option<Pat
 /// The plugin may not be allowed to read the key, so this goes by the file's metadata.
 fn certificate_version(route: &Route, directory: Option<&Path>) -> String {
     let file = certificate(route, directory).ok().flatten().and_then(|it| it.metadata().ok());
-    file.map(|it| format!("{}-{}-{}.{}", it.ino(), it.len(), it.mtime(), it.mtime_nsec())).unwrap_or_default()
+    let version = |it: std::fs::Metadata| {
+        let access = format!("{}-{}-{:o}", it.uid(), it.gid(), it.mode());
+        format!("{}-{}-{}.{}-{access}", it.ino(), it.len(), it.mtime(), it.mtime_nsec())
+    };
+    file.map(version).unwrap_or_default()
 }
 
 /// Reads the table from a file. A file without our table is an error, so that a foreign file is never overwritten.
