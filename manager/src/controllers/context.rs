@@ -21,7 +21,7 @@ use super::background::Background;
 use super::balancer_states::RecentStates;
 use super::observer::Latest;
 use super::shared::{Assessment, Shared};
-use super::status::{Item, Progress};
+use super::status::{Item, Progress, Status};
 use super::traffic::Ingresses;
 use crate::world::World;
 
@@ -154,6 +154,11 @@ impl<W: World> Context<W> {
 
     pub(super) fn ingresses_of(&self, group: &GroupId) -> Ingresses {
         Ingresses::of(group, &self.state, &self.shared.assessments)
+    }
+
+    /// The latest status of another object. A change of it causes no pass.
+    pub(super) fn status_of(&self, key: &ObjectKey) -> Option<Arc<Status>> {
+        self.shared.assessments.status(key).map(|(_, it)| it)
     }
 
     /// The same as [`Context::group`], for a group that belongs to this object.

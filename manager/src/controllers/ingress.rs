@@ -23,7 +23,7 @@ use futures_util::future::join_all;
 use model::failpoints::{Protection, is_left_out};
 use model::objects::ObjectSpec;
 use model::objects::change::ReportedChanges;
-use model::objects::ingress::Ingress;
+use model::objects::ingress::{Ingress, claim};
 use model::state::ObjectState;
 use model::{InstanceRef, PluginName, State};
 use spi::{BalancerState, Balancers, Class};
@@ -34,6 +34,7 @@ use super::controller::{Controller, Preview, Proposal};
 use super::status::{Progress, Status, counted};
 use crate::world::World;
 use calls::Calls;
+use handover::Successor;
 use plan::{Carrying, Drains, Inputs, Steps};
 use record::{Member, Records};
 use sources::Sources;
@@ -103,6 +104,7 @@ impl IngressController {
                     status.traffic.unserved.extend(steps.unserved);
                     not_serving.extend(steps.not_serving);
                     self.failing_since.remove(name);
+                    status.traffic.carrying.extend(steps.carrying.iter().map(|port| claim(name, *port)));
                     self.carrying.insert(name.clone(), steps.carrying);
                 }
                 Err(why) => {
@@ -164,7 +166,21 @@ impl IngressController {
                     continue;
                 }
             };
+            let (stored, mut records) = (records.clone(), records);
+            let routes = wanted.balancers.get(name).into_iter().flat_map(|it| it.routes());
+            let ports = BTreeSet::from_iter(routes.map(|it| it.load_balancer_port));
+            let taken = handover::take_offered(
+                (&context.state, context.key()),
+                name,
+                ports.iter().copied(),
+                &mut records,
+            );
+            let is_removed = |port: u32| records.routes.contains_key(&port) && !ports.contains(&port);
+            let removed = found.actual.routes.iter().filter(|it| is_removed(it.load_balancer_port));
             let inputs = Inputs {
+                successors: removed
+                    .filter_map(|it| Some((it.load_balancer_port, Successor::of(context, name, it)?)))
+                    .collect(),
                 state: &context.state,
                 key: context.key(),
                 name,
@@ -178,7 +194,10 @@ impl IngressController {
                 drain_timeout: Duration::from_millis(self.spec.drain_timeout.0),
             };
             let steps = inputs.plan();
-            match context.write(steps.records.changes_since(&records, name)).await {
+            let mut changes = steps.records.changes_since(&stored, name);
+            // Some may be past holding, which would fail the report. `holds` adds the others.
+            changes.hold.retain(|it| !taken.contains(it));
+            match context.write(changes).await {
                 Ok(()) => planned.push((name, found, steps, self.drains.remove(name).unwrap_or_default())),
                 Err(why) => results.push((name, Err(why))),
             }

@@ -15,6 +15,8 @@ pub(crate) struct Traffic {
     pub(super) unconfirmed: BTreeSet<InstanceRef>,
     /// A load balancer reports that it does not serve them on a route of the spec.
     pub(super) unserved: BTreeSet<InstanceRef>,
+    /// The claims of the routes on which enough backends serve.
+    pub(super) carrying: BTreeSet<String>,
 }
 
 /// Ordered from best to worst.

@@ -201,6 +201,9 @@ async fn moves_a_site_without_a_failed_request(kind: &'static str) {
         unrelated("one") + &site("two", "a.example", "127.0.0.2"),
         unrelated("two") + &site("one", "a.example", "127.0.0.3"),
         site("one", "", "127.0.0.2"),
+        // The route for all hosts becomes a site of the other object, and returns.
+        unrelated("one") + &site("two", "a.example", "127.0.0.3"),
+        unrelated("two") + &site("one", "", "127.0.0.2"),
     ] {
         apply(&cluster, &text);
     }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::PluginName;
-use model::objects::ingress::{SITE_PREFIX, claim};
+use model::objects::ingress::claim;
 use spi::{BackendState, Route};
 
-use super::handover::Heir;
+use super::handover::{Heir, is_site};
 use super::plan::{Capacity, Inputs, Pools, Steps};
 use super::record::{BackendKey, Member};
 use super::wanted::WantedEntry;
@@ -34,8 +34,13 @@ impl Inputs<'_> {
                 continue;
             }
             let heir = heirs.get(pool);
-            if heir.is_some_and(|it| it.has_backend(id)) {
-                steps.records.backends.remove(key);
+            if let Some(heir) = heir.filter(|it| it.has_route()) {
+                if heir.needs_help_with(id, member, self.state) {
+                    let message = format!("being handed over to {}", heir.key.path());
+                    steps.items.push(Progress::Converging.of(self.backend_name(key), message));
+                } else {
+                    steps.records.backends.remove(key);
+                }
                 continue;
             }
             // While the site exists, its requests would fail instead of reaching that route. So the site goes before its backends.
@@ -96,10 +101,11 @@ impl Inputs<'_> {
         // Only the spec has removed it.
         let is_usable = member.is_none() || is_ready && occupied.is_some_and(|it| it.terminating.is_none());
         if entries.is_empty() {
+            let of_other_object = self.successors.get(pool).filter(|it| !it.serves).map(|it| it.name.clone());
             let successor = match (heir, self.route_for_all_hosts(*pool)) {
-                (Some(heir), _) => (!heir.serves(self.actual)).then(|| heir.key.path()),
+                (Some(heir), _) => Some(heir.key.path()),
                 (None, Some(false)) => Some(claim(&self.name.lookup().into(), *pool)),
-                (None, _) => self.successor_route(*pool, id, member),
+                (None, _) => self.successor_route(*pool, id, member).or(of_other_object),
             };
             return successor.filter(|_| is_usable).map(|it| format!("{it} serves"));
         }
@@ -119,10 +125,12 @@ impl Inputs<'_> {
         })
     }
 
-    /// If this is a site, and the object has a route that would get the site's requests: whether that route serves.
+    /// If this is a site, and a route of this or a new object would get the site's requests: whether that route serves.
     fn route_for_all_hosts(&self, port: u32) -> Option<bool> {
-        let name =
-            PluginName::from(self.name.subtype().starts_with(SITE_PREFIX).then(|| self.name.lookup())?);
+        let name = PluginName::from(is_site(self.name).then(|| self.name.lookup())?);
+        if let Some(successor) = self.successors.get(&port) {
+            return Some(successor.serves);
+        }
         let own = self.actual.routes.iter().find(|it| it.load_balancer_port == port)?;
         let is_alike = |it: &Route| {
             it.load_balancer_port == port && it.load_balancer_protocol == own.load_balancer_protocol
@@ -143,7 +151,7 @@ impl Inputs<'_> {
         // A port has one protocol, so such a route cannot serve before the removed one has gone.
         let conflicts = |name: &PluginName, route: &Route| {
             name.lookup() == self.name.lookup()
-                && self.name.subtype().starts_with(SITE_PREFIX)
+                && is_site(self.name)
                 && removed.clone().any(|it| {
                     it.load_balancer_port == route.load_balancer_port
                         && it.load_balancer_protocol != route.load_balancer_protocol

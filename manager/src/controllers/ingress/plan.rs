@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use model::limits::LARGEST_BATCH;
 use model::objects::ingress::claim;
-use model::state::ObjectState;
 use model::{InstanceRef, ObjectKey, PluginName, State};
 use spi::{Backend, BackendState, BalancerState, Route};
 use tokio::time::Instant;
 
-use super::handover::{Heir, OFFERED};
+use super::handover::{Heir, OFFERED, Successor, TAKEN};
 use super::ports::with_port;
 use super::record::{BackendKey, Records, record_name};
 use super::wanted::{RouteConfig, Wanted, WantedBalancer, WantedEntry};
@@ -47,6 +46,8 @@ pub(super) struct Inputs<'a> {
     pub(super) listed: BTreeMap<(u32, &'a str), &'a Backend>,
     pub(super) records: &'a Records,
     pub(super) carrying: &'a Carrying,
+    /// By the port of a route that this object no longer wants.
+    pub(super) successors: BTreeMap<u32, Successor>,
     /// A backend can have another port than its route. This is known only while the port of a route changes.
     pub(super) has_backend_ports: bool,
     pub(super) drains: &'a Drains,
@@ -165,7 +166,7 @@ impl<'a> Inputs<'a> {
             if recorded == Some(&config.encode()) && actual.is_some_and(|it| is_same(it, route)) {
                 steps.items.push(Progress::Converged.of(name, what));
             } else {
-                steps.records.routes.entry(port).or_default();
+                steps.records.routes.entry(port).or_insert_with(|| actual.map_or("", |_| TAKEN).to_owned());
                 let old_port =
                     actual.map(|it| it.port).filter(|it| *it != route.port && self.has_backend_ports);
                 steps.next_ports.extend(old_port.map(|_| (port, route.port)));
@@ -228,11 +229,9 @@ impl<'a> Inputs<'a> {
         let port = route.load_balancer_port;
         let (record, claim) = (record_name(self.name, port, None), claim(self.name, port));
         let mut others = self.state.objects.iter().filter(|(key, _)| *key != self.key);
-        let is_offered = |it: &ObjectState| it.records.get(&record).is_some_and(|it| **it == *OFFERED);
         match others
             .find(|(_, it)| it.records.contains_key(&record) || it.spec.relations.claims.contains(&claim))
         {
-            Some((_, it)) if is_offered(it) => None,
             Some((owner, _)) => Some(format!("{} has this route", owner.path())),
             None => actual.filter(|it| !is_same(it, route)).map(|it| {
                 format!(
@@ -344,6 +343,7 @@ mod tests {
             listed: listed(actual, None, records),
             records,
             carrying: &Carrying::new(),
+            successors: BTreeMap::new(),
             has_backend_ports: true,
             drains: &Drains::new(),
             drain_timeout: Duration::ZERO,

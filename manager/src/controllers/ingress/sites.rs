@@ -2,11 +2,12 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use model::objects::ingress::{Entry, Ingress, Route, site};
 use model::{PluginName, State};
 
-use super::record::Records;
+use super::record::{Records, record_name};
 use super::wanted::{RouteConfig, WantedEntry, resolved};
 use crate::controllers::context::Context;
 use crate::world::World;
@@ -20,12 +21,18 @@ pub(super) struct Sites {
 /// Decides which entry gets the requests for other host names on each port, during one pass.
 pub(super) struct Ports<'a> {
     records: &'a BTreeMap<PluginName, Records>,
+    state: Arc<State>,
     owners: BTreeMap<(PluginName, u32), &'a Entry>,
 }
 
 impl<'a> Ports<'a> {
-    pub(super) fn of(spec: &'a Ingress, records: &'a BTreeMap<PluginName, Records>, state: &State) -> Self {
-        let (mut ports, mut candidates) = (Self { records, owners: BTreeMap::new() }, Vec::new());
+    pub(super) fn of(
+        spec: &'a Ingress,
+        records: &'a BTreeMap<PluginName, Records>,
+        state: &Arc<State>,
+    ) -> Self {
+        let (mut ports, mut candidates) =
+            (Self { records, state: state.clone(), owners: BTreeMap::new() }, Vec::new());
         for entry in &spec.entries {
             let Ok(name) = resolved(state, entry.balancer.as_str()).map(PluginName::from) else { continue };
             for route in &entry.routes {
@@ -44,11 +51,14 @@ impl<'a> Ports<'a> {
         ports
     }
 
-    /// Whether the port has a route for every host name, and the entry has no site of its own there.
+    /// Whether the object has a route for every host name on the port, and no object has the entry's site there.
     fn may_keep_all_hosts(&self, entry: &Entry, name: &PluginName, port: u32) -> bool {
-        let has_route =
-            |name: &PluginName| self.records.get(name).is_some_and(|it| it.routes.contains_key(&port));
-        has_route(name) && entry.host.as_ref().is_some_and(|host| !has_route(&site(name, host)))
+        let is_unrecorded = |host: &String| {
+            let record = record_name(&site(name, host), port, None);
+            !self.state.objects.values().any(|it| it.records.contains_key(&record))
+        };
+        self.records.get(name).is_some_and(|it| it.routes.contains_key(&port))
+            && entry.host.as_ref().is_some_and(is_unrecorded)
     }
 
     /// Whether the entry's route on this port serves every host name already. It then keeps doing so.
