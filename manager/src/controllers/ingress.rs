@@ -9,24 +9,22 @@ mod leaving;
 mod plan;
 mod ports;
 mod preview;
+mod reach;
 mod record;
 mod sites;
 mod sources;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use model::failpoints::{Protection, is_left_out};
 use model::objects::ObjectSpec;
 use model::objects::change::ReportedChanges;
 use model::objects::ingress::{Ingress, claim};
 use model::state::ObjectState;
 use model::{InstanceRef, PluginName, State};
-use spi::{BalancerState, Balancers, Class};
 use tokio::time::Instant;
 
 use super::context::Context;
@@ -36,6 +34,7 @@ use crate::world::World;
 use calls::Calls;
 use handover::Successor;
 use plan::{Carrying, Drains, Inputs, Steps};
+use reach::Hanging;
 use record::{Member, Records};
 use sources::Sources;
 use wanted::Wanted;
@@ -53,6 +52,7 @@ pub(super) struct IngressController {
     carrying: Carrying,
     /// Since when each load balancer has not answered.
     failing_since: BTreeMap<PluginName, Instant>,
+    hanging: Hanging,
     last: Option<LastSync>,
 }
 
@@ -73,6 +73,7 @@ impl IngressController {
             drains: BTreeMap::new(),
             carrying: Carrying::new(),
             failing_since: BTreeMap::new(),
+            hanging: Hanging::default(),
             last: None,
         }
     }
@@ -147,7 +148,7 @@ impl IngressController {
         newer_than: Option<Instant>,
     ) -> Vec<(&'a PluginName, Result<Steps, String>)> {
         let mut records = Records::all(&context.object);
-        let found = join_all(names.iter().map(|it| find(context, it, wanted, newer_than))).await;
+        let found = self.hanging.find_all(context, names, wanted, newer_than).await;
         let (mut results, mut planned) = (Vec::new(), Vec::new());
         for (&name, found) in names.iter().zip(found) {
             let records = records.remove(name).unwrap_or_default();
@@ -220,31 +221,6 @@ impl IngressController {
         }
         results
     }
-}
-
-/// A load balancer that has answered.
-struct Found {
-    balancer: Arc<dyn Balancers>,
-    actual: Arc<BalancerState>,
-    has_backend_ports: bool,
-}
-
-/// The inner error means that the load balancer certainly does not exist.
-async fn find<W: World>(
-    context: &Context<W>,
-    name: &PluginName,
-    wanted: &Wanted,
-    newer_than: Option<Instant>,
-) -> Result<Result<Found, String>, String> {
-    let balancer = context.world().balancer(name).await.map_err(|it| it.message)?;
-    let actual = match context.balancer_states().describe(&*balancer, name, newer_than).await {
-        Err(error) if error.class == Class::NotFound => return Ok(Err(error.message)),
-        other => other.map_err(|it| it.message)?,
-    };
-    let has_backend_ports = wanted.balancers.get(name).is_some_and(|it| it.changes_a_port(&actual))
-        && !is_left_out(Protection::BackendPorts)
-        && balancer.features(name.subtype()).await.map_err(|it| it.message)?.backend_ports;
-    Ok(Ok(Found { balancer, actual, has_backend_ports }))
 }
 
 /// Whether the instance is a member that is not ready, or is about to be taken away by its provider.
