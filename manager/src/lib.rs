@@ -53,16 +53,39 @@ pub use world::{InstanceEvent, Listed, ListingError, Rejection, Upkeep, Verdict,
 
 use call_gate::CallGate;
 use controllers::Assessments;
+use controllers::status::Progress;
 
 /// Reconciles whenever `replica` leads, and ends with the replica: a manager without its servers. For a
 /// simulation with a world of its own.
 pub async fn reconcile_while_leading<W: World>(replica: Replica, world: Arc<W>, clock: Clock) {
-    let role = replica.watch_role();
-    let work = move |term| {
-        let (replica, world, clock) = (replica.clone(), world.clone(), clock.clone());
-        controllers::run(term, replica, world, Assessments::default(), clock, CallGate::default())
-    };
-    leadership::while_leading(role, work).await;
+    Statuses::default().reconcile_while_leading(replica, world, clock).await;
+}
+
+/// What a manager without servers would report about the objects.
+#[derive(Clone, Default)]
+pub struct Statuses(Assessments);
+
+impl Statuses {
+    /// Like [`reconcile_while_leading`], and keeps these statuses current.
+    pub async fn reconcile_while_leading<W: World>(self, replica: Replica, world: Arc<W>, clock: Clock) {
+        let role = replica.watch_role();
+        let work = move |term| {
+            let (replica, world, clock) = (replica.clone(), world.clone(), clock.clone());
+            controllers::run(term, replica, world, self.0.clone(), clock, CallGate::default())
+        };
+        leadership::while_leading(role, work).await;
+    }
+
+    /// The first object that is not reported as `Converged`, with the summary of its status.
+    pub fn unconverged(&self, state: &model::State) -> Option<String> {
+        state.objects.iter().find_map(|(key, object)| {
+            match self.0.status(key).filter(|it| it.0 == object.revision) {
+                Some((_, status)) if status.progress() == Progress::Converged => None,
+                Some((_, status)) => Some(format!("{}: {}", key.path(), status.summary())),
+                None => Some(format!("{} has no status", key.path())),
+            }
+        })
+    }
 }
 
 /// Like [`reconcile_while_leading`], and also changes the Raft membership as managers join and retire.

@@ -83,6 +83,10 @@ pub enum Protection {
     StableWhileUnvalidated,
     /// A restart also replaces the warm pool.
     WarmPoolRestart,
+    /// An ingress that takes over a route also takes the records of its backends and their ports.
+    InheritedRoute,
+    /// An interrupted member keeps its entry in an enrollment until it is gone.
+    EnrolledUntilGone,
 }
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
@@ -124,7 +128,7 @@ pub const OF_ROLLOUTS: [(&str, &[Protection]); 9] = [
 
 /// The failpoints that only the simulation of whole stacks notices. The breaker also keeps the backends that a new leader
 /// misjudges, so that protection is left out together with `UnlistedIsUnknown`.
-pub const OF_STACKS: [(&str, &[Protection]); 7] = [
+pub const OF_STACKS: [(&str, &[Protection]); 9] = [
     ("unlisted-is-unknown+distrusted-stay", &[Protection::UnlistedIsUnknown, Protection::DistrustedStay]),
     ("distrusted-stay", &[Protection::DistrustedStay]),
     ("reachable-capacity", &[Protection::ReachableCapacity]),
@@ -132,6 +136,8 @@ pub const OF_STACKS: [(&str, &[Protection]); 7] = [
     ("backend-ports", &[Protection::BackendPorts]),
     ("stable-while-unvalidated", &[Protection::StableWhileUnvalidated]),
     ("warm-pool-restart", &[Protection::WarmPoolRestart]),
+    ("inherited-route", &[Protection::InheritedRoute]),
+    ("enrolled-until-gone", &[Protection::EnrolledUntilGone]),
 ];
 
 /// Those that real processes can leave out, in the same way.

@@ -45,6 +45,8 @@ pub(crate) struct Balancer {
     pub(crate) machines: Option<Box<dyn Machines>>,
     /// Its plugin does not answer. Requests are still served.
     pub(crate) is_silent: bool,
+    /// How often it has been described.
+    pub(crate) descriptions: usize,
     /// The calls that have changed something, since the log was last read.
     pub(crate) log: Vec<(Instant, String)>,
     pub(crate) violations: Vec<String>,
@@ -117,7 +119,7 @@ impl Remote {
         tokio::time::sleep_until(later(1, 300)).await;
         let (fate, is_silent) = (raft::between(0, 19), balancer().is_silent);
         let result = (fate != 0 && !is_silent).then(|| effect(&mut balancer()));
-        tokio::time::sleep_until(later(1, if is_silent { 5000 } else { 300 })).await;
+        tokio::time::sleep_until(if is_silent { later(15_000, 15_000) } else { later(1, 300) }).await;
         result.filter(|_| fate != 1).ok_or_else(|| PluginError::unsure("simulated: no answer"))
     }
 
@@ -130,6 +132,7 @@ impl Remote {
 impl Balancers for Remote {
     async fn describe(&self, _: &str) -> Result<BalancerState, PluginError> {
         self.call(|it| {
+            it.descriptions += 1;
             let backend = |(id, registration): (&String, &Registration)| {
                 Some(Backend {
                     id: id.clone(),

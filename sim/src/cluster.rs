@@ -4,8 +4,8 @@ use std::sync::{Arc, MutexGuard};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use manager::{Clock, reconcile_while_leading};
-use model::{ClusterId, NodeId, Timestamp};
+use manager::{Clock, Statuses};
+use model::{ClusterId, NodeId, State, Timestamp};
 use raft::{
     Application, Disk, Identity, JoinHandler, Joined, MemoryDisk, PeerIdentity, Profile, Replica, Role, Sync,
 };
@@ -37,6 +37,7 @@ struct Node {
 struct Running {
     replica: Replica,
     role: watch::Receiver<Role>,
+    statuses: Statuses,
     work: JoinHandle<()>,
 }
 
@@ -129,9 +130,11 @@ impl Cluster {
         };
         let clock = self.wrong_clock();
         let plugins = Plugins::new(self.outside.clone(), node, replica.watch_state());
-        let work = tokio::spawn(reconcile_while_leading(replica.clone(), Arc::new(plugins), clock));
+        let statuses = Statuses::default();
+        let work =
+            tokio::spawn(statuses.clone().reconcile_while_leading(replica.clone(), Arc::new(plugins), clock));
         let role = replica.watch_role();
-        self.nodes[node].running = Some(Running { replica, role, work });
+        self.nodes[node].running = Some(Running { replica, role, statuses, work });
     }
 
     /// A replica that its peers reach, and that has a log.
@@ -249,6 +252,12 @@ impl Cluster {
 
     pub(crate) fn replica(&self, node: usize) -> Option<&Replica> {
         self.nodes[node].running.as_ref().map(|running| &running.replica)
+    }
+
+    /// The leader's state, and the statuses of its objects.
+    pub(crate) fn leaders_view(&self) -> Option<(Arc<State>, &Statuses)> {
+        let leader = self.nodes[self.leader()?].running.as_ref()?;
+        Some((leader.replica.published().state, &leader.statuses))
     }
 
     /// The metrics of one that runs, and whose disk has not failed.

@@ -46,6 +46,8 @@ const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUT
     ("backend-ports", Stacks, &[4], 501, "routing to port"),
     ("stable-while-unvalidated", Stacks, &[5], 501, "the demand is not met during a pending resource"),
     ("warm-pool-restart", Stacks, &[6], 501, "was created before the restart"),
+    ("inherited-route", Stacks, &[12], 501, "must serve"),
+    ("enrolled-until-gone", Stacks, &[3], 501, "lost its entry while it served"),
 ];
 
 /// Checks the failpoint of this name, or `each`, and prints a table.

@@ -52,6 +52,18 @@ impl GroupView {
         self.state.roster.values().flat_map(|it| it.instances()).filter(|it| it.terminating.is_none())
     }
 
+    /// The instances that have left their slots, such as after an interruption, and may still exist.
+    pub(super) fn former_members(&self) -> impl Iterator<Item = &InstanceRef> {
+        let is_gone = |it: &InstanceRef| {
+            self.assessment.as_ref().map(|it| &it.observed).is_some_and(|observed| {
+                observed.views.contains_key(&it.plugin)
+                    && observed.seen(it).is_none()
+                    && observed.outage(it).is_none()
+            })
+        };
+        self.state.given_up.keys().filter(move |it| !is_gone(it))
+    }
+
     /// `None` until a listing of this leader shows the member.
     pub(super) fn listed(&self, member: &InstanceRef) -> Option<&Arc<Instance>> {
         Some(&self.assessment.as_ref()?.observed.seen(member)?.description)

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use model::failpoints::{Protection, is_left_out};
 use model::objects::change::ReportedChanges;
 use model::objects::enrollment::{Enrollment, List};
 use model::objects::{ObjectSpec, owned, reference};
@@ -36,14 +37,19 @@ impl EnrollmentController {
     }
 
     /// The members, each with its description if a listing has shown it. A member counts until it is destroyed, so that it keeps
-    /// its entry while it drains.
+    /// its entry while it drains, and while it serves after an interruption.
     fn members<W: World>(&self, context: &mut Context<W>) -> Vec<(InstanceId, Option<Arc<Instance>>)> {
         match &self.spec.list {
             _ if context.object.deleting => Vec::new(),
             List::Fixed(list) => list.iter().map(|it| (it.id.clone(), Some(it.pack()))).collect(),
             List::Group(source) => {
                 let Some(view) = context.group(&source.group) else { return Vec::new() };
-                view.state.members().map(|it| (it.id.clone(), view.listed(it).cloned())).collect()
+                // They come first, so that a successor with the same key takes the entry.
+                let former = view.former_members().filter(|_| !is_left_out(Protection::EnrolledUntilGone));
+                former
+                    .chain(view.state.members())
+                    .map(|it| (it.id.clone(), view.listed(it).cloned()))
+                    .collect()
             }
         }
     }

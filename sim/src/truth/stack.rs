@@ -1,17 +1,18 @@
-//! A random stack of groups, an ingress and an autoscaler, against a provider that knows the ground truth.
+//! A random stack of groups, ingresses, an autoscaler and other objects, checked against the ground truth.
 //!
 //! A run is a series of episodes. Each has one lasting fault or one change, with random actions on top, and ends at rest. The load
 //! balancers check every call against the serving floor, and the provider checks that no machine goes while requests reach it.
 
+mod dependents;
 mod episodes;
 mod shape;
 mod specs;
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use model::event::Kind;
-use model::{Allocation, GroupState, State};
+use model::{Allocation, GroupState};
 use tokio::time::Instant;
 
 use self::shape::{FIRST, MAX_SIZE, Shape};
@@ -38,6 +39,8 @@ struct Stack {
     shape: Shape,
     /// The `Port` of the route.
     port: u32,
+    /// The number of the ingress that has the route.
+    route_owner: usize,
     /// No running machine may be older than this when the stack is at rest.
     restarted_at: Option<Instant>,
     /// What the managers last did to the provider or a load balancer, and when.
@@ -69,6 +72,7 @@ impl Story {
             damage: Damage::none(),
             shape,
             port: 8080,
+            route_owner: 0,
             restarted_at: None,
             last_change: (Instant::now(), String::new()),
         };
@@ -104,10 +108,6 @@ impl Stack {
         self.story.end_leader(&mut self.cluster, &mut self.damage);
     }
 
-    fn state(&self) -> Option<Arc<State>> {
-        Some(self.cluster.replica(self.cluster.leader()?)?.published().state)
-    }
-
     /// How many machines cost money.
     fn running(&self) -> usize {
         self.cluster.provider().running_machines().count()
@@ -118,18 +118,35 @@ impl Stack {
         (0..self.shape.balancers).map(|it| self.balancer(it)).all(|it| it.is_silent || it.serving() >= demand)
     }
 
-    /// Whether exactly the demand runs and serves, in the preferred group, and the managers agree that nothing is left to do.
-    fn is_at_rest(&self) -> bool {
-        let (demand, provider) = (self.site(|it| it.demand()), self.cluster.provider());
+    /// At rest, exactly the demand runs and serves in the preferred group, and the managers agree that nothing is left to do.
+    fn why_not_at_rest(&self) -> Option<String> {
+        let (demand, is_met) = (self.site(|it| it.demand()), self.is_demand_met());
+        let provider = self.cluster.provider();
         let is_wanted = |it: &Instance| it.behaviour == Behaviour::Works && it.group() == FIRST;
         let is_exact = provider.running_machines().count() == demand
             && provider.running_machines().all(is_wanted)
             && provider.machines().count() == demand + self.shape.warm_pool as usize;
-        drop(provider);
-        let is_done = |it: &Arc<GroupState>| {
-            it.phase.is_complete() && it.intents.is_empty() && it.roster.ready() == it.desired()
+        let Some((state, statuses)) = self.cluster.leaders_view().filter(|_| is_met && is_exact) else {
+            return Some("other machines than the wanted ones run or serve".to_owned());
         };
-        is_exact && self.is_demand_met() && self.state().is_some_and(|it| it.groups.values().all(is_done))
+        // The managers may not have noticed a loss yet.
+        let is_done = |it: &GroupState| {
+            it.phase.is_complete()
+                && it.intents.is_empty()
+                && it.roster.ready() == it.desired()
+                && it.members().all(|member| provider.existing().any(|it| it.at == *member))
+        };
+        let busy = state
+            .groups
+            .values()
+            .find(|it| !is_done(it))
+            .map(|it| format!("{} has not converged", it.spec.id));
+        busy.or_else(|| statuses.unconverged(&state))
+            .or_else(|| self.shape.has_dependents.then(|| dependents::unfinished(&provider)).flatten())
+    }
+
+    fn is_at_rest(&self) -> bool {
+        self.why_not_at_rest().is_none()
     }
 
     async fn come_to_rest(&mut self, after: &str) -> Duration {
@@ -156,8 +173,9 @@ impl Stack {
             if Instant::now() > deadline {
                 let serving = Vec::from_iter((0..self.shape.balancers).map(|it| self.balancer(it).serving()));
                 let (demand, running) = (self.site(|it| it.demand()), self.running());
+                let why = self.why_not_at_rest().unwrap_or_default();
                 return self.violate(format!(
-                    "{failure}: the demand is {demand}, {running} run, and {serving:?} serve"
+                    "{failure}: the demand is {demand}, {running} run, and {serving:?} serve; {why}"
                 ));
             }
             self.pass(Duration::from_secs(2)).await;
@@ -167,6 +185,9 @@ impl Stack {
     /// Lets time pass, and collects what has happened.
     async fn pass(&mut self, span: Duration) {
         self.story.pass(&mut self.cluster, &mut self.damage, Instant::now() + span).await;
+        if self.shape.has_dependents {
+            dependents::remove_many_orphans(&mut self.cluster.provider());
+        }
         let mut log = std::mem::take(&mut self.cluster.provider().log);
         for at in 0..self.shape.balancers {
             let mut balancer = self.balancer(at);
@@ -188,6 +209,10 @@ impl Stack {
                 self.story.tell(format!("event at {}: {:?} {}", event.at.0, event.kind, event.message));
             }
         }
-        self.story.judge(&self.cluster)
+        let mut run = self.story.judge(&self.cluster);
+        if self.shape.has_dependents {
+            run.violations.extend(dependents::violations(&self.cluster.provider()));
+        }
+        run
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use model::failpoints::{Protection, is_left_out};
 use model::objects::ingress::{self, Ingress, claim};
 use model::state::ObjectState;
 use model::{ObjectKey, PluginName, State};
@@ -37,7 +38,7 @@ pub(super) fn take_offered(
             continue;
         };
         let mut offered = Records::all(owner).remove(balancer).unwrap_or_default();
-        offered.backends.retain(|(pool, _), _| *pool == port);
+        offered.backends.retain(|(pool, _), _| *pool == port && !is_left_out(Protection::InheritedRoute));
         members.extend(offered.members().cloned());
         records.routes.insert(port, TAKEN.to_owned());
         records.ports.extend(offered.ports.remove_entry(&port));

@@ -50,14 +50,9 @@ fn takes_requests(
 fn departing(view: &GroupView) -> impl Iterator<Item = &InstanceRef> {
     let observed = view.assessment.as_ref().map(|it| &it.observed);
     let is_due = move |it: &InstanceRef| {
-        observed.is_some_and(|observed| {
-            let is_gone = observed.views.contains_key(&it.plugin)
-                && observed.seen(it).is_none()
-                && observed.outage(it).is_none();
-            is_gone || observed.departing.get(it).is_some_and(|at| *at <= view.now)
-        })
+        observed.and_then(|all| all.departing.get(it)).is_some_and(|at| *at <= view.now)
     };
-    view.state.given_up.keys().filter(move |it| !view.state.terminating_strays.contains(*it) && !is_due(it))
+    view.former_members().filter(move |it| !view.state.terminating_strays.contains(*it) && !is_due(it))
 }
 
 /// The latest answer of each route source, by the index of its entry and its name.

@@ -107,6 +107,7 @@ impl Script {
             lists_at_most: usize::MAX,
             hidden: BTreeSet::new(),
             loses_tags: false,
+            has_maintenance: false,
             share: false,
             boots: Duration::ZERO,
             health: BTreeMap::new(),

@@ -17,8 +17,11 @@ const QUIET_TIME: Duration = Duration::from_secs(90);
 /// A provider takes an interrupted machine away after the first time. Its drain must begin after the second.
 const NOTICE: (Duration, Duration) = (Duration::from_secs(120), Duration::from_secs(55));
 
+/// How long after a call its effect can come.
+const LATEST_EFFECT: Duration = Duration::from_secs(30);
+
 /// `Plan::only_faults` has positions in this list.
-const EPISODES: [Episode; 12] = [
+const EPISODES: [Episode; 14] = [
     Episode::Failover,
     Episode::BrokenCheck,
     Episode::ZoneOutage,
@@ -31,6 +34,8 @@ const EPISODES: [Episode; 12] = [
     Episode::SilentBalancer,
     Episode::FullZone,
     Episode::ApiOutage,
+    Episode::Handover,
+    Episode::UnreliableApi,
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +52,8 @@ enum Episode {
     SilentBalancer,
     FullZone,
     ApiOutage,
+    Handover,
+    UnreliableApi,
 }
 
 impl Episode {
@@ -64,6 +71,8 @@ impl Episode {
             Episode::SilentBalancer => "a load balancer that does not answer",
             Episode::FullZone => "a full zone",
             Episode::ApiOutage => "an outage of the provider's API",
+            Episode::Handover => "a handover of the route",
+            Episode::UnreliableApi => "lost and late calls",
         }
     }
 }
@@ -105,6 +114,7 @@ impl Stack {
             Episode::ClosedWindow => self.wait_for_window(name).await,
             Episode::SilentBalancer => {
                 self.balancer(0).is_silent = true;
+                self.check_other_balancer_is_synced().await;
                 self.act_and_expect_demand(name).await;
                 self.balancer(0).is_silent = false;
             }
@@ -117,6 +127,18 @@ impl Stack {
                 self.cluster.provider().is_api_down = true;
                 self.act(true).await;
                 self.cluster.provider().is_api_down = false;
+            }
+            Episode::Handover => self.hand_route_over().await,
+            Episode::UnreliableApi => {
+                self.cluster.provider().trouble = raft::between(10, 40);
+                self.damage.healed_at =
+                    Instant::now() + Duration::from_millis(raft::between(30_000, 150_000));
+                if one_of(&[true, false]) {
+                    self.apply(Behaviour::Works).await;
+                }
+                self.act(true).await;
+                self.pass(self.damage.healed_at.saturating_duration_since(Instant::now()) + LATEST_EFFECT)
+                    .await;
             }
         }
         name
@@ -180,6 +202,38 @@ impl Stack {
         self.site(|it| it.lose(&id, now));
         for it in self.cluster.provider().instances.iter_mut().filter(|it| it.at.id == id) {
             (it.fails_at, it.gone_at) = (Some(now), disappears.then_some(now));
+        }
+    }
+
+    /// The route moves to the other ingress: alone, together with a new port, or during the rollout for one.
+    async fn hand_route_over(&mut self) {
+        let (has_new_port, is_together) = one_of(&[(false, false), (true, true), (true, false)]);
+        if has_new_port {
+            self.port += 1;
+            self.route_owner ^= usize::from(is_together);
+            self.apply(one_of(&[Behaviour::Works, Behaviour::NeverHealthy])).await;
+        }
+        if !is_together {
+            self.pass(Duration::from_millis(raft::between(0, 40_000))).await;
+            self.route_owner ^= 1;
+            self.apply_objects(Vec::new()).await;
+        }
+        if one_of(&[true, false]) {
+            self.pass(Duration::from_millis(raft::between(0, 1500))).await;
+            self.kill_leader();
+        }
+        self.act(true).await;
+    }
+
+    /// While the first load balancer hangs, the ingress is busy and syncs the second one every few seconds.
+    async fn check_other_balancer_is_synced(&mut self) {
+        if self.shape.balancers > 1 {
+            let before = self.balancer(1).descriptions;
+            self.pass(QUIET_TIME).await;
+            let count = self.balancer(1).descriptions - before;
+            if count < 10 {
+                self.violate(format!("lb-1 was synced {count} times in {QUIET_TIME:?} while lb-0 hung"));
+            }
         }
     }
 

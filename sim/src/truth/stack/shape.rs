@@ -19,6 +19,8 @@ pub(super) struct Shape {
     pub(super) has_fallback: bool,
     pub(super) warm_pool: u32,
     pub(super) has_probe: bool,
+    /// There are also a resource, an enrollment and `gc`.
+    pub(super) has_dependents: bool,
     pub(super) surge: u32,
     pub(super) unavailable: u32,
 }
@@ -33,6 +35,7 @@ impl Shape {
             has_fallback,
             warm_pool: if is_autoscaled { one_of(&[0, 1]) } else { 0 },
             has_probe: one_of(&[true, true, false]),
+            has_dependents: one_of(&[true, false, false]),
             surge,
             unavailable: u32::from(surge == 0),
         }

@@ -5,8 +5,8 @@ use model::draft::{self, Yaml};
 use model::spec::{Healing, SizeLimits, Window, Windows};
 use model::{Allocation, Change, GroupSpec, Millis};
 
-use super::Stack;
 use super::shape::{FIRST, MAX_SIZE};
+use super::{Stack, dependents};
 use crate::provider::{Behaviour, SELECTOR, template, zone_name};
 
 const SECOND: &str = "second";
@@ -28,9 +28,13 @@ impl Stack {
         version
     }
 
+    fn plugin_of(&self, group: &str) -> String {
+        if self.shape.has_fallback { zone_name(usize::from(group == SECOND)) } else { SELECTOR.to_owned() }
+    }
+
     pub(super) fn group(&self, name: &str, version: usize) -> GroupSpec {
-        let zone = zone_name(usize::from(name == SECOND));
-        let template = template(if self.shape.has_fallback { &zone } else { SELECTOR }, version, "");
+        let reference = if self.shape.has_dependents { dependents::REFERENCE } else { "" };
+        let template = template(&self.plugin_of(name), version, reference);
         let size = if self.shape.is_autoscaled { 0 } else { self.site(|it| it.demand()) as u32 };
         GroupSpec {
             id: name.into(),
@@ -55,12 +59,17 @@ impl Stack {
     /// Applies the whole stack as one file, with new versions. Only that of the first group may be broken.
     pub(super) async fn apply(&mut self, behaviour: Behaviour) {
         let version = self.new_version(behaviour);
-        let (mut groups, mut names) = (vec![Declaration::of(self.group(FIRST, version))], FIRST.to_owned());
+        let mut groups = vec![Declaration::of(self.group(FIRST, version))];
         if self.shape.has_fallback {
             let version = self.new_version(Behaviour::Works);
             groups.push(Declaration::of(self.group(SECOND, version)));
-            names += &format!(", {SECOND}");
         }
+        self.apply_objects(groups).await;
+    }
+
+    /// Applies all objects together with these groups. Of the two ingresses, only `route_owner` has routes.
+    pub(super) async fn apply_objects(&mut self, groups: Vec<Declaration>) {
+        let names = if self.shape.has_fallback { format!("{FIRST}, {SECOND}") } else { FIRST.to_owned() };
         let entry = |at: usize| {
             format!(
                 "{{L4Plugin: lb-{at}, Backends: {{Groups: [{names}]}},
@@ -69,7 +78,14 @@ impl Stack {
             )
         };
         let entries = Vec::from_iter((0..self.shape.balancers).map(entry)).join(", ");
-        let mut text = format!("---\n{{kind: ingress, metadata: {{name: site}}, properties: [{entries}]}}\n");
+        let ingress = |number: usize, entries: &str| {
+            format!("---\n{{kind: ingress, metadata: {{name: site-{number}}}, properties: [{entries}]}}\n")
+        };
+        let mut text =
+            ingress(self.route_owner, &entries) + &ingress(1 - self.route_owner, "{L4Plugin: lb-0}");
+        if self.shape.has_dependents {
+            text += &dependents::specs(&self.plugin_of(FIRST));
+        }
         if self.shape.is_autoscaled {
             text += &format!(
                 "---\n{{kind: autoscaler, metadata: {{name: site}}, properties: {{Groups: [{names}], Min: 1, Max: 12,

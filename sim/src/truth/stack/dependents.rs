@@ -1,0 +1,86 @@
+//! The objects around a stack's groups: a resource that they use, an enrollment of their members, and `gc` for their nodes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use model::objects::{self, owned};
+use tokio::time::Instant;
+
+use super::shape::FIRST;
+use crate::provider::{Instance, NODES, Provider};
+
+/// How the groups refer to the resource.
+pub(super) const REFERENCE: &str = "@depend('base/net/ID')@";
+
+const RESOURCES: &str = "ours/a";
+const ENTRIES: &str = "ours/e";
+
+/// By then, `gc` has seen a machine together with its node, however slow the listings are.
+const SEEN_AFTER: Duration = Duration::from_secs(900);
+/// `gc` leaves the nodes to the operator when more machines than this are missing.
+const MAX_MISSING: usize = 2;
+
+/// `machines` is the instance plugin of the first group.
+pub(super) fn specs(machines: &str) -> String {
+    format!(
+        "---\n{{kind: resource, metadata: {{name: base}}, properties: {{net: {{plugin: {RESOURCES}}}}}}}\n\
+         ---\n{{kind: enrollment, metadata: {{name: shares}}, properties: {{List: {FIRST}, Instance: {{Plugin: {ENTRIES}}}}}}}\n\
+         ---\n{{kind: gc, metadata: {{name: reaper}}, properties: {{Model: swarm,
+             InstanceObserver: {{plugin: {machines}, KeySelector: '{{{{ .ID }}}}'}},
+             NodeObserver: {{plugin: {NODES}, KeySelector: '{{{{ .ID }}}}'}}}}}}\n"
+    )
+}
+
+/// The name of the owned group that has the machine's entry.
+fn entry_of(machine: &Instance) -> String {
+    owned::group_id(&objects::key("enrollment/shares").expect("a key"), machine.at.id.as_str()).to_string()
+}
+
+fn created_by<'a>(provider: &'a Provider, plugin: &'a str) -> impl Iterator<Item = &'a Instance> {
+    provider
+        .instances
+        .iter()
+        .filter(move |it| it.at.plugin.as_str() == plugin && !provider.half_made.contains(&it.at))
+}
+
+/// The machines that no longer exist, and still have a node.
+fn orphans(provider: &Provider) -> impl Iterator<Item = &Instance> {
+    provider.nodes().filter(|it| it.group() == FIRST && !it.exists(Instant::now()))
+}
+
+/// What keeps these objects from being at rest.
+pub(super) fn unfinished(provider: &Provider) -> Option<String> {
+    let entries = created_by(provider, ENTRIES).filter(|it| it.exists(Instant::now()));
+    let mut entries = Vec::from_iter(entries.map(|it| it.group().to_owned()));
+    entries.sort();
+    let wanted = BTreeSet::from_iter(provider.running_machines().map(entry_of));
+    if !entries.iter().eq(&wanted) {
+        return Some(format!("the entries are {entries:?} where {wanted:?} are wanted"));
+    }
+    let was_seen = |it: &&Instance| it.gone_at.is_some_and(|at| at - it.booted_at > SEEN_AFTER);
+    orphans(provider).find(was_seen).map(|it| format!("the lost machine {} has a node", it.at))
+}
+
+/// Does what the status of `gc` tells the operator to do.
+pub(super) fn remove_many_orphans(provider: &mut Provider) {
+    let ids = Vec::from_iter(orphans(provider).map(|it| it.at.id.clone()));
+    if ids.len() > MAX_MISSING {
+        ids.iter().for_each(|id| provider.remove_node(id));
+    }
+}
+
+/// The resource exists once and stays, and a member keeps its entry for as long as it serves.
+pub(super) fn violations(provider: &Provider) -> Vec<String> {
+    let resources = Vec::from_iter(created_by(provider, RESOURCES).map(|it| it.gone_at.is_none()));
+    let mut violations =
+        Vec::from_iter((resources != [true]).then(|| format!("the resource was replaced: {resources:?}")));
+    for machine in provider.instances.iter().filter(|it| it.zone.is_some() && !it.was_stopped) {
+        let (name, service) = (entry_of(machine), machine.service(Instant::now()));
+        let mut ends =
+            created_by(provider, ENTRIES).filter(|it| it.group() == name).filter_map(|it| it.gone_at);
+        if ends.any(|end| service.is_some_and(|(from, to)| from < end && end < to)) {
+            violations.push(format!("{} lost its entry while it served", machine.at));
+        }
+    }
+    violations
+}
