@@ -319,13 +319,27 @@ impl World for Plugins {
             Upkeep::Drain => {
                 ("EnterMaintenance", by_flavor, self.maintain(by_flavor, instance, true, lease).await)
             }
-            Upkeep::Activate => {
-                ("LeaveMaintenance", by_flavor, self.maintain(by_flavor, instance, false, lease).await)
-            }
+            Upkeep::Activate => (
+                "LeaveMaintenance",
+                by_flavor,
+                self.maintain_if_able(by_flavor, instance, false, lease).await,
+            ),
             Upkeep::Update => ("Update", by_flavor, self.update(known, instance, lease).await),
         };
         self.metrics.called(&part.plugin, method, if done.is_ok() { "done" } else { "failed" });
         done.map_err(|error| self.redact_error(error).message_from(&part.plugin))
+    }
+
+    async fn drain_if_able(
+        &self,
+        known: &TemplateRecord,
+        instance: &Description,
+        lease: &Lease,
+    ) -> Result<(), String> {
+        let flavor = &known.template.flavor;
+        let done = self.maintain_if_able(flavor, instance, true, lease).await;
+        self.metrics.called(&flavor.plugin, "EnterMaintenance", if done.is_ok() { "done" } else { "failed" });
+        done.map_err(|error| self.redact_error(error).message_from(&flavor.plugin))
     }
 
     async fn can_update(&self, from: &Part, to: &Part) -> Result<bool, String> {

@@ -201,6 +201,16 @@ pub trait World: Send + Sync + 'static {
         lease: &Lease,
     ) -> impl Future<Output = Result<(), String>> + Send;
 
+    /// Like [`Upkeep::Drain`], but succeeds if the flavor turns out to be unable to drain.
+    fn drain_if_able(
+        &self,
+        known: &TemplateRecord,
+        instance: &Description,
+        lease: &Lease,
+    ) -> impl Future<Output = Result<(), String>> + Send {
+        self.tend(known, instance, Upkeep::Drain, lease)
+    }
+
     /// Asks the flavor whether an instance that was made with `from` gets what `to` says while it runs. An error says that
     /// it could not be asked; one that takes either for invalid cannot do it.
     fn can_update(&self, from: &Part, to: &Part) -> impl Future<Output = Result<bool, String>> + Send;

@@ -280,10 +280,7 @@ impl<W: World> Reconciler<W> {
         self.observed.update_called.retain(|it, _| is_updating(it));
         self.brought.retain(|it, _| is_updating(it));
         self.observed.restarting.take_if(|it| {
-            let is_restart = |fact: &Fact| {
-                matches!(fact, Fact::Restarted { instance } | Fact::RestartedAfterDrain { instance } if instance == it)
-            };
-            !self.tending.contains(it) && !self.remarks.iter().any(is_restart)
+            !self.tending.contains(it) && !self.remarks.contains(&Fact::Restarted { instance: it.clone() })
         });
         self.refresh_traffic(&published.state, group);
         // Until its report is written, the state may call it ready.
@@ -425,7 +422,7 @@ impl<W: World> Reconciler<W> {
                     | Fact::Failed { .. }
                     | Fact::Started { .. }
                     | Fact::Restarted { .. }
-                    | Fact::RestartedAfterDrain { .. }
+                    | Fact::DrainingForRestart { .. }
                     | Fact::Drained { .. }
                     | Fact::Activated { .. }
                     | Fact::Updated { .. }

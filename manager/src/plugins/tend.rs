@@ -74,6 +74,20 @@ impl Plugins {
         }
     }
 
+    /// The same, but succeeds if the flavor cannot do it. A `combo` declares the extension even if none of its children has it.
+    pub(super) async fn maintain_if_able(
+        &self,
+        flavor: &Part,
+        instance: &Description,
+        begins: bool,
+        lease: &Lease,
+    ) -> Result<(), spi::Error> {
+        match self.maintain(flavor, instance, begins, lease).await {
+            Err(error) if error.class == Class::InvalidSpec => Ok(()),
+            other => other,
+        }
+    }
+
     /// The flavor brings it to the template, and it gets the fingerprint as its tag.
     pub(super) async fn update(
         &self,

@@ -41,6 +41,8 @@ pub struct Mark {
     pub drained: Option<Timestamp>,
     /// Its flavor brings it to another template while it runs.
     pub updated: Option<InPlace>,
+    /// Its drain for a restart has begun. Whatever becomes of the restart, it gets work again afterwards. Since feature level 4.
+    pub needs_activation: bool,
 }
 
 /// A member that gets another template without another instance in its place.
@@ -53,6 +55,11 @@ pub struct InPlace {
 }
 
 impl Mark {
+    /// What is to be done with the member next.
+    pub fn order(&self) -> Option<Asked> {
+        self.asked.or(self.needs_activation.then_some(Asked::Activate))
+    }
+
     /// Whether nothing is done about its health.
     pub fn is_left_alone(&self) -> bool {
         self.ignored || self.drained.is_some()

@@ -37,8 +37,8 @@ pub enum Fact {
     Started { instance: InstanceRef },
     /// It was unhealthy, or an operator asked for it, and it was restarted.
     Restarted { instance: InstanceRef },
-    /// An operator asked for a restart. Its flavor was asked to drain it first, so it must be activated again.
-    RestartedAfterDrain { instance: InstanceRef },
+    /// An operator asked for a restart, and the member's flavor is about to drain it.
+    DrainingForRestart { instance: InstanceRef },
     /// An operator asked for it, and its flavor has moved its work away.
     Drained { instance: InstanceRef },
     /// An operator asked for it, and its flavor gives it work again.
@@ -182,7 +182,7 @@ impl Report {
     /// The feature level whose programs know all of this.
     pub fn level(&self) -> u32 {
         let fact = |fact: &Fact| match fact {
-            Fact::RestartedAfterDrain { .. } => 4,
+            Fact::DrainingForRestart { .. } => 4,
             Fact::StopFirst(_)
             | Fact::Unreachable(_)
             | Fact::Rollout { finding: Finding::TemplateProven, .. } => 3,

@@ -118,8 +118,8 @@ impl State {
             Order::Activate if before.drained.is_some() || before.asked == Some(Asked::Drain) => {
                 mark(group, |it| it.asked = Some(Asked::Activate));
             }
-            Order::Activate if before.asked == Some(Asked::Restart) && context.level >= 4 => {
-                mark(group, |it| it.asked = Some(Asked::Activate));
+            Order::Activate if before.needs_activation && before.asked == Some(Asked::Restart) => {
+                mark(group, |it| it.asked = None);
             }
             Order::Activate => {}
             Order::Interrupt => group.interrupt(context, &slot, instance),
@@ -301,22 +301,14 @@ impl GroupState {
         context.emit(Some(id), Kind::InstanceRestarted, what);
     }
 
-    /// The order to activate the member is stored, so that a later leader does not leave it drained.
-    pub(super) fn restarted_after_drain(
-        &mut self,
-        context: &mut Context<'_>,
-        id: &GroupId,
-        instance: &InstanceRef,
-    ) {
-        self.restarted(context, id, instance);
-        if self.roster.slot_of(instance).is_some() {
-            self.care.update(instance, |it| it.asked = it.asked.or(Some(Asked::Activate)));
-        }
+    pub(super) fn draining_for_restart(&mut self, instance: &InstanceRef) {
+        self.care.update(instance, |it| it.needs_activation |= it.asked == Some(Asked::Restart));
     }
 
-    /// Whether it serves, and is about to be without work by an operator's word.
+    /// Whether the member counts as ready, although an operator's order takes its work away.
     pub fn is_leaving(&self, instance: &InstanceRef) -> bool {
-        let is_asked = self.care.mark(instance).asked == Some(Asked::Drain);
+        let mark = self.care.mark(instance);
+        let is_asked = mark.asked == Some(Asked::Drain) || mark.needs_activation;
         is_asked && self.occupied(instance).is_some_and(|it| it.is_ready() && it.terminating.is_none())
     }
 
@@ -342,7 +334,9 @@ impl GroupState {
         if self.care.mark(instance).asked != Some(Asked::Drain) {
             return;
         }
-        self.care.update(instance, |it| (it.asked, it.drained) = (None, Some(context.at)));
+        self.care.update(instance, |it| {
+            (it.asked, it.drained, it.needs_activation) = (None, Some(context.at), false)
+        });
         self.roster.update_instance(instance, |it| it.health = Verdict::Unhealthy { since: context.at });
         let what = format!("{instance} was drained and stays out of service until it is activated");
         let what = Sentence::about(what, self.roster.slot_of(instance), Some(&instance.id));
@@ -352,10 +346,10 @@ impl GroupState {
     /// It has as long to serve again as an ill member has to get well.
     pub(super) fn activated(&mut self, context: &mut Context<'_>, id: &GroupId, instance: &InstanceRef) {
         let mark = self.care.mark(instance);
-        if mark.asked != Some(Asked::Activate) {
+        if mark.order() != Some(Asked::Activate) {
             return;
         }
-        self.care.update(instance, |it| (it.asked, it.drained) = (None, None));
+        self.care.update(instance, |it| (it.asked, it.drained, it.needs_activation) = (None, None, false));
         if mark.drained.is_some() {
             self.excuse(context, instance);
         }

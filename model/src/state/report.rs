@@ -128,7 +128,7 @@ impl GroupState {
                 context.emit(Some(id), Kind::InstanceStarted, what);
             }
             Fact::Restarted { instance } => self.restarted(context, id, instance),
-            Fact::RestartedAfterDrain { instance } => self.restarted_after_drain(context, id, instance),
+            Fact::DrainingForRestart { instance } => self.draining_for_restart(instance),
             Fact::Drained { instance } => self.drained(context, id, instance),
             Fact::Activated { instance } => self.activated(context, id, instance),
             Fact::Updating { slot, instance } => {

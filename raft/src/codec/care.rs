@@ -74,6 +74,7 @@ pub(super) fn mark(of: &InstanceRef, it: &Mark) -> pb::Mark {
         drained: it.drained.map(|at| at.0),
         updated: it.updated.map(|update| update.since.0),
         update_done: it.updated.is_some_and(|update| update.done),
+        needs_activation: it.needs_activation,
     }
 }
 
@@ -96,6 +97,7 @@ pub(super) fn from_mark(it: pb::Mark) -> Result<(InstanceRef, Mark), Corrupt> {
         restarted: it.restarted.map(Timestamp),
         drained: it.drained.map(Timestamp),
         updated: it.updated.map(|since| InPlace { since: Timestamp(since), done: it.update_done }),
+        needs_activation: it.needs_activation,
     };
     Ok((instance, mark))
 }

@@ -134,7 +134,7 @@ fn fact(fact: &Fact) -> pb::Fact {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
             }),
-            Fact::RestartedAfterDrain { instance } => Wire::RestartedAfterDrain(pb::Started {
+            Fact::DrainingForRestart { instance } => Wire::DrainingForRestart(pb::Started {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
             }),
@@ -193,7 +193,7 @@ fn from_fact(read: pb::Fact) -> Result<Fact, Corrupt> {
         Wire::Restarted(it) => {
             Fact::Restarted { instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() } }
         }
-        Wire::RestartedAfterDrain(it) => Fact::RestartedAfterDrain {
+        Wire::DrainingForRestart(it) => Fact::DrainingForRestart {
             instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() },
         },
         Wire::Drained(it) => {
@@ -325,7 +325,7 @@ pub(super) fn round(report: &Report) -> pb::Round {
             | Fact::Failed { .. }
             | Fact::Started { .. }
             | Fact::Restarted { .. }
-            | Fact::RestartedAfterDrain { .. }
+            | Fact::DrainingForRestart { .. }
             | Fact::Drained { .. }
             | Fact::Activated { .. }
             | Fact::Updating { .. }

@@ -69,11 +69,7 @@ impl<W: World> Reconciler<W> {
         };
         self.observed.awaiting_balancer.retain(is_open);
         // Until the remarks are in the log, the state does not show that a member was drained.
-        let mut in_maintenance = std::mem::take(&mut self.observed.in_maintenance);
-        in_maintenance.retain(|it| {
-            self.tending.contains(it) || !self.remarks.is_empty() || self.drains_before_restart(group, it)
-        });
-        self.observed.in_maintenance = in_maintenance;
+        self.observed.in_maintenance.retain(|it| self.tending.contains(it) || !self.remarks.is_empty());
     }
 }
 

@@ -187,10 +187,7 @@ impl<W: World> Reconciler<W> {
                         self.observed.health.remove(&of);
                         // The calls that its drain took are no failures of what follows.
                         self.strays.remove(&of);
-                        self.remarks.push(match self.drains_before_restart(group, &of) {
-                            true => Fact::RestartedAfterDrain { instance: of },
-                            false => Fact::Restarted { instance: of },
-                        });
+                        self.remarks.push(Fact::Restarted { instance: of });
                     }
                     Upkeep::Drain => self.remarks.push(Fact::Drained { instance: of }),
                     Upkeep::Activate => self.remarks.push(Fact::Activated { instance: of }),

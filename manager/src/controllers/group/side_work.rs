@@ -156,7 +156,7 @@ impl<W: World> Reconciler<W> {
 
     /// Whether the flavor moves the member's work away before a restart. It does for a restart that an operator has ordered. Healing
     /// restarts only members that do not work.
-    pub(super) fn drains_before_restart(&self, group: &GroupState, member: &InstanceRef) -> bool {
+    fn drains_before_restart(&self, group: &GroupState, member: &InstanceRef) -> bool {
         let (mark, template) = (group.care.mark(member), group.occupied(member).map(|it| it.template));
         let can_drain = |it| self.shared.world.may_serve(&group.template_of(it).template.flavor, MAINTENANCE);
         mark.asked == Some(Asked::Restart)
@@ -172,6 +172,7 @@ impl<W: World> Reconciler<W> {
         // What was done is not in the state yet.
         let is_told = |fact: &Fact| match fact {
             Fact::Drained { instance: of }
+            | Fact::DrainingForRestart { instance: of }
             | Fact::Activated { instance: of }
             | Fact::Updated { instance: of, .. } => of == instance,
             _ => false,
@@ -182,10 +183,19 @@ impl<W: World> Reconciler<W> {
         if is_started
             || self.remarks.iter().any(is_told)
             || self.tending.len() >= ASKED_AT_ONCE
-            || !self.tending.insert(instance.clone())
+            || self.tending.contains(instance)
         {
             return;
         }
+        let (mark, drains) = (
+            group.care.mark(instance),
+            what == Upkeep::Restart && self.drains_before_restart(group, instance),
+        );
+        if drains && !mark.needs_activation {
+            // This is in the log before the drain begins, so that every later leader counts the member as away, and activates it.
+            return self.remarks.push(Fact::DrainingForRestart { instance: instance.clone() });
+        }
+        self.tending.insert(instance.clone());
         let disrupts = matches!(what, Upkeep::Restart | Upkeep::Drain | Upkeep::Update);
         if disrupts {
             self.observed.in_maintenance.insert(instance.clone());
@@ -200,7 +210,6 @@ impl<W: World> Reconciler<W> {
         let template = group.occupied(instance).map_or(group.target, |it| it.template);
         let known = group.template_of(template).clone();
         let description = self.described(group, &known, slot, instance);
-        let drains = what == Upkeep::Restart && self.drains_before_restart(group, instance);
         // A member that does not work may be unable to drain, and needs its restart most.
         let must_drain = group.occupied(instance).is_some_and(|it| it.is_ready());
         let instance = instance.clone();
@@ -218,11 +227,16 @@ impl<W: World> Reconciler<W> {
                 Some(Err("the group was paused".to_owned()))
             } else {
                 let calls = async {
-                    if drains
-                        && let Err(why) = world.tend(&known, &description, Upkeep::Drain, &lease).await
-                        && must_drain
-                    {
-                        return Err(format!("it is drained first: {why}"));
+                    if drains {
+                        let drained = world.drain_if_able(&known, &description, &lease).await;
+                        drained.or_else(|why| {
+                            if must_drain { Err(format!("it is drained first: {why}")) } else { Ok(()) }
+                        })?;
+                        let asked =
+                            replica.published().state.group(&id).and_then(|it| it.care.mark(&instance).asked);
+                        if asked != Some(Asked::Restart) {
+                            return Err("the restart was cancelled".to_owned());
+                        }
                     }
                     world.tend(&known, &description, what, &lease).await
                 };

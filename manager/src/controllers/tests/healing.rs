@@ -410,9 +410,10 @@ async fn an_ordered_restart_drains_one_member_at_a_time_and_activates_it_when_it
     assert_eq!((drains.len(), restarts.len()), (5, 2));
     assert!(drains[3].at < restarts[0].at && drains[4].at < restarts[1].at, "{drains:?} {restarts:?}");
     assert!(drains[4].at >= restarts[0].at + Duration::from_secs(20), "{drains:?} {restarts:?}");
+    assert!(drains[4].at > activations[0].at, "{drains:?} {activations:?}");
     assert!(activations[0].at >= restarts[0].at + Duration::from_secs(20), "{activations:?}");
     manager
-        .until_group("web", "no order is left", |it| it.care.marks.values().all(|it| it.asked.is_none()))
+        .until_group("web", "no order is left", |it| it.care.marks.values().all(|it| it.order().is_none()))
         .await;
 }
 
@@ -423,11 +424,15 @@ async fn a_drain_that_never_ends_keeps_only_a_healthy_member_from_its_restart() 
     world.has_maintenance();
     world.ends(CallKind::Drain, Fate::Refused);
     let member = holder(&manager, 1);
-    order(&manager, &member, Order::Restart).await;
-    pass(600).await;
-    order(&manager, &member, Order::Activate).await;
-    pass(60).await;
-    assert_eq!([CallKind::Restart, CallKind::Activate].map(|it| calls(&world, it).len()), [0, 1]);
+    for (round, cancel) in [(1, Order::Activate), (2, Order::Protect)] {
+        order(&manager, &member, Order::Restart).await;
+        pass(600).await;
+        assert_eq!(manager.group("web").serving(), 2, "the log has that it is away");
+        order(&manager, &member, cancel).await;
+        pass(60).await;
+        assert_eq!([CallKind::Restart, CallKind::Activate].map(|it| calls(&world, it).len()), [0, round]);
+    }
+    order(&manager, &member, Order::Unprotect).await;
     world.is(&member, Health::Unhealthy);
     manager.until_group("web", "it is unhealthy", |it| it.roster.ready() == 2).await;
     order(&manager, &member, Order::Restart).await;

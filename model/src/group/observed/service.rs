@@ -2,6 +2,7 @@
 
 use super::{Observed, Trouble};
 use crate::ids::InstanceRef;
+use crate::remediation::Asked;
 use crate::state::{GroupState, Occupied, Verdict};
 
 /// How far a member is from serving, by the latest evidence. During an [outage](Observed::outage) that evidence may be stale.
@@ -28,6 +29,7 @@ impl Observed {
             && view.is_some_and(|it| it.shows_running(&instance.id));
         match member.health {
             _ if mark.drained.is_some() => Service::Drained,
+            _ if mark.needs_activation && mark.asked == Some(Asked::Restart) => Service::Down,
             _ if is_stopped || self.in_maintenance.contains(instance) => Service::Down,
             Verdict::Unhealthy { .. } => Service::Unhealthy,
             Verdict::Ready if !mark.is_updating() && self.unserved.contains(instance) => Service::Unserved,

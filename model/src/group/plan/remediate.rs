@@ -82,9 +82,9 @@ impl<'a> Planner<'a> {
     /// What an operator has ordered for the member.
     fn ordered(&mut self, member: &RunningMember<'_>) -> Option<Remedy> {
         let mark = self.mark_of(member);
-        let is_restarting = mark.drained.is_none() && mark.restarted.is_some() && !member.is_ready();
+        let is_restarting = mark.needs_activation && !member.is_ready();
         let back_at = mark.restarted.unwrap_or_default() + RESTART_GRACE;
-        match mark.asked? {
+        match mark.order()? {
             // A restarted member gets work again when it is back, or after a while, because its health may depend on that work.
             Asked::Activate if is_restarting && self.now < back_at => {
                 self.wake(back_at);
@@ -313,10 +313,7 @@ impl<'a> Planner<'a> {
             self.plan.waits.push(Wait::Backoff { slot, until, message: format!("restart: {message}") });
         } else if self.restarting().is_some() {
             self.wake(self.now + HEALTH_EVERY);
-        } else if member.is_ready()
-            && !self.is_draining_for_restart(member.instance)
-            && !self.can_spare_another()
-        {
+        } else if member.is_ready() && !self.group.is_leaving(member.instance) && !self.can_spare_another() {
             self.plan.waits.push(Wait::OthersAway { slot: member.slot.clone() });
         } else {
             self.plan.restart.push(member.instance.clone());
@@ -327,19 +324,6 @@ impl<'a> Planner<'a> {
         self.observed.restarting.as_ref().or(self.plan.restart.first())
     }
 
-    /// Whether the drain before the member's restart has begun. It can take many calls.
-    pub(super) fn is_draining_for_restart(&self, member: &InstanceRef) -> bool {
-        self.observed.in_maintenance.contains(member)
-            && self.group.care.mark(member).asked == Some(Asked::Restart)
-    }
-
-    /// How many members count as ready although their restart is under way.
-    fn ready_but_restarting(&self) -> usize {
-        let draining = self.observed.in_maintenance.iter().filter(|it| self.is_draining_for_restart(it));
-        let all = BTreeSet::from_iter(draining.chain(self.restarting()));
-        all.iter().filter(|it| self.group.occupied(it).is_some_and(Occupied::is_ready)).count()
-    }
-
     /// Whether an operator's order may take one more serving member out of service.
     fn can_spare_another(&self) -> bool {
         let going = self.plan.actions.iter().filter_map(Action::destroys_in).count();
@@ -348,8 +332,12 @@ impl<'a> Planner<'a> {
 
     /// How many members serve, and are neither about to be drained nor being restarted.
     fn serving(&self) -> usize {
+        let is_counted = |it: &&InstanceRef| {
+            self.group.occupied(it).is_some_and(Occupied::is_ready) && !self.group.is_leaving(it)
+        };
+        let restarting = self.restarting().filter(is_counted).is_some();
         let unreachable = self.running.iter().filter(|it| it.unreachable && it.is_ready()).count();
-        self.group.serving().saturating_sub(self.ready_but_restarting() + unreachable)
+        self.group.serving().saturating_sub(usize::from(restarting) + unreachable)
     }
 
     /// Destroys the member when the group can spare it. With `--shrink` the group no longer needs it.
@@ -368,7 +356,7 @@ impl<'a> Planner<'a> {
             let slot = member.slot.clone();
             self.plan.waits.push(Wait::Backoff { slot, until, message: format!("drain: {message}") });
         } else if self.plan.drain.is_empty() {
-            let ready = self.group.roster.ready().saturating_sub(self.ready_but_restarting());
+            let ready = self.group.roster.ready().saturating_sub(self.restarting().iter().count());
             if member.is_ready() && ready + self.group.away_at_once() <= self.group.desired() {
                 self.plan.waits.push(Wait::OthersAway { slot: member.slot.clone() });
             } else {

@@ -276,7 +276,7 @@ impl<'a> Planner<'a> {
     pub(super) fn is_going_away(&self, instance: &InstanceRef) -> bool {
         self.is_to_be_drained(instance)
             || self.observed.restarting.as_ref() == Some(instance)
-            || self.is_draining_for_restart(instance)
+            || self.group.care.mark(instance).needs_activation
     }
 
     pub(super) fn has_failed(&self, member: &RunningMember<'_>) -> bool {

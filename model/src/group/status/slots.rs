@@ -233,7 +233,7 @@ fn said_of(mark: Mark) -> String {
         (matches!(mark.asked, Some(Asked::Restart)), "to be restarted"),
         (mark.asked.is_some_and(Asked::ends), "to be destroyed"),
         (matches!(mark.asked, Some(Asked::Drain)), "to be drained"),
-        (matches!(mark.asked, Some(Asked::Activate)), "to be activated"),
+        (mark.order() == Some(Asked::Activate), "to be activated"),
         (mark.is_updating(), "being updated"),
     ];
     let said: Vec<&str> = words.iter().filter(|(holds, _)| *holds).map(|(_, word)| *word).collect();

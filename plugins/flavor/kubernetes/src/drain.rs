@@ -27,6 +27,9 @@ const CORDONED: &str = "infrakit.io/cordoned";
 /// and it may return in any slot. The annotation therefore stays for good.
 pub(crate) const MAINTAINED: &str = "infrakit.io/maintained";
 
+/// The annotation of a Node in maintenance. It is `true` if the Node was cordoned before, and then stays so afterwards.
+const WAS_CORDONED: &str = "infrakit.io/was-cordoned";
+
 /// The annotation with the time of the first eviction.
 const EVICTING_SINCE: &str = "infrakit.io/evicting-since";
 
@@ -212,17 +215,51 @@ impl Cluster<'_> {
 
     pub(crate) async fn enter_maintenance(&self, machine: &Machine) -> Result<(), String> {
         let api = self.api().await?;
-        let mut patch = json!({"spec": {"unschedulable": true}});
+        let mut patch = enter_maintenance(&api.node(&machine.node).await?.unwrap_or_default());
         if self.role == Role::Worker {
-            patch["metadata"] = json!({"annotations": {MAINTAINED: "true"}});
+            patch["metadata"]["annotations"][MAINTAINED] = "true".into();
         }
         api.patch_node(&machine.node, patch).await?;
         evict_all(&api, &machine.node).await
     }
 
     pub(crate) async fn leave_maintenance(&self, machine: &Machine) -> Result<(), String> {
-        let patch =
-            json!({"spec": {"unschedulable": null}, "metadata": {"annotations": {EVICTING_SINCE: null}}});
-        self.api().await?.patch_node(&machine.node, patch).await
+        let api = self.api().await?;
+        api.patch_node(&machine.node, leave_maintenance(&api.node(&machine.node).await?.unwrap_or_default()))
+            .await
+    }
+}
+
+/// A repeated call keeps what the first one has recorded.
+fn enter_maintenance(node: &Node) -> Value {
+    let is_cordoned = node.spec.as_ref().and_then(|it| it.unschedulable) == Some(true);
+    let is_foreign =
+        is_cordoned && ![CORDONED, EVICTING_SINCE].iter().any(|it| node.annotations().contains_key(*it));
+    let was_cordoned =
+        node.annotations().get(WAS_CORDONED).cloned().unwrap_or_else(|| is_foreign.to_string());
+    json!({"spec": {"unschedulable": true}, "metadata": {"annotations": {WAS_CORDONED: was_cordoned}}})
+}
+
+fn leave_maintenance(node: &Node) -> Value {
+    let mut patch = json!({"metadata": {"annotations": {EVICTING_SINCE: null, WAS_CORDONED: null}}});
+    if node.annotations().get(WAS_CORDONED).is_none_or(|it| it != "true") {
+        patch["spec"] = json!({"unschedulable": null});
+    }
+    patch
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn maintenance_leaves_a_cordon_that_it_did_not_make() {
+        let node = |json: Value| serde_json::from_value::<Node>(json).expect("a Node");
+        for is_cordoned in [false, true] {
+            let entered =
+                enter_maintenance(&node(json!({"metadata": {}, "spec": {"unschedulable": is_cordoned}})));
+            assert_eq!(enter_maintenance(&node(entered.clone())), entered);
+            assert_eq!(leave_maintenance(&node(entered)).get("spec").is_none(), is_cordoned);
+        }
     }
 }

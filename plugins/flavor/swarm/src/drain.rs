@@ -28,6 +28,8 @@ const PAUSE: Duration = Duration::from_millis(300);
 const SINCE: &str = "infrakit_drained";
 /// The label of a node that has been in maintenance. It stays afterwards: see [`may_return`].
 const MAINTAINED: &str = "infrakit_maintained";
+/// The label with the availability to which a node returns after its maintenance, unless that is `active`.
+const RETURNS_TO: &str = "infrakit_returns_to";
 
 /// Whether the machine of a node that is down may still exist, although another instance has its former slot. A member of a warm
 /// pool leaves its slot, and later returns to any free slot. A manager is no such case, and would count for the quorum.
@@ -70,9 +72,13 @@ impl<'a> Drain<'a> {
                     State::Down | State::Unknown => return Err(no_ready_node()),
                     State::Ready => {}
                 }
-                if !is_marked {
-                    let mut spec = node.spec.clone();
-                    spec.labels.insert(MAINTAINED.to_owned(), "true".to_owned());
+                let mut spec = node.spec.clone();
+                spec.labels.insert(MAINTAINED.to_owned(), "true".to_owned());
+                if since(&node).is_none() && spec.availability != Availability::Active {
+                    let name = if spec.availability == Availability::Pause { "pause" } else { "drain" };
+                    spec.labels.insert(RETURNS_TO.to_owned(), name.to_owned());
+                }
+                if spec.labels != node.spec.labels {
                     self.change(&node, &spec).await?;
                     continue;
                 }
@@ -94,7 +100,7 @@ impl<'a> Drain<'a> {
         .await
     }
 
-    /// Ends when the node of this instance may have tasks again. Its machine may have been started just now.
+    /// Ends when the node of this instance has its earlier availability again. Its machine may have been started just now.
     pub(crate) async fn resume(&self, who: &Who) -> Result<(), Error> {
         self.in_time(async {
             loop {
@@ -103,11 +109,15 @@ impl<'a> Drain<'a> {
                     self.pause(format!("{} has not reconnected to the Swarm yet", name(&node))).await;
                     continue;
                 }
-                if node.spec.availability == Availability::Active && since(&node).is_none() {
+                if since(&node).is_none() && !node.spec.labels.contains_key(RETURNS_TO) {
                     return Ok(());
                 }
                 let mut spec = node.spec.clone();
-                spec.availability = Availability::Active;
+                spec.availability = match spec.labels.remove(RETURNS_TO).as_deref() {
+                    Some("pause") => Availability::Pause,
+                    Some(_) => Availability::Drain,
+                    None => Availability::Active,
+                };
                 spec.labels.remove(SINCE);
                 self.change(&node, &spec).await?;
             }

@@ -1,6 +1,6 @@
 //! What feature level 4 can write.
 
-use model::command::{Machine, MemberRole, Verb};
+use model::command::{Machine, MemberOrder, MemberRole, Order, Verb};
 use model::report::Adoption;
 use model::{Answer, NodeId, Refusal};
 
@@ -16,7 +16,7 @@ pub(super) fn changes() -> Vec<Change> {
     let key = ObjectKey::group(&"web".into());
     let adopted = Adoption { slot: Slot::Ordinal(0), instance: "i-1".into(), template: Revision(1) };
     let ready = Fact::Ready { slot: Slot::Ordinal(0), instance: of_compute("i-1") };
-    let restarted = Fact::RestartedAfterDrain { instance: of_compute("i-1") };
+    let draining = Fact::DrainingForRestart { instance: of_compute("i-1") };
     let next = Declaration::of(spec("web", "v2", Allocation::Size(1)));
     vec![
         Change::Bootstrap {
@@ -35,7 +35,12 @@ pub(super) fn changes() -> Vec<Change> {
                 .with_facts([ready, Fact::AllReplaced(Revision(1))]),
         ),
         Change::Declare { items: vec![Declaration { unvalidated: true, ignores_windows: true, ..next }] },
-        Change::Report(Report::new(key, Revision(2), Term(1)).with_facts([restarted])),
+        Change::Member(MemberOrder {
+            group: "web".into(),
+            instance: of_compute("i-1"),
+            order: Order::Restart,
+        }),
+        Change::Report(Report::new(key, Revision(2), Term(1)).with_facts([draining])),
     ]
 }
 
@@ -44,6 +49,7 @@ fn the_changes_set_the_new_fields() {
     let state = replay(State::default(), &entries(changes()));
     let rollout = &state.group(&"web".into()).expect("the group").rollout;
     assert!(rollout.unvalidated && rollout.ignores_windows, "{rollout:?}");
+    assert!(state.group(&"web".into()).expect("the group").care.mark(&of_compute("i-1")).needs_activation);
     assert!(state.leaving.contains_key(&NodeId(2)));
     assert!(state.answers.iter().any(|(_, it)| matches!(it, Answer::Refused(Refusal::LastManagers { .. }))));
 }

@@ -268,6 +268,25 @@ async fn the_node_of_a_stopped_machine_stays_although_another_has_its_slot() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_has_its_earlier_availability_after_maintenance() {
+    use crate::engine::Availability::{Active, Drain, Pause};
+    for availability in [Active, Pause, Drain] {
+        let member = described(base(None, "3").tags);
+        let fake = Arc::new(Fake::of(vec![fake::node("n", &link::of(&member.tags).expect("it has a slot"))]));
+        let (workers, properties) = (flavor(Role::Worker, &fake), Opaque::from_json(PROPERTIES));
+        fake.world().nodes[0].spec.availability = availability;
+        for _ in 0..2 {
+            assert_eq!(workers.enter_maintenance(&properties, &member).await, Ok(()));
+        }
+        assert_eq!(fake.world().nodes[0].spec.availability, Drain);
+        for _ in 0..2 {
+            assert_eq!(workers.leave_maintenance(&properties, &member).await, Ok(()));
+        }
+        assert_eq!(fake.world().nodes[0].spec.availability, availability);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_with_gpus_is_scarce_and_healthy_only_with_all_of_them() {
     let written = r#"{"SwarmJoinIP":"10.0.0.1","GPUs":{"Count":2,"Model":"a100"}}"#;
     let fake = Arc::new(Fake::of(vec![fake::manager("10.0.0.1", "m", true)]));
