@@ -61,7 +61,11 @@ impl GroupView {
                     && observed.outage(it).is_none()
             })
         };
-        self.state.given_up.keys().filter(move |it| !is_gone(it))
+        // Other plugins are no longer listed.
+        let is_listed = |it: &InstanceRef| {
+            self.state.templates.values().any(|known| known.template.instance.plugin == it.plugin)
+        };
+        self.state.given_up.keys().filter(move |it| is_listed(it) && !is_gone(it))
     }
 
     /// `None` until a listing of this leader shows the member.

@@ -12,7 +12,7 @@ use model::objects::enrollment::{Enrollment, List};
 use model::objects::{ObjectSpec, owned, reference};
 use model::observed::Item as Instance;
 use model::state::Lifecycle;
-use model::{GroupSpec, InstanceId, ObjectKey, Opaque};
+use model::{GroupSpec, InstanceId, InstanceRef, ObjectKey, Opaque};
 use serde_json::json;
 
 use super::context::Context;
@@ -44,8 +44,12 @@ impl EnrollmentController {
             List::Fixed(list) => list.iter().map(|it| (it.id.clone(), Some(it.pack()))).collect(),
             List::Group(source) => {
                 let Some(view) = context.group(&source.group) else { return Vec::new() };
+                let has_entry =
+                    |it: &InstanceRef| context.object.records.values().any(|id| **id == *it.id.as_str());
                 // They come first, so that a successor with the same key takes the entry.
-                let former = view.former_members().filter(|_| !is_left_out(Protection::EnrolledUntilGone));
+                let former = view
+                    .former_members()
+                    .filter(|it| has_entry(it) && !is_left_out(Protection::EnrolledUntilGone));
                 former
                     .chain(view.state.members())
                     .map(|it| (it.id.clone(), view.listed(it).cloned()))

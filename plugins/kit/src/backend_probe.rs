@@ -26,7 +26,8 @@ pub enum Probed {
     Passes,
     /// The backend refuses connections, or accepts them and fails the check.
     Fails,
-    /// Nothing answers. The load balancer may be in another network than the plugin, so this alone proves nothing.
+    /// Nothing answers, or TLS fails. The load balancer may have another network or other ciphers than the plugin, so this matters
+    /// only for a backend that the plugin could reach before.
     Unreachable,
 }
 
@@ -91,8 +92,17 @@ impl Prober {
         let Ok(request) = request.body(Bytes::new()) else { return Probed::Unreachable };
         match self.0.send(request, 0, Instant::now() + probe.timeout).await {
             Ok(response) if probe.path.is_none() || response.status().as_u16() < 400 => Probed::Passes,
+            Err(http::Error::NotSent(_)) if probe.is_tls => Probed::Unreachable,
             _ => Probed::Fails,
         }
+    }
+
+    /// `None` if the backend is allowed to take longer than a change of a route can wait.
+    async fn passes(&self, probe: &Probe) -> Option<bool> {
+        timeout(DEFAULT_TIMEOUT + CONNECT_TIMEOUT, self.probe(probe))
+            .await
+            .ok()
+            .map(|it| it == Probed::Passes)
     }
 
     /// Refuses a change of a route that would take working backends out of service. The change is allowed as soon as a backend
@@ -111,19 +121,16 @@ impl Prober {
         let ids = ids.chain(entry.backends.keys().filter(|it| !entry.unchecked.contains(*it)));
         let pairs = ids.filter_map(|id| {
             let [before, after] = [entry, &changed].map(|it| Probe::of(it, id));
-            let timeout = after.as_ref()?.timeout.min(DEFAULT_TIMEOUT);
+            let timeout = after.as_ref()?.timeout;
             let [before, after] = [before?, after?].map(|it| Probe { verifies_protocol, timeout, ..it });
             (before != after).then_some((id, before, after))
         });
         let pairs = Vec::from_iter(pairs.take(MAX_SAMPLE));
-        let results =
-            join_all(pairs.iter().map(|(_, before, after)| join(self.probe(before), self.probe(after))))
+        let passes =
+            join_all(pairs.iter().map(|(_, before, after)| join(self.passes(before), self.passes(after))))
                 .await;
-        let passes = Vec::from_iter(
-            results.iter().map(|(before, after)| [before, after].map(|it| *it == Probed::Passes)),
-        );
-        match passes.iter().position(|it| *it == [true, false]) {
-            Some(lost) if !passes.contains(&[false, true]) => Err(Error::invalid(format!(
+        match passes.iter().position(|it| *it == (Some(true), Some(false))) {
+            Some(lost) if !passes.contains(&(Some(false), Some(true))) => Err(Error::invalid(format!(
                 "backend {} works now, but fails with the new Port, Protocol or health check; the route keeps its settings until \
                  the backends support the new ones",
                 pairs[lost].0

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use model::failpoints::{Protection, is_left_out};
 use model::objects::ingress::{self, Ingress, claim};
 use model::state::ObjectState;
-use model::{ObjectKey, PluginName, State};
+use model::{Millis, ObjectKey, PluginName, State};
 use spi::Route;
 
 use super::record::{Member, Records, record_name};
@@ -19,6 +19,9 @@ use crate::world::World;
 pub(super) const OFFERED: &str = "offered";
 /// The record of a route that exists, but not yet with this object's configuration.
 pub(super) const TAKEN: &str = "taken";
+
+/// How long after an apply a deletion counts as a part of it. `apply --prune` deletes in a later log entry.
+const PRUNE_DELAY: Millis = Millis::seconds(300);
 
 /// Adds the offered routes on these ports to the records. Returns their members, which the previous owner still holds.
 pub(super) fn take_offered(
@@ -104,9 +107,10 @@ impl Successor {
         // A port has one protocol, so another cannot serve before the removed route has gone.
         let is_alike =
             |it: &ingress::Route| it.listen == port && it.listen_protocol == removed.load_balancer_protocol;
+        let slack = if context.object.deleting { PRUNE_DELAY } else { Millis(0) };
         let mut all = Vec::new();
         for (key, object) in &context.state.objects {
-            let is_recent = object.committed_at >= context.object.committed_at;
+            let is_recent = object.committed_at + slack >= context.object.committed_at;
             if key == context.key() || key.kind != context.key().kind || object.deleting || !is_recent {
                 continue;
             }

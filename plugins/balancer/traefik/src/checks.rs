@@ -33,8 +33,8 @@ pub(crate) struct Admission {
 struct Memory {
     /// The probes whose results no call has used yet.
     running: BTreeMap<(Site, String, Probe), Shared<BoxFuture<'static, Probed>>>,
-    /// The sites of which a backend has answered, so that the plugin is known to be in their network.
-    reached: BTreeSet<Site>,
+    /// The backends that have once passed a probe, so that the plugin is known to be able to reach them.
+    reached: BTreeSet<(Site, String)>,
 }
 
 impl Admission {
@@ -56,8 +56,8 @@ impl Admission {
         task.map(|it| it.unwrap_or(Probed::Fails)).boxed().shared()
     }
 
-    /// Those of the backends that fail their check, or have not answered yet. If the plugin has never reached a backend of the site,
-    /// an unreachable backend is left to Traefik, which may be in another network.
+    /// Those of the backends that fail their check, or have not answered yet. A backend that the plugin has never reached is left to
+    /// Traefik, which may be in another network.
     pub(crate) async fn failing(
         &self,
         table: &RouteTable,
@@ -72,21 +72,23 @@ impl Admission {
         }));
         let _ = timeout(WAIT, join_all(probes.iter().map(|it| it.1.clone()))).await;
         let mut memory = self.memory();
-        memory
-            .running
-            .retain(|(site, id, _), _| table.get(site).is_some_and(|it| it.backends.contains_key(id)));
-        for (key, result) in &probes {
-            let Some(result) = result.peek() else { continue };
-            memory.running.remove(key);
-            memory.reached.extend((*result == Probed::Passes).then(|| key.0.clone()));
+        let exists =
+            |site: &Site, id: &String| table.get(site).is_some_and(|it| it.backends.contains_key(id));
+        memory.running.retain(|(site, id, _), _| exists(site, id));
+        memory.reached.retain(|(site, id)| exists(site, id));
+        let mut failing = Vec::new();
+        for (key, result) in probes {
+            let (backend, result) = ((key.0.clone(), key.1.clone()), result.peek().copied());
+            if result.is_some() {
+                memory.running.remove(&key);
+            }
+            match result {
+                Some(Probed::Passes) => drop(memory.reached.insert(backend)),
+                Some(Probed::Unreachable) if !memory.reached.contains(&backend) => {}
+                Some(Probed::Unreachable | Probed::Fails) | None => failing.push(backend),
+            }
         }
-        let fails = |site: &Site, result: Option<&Probed>| match result {
-            Some(Probed::Passes) => false,
-            Some(Probed::Unreachable) => memory.reached.contains(site),
-            Some(Probed::Fails) | None => true,
-        };
-        let failing = probes.into_iter().filter(|((site, ..), result)| fails(site, result.peek()));
-        failing.map(|((site, id, _), _)| (site, id)).collect()
+        failing
     }
 }
 

@@ -151,6 +151,14 @@ impl Traefik {
     }
 }
 
+/// The entry without the health check, if Traefik ignores that.
+fn as_checked(mut entry: Entry) -> Entry {
+    if health_path(&entry).is_none() {
+        (entry.route.health_monitor_path, entry.check) = (None, None);
+    }
+    entry
+}
+
 /// The sites and IDs of the backends that meet a condition.
 fn backends(table: &RouteTable, condition: impl Fn(&Site, &Entry, &str) -> bool) -> Vec<(Site, String)> {
     let all = table.iter().flat_map(|(site, entry)| entry.backends.keys().map(move |id| (site, entry, id)));
@@ -205,7 +213,9 @@ impl Balancers for Traefik {
         self.validate(name, route).await?;
         let site = Site::of(name, route.load_balancer_port)?;
         if let Some(entry) = route_table::load(&self.file)?.get(&site) {
-            self.admission.prober.check_change(entry, route, check.map(Into::into)).await?;
+            let after =
+                as_checked(Entry { route: route.clone(), check: check.map(Into::into), ..Entry::default() });
+            self.admission.prober.check_change(&as_checked(entry.clone()), &after.route, after.check).await?;
         }
         let put = |table: &mut RouteTable| {
             let mut changed = table.get(&site).cloned().unwrap_or_default();
