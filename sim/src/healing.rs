@@ -76,23 +76,23 @@ impl Story {
         {
             let mut provider = cluster.provider();
             provider.restarted = true;
-            provider.ill.clone_from(&ill);
+            provider.failing_check.clone_from(&ill);
         }
         self.until_whole(cluster, damage, true).await;
         let left: Vec<InstanceRef> = self::members(cluster).intersection(&ill).cloned().collect();
         if !left.is_empty() {
             self.break_promise(format!("{left:?} are ill and stay after {HEALED_IN:?}"));
         }
-        cluster.provider().ill.clear();
+        cluster.provider().failing_check.clear();
     }
 
     async fn many_fall_ill(&mut self, cluster: &mut Cluster, damage: &mut Damage) {
         self.count("many members ill at once");
         let members = members(cluster);
         let ill = some_of(&members, raft::between(3, members.len() as u64) as usize);
-        cluster.provider().ill = ill;
+        cluster.provider().failing_check = ill;
         self.is_left_alone(cluster, damage, "many were ill at once").await;
-        cluster.provider().ill.clear();
+        cluster.provider().failing_check.clear();
         let until = Instant::now() + PATIENCE;
         self.pass(cluster, damage, until).await;
     }
@@ -159,7 +159,7 @@ impl Story {
         let until = Instant::now() + HEALED_IN;
         while Instant::now() < until {
             let is_ill = {
-                let ill = cluster.provider().ill.clone();
+                let ill = cluster.provider().failing_check.clone();
                 members(cluster).iter().any(|it| ill.contains(it))
             };
             if !is_ill && !rolls(cluster) && judge::missing(cluster, &self.groups).is_empty() {

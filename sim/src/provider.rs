@@ -90,7 +90,7 @@ pub(crate) struct Provider {
     pub(crate) hidden: BTreeMap<InstanceRef, Instant>,
     pub(crate) drains_refused: bool,
     /// Instances that fail the flavor's check whatever they do, and one that fails it for five seconds in every ten.
-    pub(crate) ill: BTreeSet<InstanceRef>,
+    pub(crate) failing_check: BTreeSet<InstanceRef>,
     pub(crate) flaps: Option<InstanceRef>,
     /// An instance that has exited, whatever its flavor says.
     pub(crate) exited: Option<InstanceRef>,
@@ -171,7 +171,7 @@ impl Provider {
         let Some(it) = self.existing().find(|it| it.at == *at) else { return Health::Unknown };
         let flaps = self.flaps.as_ref() == Some(at) && it.created_at.elapsed().as_secs() % 10 < 5;
         match it.behaviour {
-            _ if flaps || self.ill.contains(at) => Health::Unhealthy,
+            _ if flaps || self.failing_check.contains(at) => Health::Unhealthy,
             _ if self.serves(it, Duration::ZERO) => Health::Healthy,
             Behaviour::NeverRuns => Health::Healthy,
             Behaviour::FallsSilent => Health::Unknown,

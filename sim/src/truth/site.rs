@@ -91,6 +91,6 @@ impl Machines for Arc<Mutex<Provider>> {
         let provider = self.lock().expect("the lock is not poisoned");
         let floor = provider.site.as_ref().map_or(0, Site::floor);
         // The managers trust a check that fails for only a few members, but never empty the load balancer for it.
-        if provider.ill.is_empty() { floor } else { floor.min(1) }
+        if provider.failing_check.is_empty() { floor } else { floor.min(1) }
     }
 }

@@ -251,12 +251,12 @@ impl Stack {
     async fn break_check(&mut self, name: &str) {
         let has_probe = self.shape.has_probe;
         let machines = Vec::from_iter(self.cluster.provider().running_machines().map(|it| it.at.clone()));
-        self.cluster.provider().ill.extend(machines.into_iter().filter(|_| has_probe));
+        self.cluster.provider().failing_check.extend(machines.into_iter().filter(|_| has_probe));
         self.pass(Duration::from_secs(20)).await;
         self.act(false).await;
         self.expect_demand(name).await;
         let now = Instant::now();
-        let misjudged = std::mem::take(&mut self.cluster.provider().ill);
+        let misjudged = std::mem::take(&mut self.cluster.provider().failing_check);
         self.site(|site| misjudged.iter().for_each(|it| site.lose(&it.id, now)));
     }
 
