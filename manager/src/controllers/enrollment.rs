@@ -1,39 +1,53 @@
 //! The controller of `enrollment`: one owned group for each entry.
-//!
-//! A record has the key of an entry as its name, and the ID of the member that the entry is for as its value.
+
+mod record;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use model::failpoints::{Protection, is_left_out};
 use model::objects::change::ReportedChanges;
 use model::objects::enrollment::{Enrollment, List};
+use model::objects::resource::is_data_type;
 use model::objects::{ObjectSpec, owned, reference};
 use model::observed::Item as Instance;
 use model::state::Lifecycle;
 use model::{GroupSpec, InstanceId, InstanceRef, ObjectKey, Opaque};
 use serde_json::json;
+use tokio::time::Instant;
 
 use super::context::Context;
 use super::controller::{Controller, Preview, Proposal};
-use super::selector::KeySelector;
+use super::selector::{KeySelector, PerInstance};
 use super::status::{Progress, Status, counted};
 use crate::spec_template::{self, describe};
 use crate::world::World;
+use record::{Record, Rendered};
 
 /// How many entries one log entry adds or removes.
 const MAX_CHANGES: usize = 100;
+/// How long a member's values must differ before its entry is replaced. One listing can lack tags or addresses.
+const CHANGE_DELAY: Duration = Duration::from_secs(30);
 
 pub(super) struct EnrollmentController {
     spec: Enrollment,
     selector: KeySelector,
+    rendered: PerInstance<Option<Rendered>>,
+    /// Since when each entry has been outdated, by its key.
+    outdated: BTreeMap<String, Instant>,
 }
 
 impl EnrollmentController {
     pub(super) fn new(spec: &ObjectSpec) -> Self {
         let spec = spec.read(Enrollment::read);
-        Self { selector: KeySelector::new(spec.key_selector.clone()), spec }
+        Self {
+            selector: KeySelector::new(spec.key_selector.clone()),
+            spec,
+            rendered: PerInstance::default(),
+            outdated: BTreeMap::new(),
+        }
     }
 
     /// The members, each with its description if a listing has shown it. A member counts until it is destroyed, so that it keeps
@@ -44,9 +58,9 @@ impl EnrollmentController {
             List::Fixed(list) => list.iter().map(|it| (it.id.clone(), Some(it.pack()))).collect(),
             List::Group(source) => {
                 let Some(view) = context.group(&source.group) else { return Vec::new() };
-                let has_entry =
-                    |it: &InstanceRef| context.object.records.values().any(|id| **id == *it.id.as_str());
-                // They come first, so that a successor with the same key takes the entry.
+                let has_entry = |it: &InstanceRef| {
+                    context.object.records.values().any(|text| Record::decode(text).member == it.id.as_str())
+                };
                 let former = view
                     .former_members()
                     .filter(|it| has_entry(it) && !is_left_out(Protection::EnrolledUntilGone));
@@ -56,6 +70,26 @@ impl EnrollmentController {
                     .collect()
             }
         }
+    }
+
+    fn is_ready<W: World>(&self, context: &mut Context<W>, member: &InstanceId) -> bool {
+        let List::Group(source) = &self.spec.list else { return true };
+        context
+            .group(&source.group)
+            .is_some_and(|view| view.members().any(|it| it.instance.id == *member && it.is_ready()))
+    }
+
+    /// The record that an entry for this member gets now. Without a template, the entry has the member's whole description, which
+    /// changes too often to be followed.
+    fn record(&mut self, member: &Arc<Instance>, level: u32) -> Record {
+        let template = Some(&self.spec.properties).filter(|it| !it.is_null() && level >= 4);
+        let rendered = template.and_then(|template| {
+            self.rendered.get(member, || {
+                let values = spec_template::render_all(template, &describe(&member.unpack())).ok()?;
+                Some(Rendered::new(&template.to_string(), values.as_json()))
+            })
+        });
+        Record { member: member.id.to_string(), rendered }
     }
 
     fn entry(&self, owner: &ObjectKey, key: &str, member: &Instance) -> Result<GroupSpec, String> {
@@ -97,7 +131,14 @@ impl<W: World> Controller<W> for EnrollmentController {
         let (mut changes, mut items) = (ReportedChanges::default(), Vec::new());
         for (id, listed) in self.members(context) {
             match listed.map(|it| (self.selector.key(&it), it)) {
-                Some((Ok(key), member)) => drop(wanted.insert(key, member)),
+                Some((Ok(key), member)) => {
+                    // A member keeps its entry while a successor with the same key exists beside it.
+                    let owns =
+                        object.records.get(&key).is_some_and(|it| Record::decode(it).member == id.as_str());
+                    if owns || !wanted.contains_key(&key) {
+                        wanted.insert(key, member);
+                    }
+                }
                 Some((Err(why), _)) => {
                     may_remove &= !self.spec.needs_all_keys;
                     items.push(Progress::Stalled.of(id.as_str(), why));
@@ -113,8 +154,10 @@ impl<W: World> Controller<W> for EnrollmentController {
                 }
             }
         }
+        let outdated = std::mem::take(&mut self.outdated);
         for key in BTreeSet::from_iter(wanted.keys().chain(object.records.keys())) {
-            let (id, recorded) = (owned::group_id(&owner, key), object.records.get(key));
+            let (id, recorded) =
+                (owned::group_id(&owner, key), object.records.get(key).map(|it| Record::decode(it)));
             let (view, has_room) =
                 (context.owned(&id), changes.records.len() + changes.destroy.len() < MAX_CHANGES);
             let mut item =
@@ -123,18 +166,51 @@ impl<W: World> Controller<W> for EnrollmentController {
                 (Some(member), None) if has_room => match self.entry(&owner, key, member) {
                     Ok(group) => {
                         changes.declare.push(group);
-                        changes.records.push((key.clone(), Some(member.id.to_string())));
+                        changes
+                            .records
+                            .push((key.clone(), Some(self.record(member, context.state.level).encode())));
                     }
                     Err(why) => item = Progress::Stalled.of(key, why),
                 },
-                (Some(member), Some(_))
-                    if has_room && recorded.is_none_or(|it| **it != *member.id.as_str()) =>
-                {
-                    changes.records.push((key.clone(), Some(member.id.to_string())));
+                (Some(member), Some(view)) => {
+                    let mut current = self.record(member, context.state.level);
+                    match recorded.as_ref().filter(|it| it.is_outdated_by(&current)) {
+                        Some(old) if is_data_type(&self.spec.plugin) => {
+                            item.message += "; its member has changed, but it stays because it may hold data";
+                            current.rendered.clone_from(&old.rendered);
+                        }
+                        Some(old) => {
+                            let since = outdated.get(key).copied().unwrap_or_else(Instant::now);
+                            self.outdated.insert(key.clone(), since);
+                            let left = CHANGE_DELAY.saturating_sub(since.elapsed());
+                            let is_due = left.is_zero() || old.member != current.member;
+                            if !is_due {
+                                context.wake_in(left);
+                            } else if has_room
+                                && view.state.lifecycle != Lifecycle::Destroying
+                                && self.is_ready(context, &member.id)
+                            {
+                                changes.destroy.push(id);
+                            }
+                            item.progress = item.progress.max(Progress::Converging);
+                            item.message =
+                                "its member has changed, so it is replaced when the member is ready"
+                                    .to_owned();
+                            current.clone_from(old);
+                        }
+                        // A template that fails now proves no change.
+                        None => current.rendered = current.rendered.or_else(|| recorded.clone()?.rendered),
+                    }
+                    if has_room && recorded.as_ref() != Some(&current) {
+                        changes.records.push((key.clone(), Some(current.encode())));
+                    }
                 }
                 (None, None) if has_room => changes.records.push((key.clone(), None)),
                 (None, Some(view))
-                    if may_remove && recorded.is_none_or(|it| !keyless.contains(&InstanceId::new(it))) =>
+                    if may_remove
+                        && recorded
+                            .as_ref()
+                            .is_none_or(|it| !keyless.contains(&InstanceId::new(&it.member))) =>
                 {
                     item.progress = item.progress.max(Progress::Converging);
                     changes

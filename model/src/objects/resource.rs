@@ -113,8 +113,13 @@ impl Resource {
         let instance = owned::read_instance(&field, &select);
         let text = instance.to_string();
         let depends = reference::all_in(&text).filter(|it| it.object.is_none()).map(|it| it.name).collect();
-        let name = plugin.as_str().replace("routetable", "");
-        let is_data_type = DATA_TYPES.iter().any(|it| name.contains(it));
-        Self { holds_data: field.get("HoldsData").flag().unwrap_or(is_data_type), plugin, instance, depends }
+        let holds_data = field.get("HoldsData").flag().unwrap_or_else(|| is_data_type(&plugin));
+        Self { holds_data, plugin, instance, depends }
     }
+}
+
+/// Whether the plugin's name suggests that its instances hold data.
+pub fn is_data_type(plugin: &PluginName) -> bool {
+    let name = plugin.as_str().replace("routetable", "");
+    DATA_TYPES.iter().any(|it| name.contains(it))
 }

@@ -167,6 +167,25 @@ async fn a_pool_numbers_its_instances_and_shrinks_from_the_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_entry_gets_the_values_of_a_successor_with_the_same_key_unless_it_holds_data() {
+    let cluster = Cluster::of(1).await;
+    let enrollment = |subtype: &str, member: &str| {
+        format!(
+            "---\nkind: enrollment\nmetadata: {{name: {subtype}}}\noptions: {{SourceKeySelector: db}}\nproperties:\n  \
+             List: [{{ID: {member}}}]\n  Instance: {{Plugin: simulator/{subtype}, Properties: {{host: '\\{{\\{{.ID\\}}\\}}'}}}}\n"
+        )
+    };
+    for member in ["first-host", "second-host"] {
+        apply(&cluster, &(enrollment("net", member) + &enrollment("disk", member)));
+    }
+    for (subtype, member) in [("net", "second-host"), ("disk", "first-host")] {
+        let entries = instances(&cluster, subtype).await;
+        assert!(entries.len() == 1 && has(&entries[0], member), "{entries:?}");
+    }
+    until_shown(&cluster, "enrollment/disk", "it may hold data").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_enrollment_follows_the_members_and_leaves_other_entries_alone() {
     let cluster = Cluster::of(1).await;
     let enrollment = |name: &str, destroys: bool| {
