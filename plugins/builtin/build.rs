@@ -2,6 +2,12 @@
 
 use std::path::Path;
 
+// These are dependencies only for their features; see Cargo.toml.
+use {
+    memchr as _, nom as _, num_traits as _, prost_reflect as _, rustix as _, serde as _, serde_core as _,
+    serde_json as _,
+};
+
 fn main() {
     let manifest = std::fs::read_to_string("Cargo.toml").expect("the manifest of this crate");
     let manifest: toml::Table = manifest.parse().expect("cargo has read it");

@@ -5,8 +5,6 @@
 
 mod actions;
 mod checks;
-mod limits;
-mod site;
 mod stack;
 
 use std::sync::Arc;
@@ -18,8 +16,6 @@ use model::spec::{Amount, Canary, OnFailure};
 use model::{Allocation, GroupId, GroupState, InstanceId, Millis, Phase, Updating};
 use tokio::time::Instant;
 
-pub(crate) use self::limits::Limits;
-pub(crate) use self::site::Site;
 use crate::cluster::Cluster;
 use crate::damage::Damage;
 use crate::provider::{Behaviour, version_of};

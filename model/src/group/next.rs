@@ -22,28 +22,8 @@ impl Acts {
         }
     }
 
-    /// What nothing moves for is an operator's, and so is what the managers can only try again.
     pub fn for_the_end_of(wait: &Wait) -> Self {
-        match wait {
-            Wait::Operator { .. }
-            | Wait::Ceiling
-            | Wait::Manager { .. }
-            | Wait::Plugin { .. }
-            | Wait::Validation { .. } => Acts::Operator,
-            Wait::Overdue { replaced: true, .. } | Wait::Held { .. } => Acts::Managers,
-            // Nothing moves until then, and then by itself.
-            wait if wait.is_at_rest() && wait.until().is_none() => Acts::Operator,
-            _ => Acts::Managers,
-        }
-    }
-}
-
-/// How likely the wait is the cause of the others; the lowest first. A wait for an operator that stops the whole group comes first.
-pub(crate) fn rank(wait: &Wait) -> u8 {
-    match Acts::for_the_end_of(wait) {
-        Acts::Operator if matches!(wait, Wait::Plugin { .. }) || wait.subject().is_empty() => 0,
-        Acts::Operator => 1,
-        Acts::Managers => 2,
+        if wait.needs_operator() { Acts::Operator } else { Acts::Managers }
     }
 }
 

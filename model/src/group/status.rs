@@ -276,7 +276,7 @@ pub fn status(
     let all = seen.map_or(&[][..], |(_, plan)| &plan.waits[..]);
     // The waits of many members must not crowd out their cause. The order stays that of the plan.
     let mut shown = Vec::from_iter(0..all.len());
-    shown.sort_by_cached_key(|at| crate::next::rank(&all[*at]));
+    shown.sort_by_cached_key(|at| all[*at].rank());
     shown.truncate(MOST_REASONS);
     shown.sort_unstable();
     let waits: Vec<Wait> = shown.into_iter().map(|at| all[at].clone()).collect();

@@ -7,7 +7,9 @@ use model::plugin::PluginClass;
 use model::{InstanceRef, PluginName, tags};
 use tokio::time::Instant;
 
-use super::{Instance, Provider, class};
+use super::instance::Instance;
+use super::listing::class;
+use super::state::Provider;
 
 /// How long an operator's order waits at least for a drain that is refused.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);

@@ -9,9 +9,10 @@ use model::tags::{self, Tags};
 use model::{Description, InstanceState, Millis, Opaque, PluginName, RunStatus};
 use tokio::time::Instant;
 
+use super::instance::{Behaviour, Instance};
 use super::nodes::NODES;
+use super::state::Provider;
 use super::zones::{ZONES, zone_name, zones_of};
-use super::{Behaviour, Instance, Provider};
 
 /// How far the listings of `ours/b` lag behind. The plugin declares this.
 const LAG: Millis = Millis::seconds(20);

@@ -6,7 +6,8 @@ use std::time::Duration;
 use model::{Description, InstanceId, Opaque};
 use tokio::time::Instant;
 
-use super::{Instance, Provider};
+use super::instance::Instance;
+use super::state::Provider;
 
 /// The plugin that lists the nodes. A node has the ID of its machine.
 pub(crate) const NODES: &str = "nodes";

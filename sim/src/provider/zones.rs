@@ -7,7 +7,8 @@ use manager::Work;
 use model::spec::Template;
 use model::{Opaque, Outcome, Part, PluginName, Slot, tags};
 
-use super::{Behaviour, Instance, Provider, refused};
+use super::instance::{Behaviour, Instance};
+use super::state::{Provider, refused};
 
 pub(crate) const ZONES: usize = 3;
 pub(crate) const SELECTOR: &str = "zones";

@@ -1,13 +1,14 @@
 //! The guarantees that are checked against the ground truth, at every call to the provider.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use model::{InstanceRef, Slot};
+use model::{InstanceRef, Slot, tags};
 use tokio::time::Instant;
 
-use super::limits::{GRACE, Limits};
-use crate::provider::{Instance, Provider};
+use crate::balancer::Machines;
+use crate::provider::{GRACE, Instance, Limits, Provider, Site};
 
 /// How long the managers may take to notice that a new member serves.
 const READINESS_GRACE: Duration = Duration::from_secs(10);
@@ -64,5 +65,33 @@ impl Provider {
             Slot::Ordinal(_) if limits.removals_left > 0 => limits.removals_left -= 1,
             _ => self.violate(format!("the disk of slot {slot} was deleted while the slot exists")),
         }
+    }
+}
+
+impl Machines for Arc<Mutex<Provider>> {
+    fn answers(&self, id: &str, port: u32) -> Option<String> {
+        let provider = self.lock().expect("the lock is not poisoned");
+        let it = provider.find(id).filter(|it| provider.serves(it, Duration::ZERO))?;
+        // An instance from the warm pool has another slot than the one that it was created in.
+        let slot = if it.was_stopped { id.to_owned() } else { it.slot.to_string() };
+        (provider.site.as_ref()?.ports[it.version] == port).then(|| format!("{}/{slot}", it.group()))
+    }
+
+    fn serves(&self, id: &str) -> bool {
+        let provider = self.lock().expect("the lock is not poisoned");
+        provider.find(id).is_some_and(|it| provider.serves(it, Duration::ZERO))
+    }
+
+    fn is_due(&self, id: &str) -> bool {
+        let provider = self.lock().expect("the lock is not poisoned");
+        let interrupted = provider.find(id).filter(|it| it.tags.contains_key(tags::INTERRUPTED));
+        interrupted.and_then(|it| it.gone_at).is_some_and(|it| it <= Instant::now() + Duration::from_secs(60))
+    }
+
+    fn floor(&self) -> usize {
+        let provider = self.lock().expect("the lock is not poisoned");
+        let floor = provider.site.as_ref().map_or(0, Site::floor);
+        // The managers trust a check that fails for only a few members, but never empty the load balancer for it.
+        if provider.failing_check.is_empty() { floor } else { floor.min(1) }
     }
 }

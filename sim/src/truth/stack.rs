@@ -17,11 +17,10 @@ use tokio::time::Instant;
 
 use self::shape::{FIRST, MAX_SIZE, Shape};
 use super::one_of;
-use super::site::Site;
 use crate::balancer::Balancer;
 use crate::cluster::Cluster;
 use crate::damage::Damage;
-use crate::provider::{Behaviour, Instance};
+use crate::provider::{Behaviour, Instance, Site};
 use crate::rollout::BOOTS;
 use crate::story::{Run, Story};
 

@@ -323,6 +323,25 @@ impl Wait {
         }
     }
 
+    /// Whether the wait does not end by itself, or the managers can only try again.
+    pub(crate) fn needs_operator(&self) -> bool {
+        match self {
+            Wait::Operator { .. }
+            | Wait::Ceiling
+            | Wait::Manager { .. }
+            | Wait::Plugin { .. }
+            | Wait::Validation { .. } => true,
+            Wait::Overdue { replaced: true, .. } | Wait::Held { .. } => false,
+            wait => wait.is_at_rest() && wait.until().is_none(),
+        }
+    }
+
+    /// How likely the wait is the cause of others; the lowest first. That is a wait for an operator that stops the whole group.
+    pub(crate) fn rank(&self) -> u8 {
+        let stops_all = matches!(self, Wait::Plugin { .. }) || self.subject().is_empty();
+        if self.needs_operator() { u8::from(!stops_all) } else { 2 }
+    }
+
     /// Nothing moves because of it, and nothing has to be looked at more often.
     pub fn is_at_rest(&self) -> bool {
         match self {

@@ -8,28 +8,28 @@ use tokio::time::Instant;
 
 /// How long the managers may take to notice that a member has failed, or to act on a new size. It covers a health check, a slow
 /// listing and an election.
-pub(super) const GRACE: Duration = Duration::from_secs(30);
+pub(crate) const GRACE: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(crate) struct Limits {
-    pub(super) updating: Updating,
+    pub(crate) updating: Updating,
     /// Every allocation so far, with the time at which it was replaced.
     allocations: Vec<(Allocation, Option<Instant>)>,
     /// The versions that the operator has promoted, and the first one.
-    pub(super) trusted: BTreeSet<usize>,
+    pub(crate) trusted: BTreeSet<usize>,
     /// The logical IDs that the operator has removed.
-    pub(super) removed: BTreeSet<Slot>,
+    pub(crate) removed: BTreeSet<Slot>,
     /// How many more numbered slots the operator has removed than disks were deleted.
-    pub(super) removals_left: usize,
+    pub(crate) removals_left: usize,
 }
 
 impl Limits {
-    pub(super) fn allocation(&self) -> &Allocation {
+    pub(crate) fn allocation(&self) -> &Allocation {
         &self.allocations.last().expect("the group is declared").0
     }
 
     /// Called before the operator sends a new allocation.
-    pub(super) fn allow(&mut self, allocation: Allocation) {
+    pub(crate) fn allow(&mut self, allocation: Allocation) {
         if let Some((before, end)) = self.allocations.last_mut() {
             *end = Some(Instant::now());
             self.removals_left += before.count().saturating_sub(allocation.count());
@@ -41,7 +41,7 @@ impl Limits {
     }
 
     /// The fewest serving members that a recent allocation allows.
-    pub(super) fn floor(&self) -> usize {
+    pub(crate) fn floor(&self) -> usize {
         let recent = self.allocations.iter().filter(|(_, end)| end.is_none_or(|it| it.elapsed() <= GRACE));
         let floor = |it: &Allocation| it.count().saturating_sub(self.updating.disruption(it).unavailable);
         recent.map(|(it, _)| floor(it)).min().unwrap_or_default()

@@ -1,15 +1,11 @@
 //! The ground truth of a whole stack: what clients need, and which machines answer them.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use model::InstanceId;
 use model::spec::Template;
-use model::{InstanceId, tags};
 use tokio::time::Instant;
-
-use crate::balancer::Machines;
-use crate::provider::Provider;
 
 /// How long the managers may act on an earlier demand, or count on a machine that has failed. It covers `ScaleDownDelay`, a
 /// health check, a slow listing and an election.
@@ -20,9 +16,9 @@ pub(crate) struct Site {
     /// The members that clients need, each since a time.
     demands: Vec<(usize, Instant)>,
     /// `MaxUnavailable`.
-    pub(super) unavailable: usize,
+    pub(crate) unavailable: usize,
     /// The port of each version, by its number.
-    pub(super) ports: Vec<u32>,
+    pub(crate) ports: Vec<u32>,
     /// The flavor checks each member at its address. Otherwise it calls every member healthy.
     pub(crate) has_probe: bool,
     /// The machines that a fault has taken out of service, each from a time and until a time.
@@ -38,25 +34,25 @@ impl Site {
         self.demands.last().map_or(0, |it| it.0)
     }
 
-    pub(super) fn set_demand(&mut self, demand: usize) {
+    pub(crate) fn set_demand(&mut self, demand: usize) {
         self.demands.push((demand, Instant::now()));
     }
 
     /// The managers are not to blame if this machine is missing from `from` until shortly after [`Site::end_losses`].
-    pub(super) fn lose(&mut self, id: &InstanceId, from: Instant) {
+    pub(crate) fn lose(&mut self, id: &InstanceId, from: Instant) {
         self.losses.push((id.clone(), from, None));
     }
 
     /// The announced losses count from now on. A new leader's clock can be days ahead, and then their deadlines have passed.
-    pub(super) fn hasten_losses(&mut self) {
+    pub(crate) fn hasten_losses(&mut self) {
         self.losses.iter_mut().for_each(|(_, from, _)| *from = Instant::now().min(*from));
     }
 
-    pub(super) fn end_losses(&mut self) {
+    pub(crate) fn end_losses(&mut self) {
         self.losses.iter_mut().for_each(|(.., until)| _ = until.get_or_insert_with(Instant::now));
     }
 
-    fn floor(&self) -> usize {
+    pub(crate) fn floor(&self) -> usize {
         let recent = self.demands.iter().rposition(|(_, since)| since.elapsed() > GRACE).unwrap_or(0);
         let demand = self.demands[recent..].iter().map(|it| it.0).min().unwrap_or(0);
         let counts = |(_, from, until): &&(InstanceId, Instant, Option<Instant>)| {
@@ -64,33 +60,5 @@ impl Site {
         };
         let lost = BTreeSet::from_iter(self.losses.iter().filter(counts).map(|it| &it.0));
         demand.saturating_sub(self.unavailable + lost.len())
-    }
-}
-
-impl Machines for Arc<Mutex<Provider>> {
-    fn answers(&self, id: &str, port: u32) -> Option<String> {
-        let provider = self.lock().expect("the lock is not poisoned");
-        let it = provider.find(id).filter(|it| provider.serves(it, Duration::ZERO))?;
-        // An instance from the warm pool has another slot than the one that it was created in.
-        let slot = if it.was_stopped { id.to_owned() } else { it.slot.to_string() };
-        (provider.site.as_ref()?.ports[it.version] == port).then(|| format!("{}/{slot}", it.group()))
-    }
-
-    fn serves(&self, id: &str) -> bool {
-        let provider = self.lock().expect("the lock is not poisoned");
-        provider.find(id).is_some_and(|it| provider.serves(it, Duration::ZERO))
-    }
-
-    fn is_due(&self, id: &str) -> bool {
-        let provider = self.lock().expect("the lock is not poisoned");
-        let interrupted = provider.find(id).filter(|it| it.tags.contains_key(tags::INTERRUPTED));
-        interrupted.and_then(|it| it.gone_at).is_some_and(|it| it <= Instant::now() + Duration::from_secs(60))
-    }
-
-    fn floor(&self) -> usize {
-        let provider = self.lock().expect("the lock is not poisoned");
-        let floor = provider.site.as_ref().map_or(0, Site::floor);
-        // The managers trust a check that fails for only a few members, but never empty the load balancer for it.
-        if provider.failing_check.is_empty() { floor } else { floor.min(1) }
     }
 }
