@@ -35,6 +35,22 @@ async fn a_refused_slot_is_left_alone_for_twice_as_long_each_time_and_no_other_w
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_refused_slot_backs_off_while_removed_members_linger() {
+    let world = Tabletop::new();
+    let manager = Alone::with(world.clone()).await;
+    manager.commit(group("web", 3, "v1")).await;
+    manager.until_ready("web").await;
+    world.ends(CallKind::Destroy, Fate::Lost);
+    world.ends(CallKind::Provision, Fate::Refused);
+    manager.commit(group("web", 1, "v1")).await;
+    world.until("two are being destroyed", |table| table.calls(CallKind::Destroy).count() >= 2).await;
+    manager.commit(group("web", 2, "v1")).await;
+    world.until("a slot was refused five times", |table| table.calls(CallKind::Provision).count() >= 8).await;
+    let all = calls(&world, CallKind::Provision);
+    assert!(all[7].at - all[6].at > Duration::from_secs(3), "{all:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slot_that_was_filled_begins_with_the_shortest_pause_again() {
     let world = Tabletop::new();
     let manager = Alone::with(world.clone()).await;
