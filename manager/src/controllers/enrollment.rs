@@ -72,7 +72,19 @@ impl EnrollmentController {
         }
     }
 
-    fn is_ready<W: World>(&self, context: &mut Context<W>, member: &InstanceId) -> bool {
+    /// Whether an entry that has been outdated `since` then is replaced now.
+    fn is_replacement_due<W: World>(
+        &self,
+        context: &mut Context<W>,
+        entry: &Record,
+        member: &InstanceId,
+        since: Instant,
+    ) -> bool {
+        let left = CHANGE_DELAY.saturating_sub(since.elapsed());
+        if entry.member == member.as_str() && !left.is_zero() {
+            context.wake_in(left);
+            return false;
+        }
         let List::Group(source) = &self.spec.list else { return true };
         context
             .group(&source.group)
@@ -182,20 +194,11 @@ impl<W: World> Controller<W> for EnrollmentController {
                         Some(old) => {
                             let since = outdated.get(key).copied().unwrap_or_else(Instant::now);
                             self.outdated.insert(key.clone(), since);
-                            let left = CHANGE_DELAY.saturating_sub(since.elapsed());
-                            let is_due = left.is_zero() || old.member != current.member;
-                            if !is_due {
-                                context.wake_in(left);
-                            } else if has_room
-                                && view.state.lifecycle != Lifecycle::Destroying
-                                && self.is_ready(context, &member.id)
-                            {
-                                changes.destroy.push(id);
-                            }
+                            let can_go = has_room && view.state.lifecycle != Lifecycle::Destroying;
+                            let is_due = self.is_replacement_due(context, old, &member.id, since);
+                            changes.destroy.extend((can_go && is_due).then_some(id));
                             item.progress = item.progress.max(Progress::Converging);
-                            item.message =
-                                "its member has changed, so it is replaced when the member is ready"
-                                    .to_owned();
+                            item.message = "is replaced when its changed member is ready".to_owned();
                             current.clone_from(old);
                         }
                         // A template that fails now proves no change.
