@@ -263,12 +263,17 @@ impl Attack {
         *self.faults.entry(fault).or_default() += 1;
     }
 
-    /// Whether it is heard that a manager is to be so.
+    /// Whether the cluster has accepted the manager's new role.
     async fn set_member_role(&self, i: usize, role: pb::MemberRole) -> bool {
+        self.request_role(i, role).await.is_some()
+    }
+
+    /// If the cluster has accepted the manager's new role: whether that role is in effect already.
+    async fn request_role(&self, i: usize, role: pb::MemberRole) -> Option<bool> {
         let name = format!("m{}", i + 1);
         let names = [name.as_str()];
         let asked = self.cluster.set_member_role(&names, role, true);
-        matches!(tokio::time::timeout(Duration::from_secs(4), asked).await, Ok(Ok(_)))
+        tokio::time::timeout(Duration::from_secs(4), asked).await.ok()?.ok()
     }
 
     /// Mends everything, and waits until the group is as declared; gives the time it took.

@@ -11,6 +11,7 @@ use rand::{RngExt, SeedableRng};
 use rustix::process::Signal;
 use spi::{Call, Instances};
 
+use super::networks::leaves;
 use super::{Attack, DEMOTED, GROUP, short};
 
 /// The bounds of a group that is scaled.
@@ -244,7 +245,12 @@ impl Attack {
             return;
         }
         self.count("a manager removed for good, and another in its place");
-        if self.set_member_role(i, pb::MemberRole::Removed).await {
+        // A leader that removes itself replies while it still votes. Wiping it then could cost the quorum.
+        let is_out = match self.request_role(i, pb::MemberRole::Removed).await {
+            Some(false) => leaves(|| self.cluster.manager_mut(i).ended().is_some()).await,
+            done => done.is_some(),
+        };
+        if is_out {
             self.cluster.kill(i);
             self.wipe(i);
             self.has_joined |= i == 0;

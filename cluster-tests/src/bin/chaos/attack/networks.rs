@@ -30,7 +30,7 @@ fn largest_file(directory: &Path) -> u64 {
 }
 
 /// Waits until a process ends by itself; false if it does not in time.
-async fn leaves(mut ended: impl FnMut() -> bool) -> bool {
+pub(super) async fn leaves(mut ended: impl FnMut() -> bool) -> bool {
     let began = Instant::now();
     until("it leaves, or its time is over", async || {
         (ended() || began.elapsed() > LEAVES_IN).then_some(began.elapsed() <= LEAVES_IN)
