@@ -93,7 +93,7 @@ impl IngressController {
         let mut names: BTreeSet<PluginName> = wanted.balancers.keys().cloned().collect();
         names.extend(Records::all(&context.object).into_keys());
         let (mut not_serving, mut silent) = (BTreeSet::new(), BTreeSet::new());
-        let mut unconfirmed = BTreeSet::<&InstanceRef>::new();
+        let mut unconfirmed = BTreeSet::new();
         let mut results = BTreeMap::new();
         for of_plugin in Vec::from_iter(&names).chunk_by(|one, next| one.lookup() == next.lookup()) {
             results.extend(self.sync(context, of_plugin, wanted, newer_than).await);
@@ -104,6 +104,7 @@ impl IngressController {
                     status.items.extend(steps.items);
                     status.traffic.unserved.extend(steps.unserved);
                     not_serving.extend(steps.not_serving);
+                    unconfirmed.extend(steps.unconfirmed);
                     self.failing_since.remove(name);
                     status.traffic.carrying.extend(steps.carrying.iter().map(|port| claim(name, *port)));
                     self.carrying.insert(name.clone(), steps.carrying);
@@ -114,7 +115,7 @@ impl IngressController {
                     // After one lost reply, a backend may still be draining.
                     let since = self.failing_since.entry(name.clone()).or_insert_with(Instant::now);
                     if since.elapsed() >= Duration::from_millis(self.spec.drain_timeout.0) {
-                        unconfirmed.extend(members);
+                        unconfirmed.extend(members.cloned());
                         silent.insert(name);
                     } else {
                         not_serving.extend(members.cloned());

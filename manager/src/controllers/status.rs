@@ -11,7 +11,7 @@ use model::{GroupId, InstanceRef};
 pub(crate) struct Traffic {
     /// They get requests on all their routes.
     pub(super) served: BTreeSet<InstanceRef>,
-    /// Every load balancer that answers serves them, but another one does not answer.
+    /// No load balancer reports a problem with them, but one does not answer, or one of their routes has another owner.
     pub(super) unconfirmed: BTreeSet<InstanceRef>,
     /// A load balancer reports that it does not serve them on a route of the spec.
     pub(super) unserved: BTreeSet<InstanceRef>,

@@ -67,6 +67,8 @@ pub(super) struct Steps {
     pub(super) not_serving: BTreeSet<InstanceRef>,
     /// Those of `not_serving` that a route of the spec does not serve.
     pub(super) unserved: BTreeSet<InstanceRef>,
+    /// The members behind a route of the spec that still has another owner. Nothing shows whether they can serve it.
+    pub(super) unconfirmed: BTreeSet<InstanceRef>,
     pub(super) carrying: BTreeSet<u32>,
     /// The new port of each route that still leads to another one.
     next_ports: BTreeMap<u32, u32>,
@@ -150,6 +152,7 @@ impl<'a> Inputs<'a> {
             let recorded = self.records.routes.get(&port);
             if let Some(why) = recorded.is_none().then(|| self.other_owner(route, actual)).flatten() {
                 steps.items.push(Progress::Stalled.of(name, why));
+                steps.unconfirmed.extend(entry.members().filter(|_| !config.is_discovered).cloned());
                 continue;
             }
             // A discovered route that the load balancer refuses must not keep members from counting as served.
@@ -396,5 +399,14 @@ mod tests {
             let steps = plan(vec![WantedEntry { routes, ..entry("web") }], &Records::default());
             assert_eq!((steps.put_routes.len(), steps.not_serving.is_empty()), (1, is_discovered));
         }
+    }
+
+    #[test]
+    fn a_route_of_another_owner_confirms_no_member() {
+        let route = |port| Route { load_balancer_port: 80, port, ..Route::default() };
+        let actual = BalancerState { routes: vec![route(9090)], ..BalancerState::default() };
+        let routes = vec![RouteConfig { route: route(8080), check: None, is_discovered: false }];
+        let steps = plan_for(vec![WantedEntry { routes, ..entry("web") }], &Records::default(), &actual);
+        assert_eq!(steps.unconfirmed, [member("web").1].into());
     }
 }
