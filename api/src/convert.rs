@@ -192,7 +192,7 @@ pub fn group(status: &GroupStatus, template: &Template, slots: &[SlotStatus]) ->
         addresses: Vec::new(),
         zone: String::new(),
     };
-    let next = Next { group: &status.id, plugin: &template.instance.plugin };
+    let next = Next { group: &status.id, plugin: &template.instance.plugin, waits: &status.waits };
     pb::Group {
         id: status.id.to_string(),
         revision: status.revision.0,

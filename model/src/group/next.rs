@@ -33,12 +33,16 @@ pub struct Next<'a> {
     pub group: &'a GroupId,
     /// The instance plugin of its template.
     pub plugin: &'a PluginName,
+    /// All waits of the group.
+    pub waits: &'a [Wait],
 }
 
 impl Next<'_> {
     /// The command that an operator types, if there is one.
     pub fn after(self, wait: &Wait) -> Option<String> {
-        let Next { group, plugin, .. } = self;
+        let Next { group, plugin, waits } = self;
+        let stops_replacements =
+            |it: &&Wait| matches!(it, Wait::Paused { .. } | Wait::Validation { was_accepted: true, .. });
         let command = match wait {
             Wait::Paused { .. } => format!("group resume {group}"),
             Wait::Rollout {
@@ -58,6 +62,9 @@ impl Next<'_> {
             | Wait::NotRunning { slot, .. }
                 if Acts::for_the_end_of(wait) == Acts::Operator =>
             {
+                if let Some(cause) = waits.iter().find(stops_replacements) {
+                    return self.after(cause);
+                }
                 format!("instance replace {group}/{slot}")
             }
             Wait::Protected { instance } => format!("instance unprotect {instance}"),
@@ -88,7 +95,7 @@ mod tests {
     use crate::time::Timestamp;
 
     fn next(wait: &Wait) -> Option<String> {
-        Next { group: &"web".into(), plugin: &"simulator".into() }.after(wait)
+        Next { group: &"web".into(), plugin: &"simulator".into(), waits: &[] }.after(wait)
     }
 
     fn unhealthy(until: Option<Timestamp>) -> Wait {
@@ -121,6 +128,17 @@ mod tests {
         ] {
             assert_eq!(Acts::for_the_end_of(&wait), acts, "{wait:?}");
             assert!(acts == Acts::Operator || next(&wait).is_none(), "{wait:?}");
+        }
+    }
+
+    #[test]
+    fn no_replacement_is_suggested_while_none_can_happen() {
+        for (cause, command) in [
+            (Wait::Validation { message: String::new(), was_accepted: true }, "infrakit plugin ls"),
+            (Wait::Paused { since: Timestamp(0), by: String::new() }, "infrakit group resume web"),
+        ] {
+            let next = Next { group: &"web".into(), plugin: &"simulator".into(), waits: &[cause] };
+            assert_eq!(next.after(&unhealthy(None)).as_deref(), Some(command));
         }
     }
 }
