@@ -87,6 +87,10 @@ pub enum Protection {
     InheritedRoute,
     /// An interrupted member keeps its entry in an enrollment until it is gone.
     EnrolledUntilGone,
+    /// An enrollment's entry is replaced when the values of its member change.
+    EntryFollows,
+    /// Such a change counts only when a later listing confirms it.
+    ConfirmedChange,
 }
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
@@ -128,7 +132,7 @@ pub const OF_ROLLOUTS: [(&str, &[Protection]); 9] = [
 
 /// The failpoints that only the simulation of whole stacks notices. The breaker also keeps the backends that a new leader
 /// misjudges, so that protection is left out together with `UnlistedIsUnknown`.
-pub const OF_STACKS: [(&str, &[Protection]); 9] = [
+pub const OF_STACKS: [(&str, &[Protection]); 11] = [
     ("unlisted-is-unknown+distrusted-stay", &[Protection::UnlistedIsUnknown, Protection::DistrustedStay]),
     ("distrusted-stay", &[Protection::DistrustedStay]),
     ("reachable-capacity", &[Protection::ReachableCapacity]),
@@ -138,6 +142,8 @@ pub const OF_STACKS: [(&str, &[Protection]); 9] = [
     ("warm-pool-restart", &[Protection::WarmPoolRestart]),
     ("inherited-route", &[Protection::InheritedRoute]),
     ("enrolled-until-gone", &[Protection::EnrolledUntilGone]),
+    ("entry-follows", &[Protection::EntryFollows]),
+    ("confirmed-change", &[Protection::ConfirmedChange]),
 ];
 
 /// Those that real processes can leave out, in the same way.

@@ -48,6 +48,8 @@ const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUT
     ("warm-pool-restart", Stacks, &[6], 501, "was created before the restart"),
     ("inherited-route", Stacks, &[12], 501, "must serve"),
     ("enrolled-until-gone", Stacks, &[3], 501, "lost its entry while it served"),
+    ("entry-follows", Stacks, &[14], 501, "the entries are"),
+    ("confirmed-change", Stacks, &[14], 501, "lost its entry while it served"),
 ];
 
 /// Checks the failpoint of this name, or `each`, and prints a table.

@@ -73,6 +73,11 @@ impl GroupView {
         Some(&self.assessment.as_ref()?.observed.seen(member)?.description)
     }
 
+    /// When the latest listing of the member's plugin began.
+    pub(super) fn listed_at(&self, member: &InstanceRef) -> Option<Timestamp> {
+        Some(self.assessment.as_ref()?.observed.views.get(&member.plugin)?.taken_at)
+    }
+
     /// An owned group as an item of its object's status.
     pub(super) fn item(&self, name: &str) -> Item {
         let (id, seen) = (&self.state.spec.id, self.assessment.as_ref().map(|it| (&it.observed, &it.plan)));

@@ -4,7 +4,6 @@ mod record;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use model::failpoints::{Protection, is_left_out};
@@ -14,9 +13,8 @@ use model::objects::resource::is_data_type;
 use model::objects::{ObjectSpec, owned, reference};
 use model::observed::Item as Instance;
 use model::state::Lifecycle;
-use model::{GroupSpec, InstanceId, InstanceRef, ObjectKey, Opaque};
+use model::{GroupSpec, InstanceId, InstanceRef, Millis, ObjectKey, Opaque, Timestamp};
 use serde_json::json;
-use tokio::time::Instant;
 
 use super::context::Context;
 use super::controller::{Controller, Preview, Proposal};
@@ -28,15 +26,15 @@ use record::{Record, Rendered};
 
 /// How many entries one log entry adds or removes.
 const MAX_CHANGES: usize = 100;
-/// How long a member's values must differ before its entry is replaced. One listing can lack tags or addresses.
-const CHANGE_DELAY: Duration = Duration::from_secs(30);
+/// An entry is replaced when two listings this far apart show other values for its member. One listing can lack tags or addresses.
+const CHANGE_DELAY: Millis = Millis::seconds(30);
 
 pub(super) struct EnrollmentController {
     spec: Enrollment,
     selector: KeySelector,
     rendered: PerInstance<Option<Rendered>>,
     /// Since when each entry has been outdated, by its key.
-    outdated: BTreeMap<String, Instant>,
+    outdated: BTreeMap<String, Timestamp>,
 }
 
 impl EnrollmentController {
@@ -78,17 +76,16 @@ impl EnrollmentController {
         context: &mut Context<W>,
         entry: &Record,
         member: &InstanceId,
-        since: Instant,
+        since: Timestamp,
     ) -> bool {
-        let left = CHANGE_DELAY.saturating_sub(since.elapsed());
-        if entry.member == member.as_str() && !left.is_zero() {
-            context.wake_in(left);
-            return false;
-        }
         let List::Group(source) = &self.spec.list else { return true };
-        context
-            .group(&source.group)
-            .is_some_and(|view| view.members().any(|it| it.instance.id == *member && it.is_ready()))
+        let Some(view) = context.group(&source.group) else { return false };
+        let is_confirmed = |it: &InstanceRef| {
+            entry.member != member.as_str()
+                || view.listed_at(it).is_some_and(|at| at >= since + CHANGE_DELAY)
+                || is_left_out(Protection::ConfirmedChange)
+        };
+        view.members().any(|it| it.instance.id == *member && it.is_ready() && is_confirmed(&it.instance))
     }
 
     /// The record that an entry for this member gets now. Without a template, the entry has the member's whole description, which
@@ -186,17 +183,20 @@ impl<W: World> Controller<W> for EnrollmentController {
                 },
                 (Some(member), Some(view)) => {
                     let mut current = self.record(member, context.state.level);
-                    match recorded.as_ref().filter(|it| it.is_outdated_by(&current)) {
+                    let follows = !is_left_out(Protection::EntryFollows);
+                    match recorded.as_ref().filter(|it| follows && it.is_outdated_by(&current)) {
                         Some(old) if is_data_type(&self.spec.plugin) => {
                             item.message += "; its member has changed, but it stays because it may hold data";
                             current.rendered.clone_from(&old.rendered);
                         }
                         Some(old) => {
-                            let since = outdated.get(key).copied().unwrap_or_else(Instant::now);
+                            let since = outdated.get(key).copied().unwrap_or_else(|| context.now());
                             self.outdated.insert(key.clone(), since);
                             let can_go = has_room && view.state.lifecycle != Lifecycle::Destroying;
                             let is_due = self.is_replacement_due(context, old, &member.id, since);
                             changes.destroy.extend((can_go && is_due).then_some(id));
+                            // A listing that repeats the last one wakes no controller of a pool.
+                            context.wake_in(std::time::Duration::from_millis(CHANGE_DELAY.0));
                             item.progress = item.progress.max(Progress::Converging);
                             item.message = "is replaced when its changed member is ready".to_owned();
                             current.clone_from(old);

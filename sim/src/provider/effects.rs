@@ -51,6 +51,7 @@ impl Provider {
         let at = InstanceRef { id: InstanceId::new(id), plugin };
         let mut instance = Instance::new(at.clone(), slot.clone(), work.tags.clone(), work.intent.id);
         (instance.zone, instance.is_interim) = (zone, work.known.template != work.spec.template);
+        instance.properties = work.known.template.instance.properties.as_json().to_owned();
         listing::delay_listing(&mut instance);
         if self.boots.1 > 0 {
             instance.booted_at += Duration::from_millis(raft::between(self.boots.0, self.boots.1));

@@ -30,6 +30,10 @@ pub(crate) struct Instance {
     pub(crate) version: usize,
     pub(crate) behaviour: Behaviour,
     pub(crate) tags: Tags,
+    /// The properties that it was created with, as JSON.
+    pub(crate) properties: String,
+    /// A value that listings report. It starts at 0, and rises when the provider moves the machine.
+    pub(crate) rack: usize,
     /// The position in the log of the intent that created it.
     pub(crate) claim: IntentId,
     /// It was created from the stable template during a rollout, so the rollout still has to replace it.
@@ -68,6 +72,8 @@ impl Instance {
             version: 0,
             behaviour: Behaviour::Works,
             tags,
+            properties: String::new(),
+            rack: 0,
             claim,
             is_interim: false,
             created_at: now,

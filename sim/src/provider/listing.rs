@@ -68,6 +68,7 @@ impl Provider {
             NODES => self.describe_nodes(),
             _ => self.existing().filter(is_listed).map(|it| self.describe(it)).collect(),
         };
+        self.rack_lost.take_if(|it| it.plugin == *plugin);
         if raft::between(1, 100) <= self.trouble / 4 {
             if raft::between(0, 1) == 0 {
                 items.clear();
@@ -101,7 +102,12 @@ impl Provider {
             () => instance.zone.map(|_| (RunStatus::Running, None)),
         };
         let number = instance.at.id.as_str().rsplit('-').next().unwrap_or_default();
-        let located = |_| Opaque::from_json(format!(r#"{{"Addresses":["fd00::{number}"]}}"#));
+        let rack = if self.rack_lost.as_ref() == Some(&instance.at) {
+            String::new()
+        } else {
+            instance.rack.to_string()
+        };
+        let located = |_| Opaque::from_json(format!(r#"{{"Addresses":["fd00::{number}"],"Rack":"{rack}"}}"#));
         let own_name = instance.tags.get(tags::LOGICAL_ID).map(|id| id.as_str().into());
         Arc::new(Description {
             id: instance.at.id.clone(),

@@ -73,6 +73,8 @@ pub(crate) struct Provider {
     pub(crate) is_api_down: bool,
     /// Listings have no tags.
     pub(crate) tags_lost: bool,
+    /// The next listing of this machine lacks its rack.
+    pub(crate) rack_lost: Option<InstanceRef>,
     /// All instances with a logical ID are listed with this one.
     pub(crate) one_name: Option<LogicalId>,
     /// Instances that are not listed, and until when.

@@ -24,7 +24,8 @@ const MAX_MISSING: usize = 2;
 pub(super) fn specs(machines: &str) -> String {
     format!(
         "---\n{{kind: resource, metadata: {{name: base}}, properties: {{net: {{plugin: {RESOURCES}}}}}}}\n\
-         ---\n{{kind: enrollment, metadata: {{name: shares}}, properties: {{List: {FIRST}, Instance: {{Plugin: {ENTRIES}}}}}}}\n\
+         ---\n{{kind: enrollment, metadata: {{name: shares}}, properties: {{List: {FIRST},
+             Instance: {{Plugin: {ENTRIES}, Properties: {{rack: '{{{{ .Properties.Rack }}}}'}}}}}}}}\n\
          ---\n{{kind: gc, metadata: {{name: reaper}}, properties: {{Model: swarm,
              InstanceObserver: {{plugin: {machines}, KeySelector: '{{{{ .ID }}}}'}},
              NodeObserver: {{plugin: {NODES}, KeySelector: '{{{{ .ID }}}}'}}}}}}\n"
@@ -51,9 +52,10 @@ fn orphans(provider: &Provider) -> impl Iterator<Item = &Instance> {
 /// What keeps these objects from being at rest.
 pub(super) fn unfinished(provider: &Provider) -> Option<String> {
     let entries = created_by(provider, ENTRIES).filter(|it| it.exists(Instant::now()));
-    let mut entries = Vec::from_iter(entries.map(|it| it.group().to_owned()));
+    let mut entries = Vec::from_iter(entries.map(|it| (it.group().to_owned(), it.properties.clone())));
     entries.sort();
-    let wanted = BTreeSet::from_iter(provider.running_machines().map(entry_of));
+    let entry = |it: &Instance| (entry_of(it), format!(r#"{{"rack":"{}"}}"#, it.rack));
+    let wanted = BTreeSet::from_iter(provider.running_machines().map(entry));
     if !entries.iter().eq(&wanted) {
         return Some(format!("the entries are {entries:?} where {wanted:?} are wanted"));
     }
@@ -69,16 +71,17 @@ pub(super) fn remove_many_orphans(provider: &mut Provider) {
     }
 }
 
-/// The resource exists once and stays, and a member keeps its entry for as long as it serves.
+/// The resource exists once and stays, and the entry of a serving member is destroyed only once for each move of the member.
 pub(super) fn violations(provider: &Provider) -> Vec<String> {
     let resources = Vec::from_iter(created_by(provider, RESOURCES).map(|it| it.gone_at.is_none()));
     let mut violations =
         Vec::from_iter((resources != [true]).then(|| format!("the resource was replaced: {resources:?}")));
     for machine in provider.instances.iter().filter(|it| it.zone.is_some() && !it.was_stopped) {
         let (name, service) = (entry_of(machine), machine.service(Instant::now()));
-        let mut ends =
-            created_by(provider, ENTRIES).filter(|it| it.group() == name).filter_map(|it| it.gone_at);
-        if ends.any(|end| service.is_some_and(|(from, to)| from < end && end < to)) {
+        let ends = created_by(provider, ENTRIES).filter(|it| it.group() == name).filter_map(|it| it.gone_at);
+        if ends.filter(|end| service.is_some_and(|(from, to)| from < *end && *end < to)).count()
+            > machine.rack
+        {
             violations.push(format!("{} lost its entry while it served", machine.at));
         }
     }

@@ -21,7 +21,7 @@ const NOTICE: (Duration, Duration) = (Duration::from_secs(120), Duration::from_s
 const LATEST_EFFECT: Duration = Duration::from_secs(30);
 
 /// `Plan::only_faults` has positions in this list.
-const EPISODES: [Episode; 14] = [
+const EPISODES: [Episode; 15] = [
     Episode::Failover,
     Episode::BrokenCheck,
     Episode::ZoneOutage,
@@ -36,6 +36,7 @@ const EPISODES: [Episode; 14] = [
     Episode::ApiOutage,
     Episode::Handover,
     Episode::UnreliableApi,
+    Episode::MovedMember,
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,6 +55,7 @@ enum Episode {
     ApiOutage,
     Handover,
     UnreliableApi,
+    MovedMember,
 }
 
 impl Episode {
@@ -73,6 +75,7 @@ impl Episode {
             Episode::ApiOutage => "an outage of the provider's API",
             Episode::Handover => "a handover of the route",
             Episode::UnreliableApi => "lost and late calls",
+            Episode::MovedMember => "a member with other values",
         }
     }
 }
@@ -129,6 +132,7 @@ impl Stack {
                 self.cluster.provider().is_api_down = false;
             }
             Episode::Handover => self.hand_route_over().await,
+            Episode::MovedMember => self.move_member().await,
             Episode::UnreliableApi => {
                 self.cluster.provider().trouble = raft::between(10, 40);
                 self.damage.healed_at =
@@ -222,6 +226,16 @@ impl Stack {
             self.pass(Duration::from_millis(raft::between(0, 1500))).await;
             self.kill_leader();
         }
+        self.act(true).await;
+    }
+
+    /// One machine moves to another rack, and one listing lacks the rack of another machine.
+    async fn move_member(&mut self) {
+        let machines = Vec::from_iter(self.cluster.provider().running_machines().map(|it| it.at.clone()));
+        self.cluster.provider().rack_lost = machines.last().cloned();
+        self.cluster.provider().get_mut(&machines[0]).into_iter().for_each(|it| it.rack += 1);
+        self.expect("the machines are not listed", |it| it.cluster.provider().rack_lost.is_none()).await;
+        self.pass(QUIET_TIME).await;
         self.act(true).await;
     }
 
