@@ -22,7 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::answers::{is_done, no_group};
-use super::commit::checked_origin;
+use super::changes::groups::checked_origin;
 use super::object::shown_spec;
 use super::pages::{self, Pages};
 use super::{Answered, Service, principal, role};

@@ -17,7 +17,7 @@ use model::state::Lifecycle;
 use model::{Actor, Change, GroupId, GroupSpec, GroupState, Phase, RequestId, Revision, Spec, State};
 
 use super::Service;
-use super::commit::MAX_CONCURRENT_VALIDATIONS;
+use super::changes::groups::MAX_CONCURRENT_VALIDATIONS;
 use decision::{ACTOR, BootImage, Decision, Step};
 
 /// A check of an unchanged image costs the plugin one `stat` or one small request for each file.

@@ -17,7 +17,7 @@ use model::state::Lifecycle;
 use raft::Published;
 use tonic::{Request, Response, Status};
 
-use super::forecast::legacy_summary;
+use super::changes::forecast::legacy_summary;
 use super::{Answered, PATIENCE, Service};
 
 type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;

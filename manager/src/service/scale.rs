@@ -7,7 +7,7 @@ use model::{Actor, Allocation, Answer, Change, GroupSpec, Revision, State};
 
 use super::Service;
 use super::answers::{is_done, no_group, refused};
-use super::forecast::summary;
+use super::changes::forecast::summary;
 
 /// How often a scale is retried below feature level 3 when another commit came in between.
 const MAX_RETRIES: usize = 5;

@@ -10,7 +10,7 @@ use similar::TextDiff;
 use tonic::{Request, Response};
 
 use super::answers::{is_done, no_group};
-use super::commit::checked_origin;
+use super::changes::groups::checked_origin;
 use super::object::{key, shown_spec};
 use super::rollout::kept;
 use super::{Answered, Service, principal, role};

@@ -7,14 +7,14 @@ use model::command::{Declaration, Origin};
 use model::{Actor, Revision, Spec};
 use raft::Published;
 
-use super::Service;
-use super::answers::is_done;
+use crate::service::Service;
+use crate::service::answers::is_done;
 
 const AGAIN: &str = "review the changes and create a new plan; nothing was changed";
 
 impl Service {
     /// Stores the specs of a plan if nothing has changed that it rests on.
-    pub(super) async fn commit_plan_now(
+    pub(crate) async fn commit_plan_now(
         &self,
         request: pb::CommitPlanRequest,
         by: &Actor,

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// Adds the resolved spec to a plan, so that a saved plan commits what was planned. If the resolved properties change the group, a
 /// warning says to what, because the user's file may not have changed at all.
-pub(super) fn add_to(planned: &mut pb::Planned, mut written: pb::Spec, item: &Declaration, state: &State) {
+pub(crate) fn add_to(planned: &mut pb::Planned, mut written: pb::Spec, item: &Declaration, state: &State) {
     let Spec::Group(spec) = &item.spec;
     let resolved = &spec.template.instance.properties;
     let Ok(before) = api::spec_from(Some(written.clone())).map(|it| it.template.instance.properties) else {

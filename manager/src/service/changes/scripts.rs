@@ -3,11 +3,11 @@
 use model::command::Declaration;
 use model::{Observed, Spec, State};
 
-use super::Service;
+use crate::service::Service;
 
 impl Service {
     /// A warning for each such file. The spec has only the file's URL, so the change starts no rollout.
-    pub(super) async fn changed_scripts(
+    pub(crate) async fn changed_scripts(
         &self,
         state: &State,
         item: &Declaration,

@@ -11,11 +11,11 @@ use model::problem::MAX_PROBLEMS;
 use model::{Actor, Answer, Change, Command, LogId, LogIndex, RequestId, Revision, State};
 use raft::Published;
 
-use super::Service;
-use super::answers::{is_done, refused};
-use super::commit::{MAX_CONCURRENT_VALIDATIONS, checked_origin};
+use super::groups::{MAX_CONCURRENT_VALIDATIONS, checked_origin};
 use crate::controllers::controller::{Preview, Proposal};
 use crate::controllers::registry;
+use crate::service::Service;
+use crate::service::answers::{is_done, refused};
 
 /// A request after all its checks.
 struct Checked {
@@ -43,7 +43,7 @@ fn declarations(request: &pb::ApplyObjectsRequest) -> Result<Vec<ObjectDeclarati
 }
 
 impl Service {
-    pub(super) async fn plan_objects(
+    pub(crate) async fn plan_objects(
         &self,
         request: pb::ApplyObjectsRequest,
         asks_plugins: bool,
@@ -61,7 +61,7 @@ impl Service {
         Ok(pb::ObjectsPlan { objects: changes, groups: Some(groups) })
     }
 
-    pub(super) async fn apply_objects(
+    pub(crate) async fn apply_objects(
         &self,
         mut request: pb::ApplyObjectsRequest,
         by: &Actor,

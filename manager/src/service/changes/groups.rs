@@ -11,17 +11,17 @@ use model::objects::reference;
 use model::problem::MAX_PROBLEMS;
 use model::{Actor, Answer, Change, GroupSpec, GroupState, PluginName, Problem, RequestId, Revision, Spec};
 
-use super::Service;
+use crate::service::Service;
 use crate::telemetry;
 use crate::world::Rejection;
 
 /// Each validation under way takes a connection to its plugins, and thousands at a time cost more than linear processor time.
-pub(super) const MAX_CONCURRENT_VALIDATIONS: usize = 128;
+pub(crate) const MAX_CONCURRENT_VALIDATIONS: usize = 128;
 
 impl Service {
     /// Validates the specs with their plugins: for each, why it waits for a missing plugin, if that is
     /// allowed. All objections are reported together.
-    pub(super) async fn accept(
+    pub(crate) async fn accept(
         &self,
         specs: &[&GroupSpec],
         allow_missing: bool,
@@ -39,7 +39,7 @@ impl Service {
     }
 
     /// Turns the rejections of each spec into one error, or into the reasons why each spec waits.
-    pub(super) fn verdict_of_plugins(
+    pub(crate) fn verdict_of_plugins(
         specs: &[&GroupSpec],
         asked: Vec<Vec<Rejection>>,
         allow_missing: bool,
@@ -105,7 +105,7 @@ impl Service {
     }
 
     /// The commits of a request, after validation by their plugins.
-    pub(super) async fn commits(
+    pub(crate) async fn commits(
         &self,
         asked: Vec<pb::CommitItem>,
         allow_missing: bool,
@@ -128,7 +128,7 @@ impl Service {
     }
 
     /// Like [`commits`](Self::commits), but unless it `asks_plugins`, the specs reach no plugin.
-    pub(super) async fn check_groups(
+    pub(crate) async fn check_groups(
         &self,
         request: pb::CommitRequest,
         asks_plugins: bool,
@@ -173,7 +173,7 @@ impl Service {
     }
 
     /// The commits of a request, checked without their plugins.
-    pub(super) fn declarations(&self, asked: Vec<pb::CommitItem>) -> Result<Vec<Declaration>, Error> {
+    pub(crate) fn declarations(&self, asked: Vec<pb::CommitItem>) -> Result<Vec<Declaration>, Error> {
         let state = self.replica.published().state;
         let (mut items, mut names) = (Vec::new(), BTreeSet::new());
         for item in asked {
@@ -190,7 +190,7 @@ impl Service {
         Ok(items)
     }
 
-    pub(super) async fn commit_now(
+    pub(crate) async fn commit_now(
         &self,
         request: pb::CommitRequest,
         by: &Actor,
@@ -198,7 +198,7 @@ impl Service {
         self.commit_from(request, by, Origin::default()).await
     }
 
-    pub(super) async fn commit_from(
+    pub(crate) async fn commit_from(
         &self,
         request: pb::CommitRequest,
         by: &Actor,
@@ -213,7 +213,7 @@ impl Service {
     }
 
     /// Declares what plugins have accepted, with why each waits for a missing one.
-    pub(super) async fn store(
+    pub(crate) async fn store(
         &self,
         id: RequestId,
         by: &Actor,
@@ -238,7 +238,7 @@ impl Service {
     }
 
     /// What was committed, as a reply, with a plan for each.
-    pub(super) fn commit_reply(
+    pub(crate) fn commit_reply(
         &self,
         by: &Actor,
         began: std::time::SystemTime,
@@ -284,7 +284,7 @@ fn check_rules(spec: &GroupSpec, stored: Option<&GroupState>) -> Result<(), Erro
 }
 
 /// Checks the change note and the name of the apply set.
-pub(super) fn checked_origin(note: String, apply_set: String) -> Result<Origin, Error> {
+pub(crate) fn checked_origin(note: String, apply_set: String) -> Result<Origin, Error> {
     if note.len() > MAX_NOTE {
         let what = format!("the note has {} bytes, and the limit is {MAX_NOTE}", note.len());
         return Err(Error::new(Code::Invalid, what).remedy("shorten it; nothing was changed"));

@@ -14,13 +14,13 @@ use model::{
 };
 use raft::{Published, Role};
 
-use super::Service;
 use crate::lease::Lease;
+use crate::service::Service;
 use crate::world::World;
 
 impl Service {
     /// The plans of groups that `check_groups` has accepted. `written` has their specs as they were sent.
-    pub(super) async fn plan_groups(
+    pub(crate) async fn plan_groups(
         &self,
         published: &Published,
         (items, not_validated): (Vec<Declaration>, Vec<Option<String>>),
@@ -47,7 +47,7 @@ impl Service {
     /// reconciler for the group yet. So instances of an earlier cluster are shown before anything is done with them.
     ///
     /// `Unavailable` in the first moment of a cluster or of a leader: a plan would make again what is there.
-    pub(super) async fn seen(&self, published: &Published, item: &Declaration) -> Result<Observed, Error> {
+    pub(crate) async fn seen(&self, published: &Published, item: &Declaration) -> Result<Observed, Error> {
         let Spec::Group(spec) = &item.spec;
         let id = &spec.id;
         let state = &published.state;
@@ -80,14 +80,14 @@ impl Service {
     }
 
     /// What a commit would do, in InfraKit's words, when nothing is known of the instances.
-    pub(super) fn summary(&self, published: &Published, item: &Declaration) -> String {
+    pub(crate) fn summary(&self, published: &Published, item: &Declaration) -> String {
         self.committed(published, item)
             .map_or_else(|refused| refused, |copy| summary_of(&published.state, &copy, item))
     }
 
     /// What a commit would do: the same state machine and the same planner, on a copy. Unless it `asks_plugins`, it assumes that
     /// no member is updated in place.
-    pub(super) async fn forecast(
+    pub(crate) async fn forecast(
         &self,
         published: &Published,
         item: &Declaration,
@@ -196,12 +196,12 @@ const RESUMING: &str = "Resuming open calls";
 const HEALING: &str = "No change of the spec";
 
 /// The summary as 0.2.0 wrote it: `Noop` whenever the spec is unchanged. Its clients compare with that word.
-pub(super) fn legacy_summary(summary: &str) -> &str {
+pub(crate) fn legacy_summary(summary: &str) -> &str {
     if summary.starts_with(RESUMING) || summary.starts_with(HEALING) { NOOP } else { summary }
 }
 
 /// InfraKit's words for what a commit does.
-pub(super) fn summary(before: Option<&GroupSpec>, after: &GroupSpec, outdated: usize) -> String {
+pub(crate) fn summary(before: Option<&GroupSpec>, after: &GroupSpec, outdated: usize) -> String {
     let Some(before) = before else { return format!("Managing {} instances", after.allocation.count()) };
     if before == after {
         return NOOP.to_owned();
