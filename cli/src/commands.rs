@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod bootstrap;
 pub(crate) mod ca;
+pub(crate) mod changes;
 mod cloud_config;
 pub(crate) mod context;
 pub(crate) mod dev;

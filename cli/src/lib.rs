@@ -34,7 +34,7 @@ use std::process::ExitCode;
 use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use commands::{
-    backup, bootstrap, ca, context, dev, doctor, events, explain, flavor, group, init, instance,
+    backup, bootstrap, ca, changes, context, dev, doctor, events, explain, flavor, group, init, instance,
     interruptible, inventory, kubeconfig, login, manager, node, objects, operator, playbook, plugin, recover,
     restore, rollout, schema, secret, status, template, tfstate, token, ui, up, validate, var, version,
     watch, why,
@@ -127,21 +127,21 @@ pub(crate) enum Verb {
     /// Print the documentation of a spec field or a plugin property
     Explain(explain::ExplainArgs),
     /// Preview what applying spec files would do (same as `group plan`)
-    Plan(group::PlanArgs),
+    Plan(changes::PlanArgs),
     /// Create or update groups and other objects from spec files (same as `group commit`)
     ///
     /// A file may mix the kinds group, ingress, resource, pool, enrollment, inventory and gc. If any spec is
     /// invalid, nothing is changed.
-    Apply(group::CommitArgs),
+    Apply(changes::CommitArgs),
     /// List objects of any kind with their state
-    Get(objects::show::GetArgs),
+    Get(objects::GetArgs),
     /// Show an object with its parts, such as routes, backends or resources
-    Describe(objects::show::DescribeArgs),
+    Describe(objects::DescribeArgs),
     /// Delete objects of any kind, and what they have created
     ///
     /// The command is refused if an object that stays uses one of them. Objects that are deleted together are
     /// taken down in the order of their references.
-    Delete(objects::delete::DeleteArgs),
+    Delete(changes::delete::DeleteArgs),
     /// Print the addresses of group members for Ansible, Prometheus, SSH or a hosts file
     Inventory(inventory::InventoryArgs),
     /// Run a temporary single-manager cluster for experiments
@@ -347,11 +347,11 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::Init(args) => init::run(args, &global),
         Verb::Validate(args) => interruptible(validate::run(args, &global)).await,
         Verb::Explain(args) => explain::run(&args, &global),
-        Verb::Plan(args) => interruptible(group::run(group::GroupVerb::Plan(args), &global)).await,
-        Verb::Apply(args) => interruptible(group::run(group::GroupVerb::Commit(args), &global)).await,
-        Verb::Get(args) => interruptible(objects::show::run_get(args, &global)).await,
-        Verb::Describe(args) => interruptible(objects::show::run_describe(args, &global)).await,
-        Verb::Delete(args) => interruptible(objects::delete::run(args, &global)).await,
+        Verb::Plan(args) => interruptible(args.run(&global)).await,
+        Verb::Apply(args) => interruptible(args.run(&global)).await,
+        Verb::Get(args) => interruptible(objects::run_get(args, &global)).await,
+        Verb::Describe(args) => interruptible(objects::run_describe(args, &global)).await,
+        Verb::Delete(args) => interruptible(changes::delete::run(args, &global)).await,
         Verb::Inventory(args) => interruptible(inventory::run(args, &global)).await,
         Verb::Dev(args) => dev::run(args, &global).await,
         Verb::Up(args) => up::run(args, &global).await,

@@ -20,7 +20,7 @@ use model::{GroupSpec, InstanceId};
 use pb::member_request::Order;
 use spi::{Call, Instances, interface};
 
-use super::group::Named;
+use super::changes::Named;
 use super::{duration, named_host, plugin_of_kind, request_id, saved_client};
 use crate::files::Reading;
 use crate::global::Global;

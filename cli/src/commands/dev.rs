@@ -8,7 +8,7 @@ use api::proto as pb;
 use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::group::{Declared, Named, Wait, about, commit_declared, wait_until_destroyed};
+use super::changes::{Declared, Named, Wait, about, commit_declared, deletion, wait_until_destroyed};
 use super::manager::configured;
 use super::objects;
 use super::served::{self, Served};
@@ -149,7 +149,7 @@ async fn commit(
 async fn destroy_groups(global: &Global) -> Result<(), Failure> {
     let client = client(global).await?;
     let list = async || client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await;
-    let mut keys: Vec<_> = objects::list(&client, "")
+    let mut keys: Vec<_> = diagnosis::reads::objects(&client, "")
         .await?
         .iter()
         .filter_map(|it| model::objects::key(&it.name).ok())
@@ -162,8 +162,8 @@ async fn destroy_groups(global: &Global) -> Result<(), Failure> {
             .into_iter()
             .filter(|it| it.flavor_plugin != model::objects::owned::NO_FLAVOR);
         keys.extend(own.map(|it| model::ObjectKey::group(&it.id.into())));
-        objects::deletion::start(&client, &keys, false).await?;
-        return objects::deletion::until_gone(&client, &keys, CLEANUP_TIMEOUT).await;
+        deletion::start(&client, &keys, false).await?;
+        return deletion::until_gone(&client, &keys, CLEANUP_TIMEOUT).await;
     }
     let groups = list().await?.groups;
     let mut destroying = Vec::new();

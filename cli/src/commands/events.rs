@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 use tokio_stream::StreamExt;
 
-use super::group::briefly;
+use super::changes::briefly;
 use super::{client, duration};
 use crate::global::{Format, Global};
 use crate::output::{self, rfc3339};

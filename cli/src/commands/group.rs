@@ -1,77 +1,23 @@
 //! `infrakit group`: declare, inspect and change groups.
 
-mod declare;
 mod diff;
-mod kept;
-mod planned;
-mod progress;
-mod prune;
-mod request;
 mod show;
 pub(super) mod strays;
-mod validation;
 
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use api::{Client, Code, proto as pb};
-use clap::{Args, Subcommand};
-use declare::{Consent, Files, commit, plan, print_committed};
+use api::{Code, proto as pb};
+use clap::Subcommand;
 use diagnosis::phrases::{describe_strays, remedy_for_strays};
-use kept::Out;
-use model::command::Origin;
-use prune::Pruned;
 use show::{inspect, list};
 
-pub(crate) use declare::{Declared, Named, commit_declared, commit_text};
-pub(super) use progress::{wait_for, wait_until_destroyed};
-pub(super) use request::Wait;
-pub(crate) use request::{about, briefly};
 pub(super) use show::{as_spec, brief_json, describe, follow, header, row, wait_json};
 
-use super::request_id;
-
-use super::{client, confirm, duration, watching};
+use super::changes::{CommitArgs, PlanArgs, Wait, about, briefly, finish_commit, wait_until_destroyed};
+use super::{client, confirm, duration, request_id, watching};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
-
-#[derive(Args)]
-pub(crate) struct PlanArgs {
-    #[command(flatten)]
-    files: Files,
-    /// Exit with code 2 if the plan contains changes
-    #[arg(long)]
-    detailed_exitcode: bool,
-    #[command(flatten)]
-    out: Out,
-}
-
-#[derive(Args)]
-pub(crate) struct CommitArgs {
-    #[command(flatten)]
-    files: Files,
-    /// Commit a plan saved by `group plan --out PLAN`
-    ///
-    /// If the plan is out of date because the groups have changed, nothing is committed and the exit code
-    /// is 5.
-    #[arg(long, value_name = "PLAN", group = "declared", conflicts_with_all = kept::ALREADY_SAID)]
-    plan: Option<PathBuf>,
-    /// Print the plan instead of committing (dry run)
-    #[arg(long)]
-    pretend: bool,
-    /// Reason for the change; shown by `rollout history` and in events
-    #[arg(long, short = 'm', value_name = "TEXT")]
-    note: Option<String>,
-    /// Confirm that resources which hold data, such as volumes, may be replaced or removed
-    #[arg(long)]
-    allow_data_loss: bool,
-    /// Do not ask for confirmation before pruning
-    #[arg(short, long)]
-    yes: bool,
-    #[command(flatten)]
-    wait: Wait,
-}
 
 #[derive(Subcommand)]
 pub(crate) enum GroupVerb {
@@ -208,22 +154,8 @@ pub(crate) enum GroupVerb {
 
 pub(crate) async fn run(verb: GroupVerb, global: &Global) -> Result<u8, Failure> {
     match verb {
-        GroupVerb::Plan(PlanArgs { files, detailed_exitcode, out }) => {
-            plan(&files, detailed_exitcode, &out, global).await
-        }
-        GroupVerb::Commit(CommitArgs { files, pretend: true, .. }) => {
-            plan(&files, false, &Out::default(), global).await
-        }
-        GroupVerb::Commit(CommitArgs { files, plan, note, allow_data_loss, yes, wait, .. }) => {
-            let origin = Origin { note: note.unwrap_or_default(), apply_set: files.set.name() };
-            match plan {
-                Some(plan) => {
-                    let (client, reply) = kept::commit(&plan, &origin, global).await?;
-                    finish_commit(&client, reply, &wait, global).await
-                }
-                None => commit(&files, &origin, Consent { yes, allow_data_loss }, &wait, global).await,
-            }
-        }
+        GroupVerb::Plan(args) => args.run(global).await,
+        GroupVerb::Commit(args) => args.run(global).await,
         GroupVerb::Ls => list(global).await,
         GroupVerb::Describe { name, watch } => describe(&name, watch, global).await,
         GroupVerb::Inspect { name } => inspect(&name, global).await,
@@ -247,23 +179,6 @@ async fn scale(name: &str, size: u32, wait: &Wait, global: &Global) -> Result<u8
         pb::ScaleRequest { request_id: request_id(), group: name.to_owned(), size, if_revision: None };
     let reply = client.call(async |c| c.groups().scale(request.clone()).await).await?;
     finish_commit(&client, reply, wait, global).await
-}
-
-/// Says what was committed, and waits for it if that was asked.
-pub(super) async fn finish_commit(
-    client: &Client,
-    reply: pb::CommitReply,
-    wait: &Wait,
-    global: &Global,
-) -> Result<u8, Failure> {
-    let deadline = duration(&wait.timeout)?;
-    print_committed(&reply, &[], &Pruned::default(), global)?;
-    if wait.wait {
-        for committed in &reply.committed {
-            wait_for(client, &committed.group, committed.revision, deadline).await?;
-        }
-    }
-    Ok(0)
 }
 
 async fn resolve(name: &str, slot: String, instance: Option<String>, global: &Global) -> Result<u8, Failure> {

@@ -4,7 +4,8 @@ use api::proto as pb;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::group::{Wait, about, as_spec, finish_commit, wait_for};
+use super::changes::{Wait, about, finish_commit, wait_for};
+use super::group::as_spec;
 use super::{client, duration, request_id};
 use crate::global::{Format, Global};
 use crate::output::{self, ago, rfc3339};

@@ -9,7 +9,7 @@ use serde_json::Value;
 use spi::Directory;
 use tokio::time::{Instant, sleep};
 
-use super::group::Named;
+use super::changes::Named;
 use super::{client, plugin, plugins_dir};
 use crate::files::Reading;
 use crate::global::Global;

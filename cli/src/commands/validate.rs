@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use serde_json::json;
 
-use super::group::Named;
+use super::changes::Named;
 use crate::files::Reading;
 use crate::global::Global;
 use crate::output;

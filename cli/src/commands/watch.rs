@@ -8,9 +8,9 @@ use api::{Client, Code, proto as pb};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::client;
 #[cfg(feature = "screen")]
-use super::group::about;
+use super::changes::about;
+use super::client;
 use super::group::{brief_json, describe, follow};
 use crate::global::{Format, Global};
 use crate::output::{self, rfc3339};

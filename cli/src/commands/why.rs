@@ -27,7 +27,7 @@ pub(crate) async fn run(args: WhyArgs, global: &Global) -> Result<u8, Failure> {
         other => other,
     }?;
     match &explanation.object {
-        Some(object) => objects::show::print_explanation(object, &explanation.summary, global)?,
+        Some(object) => objects::print_explanation(object, &explanation.summary, global)?,
         None => print(&request.about, &explanation, global)?,
     }
     Ok(0)

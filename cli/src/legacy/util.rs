@@ -10,7 +10,7 @@ use spi::Directory;
 use spi::mux::Mux;
 use tokio::net::TcpListener;
 
-use crate::commands::group::{Declared, Named};
+use crate::commands::changes::{Declared, Named};
 use crate::commands::{bootstrap, plugins_dir, start_logging};
 use crate::files::Reading;
 use crate::global::Global;

@@ -10,7 +10,7 @@ use api::{Client, Code, proto as pb};
 use clap::{Args, Subcommand};
 use pb::member_request::Order;
 
-use crate::commands::group::about;
+use crate::commands::changes::about;
 use crate::commands::{client, duration, request_id};
 use crate::global::Global;
 use crate::output;

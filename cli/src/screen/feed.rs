@@ -8,8 +8,8 @@ use tokio::sync::mpsc::{Receiver, Sender};
 use tokio_stream::StreamExt;
 
 use super::group::{News, Order};
+use crate::commands::changes::about;
 use crate::commands::events::{self, Shown};
-use crate::commands::group::about;
 use crate::report::Failure;
 
 /// From this size on, members are shown as numbers, and not sent one by one.

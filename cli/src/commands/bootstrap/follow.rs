@@ -6,7 +6,7 @@ use api::{Client, Code, proto as pb};
 
 use super::growth::Growth;
 use super::seat::Seat;
-use crate::commands::group::Declared;
+use crate::commands::changes::Declared;
 use crate::progress::Steps;
 use crate::report::{self, Failure};
 

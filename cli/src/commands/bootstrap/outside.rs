@@ -16,7 +16,7 @@ use super::follow::{ANSWERS_WITHIN, FIRST_MANAGER, answered, declare, grown};
 use super::plugins::Plugins;
 use super::seat::{self, Seat};
 use super::secrets;
-use crate::commands::group::Declared;
+use crate::commands::changes::Declared;
 use crate::commands::{addresses, login, manager::configured, request_id, saved_client, token};
 use crate::contexts::{self, Context};
 use crate::global::Global;

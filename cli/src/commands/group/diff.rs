@@ -12,7 +12,7 @@ use model::draft;
 use serde_json::{Value, json};
 use similar::{ChangeTag, TextDiff};
 
-use super::request::about;
+use crate::commands::changes::about;
 use crate::commands::client;
 use crate::files::{self, Reading};
 use crate::global::Global;

@@ -8,7 +8,7 @@ use kit::escape;
 use serde_json::{Value, json};
 use tokio_stream::StreamExt;
 
-use super::request::about;
+use crate::commands::changes::about;
 use crate::commands::client;
 use crate::global::{Format, Global};
 use crate::output::{self, ago, from_now, rfc3339};

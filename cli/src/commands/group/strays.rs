@@ -4,7 +4,7 @@ use api::proto as pb;
 use model::limits::LARGEST_BATCH;
 use serde_json::json;
 
-use super::request::briefly;
+use crate::commands::changes::briefly;
 use crate::commands::request_id;
 use crate::commands::{client, confirm};
 use crate::global::Global;

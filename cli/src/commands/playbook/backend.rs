@@ -13,7 +13,7 @@ use playbook::{Backend, File, Filled};
 use serde_json::json;
 use spi::http::{self, Trust};
 
-use crate::commands::group::{Wait, commit_text};
+use crate::commands::changes::{Wait, commit_text};
 use crate::commands::instance::{SPEC, provision};
 use crate::files::map_of;
 use crate::global::Global;

@@ -7,7 +7,7 @@ use clap::error::ErrorKind;
 use clap::{Arg, Args, Command, FromArgMatches};
 use playbook::{Flag, Kind, Script};
 
-use crate::commands::group::Wait;
+use crate::commands::changes::Wait;
 use crate::commands::wrong;
 use crate::global::Global;
 use crate::report::Failure;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use api::{Client, proto as pb};
 use model::ObjectKey;
 
-use super::wait;
-use crate::commands::group::wait_until_destroyed;
+use super::wait_group::wait_until_destroyed;
+use super::wait_object;
 use crate::commands::request_id;
 use crate::report::Failure;
 
@@ -27,7 +27,7 @@ pub(crate) async fn until_gone(
     for key in keys {
         match key.as_group() {
             Some(id) => wait_until_destroyed(client, id.as_str(), timeout).await?,
-            None => wait::until_deleted(client, &key.path(), timeout).await?,
+            None => wait_object::until_deleted(client, &key.path(), timeout).await?,
         }
     }
     Ok(())

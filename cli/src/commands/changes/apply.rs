@@ -13,13 +13,13 @@ use model::objects::ObjectSpec;
 use model::{GroupSpec, Revision};
 use serde_json::{Value, json};
 
-use super::kept::Out;
 use super::planned;
-use super::progress::wait_for;
 use super::prune::{self, ApplySet, Pruned};
 use super::request::{Wait, apply};
+use super::saved::Out;
 use super::validation::validated;
-use crate::commands::objects::{self, changes};
+use super::wait_group::wait_for;
+use super::{deletion, objects, wait_object};
 use crate::commands::request_id;
 use crate::commands::{client, duration};
 use crate::files::{self, Reading};
@@ -310,7 +310,7 @@ pub(super) async fn commit(
     print_committed(&reply, &objects, if destroyed.is_ok() { &pruned } else { &nothing }, global)?;
     destroyed?;
     if wait.wait {
-        objects::deletion::until_gone(&client, &pruned.keys(), deadline).await?;
+        deletion::until_gone(&client, &pruned.keys(), deadline).await?;
     }
     Ok(0)
 }
@@ -325,13 +325,13 @@ async fn wait_for_all(
     let (resources, others): (Vec<_>, Vec<_>) =
         objects.iter().partition(|it| it.name.starts_with("resource/"));
     for it in resources {
-        objects::wait::until_converged(client, &it.name, it.revision, deadline).await?;
+        wait_object::until_converged(client, &it.name, it.revision, deadline).await?;
     }
     for it in &groups.committed {
         wait_for(client, &it.group, it.revision, deadline).await?;
     }
     for it in others {
-        objects::wait::until_converged(client, &it.name, it.revision, deadline).await?;
+        wait_object::until_converged(client, &it.name, it.revision, deadline).await?;
     }
     Ok(())
 }
@@ -405,11 +405,11 @@ pub(super) fn print_committed(
             })
         })
         .collect();
-    let all = json!({ "items": items, "pruned": pruned, "objects": changes::as_json(objects), "prunedObjects": pruned_objects });
+    let all = json!({ "items": items, "pruned": pruned, "objects": objects::as_json(objects), "prunedObjects": pruned_objects });
     if output::object(global.output, "Committed", all)? {
         return Ok(());
     }
-    changes::print(objects)?;
+    objects::print(objects)?;
     pruned_objects
         .iter()
         .try_for_each(|name| output::line(&format!("{name}: pruned; it is being deleted")))?;
@@ -428,4 +428,21 @@ pub(super) fn print_committed(
     pruned
         .iter()
         .try_for_each(|name| output::line(&format!("{name}: pruned; its instances are being destroyed")))
+}
+
+/// Prints what was committed, and waits for it if that was asked.
+pub(crate) async fn finish_commit(
+    client: &Client,
+    reply: pb::CommitReply,
+    wait: &Wait,
+    global: &Global,
+) -> Result<u8, Failure> {
+    let deadline = duration(&wait.timeout)?;
+    print_committed(&reply, &[], &Pruned::default(), global)?;
+    if wait.wait {
+        for committed in &reply.committed {
+            wait_for(client, &committed.group, committed.revision, deadline).await?;
+        }
+    }
+    Ok(0)
 }

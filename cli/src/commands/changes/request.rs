@@ -3,10 +3,12 @@
 use api::proto::apply_request::What;
 use api::{Client, proto as pb};
 use clap::Args;
+use model::ObjectKey;
 use model::command::Origin;
 
 use super::validation::validated;
 use crate::commands::request_id;
+use crate::report::Failure;
 
 #[derive(Args)]
 pub(crate) struct Wait {
@@ -42,4 +44,10 @@ pub(super) async fn apply(
         What::Plan(request) => c.groups().commit_plan(request).await,
     };
     validated(async || client.call(&call).await).await
+}
+
+/// Reads `KIND/NAME`. A name alone is that of a group.
+pub(crate) fn key(text: &str) -> Result<ObjectKey, Failure> {
+    let whole = if text.contains('/') { text.to_owned() } else { format!("group/{text}") };
+    model::objects::key(&whole).map_err(Failure::usage)
 }

@@ -9,9 +9,10 @@ use model::objects::ObjectSpec;
 use model::objects::resource::Resources;
 use model::{GroupSpec, ObjectKey};
 
+use super::deletion;
 use super::request::about;
-use crate::commands::objects;
 use crate::report::Failure;
+use diagnosis::reads;
 
 #[derive(Args)]
 pub(super) struct ApplySet {
@@ -44,7 +45,7 @@ impl ApplySet {
             client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?.groups;
         let is_leaving = |it: &pb::Group| matches!(it.lifecycle.as_str(), "Destroying" | "Releasing");
         groups.retain(|it| it.apply_set == *set && !declared.contains(it.id.as_str()) && !is_leaving(it));
-        let stored = objects::list(client, "")
+        let stored = reads::objects(client, "")
             .await?
             .into_iter()
             .filter(|it| it.apply_set == *set && it.state != "Deleting");
@@ -80,8 +81,9 @@ impl Pruned {
 /// Refuses to prune resources that hold data, as after a rename of their object.
 pub(super) async fn check_data_loss(client: &Client, pruned: &Pruned) -> Result<(), Failure> {
     for key in pruned.objects.iter().filter(|it| it.kind.as_str() == "resource") {
-        let spec =
-            api::object_spec_from(&objects::get(client, &key.path(), false).await?.spec.unwrap_or_default())?;
+        let spec = api::object_spec_from(
+            &reads::object(client, &key.path(), false).await?.spec.unwrap_or_default(),
+        )?;
         if let Some((name, _)) = spec.read(Resources::read).0.into_iter().find(|(_, it)| it.holds_data) {
             let error =
                 api::Error::new(Code::Guarded, format!("pruning {} destroys the data of {name}", key.path()));
@@ -105,7 +107,7 @@ pub(super) async fn confirm(pruned: &Pruned, origin: &Origin, yes: bool) -> Resu
 pub(super) async fn destroy(client: &Client, pruned: &Pruned) -> Result<(), Failure> {
     if !pruned.objects.is_empty() {
         // They may use each other, so they are deleted together.
-        return objects::deletion::start(client, &pruned.keys(), false).await.map_err(|error| {
+        return deletion::start(client, &pruned.keys(), false).await.map_err(|error| {
             let failure = Failure::from(error);
             let remedy = failure.remedy.replace("nothing was changed", "then repeat the command");
             Failure {

@@ -6,13 +6,13 @@ use clap::Args;
 use model::ObjectKey;
 
 use super::deletion::{start, until_gone};
-use super::{get, key};
-use crate::commands::group::{Named, Wait, briefly};
+use super::{Named, Wait, briefly, key};
 use crate::commands::{client, confirm, duration};
 use crate::files::Reading;
 use crate::global::Global;
 use crate::output;
 use crate::report::Failure;
+use diagnosis::reads::object as get;
 
 #[derive(Args)]
 pub(crate) struct DeleteArgs {

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use api::{Client, Code, proto as pb};
 
-use super::get;
 use crate::report::{self, Failure};
+use diagnosis::reads::object as get;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -4,8 +4,8 @@ use api::proto as pb;
 use kit::escape;
 use serde_json::{Value, json};
 
+use super::objects;
 use super::prune::Pruned;
-use crate::commands::objects::changes;
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::Failure;
@@ -30,11 +30,11 @@ pub(super) fn print(
     let items: Vec<Value> = all.iter().map(as_json).collect();
     let prune: Vec<Value> =
         pruned.groups.iter().map(|it| json!({"group": it.id, "instances": it.running})).collect();
-    let plan = json!({ "items": items, "prune": prune, "objects": changes::as_json(objects), "pruneObjects": pruned.object_names() });
+    let plan = json!({ "items": items, "prune": prune, "objects": objects::as_json(objects), "pruneObjects": pruned.object_names() });
     if output::object(global.output, "Plan", plan)? {
         return Ok(());
     }
-    changes::print(objects)?;
+    objects::print(objects)?;
     pruned
         .object_names()
         .iter()

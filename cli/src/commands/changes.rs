@@ -1,0 +1,85 @@
+//! `infrakit plan`, `apply` and `delete`, which work for every kind.
+
+mod apply;
+pub(crate) mod delete;
+pub(crate) mod deletion;
+mod objects;
+mod planned;
+mod prune;
+mod request;
+mod saved;
+mod validation;
+mod wait_group;
+mod wait_object;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use model::command::Origin;
+
+use crate::global::Global;
+use crate::report::Failure;
+use apply::{Consent, Files, commit, plan};
+use saved::Out;
+
+pub(crate) use apply::{Declared, Named, commit_declared, commit_text, finish_commit};
+pub(crate) use request::{Wait, about, briefly, key};
+pub(crate) use wait_group::{wait_for, wait_until_destroyed};
+
+#[derive(Args)]
+pub(crate) struct PlanArgs {
+    #[command(flatten)]
+    files: Files,
+    /// Exit with code 2 if the plan contains changes
+    #[arg(long)]
+    detailed_exitcode: bool,
+    #[command(flatten)]
+    out: Out,
+}
+
+#[derive(Args)]
+pub(crate) struct CommitArgs {
+    #[command(flatten)]
+    files: Files,
+    /// Commit a plan saved by `group plan --out PLAN`
+    ///
+    /// If the plan is out of date because the groups have changed, nothing is committed and the exit code
+    /// is 5.
+    #[arg(long, value_name = "PLAN", group = "declared", conflicts_with_all = saved::ALREADY_SAID)]
+    plan: Option<PathBuf>,
+    /// Print the plan instead of committing (dry run)
+    #[arg(long)]
+    pretend: bool,
+    /// Reason for the change; shown by `rollout history` and in events
+    #[arg(long, short = 'm', value_name = "TEXT")]
+    note: Option<String>,
+    /// Confirm that resources which hold data, such as volumes, may be replaced or removed
+    #[arg(long)]
+    allow_data_loss: bool,
+    /// Do not ask for confirmation before pruning
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+impl PlanArgs {
+    pub(crate) async fn run(self, global: &Global) -> Result<u8, Failure> {
+        plan(&self.files, self.detailed_exitcode, &self.out, global).await
+    }
+}
+
+impl CommitArgs {
+    pub(crate) async fn run(self, global: &Global) -> Result<u8, Failure> {
+        let Self { files, plan: saved, pretend, note, allow_data_loss, yes, wait } = self;
+        let origin = Origin { note: note.unwrap_or_default(), apply_set: files.set.name() };
+        match saved {
+            _ if pretend => plan(&files, false, &Out::default(), global).await,
+            Some(path) => {
+                let (client, reply) = saved::commit(&path, &origin, global).await?;
+                finish_commit(&client, reply, &wait, global).await
+            }
+            None => commit(&files, &origin, Consent { yes, allow_data_loss }, &wait, global).await,
+        }
+    }
+}
