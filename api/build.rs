@@ -66,12 +66,13 @@ fn main() -> Result<(), Failed> {
 }
 
 /// Methods that were added to a released service, with the module of that service. List every further one here.
-const ADDED_METHODS: [(&str, &str); 7] = [
+const ADDED_METHODS: &[(&str, &str)] = &[
     ("cluster_server", "backup_key"),
     ("groups_server", "apply"),
     ("members_server", "list"),
     ("members_server", "describe"),
     ("members_server", "logs"),
+    ("members_server", "confirm_loss"),
     ("nodes_server", "plugins"),
     ("nodes_server", "diagnose_plugins"),
 ];

@@ -79,6 +79,7 @@ const EXAMPLES: &[&str] = &[
     "instance preserve web/3",
     "instance drain web/3",
     "instance activate web/3",
+    "instance confirm-loss vol-0123",
     "instance destroy web/3 --shrink",
     "flavor validate vanilla properties.yaml --size 3",
     "flavor prepare vanilla properties.yaml --logical-ids db-1,db-2",

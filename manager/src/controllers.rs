@@ -148,6 +148,13 @@ fn concerned(before: &State, after: &State) -> BTreeSet<ObjectKey> {
         let users: Vec<ObjectKey> = users.map(|(key, _)| key.clone()).collect();
         changed.extend(users);
     }
+    for target in before.missing_data.clone().symmetric_difference(after.missing_data.clone()) {
+        changed.extend(after.remaining_users(&target));
+    }
+    // A controller may have more to record at a higher level.
+    if before.level != after.level {
+        changed.extend(after.objects.keys().cloned());
+    }
     changed.extend(after.groups.changed_since(&before.groups).map(ObjectKey::group));
     changed
 }

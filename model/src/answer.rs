@@ -187,6 +187,8 @@ pub enum ObjectRefusal {
     InUse,
     /// The group belongs to an object.
     Owned,
+    /// The change destroys data, and no operator has confirmed that. Since feature level 4.
+    DataLoss,
 }
 
 impl ObjectRefusal {

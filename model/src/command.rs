@@ -257,6 +257,8 @@ impl Change {
     pub fn level(&self) -> u32 {
         match self {
             Change::Object { key, verb } => key.as_group().map_or(3, |_| verb.level()),
+            Change::ReportObject(it) if it.changes.holds_data.len() + it.changes.missing.len() > 0 => 4,
+            Change::Member(it) if it.order == Order::ConfirmLoss => 4,
             Change::DeclareObjects { .. } | Change::DeleteObjects { .. } | Change::ReportObject(_) => 3,
             Change::Report(report) => report.level(),
             Change::Declare { items } => items.iter().map(Declaration::level).max().unwrap_or(0),
@@ -366,6 +368,8 @@ pub enum Order {
     Activate,
     /// Its provider is about to take it away, so it is drained and replaced regardless of limits. Since feature level 3.
     Interrupt,
+    /// The member holds data and is missing. Its slot is filled again, and nothing is destroyed. Since feature level 4.
+    ConfirmLoss,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

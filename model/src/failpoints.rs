@@ -91,6 +91,8 @@ pub enum Protection {
     EntryFollows,
     /// Such a change counts only when a later listing confirms it.
     ConfirmedChange,
+    /// An instance with data is neither destroyed nor given up as lost without an operator's confirmation.
+    DataGuard,
 }
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is

@@ -7,6 +7,7 @@ mod access;
 mod admission;
 mod answers;
 mod context;
+mod data;
 mod destroyed;
 mod group;
 mod groups;
@@ -48,6 +49,7 @@ use crate::command::{Change, Command, Manager, Verb};
 use crate::event::Event;
 use crate::ids::{ClusterId, GroupId, LogId, NodeId, Revision};
 use crate::lineage::Lineages;
+use crate::objects::Target;
 use crate::secret::SecretName;
 use crate::terraform::{StateName, StoredState};
 use crate::time::Timestamp;
@@ -77,6 +79,8 @@ pub struct State {
     pub objects: OrdMap<ObjectKey, Arc<ObjectState>>,
     /// The reverse of [`ObjectState::owned`].
     pub owners: OrdMap<GroupId, ObjectKey>,
+    /// The resources with data that their providers no longer list. Their users get no new members. Since feature level 4.
+    pub missing_data: OrdSet<Target>,
     /// Revision numbers outlive their object: one that is declared again goes on counting, so
     /// that an old `--if-revision` never fits by accident.
     pub revisions: OrdMap<ObjectKey, Revision>,

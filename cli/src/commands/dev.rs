@@ -10,7 +10,6 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::changes::{Declared, Named, Wait, about, commit_declared, deletion, wait_until_destroyed};
 use super::manager::configured;
-use super::objects;
 use super::served::{self, Served};
 use super::{client, start_logging, up};
 use crate::files::Reading;

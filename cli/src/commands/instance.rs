@@ -116,6 +116,17 @@ pub(crate) enum InstanceVerb {
     Drain(Members),
     /// Return a member to service after `instance drain`
     Activate(Members),
+    /// Confirm that a missing volume, or another instance with data, is lost for good
+    ///
+    /// The managers then create an empty one in its place. Nothing is destroyed: should the instance return,
+    /// it is a stray.
+    ConfirmLoss {
+        /// The ID of the missing instance, or GROUP/SLOT
+        member: String,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// Destroy group members, or destroy instances directly through a plugin
     ///
     /// To destroy group members, name the members and pass --keep-size or --shrink. The managers drain each
@@ -214,6 +225,7 @@ pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failu
             let what = "is being drained and keeps its slot; check progress with `infrakit group describe`";
             order(it, Order::Drain, what, global).await
         }
+        InstanceVerb::ConfirmLoss { member, yes } => confirm_loss(member, yes, global).await,
         InstanceVerb::Activate(it) => {
             order(
                 it,
@@ -286,6 +298,14 @@ async fn order(members: Members, order: Order, what: &str, global: &Global) -> R
         let place = if it.slot.is_empty() { it.group } else { format!("{}/{}", it.group, it.slot) };
         output::done(global.output, &format!("{place}: {} {what}", it.instance))?;
     }
+    Ok(0)
+}
+
+async fn confirm_loss(member: String, yes: bool, global: &Global) -> Result<u8, Failure> {
+    confirm(yes, &format!("This replaces {member} by an instance without its data"), &member).await?;
+    let request = pb::MemberRequest { request_id: request_id(), member, ..Default::default() };
+    let it = client(global).await?.call(async |c| c.members().confirm_loss(request.clone()).await).await?;
+    output::done(global.output, &format!("{} is lost, and an empty instance takes its place", it.instance))?;
     Ok(0)
 }
 

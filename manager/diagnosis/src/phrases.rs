@@ -16,8 +16,8 @@ pub fn describe_strays(group: &pb::Group) -> Option<String> {
 pub fn remedy_for_strays(group: &pb::Group) -> String {
     let name = &group.id;
     format!(
-        "destroy strays with `infrakit group destroy-strays {name}`, or adopt one with `infrakit group \
-         adopt {name} ID`"
+        "check what they hold; then adopt one with `infrakit group adopt {name} ID`, or destroy them with \
+         `infrakit group destroy-strays {name}`"
     )
 }
 

@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::select_all;
 use model::objects::change::{ObjectReport, ReportedChanges};
 use model::observed::Item as Instance;
+use model::plan::Wait;
 use model::state::{ObjectState, Occupied};
 use model::status::GroupProgress;
 use model::{
@@ -76,6 +77,11 @@ impl GroupView {
     /// When the latest listing of the member's plugin began.
     pub(super) fn listed_at(&self, member: &InstanceRef) -> Option<Timestamp> {
         Some(self.assessment.as_ref()?.observed.views.get(&member.plugin)?.taken_at)
+    }
+
+    /// Whether listings prove that a member with data is missing.
+    pub(super) fn lacks_data(&self) -> bool {
+        self.assessment.iter().flat_map(|it| &it.plan.waits).any(|it| matches!(it, Wait::DataMissing { .. }))
     }
 
     /// An owned group as an item of its object's status.

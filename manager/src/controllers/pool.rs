@@ -33,7 +33,7 @@ impl PoolController {
             properties,
             Opaque::from_json(extras.to_string()),
         );
-        GroupSpec { healing: Default::default(), ..group }
+        if self.0.holds_data { group } else { GroupSpec { healing: Default::default(), ..group } }
     }
 }
 
@@ -49,7 +49,13 @@ impl<W: World> Controller<W> for PoolController {
                 .actions
                 .push(format!("{verb} {}", counted(count.abs_diff(pool.count) as usize, "instance")));
         }
-        if stored.is_some_and(|it| (&it.plugin, &it.instance) != (&pool.plugin, &pool.instance)) {
+        let replaces =
+            stored.as_ref().is_some_and(|it| (&it.plugin, &it.instance) != (&pool.plugin, &pool.instance));
+        let lost = if replaces { count } else { count.saturating_sub(pool.count) };
+        if lost > 0 && stored.is_some_and(|it| it.holds_data || pool.holds_data) {
+            preview.data_loss.push(counted(lost as usize, "instance"));
+        }
+        if replaces {
             preview.actions.push(format!(
                 "replace {}, one at a time",
                 counted(count.min(pool.count) as usize, "instance")
@@ -83,6 +89,9 @@ impl<W: World> Controller<W> for PoolController {
             changes.deleted = group.is_none();
             changes.destroy.extend(group.filter(|it| it.lifecycle != Lifecycle::Destroying).map(|_| id));
         } else {
+            if context.state.level >= 4 && group.is_some_and(|it| it.holds_data) != self.0.holds_data {
+                changes.holds_data.push((id, self.0.holds_data));
+            }
             let counts = group.map_or([0; 3], |it| [it.desired(), it.roster.ready(), it.roster.existing()]);
             let [size, ready, existing] = counts.map(|it| it as u32);
             let wanted = self.group(context.key(), self.0.next_size(size, ready, existing));

@@ -107,6 +107,11 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
                 Code::Guarded,
                 "change or delete the user first, or delete both together; nothing was changed",
             ),
+            ObjectRefusal::DataLoss => error(
+                Code::Guarded,
+                "save the data first; then change or remove its spec, and apply that with --allow-data-loss; \
+                 nothing was changed",
+            ),
             ObjectRefusal::Owned => {
                 error(Code::Guarded, "change or delete that object instead; nothing was changed")
             }

@@ -3,6 +3,7 @@
 use api::proto::members_server::Members;
 use api::{Code, Error, proto as pb};
 use model::command::{MemberOrder, Order};
+use model::plan::Wait;
 use model::{Allocation, Change, GroupId, GroupState, InstanceRef, PluginName, Slot, State};
 use pb::member_request::Order as Asked;
 use tonic::{Request, Response};
@@ -31,16 +32,28 @@ impl Members for Service {
     }
 
     async fn order(&self, request: Request<pb::MemberRequest>) -> Answered<pb::Member> {
+        self.give_order(order(request.get_ref().order())?, request).await
+    }
+
+    async fn confirm_loss(&self, request: Request<pb::MemberRequest>) -> Answered<pb::Member> {
+        self.give_order(Order::ConfirmLoss, request).await
+    }
+}
+
+impl Service {
+    async fn give_order(&self, order: Order, request: Request<pb::MemberRequest>) -> Answered<pb::Member> {
         let by = principal(&request);
         let request = request.into_inner();
         let id = api::request_id(&request.request_id)?;
-        let order = order(request.order())?;
         let state = self.read().await?.state;
         // Whoever repeats a request may find that the member has gone meanwhile.
         if is_done(&state, id)? {
             return Ok(Response::new(pb::Member { instance: request.member, ..pb::Member::default() }));
         }
         let (group, instance) = find(&state, &request.group, &request.member)?;
+        if order == Order::ConfirmLoss {
+            self.check_data_missing(&group, &instance)?;
+        }
         if order == Order::Restart {
             self.can_restart(&group, &instance)?;
         }
@@ -82,9 +95,19 @@ impl Members for Service {
         self.propose(id, &by, Change::Member(MemberOrder { group, instance, order })).await?;
         Ok(Response::new(told))
     }
-}
 
-impl Service {
+    fn check_data_missing(&self, group: &GroupId, member: &InstanceRef) -> Result<(), Error> {
+        let is_it = |it: &Wait| matches!(it, Wait::DataMissing { instance, .. } if *instance == member.id);
+        if self.assessments.of(group).is_some_and(|it| it.plan.waits.iter().any(is_it)) {
+            return Ok(());
+        }
+        Err(Error::new(
+            Code::Conflict,
+            format!("`{}` is not known to be a missing instance with data", member.id),
+        )
+        .remedy(format!("`infrakit why {group}` shows its state; nothing was changed")))
+    }
+
     /// A plugin that cannot do it would be asked for ever.
     fn can_restart(&self, group: &GroupId, instance: &InstanceRef) -> Result<(), Error> {
         let plugin = &instance.plugin;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::command::Machine;
 use crate::ids::{InstanceId, InstanceRef, LogIndex};
+use crate::objects::Target;
 
 /// The limits of the cluster for one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +19,10 @@ pub struct Bounds {
     pub overfull: bool,
     /// The instances that managers run on. An instance is never destroyed while it hosts a manager.
     pub hosts: Hosts,
+    /// Whether an operator has confirmed that members with data may be destroyed.
+    pub allows_data_loss: bool,
+    /// A resource with data that the group uses, and that its provider no longer lists.
+    pub missing_resource: Option<Target>,
     /// Whether all members that the group's flavor checks are unhealthy, across all groups.
     pub probes_fail: bool,
     /// The number of groups in the cluster.
@@ -79,6 +84,8 @@ impl Default for Bounds {
             open: usize::MAX,
             overfull: false,
             hosts: Hosts::default(),
+            allows_data_loss: false,
+            missing_resource: None,
             probes_fail: false,
             groups: 1,
             index: LogIndex(u64::MAX),

@@ -41,8 +41,14 @@ impl Next<'_> {
     /// The command that an operator types, if there is one.
     pub fn after(self, wait: &Wait) -> Option<String> {
         let Next { group, plugin, waits } = self;
-        let stops_replacements =
-            |it: &&Wait| matches!(it, Wait::Paused { .. } | Wait::Validation { was_accepted: true, .. });
+        let stops_replacements = |it: &&Wait| {
+            matches!(
+                it,
+                Wait::Paused { .. }
+                    | Wait::ResourceMissing { .. }
+                    | Wait::Validation { was_accepted: true, .. }
+            )
+        };
         let command = match wait {
             Wait::Paused { .. } => format!("group resume {group}"),
             Wait::Rollout {
@@ -53,9 +59,12 @@ impl Next<'_> {
             Wait::Rollout { .. } => format!("rollout resume {group}"),
             Wait::Canary { until: None, .. } => format!("rollout promote {group}"),
             Wait::Plugin { .. } | Wait::Validation { .. } => "plugin ls".to_owned(),
-            // Whether it was made is to be seen at the provider.
-            Wait::Operator { .. } => format!("instance ls {plugin} --tag {}={group}", tags::GROUP),
+            // Only the provider knows whether the instance exists.
+            Wait::Operator { .. } | Wait::DataMissing { .. } => {
+                format!("instance ls {plugin} --tag {}={group}", tags::GROUP)
+            }
             Wait::Draining { by, .. } => format!("why {}", by.path()),
+            Wait::ResourceMissing { resource } => format!("why {}", resource.key.path()),
             Wait::Ceiling => "var get infrakit/max-instances".to_owned(),
             Wait::Unhealthy { slot, .. }
             | Wait::Overdue { slot, replaced: false, .. }

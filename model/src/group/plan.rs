@@ -89,7 +89,9 @@ impl Planner<'_> {
             Allocation::LogicalIds(_) => self.converge_logical_ids(),
         };
         self.check_attachments();
-        if self.group.rollout.unvalidated {
+        if let Some(resource) = self.observed.bounds.missing_resource.clone() {
+            self.plan.waits.insert(0, Wait::ResourceMissing { resource });
+        } else if self.group.rollout.unvalidated {
             let message = self.observed.unaccepted.clone();
             self.plan.waits.insert(0, Wait::Validation { message, was_accepted: false });
             if self.plan.stop_first.is_none() {

@@ -376,6 +376,9 @@ fn stalled(
     let is_long = |since: &Timestamp| now.since(*since) >= STALLED_AFTER;
     let waits = plan.waits.iter().find_map(|wait| match wait {
         Wait::Ceiling
+        | Wait::DataMissing { .. }
+        | Wait::ResourceMissing { .. }
+        | Wait::HoldsData { .. }
         | Wait::ExclusiveAttachment
         | Wait::Operator { .. }
         | Wait::Validation { was_accepted: true, .. } => Some((wait.clone(), None)),

@@ -35,6 +35,10 @@ pub struct ReportedChanges {
     /// Groups that the object owns from now on.
     pub declare: Vec<GroupSpec>,
     pub destroy: Vec<GroupId>,
+    /// Whether the instances of each of these owned groups hold data. Since feature level 4.
+    pub holds_data: Vec<(GroupId, bool)>,
+    /// Whether each of these parts is missing at its provider. Since feature level 4.
+    pub missing: Vec<(String, bool)>,
     /// For groups whose size the object has claimed.
     pub resize: Vec<GroupResize>,
     /// Members that must not be destroyed until the object releases them. A member that is already being destroyed cannot be held.

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::field::Field;
 use super::owned;
+use super::resource::is_data_type;
 use super::source::Observer;
 use super::spec::{Kind, Relations};
 use crate::ids::PluginName;
@@ -25,6 +26,7 @@ pub struct Pool {
     pub count: u32,
     /// How many instances are created or destroyed at a time; 0 for no limit.
     pub parallelism: u32,
+    pub holds_data: bool,
 }
 
 impl Pool {
@@ -33,7 +35,7 @@ impl Pool {
         let field = root.get("properties").required().with_keys(&[
             Observer::KEYS,
             owned::INSTANCE_KEYS,
-            &["count", "parallelism"],
+            &["count", "parallelism", "HoldsData"],
         ]);
         if field.get("LogicalID").text().is_some() {
             field.get("LogicalID").wrong(
@@ -44,6 +46,7 @@ impl Pool {
         let Observer { plugin, select, .. } = Observer::read(&field, &options);
         let number = |name| field.get(name).number(0, GroupSpec::MOST_MEMBERS).unwrap_or(0);
         Self {
+            holds_data: field.get("HoldsData").flag().unwrap_or_else(|| is_data_type(&plugin)),
             plugin,
             instance: owned::read_instance(&field, &select),
             count: number("count"),

@@ -10,6 +10,8 @@
 //!   not been replaced too often.
 //! * An unproven target template gets only as many members as its trial allows, and none before its plugins accept it.
 //! * The machine of a manager is destroyed only after the manager's removal from the Raft membership is committed.
+//! * A member with data is destroyed only with an operator's confirmation. While a resource with data is missing, no member
+//!   that uses it is created or replaced.
 //! * Open intents, the cluster's instances and the creation rate stay within the bounds in `limits.rs`.
 //!
 //! The planner applies the same limits beforehand, so that it reports a wait reason instead of being denied.
@@ -55,6 +57,14 @@ impl GroupState {
         }
         if self.paused.is_some() {
             return Err(Denial::Paused);
+        }
+        let needs_resources = match claim {
+            Claim::Provision { .. } | Claim::Replace { .. } => true,
+            Claim::Destroy { reason, .. } => reason.replaces(),
+            Claim::Label { .. } => false,
+        };
+        if needs_resources && bounds.missing_resource.is_some() {
+            return Err(Denial::GroupNotManaged);
         }
         let task = match claim {
             Claim::Provision { slot, creation } => {
@@ -154,7 +164,7 @@ impl GroupState {
             return Err(Denial::NotThere);
         };
         let is_outdated = held.template != self.target;
-        if self.care.mark(&held.instance).protected {
+        if self.care.mark(&held.instance).protected || self.keeps_data_on(&held.instance, bounds) {
             return Err(Denial::Protected);
         }
         // It could not be destroyed afterwards, and both would stay. Where another manager comes, this one leaves.
@@ -241,7 +251,9 @@ impl GroupState {
                     return Err(Denial::NotReady);
                 }
                 let mark = self.care.mark(&held.instance);
-                if mark.protected && self.lifecycle == Lifecycle::Managed && self.wants(slot) {
+                if mark.protected && self.lifecycle == Lifecycle::Managed && self.wants(slot)
+                    || self.keeps_data_on(&held.instance, bounds)
+                {
                     return Err(Denial::Protected);
                 }
                 // Whoever is not ready, or leaves a ready one in its place, costs nothing.

@@ -79,6 +79,8 @@ pub struct GroupState {
     pub vacated: OrdMap<Slot, InstanceId>,
     /// The apply set that may prune the group; empty for none. Since feature level 3.
     pub apply_set: String,
+    /// Its owner has declared that the instances hold data. Since feature level 4.
+    pub holds_data: bool,
 }
 
 /// A spec that was accepted.
@@ -231,6 +233,7 @@ impl GroupState {
                 stop_first: false,
                 vacated: OrdMap::new(),
                 apply_set: String::new(),
+                holds_data: false,
             },
             Some(before) => GroupState {
                 spec: spec.clone(),

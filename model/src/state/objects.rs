@@ -149,6 +149,7 @@ impl State {
 
     fn remove_object(&mut self, context: &mut Context<'_>, key: &ObjectKey, message: &str) {
         let Some(object) = self.objects.remove(key) else { return };
+        self.missing_data = self.missing_data.iter().filter(|it| it.key != *key).cloned().collect();
         for group in &object.owned {
             self.owners.remove(group);
             if self.groups.get(group).is_some_and(|it| it.lifecycle != Lifecycle::Destroying) {
@@ -197,8 +198,10 @@ impl State {
             self.owners.insert(spec.id.clone(), key.clone());
         }
         for group in changes.destroy.iter().filter(|it| object.owned.contains(*it)) {
+            self.check_may_destroy(&object, group)?;
             accepted(self.steer_group(context, &ObjectKey::group(group), Verb::Destroy))?;
         }
+        self.record_data(&object, changes);
         for resize in &changes.resize {
             if !object.spec.relations.claims.contains(&GroupResize::claim(&resize.group)) {
                 return Err(conflict(format!("it does not control the size of group `{}`", resize.group)));

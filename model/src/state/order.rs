@@ -6,7 +6,7 @@ use super::State;
 use super::context::Context;
 use super::group::{GroupState, Lifecycle, TemplateRecord};
 use super::slot::{Occupied, Verdict};
-use crate::answer::{Answer, Refusal};
+use crate::answer::{Answer, ObjectRefusal, Refusal};
 use crate::bounds::Bounds;
 use crate::command::{MemberOrder, Order, Verb};
 use crate::event::{Kind, Sentence};
@@ -41,6 +41,7 @@ impl State {
             | Order::Ignore
             | Order::Heed
             | Order::Preserve
+            | Order::ConfirmLoss
             | Order::Activate => false,
         };
         if acts && group.paused.is_some() {
@@ -68,6 +69,11 @@ impl State {
             return Answer::Refused(Refusal::NotAMember { group: id.clone(), instance: instance.id.clone() });
         };
         let ends = matches!(it.order, Order::Replace | Order::Destroy | Order::Shrink | Order::Interrupt);
+        if ends && group.has_data_on(instance) {
+            return Answer::Refused(
+                ObjectRefusal::DataLoss.because(format!("`{}` of group `{id}` holds data", instance.id)),
+            );
+        }
         if ends && is_kept {
             return Answer::Refused(Refusal::Stays { group: id.clone(), instance: instance.id.clone() });
         }
@@ -123,6 +129,10 @@ impl State {
             }
             Order::Activate => {}
             Order::Interrupt => group.interrupt(context, &slot, instance),
+            Order::ConfirmLoss => {
+                group.lose(context, id, &slot, instance);
+                group.forget_marks();
+            }
             Order::Preserve => {
                 group.care.preserve(instance, context.at);
                 group.changed = context.log.index;
@@ -140,12 +150,14 @@ impl State {
         Answer::Done
     }
 
-    /// Whether no order ends this member: it is protected, or a manager runs on it. The managers of a group that makes them
+    /// Whether no order ends this member: it is protected, holds data, or hosts a manager. The managers of a group that makes them
     /// leave the cluster first.
     pub fn keeps(&self, id: &GroupId, instance: &InstanceRef) -> bool {
         let hosts = self.bounds(LogIndex(0), id).hosts.has(instance);
         self.group(id).is_some_and(|group| {
-            group.care.mark(instance).protected || hosts && !group.template().template.makes_managers()
+            group.care.mark(instance).protected
+                || group.has_data_on(instance)
+                || hosts && !group.template().template.makes_managers()
         })
     }
 
@@ -181,6 +193,7 @@ impl Order {
             Order::Ignore => "health checks are ignored",
             Order::Heed => "health checks are no longer ignored",
             Order::Preserve => "removed from its slot and preserved",
+            Order::ConfirmLoss => "its loss is confirmed, so it is replaced by an instance without its data",
             Order::Drain => "drain requested",
             Order::Activate => "activation requested",
             Order::Interrupt => "the provider is about to take it away; draining and replacing it",

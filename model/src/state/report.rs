@@ -137,6 +137,7 @@ impl GroupState {
                 }
             }
             Fact::Updated { instance, template } => self.updated(context, id, instance, *template),
+            Fact::Gone { instance, .. } if self.has_data_on(instance) => {}
             Fact::Gone { slot, instance } => self.lose(context, id, slot, instance),
             Fact::Ready { slot, instance } => self.ready(context, id, slot, instance),
             Fact::Unhealthy { slot, instance, since } => {
@@ -333,7 +334,7 @@ impl GroupState {
         self.roster.get(slot)?.instances().find(|it| told.means(&it.instance)).cloned()
     }
 
-    fn lose(&mut self, context: &mut Context<'_>, id: &GroupId, slot: &Slot, lost: &InstanceRef) {
+    pub(super) fn lose(&mut self, context: &mut Context<'_>, id: &GroupId, slot: &Slot, lost: &InstanceRef) {
         if let Some(lost) = self.in_slot(slot, lost).filter(|it| it.terminating.is_none()) {
             self.changed = context.log.index;
             context.emit(Some(id), Kind::InstanceLost, of_slot(&lost.instance, Some(slot)));

@@ -83,7 +83,9 @@ impl GroupState {
         instance: &InstanceRef,
         adoption: &Adoption,
     ) -> bool {
-        *self.plugin_of(adoption.template) == instance.plugin
+        // A rollout would replace an instance of another template, with its data.
+        (adoption.template == self.target || !self.holds_data)
+            && *self.plugin_of(adoption.template) == instance.plugin
             && !self.has_enough()
             && self.adopt(context, id, adoption, true)
     }

@@ -27,6 +27,7 @@ pub(super) fn order(it: &MemberOrder) -> pb::MemberOrder {
             Order::Drain => Wire::Drain,
             Order::Activate => Wire::Activate,
             Order::Interrupt => Wire::Interrupt,
+            Order::ConfirmLoss => Wire::ConfirmLoss,
         }
         .into(),
     }
@@ -48,6 +49,7 @@ pub(super) fn from_order(it: pb::MemberOrder) -> Result<MemberOrder, Corrupt> {
         Wire::Drain => Order::Drain,
         Wire::Activate => Order::Activate,
         Wire::Interrupt => Order::Interrupt,
+        Wire::ConfirmLoss => Order::ConfirmLoss,
     };
     let instance = InstanceRef { id: it.instance.into(), plugin: it.plugin.into() };
     Ok(MemberOrder { group: it.group.into(), instance, order })

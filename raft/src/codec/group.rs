@@ -108,6 +108,7 @@ pub(super) fn write_group(group: &GroupState, level: u32, written: &mut Vec<u8>)
         troubled: group.troubled.map(|it| it.0),
         stop_first: group.stop_first,
         apply_set: group.apply_set.clone(),
+        holds_data: group.holds_data,
         vacated: group
             .vacated
             .iter()
@@ -235,6 +236,7 @@ pub(super) fn from_group(read: pb::Group) -> Result<GroupState, Corrupt> {
         troubled: read.troubled.map(Timestamp),
         stop_first: read.stop_first,
         apply_set: read.apply_set,
+        holds_data: read.holds_data,
         vacated: read
             .vacated
             .into_iter()

@@ -12,11 +12,11 @@ use super::Corrupt;
 use super::spec::{self, from_key, key};
 use crate::proto as pb;
 
-fn target(it: &Target) -> pb::object_spec::Target {
+pub(super) fn target(it: &Target) -> pb::object_spec::Target {
     pb::object_spec::Target { key: Some(key(&it.key)), part: it.part.clone() }
 }
 
-fn from_target(it: pb::object_spec::Target) -> Result<Target, Corrupt> {
+pub(super) fn from_target(it: pb::object_spec::Target) -> Result<Target, Corrupt> {
     Ok(Target { key: from_key(it.key)?, part: it.part })
 }
 
@@ -79,6 +79,7 @@ fn from_resize(it: pb::GroupResize) -> GroupResize {
 pub(super) fn report(
     ObjectReport { key: of, revision, term, changes: it }: &ObjectReport,
 ) -> pb::ObjectReport {
+    let flag = |name: &str, is_set| pb::object_report::Flag { name: name.to_owned(), is_set };
     pb::ObjectReport {
         key: Some(key(of)),
         revision: revision.0,
@@ -94,6 +95,8 @@ pub(super) fn report(
         release: it.release.iter().map(member).collect(),
         records: it.records.iter().cloned().map(|(name, value)| pb::ObjectRecord { name, value }).collect(),
         events: it.events.clone(),
+        holds_data: it.holds_data.iter().map(|(group, it)| flag(group.as_str(), *it)).collect(),
+        missing: it.missing.iter().map(|(part, it)| flag(part, *it)).collect(),
         settled: it.settled,
         deleted: it.deleted,
     }
@@ -108,6 +111,8 @@ pub(super) fn from_report(it: pb::ObjectReport) -> Result<ObjectReport, Corrupt>
         release: it.release.into_iter().map(from_member).collect(),
         records: it.records.into_iter().map(|it| (it.name, it.value)).collect(),
         events: it.events,
+        holds_data: it.holds_data.into_iter().map(|it| (it.name.into(), it.is_set)).collect(),
+        missing: it.missing.into_iter().map(|it| (it.name, it.is_set)).collect(),
         settled: it.settled,
         deleted: it.deleted,
     };
@@ -162,6 +167,7 @@ pub(super) fn refusal(why: ObjectRefusal, message: &str) -> pb::ObjectRefusal {
         ObjectRefusal::Invalid => Why::Invalid,
         ObjectRefusal::InUse => Why::InUse,
         ObjectRefusal::Owned => Why::Owned,
+        ObjectRefusal::DataLoss => Why::DataLoss,
     };
     pb::ObjectRefusal { why: why.into(), message: message.to_owned() }
 }
@@ -174,6 +180,7 @@ pub(super) fn from_refusal(it: pb::ObjectRefusal) -> Result<Refusal, Corrupt> {
         Why::Invalid => ObjectRefusal::Invalid,
         Why::InUse => ObjectRefusal::InUse,
         Why::Owned => ObjectRefusal::Owned,
+        Why::DataLoss => ObjectRefusal::DataLoss,
     };
     Ok(why.because(it.message))
 }

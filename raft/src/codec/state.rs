@@ -146,6 +146,7 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
         level: state.level,
         terraform: state.terraform.iter().map(terraform::state).collect(),
         objects: state.objects.values().map(|it| objects::state(it)).collect(),
+        missing_data: state.missing_data.iter().map(objects::target).collect(),
         tombstones: state.tombstones.iter().map(tombstone).collect(),
         backup_key: state
             .backup_key
@@ -204,6 +205,7 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
     for it in read.leaving {
         state.leaving.insert(NodeId(it.id), from_manager(it.manager)?);
     }
+    state.missing_data = read.missing_data.into_iter().map(objects::from_target).collect::<Result<_, _>>()?;
     state.learners = read.learners.into_iter().map(NodeId).collect();
     state.removed = read.removed.into_iter().map(|it| (NodeId(it.id), it.storage)).collect();
     state.authorities = read.authorities.map(from_authorities).transpose()?;

@@ -90,6 +90,9 @@ impl<'a> Planner<'a> {
             self.converge(name, &self.wanted.0[name]);
         }
         self.destroy_outdated();
+        if self.state.level >= 4 {
+            self.report_data();
+        }
         self.plan.changes.deleted = self.object.deleting && self.groups.is_empty();
         self.plan
     }
@@ -139,10 +142,32 @@ impl<'a> Planner<'a> {
                         .changes
                         .records
                         .extend(has_room.then(|| (name.to_owned(), Some(record.encode()))));
-                } else if member.is_some_and(|it| record.output["ID"] == it.id.as_str()) {
+                } else if !view.lacks_data() && member.is_some_and(|it| record.output["ID"] == it.id.as_str())
+                {
                     self.ready.insert(name);
                 }
                 self.plan.items.push(item);
+            }
+        }
+    }
+
+    /// Tells the state which resources hold data, and which of those are missing.
+    fn report_data(&mut self) {
+        for (name, record) in self.records {
+            let view = self.groups.get(name);
+            if let Some(view) = view.filter(|it| it.state.holds_data != record.holds_data) {
+                self.plan.changes.holds_data.push((view.state.spec.id.clone(), record.holds_data));
+            }
+            let was_missing = self.state.missing_data.contains(&self.target(name));
+            // After a confirmed loss, references lead to the lost instance until its successor is recorded.
+            let is_back = |view: &GroupView| {
+                let mut listed =
+                    view.members().filter(|it| it.is_ready() && view.listed(&it.instance).is_some());
+                listed.any(|it| record.output["ID"] == it.instance.id.as_str())
+            };
+            let is_missing = view.is_some_and(|it| it.lacks_data() || was_missing && !is_back(it));
+            if is_missing != was_missing {
+                self.plan.changes.missing.push((name.clone(), is_missing));
             }
         }
     }
@@ -163,7 +188,7 @@ impl<'a> Planner<'a> {
         let holds_data =
             self.records[name].holds_data || self.wanted.0.get(name).is_some_and(|it| it.holds_data);
         (holds_data && !self.object.allows_data_loss).then(|| {
-            "it must be destroyed, but it holds data; apply the spec again with --allow-data-loss".to_owned()
+            "it holds data, so it is not destroyed; save the data, then apply the spec with --allow-data-loss".to_owned()
         })
     }
 

@@ -60,7 +60,7 @@ impl<'a> Planner<'a> {
 
     /// Plans instances for `slots`, which are the first of the group's `missing` empty slots.
     fn fill(&mut self, slots: Vec<Slot>, missing: usize) {
-        if slots.is_empty() {
+        if slots.is_empty() || self.observed.bounds.missing_resource.is_some() {
             return;
         }
         let usual = self.group.fill_template();

@@ -416,10 +416,14 @@ impl<'a> Planner<'a> {
         self.group.lifecycle == Lifecycle::Managed && self.group.template().template.makes_managers()
     }
 
-    /// Whether the member is protected or hosts a manager. If so, the plan gets a wait.
+    /// Whether the member is protected, holds data or hosts a manager. If so, the plan gets a wait.
     pub(super) fn must_stay(&mut self, instance: &InstanceRef) -> bool {
         if self.group.lifecycle == Lifecycle::Managed && self.group.care.mark(instance).protected {
             self.wait_once(Wait::Protected { instance: instance.id.clone() });
+            return true;
+        }
+        if self.group.keeps_data_on(instance, &self.observed.bounds) {
+            self.wait_once(Wait::HoldsData { instance: instance.id.clone() });
             return true;
         }
         self.hosts_a_manager(instance)
@@ -428,6 +432,7 @@ impl<'a> Planner<'a> {
     /// Whether the member can never be destroyed by its group. Unlike [`Planner::must_stay`], this adds no wait.
     pub(super) fn stays(&self, instance: &InstanceRef) -> bool {
         self.group.care.mark(instance).protected
+            || self.group.keeps_data_on(instance, &self.observed.bounds)
             || self.observed.bounds.hosts.has(instance) && !self.retires_managers()
     }
 

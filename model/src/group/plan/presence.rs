@@ -60,6 +60,15 @@ impl<'a> Planner<'a> {
                     true => self.presence(slot, &occupied.instance, occupied.template),
                     false => Presence::There,
                 };
+                if presence == Presence::Gone && self.group.has_data_on(&occupied.instance) {
+                    (taken, counts) = (true, true);
+                    self.undecided += 1;
+                    self.plan.waits.push(Wait::DataMissing {
+                        slot: slot.clone(),
+                        instance: occupied.instance.id.clone(),
+                    });
+                    continue;
+                }
                 if presence == Presence::Gone {
                     self.plan.gone.push((slot.clone(), occupied.instance.clone()));
                     continue;

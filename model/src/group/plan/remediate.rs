@@ -157,7 +157,8 @@ impl<'a> Planner<'a> {
 
     /// The time of the remedy that the status announces; none if healing will leave the member as it is.
     pub(super) fn announced_remedy(&self, member: &RunningMember<'_>) -> Option<Timestamp> {
-        let is_rejected = !self.group.rollout.unvalidated && !self.observed.unaccepted.is_empty();
+        let is_rejected = !self.group.rollout.unvalidated && !self.observed.unaccepted.is_empty()
+            || self.observed.bounds.missing_resource.is_some();
         let due = self.remedy_due_at(member).filter(|_| self.group.paused.is_none() && !is_rejected)?;
         if member.incoming {
             let holder = self.group.roster.get(member.slot).and_then(Member::occupied);

@@ -173,6 +173,15 @@ pub enum Wait {
     /// The instance plugin's latest list of existing instances lacks some members. Those members count as
     /// lost only if later lists also lack them.
     Missing { plugin: PluginName, members: usize },
+    /// The provider no longer lists an instance that holds data, and the managers do not replace it by an empty
+    /// one. Look for it at the provider. If it is gone for good, run `infrakit instance confirm-loss`.
+    DataMissing { slot: Slot, instance: InstanceId },
+    /// A resource with data that the group uses is missing, so no member is created or replaced. Run `infrakit
+    /// why` on the resource's object.
+    ResourceMissing { resource: crate::objects::Target },
+    /// An instance is due to be destroyed, but it holds data. Revert the change to its object, or save the data
+    /// and apply the spec again with `--allow-data-loss`.
+    HoldsData { instance: InstanceId },
 }
 
 impl Wait {
@@ -228,6 +237,9 @@ impl Wait {
             Wait::Manager { .. } => "HostsManager",
             Wait::Retires { .. } => "ManagerLeaves",
             Wait::Missing { .. } => "MembersMissing",
+            Wait::DataMissing { .. } => "DataMissing",
+            Wait::ResourceMissing { .. } => "ResourceMissing",
+            Wait::HoldsData { .. } => "HoldsData",
         }
     }
 
@@ -273,6 +285,9 @@ impl Wait {
             | Wait::Ceiling
             | Wait::Manager { .. }
             | Wait::Retires { .. }
+            | Wait::DataMissing { .. }
+            | Wait::ResourceMissing { .. }
+            | Wait::HoldsData { .. }
             | Wait::Missing { .. } => None,
         }
     }
@@ -296,12 +311,14 @@ impl Wait {
             | Wait::Remedies { slot, .. }
             | Wait::Drained { slot, .. }
             | Wait::OthersAway { slot }
+            | Wait::DataMissing { slot, .. }
             | Wait::Removal { slot }
             | Wait::Overdue { slot, .. } => slot.to_string(),
             Wait::Label { instance, .. }
             | Wait::Stray { instance, .. }
             | Wait::Draining { instance, .. }
             | Wait::Successor { instance, .. }
+            | Wait::HoldsData { instance }
             | Wait::Protected { instance }
             | Wait::Manager { instance, .. }
             | Wait::Retires { instance, .. } => instance.to_string(),
@@ -319,6 +336,7 @@ impl Wait {
             | Wait::Surge { .. }
             | Wait::Others
             | Wait::Ceiling
+            | Wait::ResourceMissing { .. }
             | Wait::Rate { .. } => String::new(),
         }
     }
@@ -360,6 +378,9 @@ impl Wait {
             | Wait::Held { .. }
             | Wait::Unsettled { .. }
             | Wait::Tried { .. }
+            | Wait::DataMissing { .. }
+            | Wait::ResourceMissing { .. }
+            | Wait::HoldsData { .. }
             | Wait::Canary { until: None, .. } => true,
             // Whoever starts will be ready or fail, and that is to be seen soon.
             Wait::NotRunning { state, .. } => state.status != RunStatus::Starting,

@@ -162,6 +162,8 @@ fn changes_of_objects() -> Vec<Change> {
     let front =
         Relations { uses: uses.into(), claims: ["port 80".to_owned()].into(), ..Relations::default() };
     let changes = ReportedChanges {
+        holds_data: Vec::new(),
+        missing: Vec::new(),
         declare: vec![spec("own", "v1", Allocation::Size(1)), spec("old", "v1", Allocation::Size(0))],
         destroy: vec!["old".into()],
         resize: Vec::new(),

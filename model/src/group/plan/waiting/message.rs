@@ -245,6 +245,19 @@ impl fmt::Display for Wait {
                      instance {instance}."
                 )
             }
+            Wait::DataMissing { instance, .. } => write!(
+                f,
+                "Instance {instance} holds data, and its provider no longer lists it. Look for it at the \
+                 provider. If it is gone for good, `infrakit instance confirm-loss` creates an empty one."
+            ),
+            Wait::ResourceMissing { resource } => {
+                write!(f, "No member is created or replaced, because {resource} holds data and is missing.")
+            }
+            Wait::HoldsData { instance } => write!(
+                f,
+                "Instance {instance} holds data, so it is not destroyed. Revert the change, or save the data \
+                 and apply the spec again with --allow-data-loss."
+            ),
             Wait::Missing { plugin, members: 1 } => {
                 write!(
                     f,
