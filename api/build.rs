@@ -39,9 +39,10 @@ fn main() -> Result<(), Failed> {
     std::fs::write(directory.join("requires.rs"), requires(&pool)?)?;
     std::fs::write(directory.join("anywhere.rs"), anywhere(&pool)?)?;
     std::fs::write(directory.join("descriptors.bin"), pool.encode_to_vec())?;
-    let kept = pool.get_message_by_name(KEPT).ok_or("the proto has no plan that is kept")?;
     let mut in_files = BTreeSet::new();
-    add_with_parts(&kept, &mut in_files);
+    for name in IN_PLAN_FILES {
+        add_with_parts(&pool.get_message_by_name(name).ok_or(name)?, &mut in_files);
+    }
     let mut build = tonic_prost_build::configure();
     for name in &in_files {
         let path = format!(".{name}");
@@ -103,7 +104,8 @@ fn compile_legacy(directory: &std::path::Path) -> Result<(), Failed> {
 }
 
 /// What plan files have.
-const KEPT: &str = "infrakit.v1.KeptPlan";
+const IN_PLAN_FILES: [&str; 4] =
+    ["infrakit.v1.KeptPlan", "infrakit.v1.ObjectSpec", "infrakit.v1.ObjectChange", "infrakit.v1.PrunePlan"];
 
 /// The name of a message, and those of all messages that are in it.
 fn add_with_parts(message: &MessageDescriptor, all: &mut BTreeSet<String>) {

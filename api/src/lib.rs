@@ -30,6 +30,7 @@ mod convert;
 mod credentials;
 mod error;
 pub mod external_grpc;
+pub mod fields;
 mod join_token;
 pub mod legacy;
 pub mod local;

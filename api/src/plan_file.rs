@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::error::{Code, Error};
-use crate::proto::{CommitRequest, KeptPlan, PlanReply};
+use crate::proto::{self as pb, CommitRequest, KeptPlan, PlanReply};
 
 /// What a file says first, whatever else a later format has.
 #[derive(Deserialize)]
@@ -33,6 +33,13 @@ pub struct PlanFile {
     pub allow_missing_plugins: bool,
     /// One for each group.
     pub plans: Vec<KeptPlan>,
+    /// The objects of other kinds. This and the next two fields need format 2.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    objects: Vec<(pb::ObjectSpec, pb::ObjectChange)>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    apply_set: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pruned: Option<pb::PrunePlan>,
     /// Of all else: what was damaged or edited is noticed. It is no signature.
     digest: String,
 }
@@ -40,7 +47,7 @@ pub struct PlanFile {
 const API_VERSION: &str = "infrakit/v1";
 const KIND: &str = "PlanFile";
 /// Raised when older programs would misunderstand what is new.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 
 impl PlanFile {
     /// What was asked, and what is planned for it.
@@ -59,9 +66,47 @@ impl PlanFile {
         }
     }
 
+    /// Like [`PlanFile::of`], for every kind, and with the apply set and what is pruned from it.
+    pub fn of_objects(asked: pb::ApplyObjectsRequest, planned: pb::ObjectsPlan) -> Self {
+        PlanFile {
+            objects: asked.objects.into_iter().zip(planned.objects).collect(),
+            apply_set: asked.apply_set,
+            pruned: planned.pruned,
+            ..Self::of(asked.commit.unwrap_or_default(), planned.groups.unwrap_or_default())
+        }
+    }
+
+    /// Whether `plans` is the whole plan, so that `Groups.CommitPlan` and earlier releases can apply it.
+    pub fn has_only_groups(&self) -> bool {
+        self.objects.is_empty() && self.apply_set.is_empty() && self.pruned.is_none()
+    }
+
+    /// The request for `Objects.Apply` that applies exactly this plan.
+    pub fn into_request(self, request_id: Vec<u8>) -> pb::ApplyObjectsRequest {
+        let Self { cluster, lineage, plans, allow_missing_plugins, objects, apply_set, pruned, .. } = self;
+        let groups = pb::ApplyObjectsRequest::from(pb::CommitPlanRequest {
+            request_id,
+            cluster,
+            lineage,
+            plans,
+            allow_missing_plugins,
+        });
+        let (objects, changes): (Vec<_>, Vec<_>) = objects.into_iter().unzip();
+        pb::ApplyObjectsRequest {
+            objects,
+            if_revisions: changes.iter().map(|it| (it.name.clone(), it.stored_revision)).collect(),
+            apply_set,
+            prune: pruned.is_some(),
+            if_pruned: pruned,
+            if_plan: groups.if_plan.map(|it| pb::ObjectsPlan { objects: changes, ..it }),
+            ..groups
+        }
+    }
+
     /// The bytes of the file.
     pub fn write(mut self) -> Vec<u8> {
-        (self.api_version, self.kind, self.format) = (API_VERSION.to_owned(), KIND.to_owned(), FORMAT);
+        (self.api_version, self.kind) = (API_VERSION.to_owned(), KIND.to_owned());
+        self.format = if self.has_only_groups() { 1 } else { FORMAT };
         self.program = env!("CARGO_PKG_VERSION").to_owned();
         self.digest = self.digest_of_all_else();
         let mut bytes = serde_json::to_vec_pretty(&self).expect("its keys are strings");
@@ -122,6 +167,29 @@ impl PlanFile {
     }
 }
 
+impl From<CommitRequest> for pb::ApplyObjectsRequest {
+    fn from(commit: CommitRequest) -> Self {
+        Self { commit: Some(commit), ..Self::default() }
+    }
+}
+
+impl From<pb::CommitPlanRequest> for pb::ApplyObjectsRequest {
+    fn from(saved: pb::CommitPlanRequest) -> Self {
+        let pb::CommitPlanRequest { request_id, cluster, lineage, plans, allow_missing_plugins } = saved;
+        let split = |KeptPlan { spec, stored_revision, actions }| {
+            let group = spec.as_ref().map(|it| it.id.clone()).unwrap_or_default();
+            let planned = pb::Planned { group, stored_revision, actions, ..Default::default() };
+            (pb::CommitItem { spec, if_revision: Some(stored_revision) }, planned)
+        };
+        let (items, planned) = plans.into_iter().map(split).unzip();
+        let groups = Some(PlanReply { planned, cluster, lineage, ..Default::default() });
+        Self {
+            if_plan: Some(pb::ObjectsPlan { groups, ..Default::default() }),
+            ..CommitRequest { request_id, items, allow_missing_plugins }.into()
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -175,7 +243,7 @@ mod tests {
     fn what_is_something_else_or_of_a_later_format_says_so() {
         let written = String::from_utf8(file().write()).expect("it is text");
         for (bytes, what) in [
-            (written.replace("\"format\": 1", "\"format\": 2"), "written by a newer version"),
+            (written.replace("\"format\": 1", "\"format\": 3"), "written by a newer version"),
             ("{\"kind\": \"group\"}".to_owned(), "not a plan file"),
             ("kind: group".to_owned(), "p:1:1: not a plan file"),
             (written.replace("\"lineage\"", "\"lineages\""), "not a plan file"),

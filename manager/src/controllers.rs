@@ -14,6 +14,7 @@ mod ingress;
 mod inventory;
 mod observer;
 mod pool;
+pub(crate) mod prune;
 pub(crate) mod registry;
 mod resource;
 mod runner;
@@ -92,6 +93,7 @@ pub(crate) async fn run<W: World>(
             };
             changed
         };
+    let mut prunes = std::pin::pin!(prune::finish_all(&shared));
     let mut known = Arc::new(State::default());
     loop {
         let latest = states.borrow_and_update().state.clone();
@@ -110,6 +112,7 @@ pub(crate) async fn run<W: World>(
                     return;
                 }
             }
+            () = &mut prunes => return,
             Some(Ok(key)) = tasks.join_next() => {
                 match key.as_group() {
                     Some(id) => shared.assessments.drop_group(&id),

@@ -8,7 +8,7 @@ use crate::ids::{
     ClusterId, GroupId, InstanceId, InstanceRef, IntentId, LogIndex, NodeId, PluginName, RequestId, Revision,
     Slot,
 };
-use crate::objects::change::{ObjectDeclaration, ObjectReport};
+use crate::objects::change::{ObjectDeclaration, ObjectReport, PruneRequest};
 use crate::report::Report;
 use crate::secret::SecretName;
 use crate::terraform::{StateName, Step};
@@ -146,6 +146,8 @@ pub enum Change {
         groups: Vec<Declaration>,
         /// That of the objects.
         origin: Origin,
+        /// It replaces any earlier prune of the origin's apply set.
+        prune: Option<PruneRequest>,
     },
     /// Delete these objects of any kind, all or none.
     DeleteObjects {
@@ -154,6 +156,10 @@ pub enum Change {
         orphan: bool,
     },
     ReportObject(ObjectReport),
+    /// Carry out the prune that this log entry stored, or cancel it if what it waits for has failed.
+    FinishPrune {
+        id: LogIndex,
+    },
 }
 
 /// Another one after every change of any variable: what is written has a higher index than all before it, and what is removed
@@ -259,6 +265,7 @@ impl Change {
             Change::Object { key, verb } => key.as_group().map_or(3, |_| verb.level()),
             Change::ReportObject(it) if it.changes.holds_data.len() + it.changes.missing.len() > 0 => 4,
             Change::Member(it) if it.order == Order::ConfirmLoss => 4,
+            Change::DeclareObjects { prune: Some(_), .. } | Change::FinishPrune { .. } => 4,
             Change::DeclareObjects { .. } | Change::DeleteObjects { .. } | Change::ReportObject(_) => 3,
             Change::Report(report) => report.level(),
             Change::Declare { items } => items.iter().map(Declaration::level).max().unwrap_or(0),

@@ -122,6 +122,10 @@ kinds! {
     ObjectDeleting,
     /// An object was removed.
     ObjectDeleted,
+    /// An apply left groups or objects to be deleted once the applied specs serve.
+    PruneScheduled,
+    /// A scheduled prune was dropped, in whole or for one name. The message has the reason.
+    PruneCancelled,
     /// A new version (revision) of a group's spec was stored, for example by `infrakit apply`.
     GroupCommitted,
     /// A group's desired size changed.

@@ -93,6 +93,8 @@ pub enum Protection {
     ConfirmedChange,
     /// An instance with data is neither destroyed nor given up as lost without an operator's confirmation.
     DataGuard,
+    /// A prune waits until its successors serve.
+    PruneWaits,
 }
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is

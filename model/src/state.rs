@@ -8,6 +8,7 @@ mod admission;
 mod answers;
 mod context;
 mod data;
+mod deletion;
 mod destroyed;
 mod group;
 mod groups;
@@ -20,6 +21,7 @@ mod object_resize;
 mod object_state;
 mod objects;
 mod order;
+mod prune;
 mod records;
 mod recovery;
 mod relations;
@@ -44,10 +46,10 @@ use imbl::{OrdMap, OrdSet, Vector};
 
 use crate::ObjectKey;
 use crate::access::{Authorities, Token, TokenId};
-use crate::answer::Answer;
-use crate::command::{Change, Command, Manager, Verb};
+use crate::answer::{Answer, Refusal};
+use crate::command::{Actor, Change, Command, Manager, Verb};
 use crate::event::Event;
-use crate::ids::{ClusterId, GroupId, LogId, NodeId, Revision};
+use crate::ids::{ClusterId, GroupId, LogId, LogIndex, NodeId, RequestId, Revision};
 use crate::lineage::Lineages;
 use crate::objects::Target;
 use crate::secret::SecretName;
@@ -61,7 +63,8 @@ pub use group::{Accepted, GroupState, Lifecycle, Paused, Recorded, TemplateRecor
 pub use groups::Groups;
 pub use invariants::Broken;
 pub use object_state::ObjectState;
-pub use records::{BackupKey, FormerSecret, StoredSecret, Variable};
+pub use prune::PruneStep;
+pub use records::{BackupKey, FormerSecret, Prune, StoredSecret, Variable};
 pub use roster::Roster;
 pub use settings::{RESERVED, setting_defaults};
 pub use slot::{Incarnation, Member, Occupied, Verdict};
@@ -81,6 +84,8 @@ pub struct State {
     pub owners: OrdMap<GroupId, ObjectKey>,
     /// The resources with data that their providers no longer list. Their users get no new members. Since feature level 4.
     pub missing_data: OrdSet<Target>,
+    /// The deletions that wait, by the log entry that asked for them. Since feature level 4.
+    pub prunes: OrdMap<LogIndex, Prune>,
     /// Revision numbers outlive their object: one that is declared again goes on counting, so
     /// that an old `--if-revision` never fits by accident.
     pub revisions: OrdMap<ObjectKey, Revision>,
@@ -148,6 +153,17 @@ impl State {
         Applied { answer, events: context.events }
     }
 
+    /// The state after a change, computed on a copy. `index` is that of the last applied entry.
+    pub fn dry_run(&self, index: LogIndex, at: Timestamp, change: Change) -> Result<State, Refusal> {
+        // No request is repeated to the copy, and one more answer would copy the latest ones.
+        let mut copy = State { answers: Answers::default(), ..self.clone() };
+        let command = Command { id: RequestId(0), by: Actor("plan".into()), at: at.max(self.time), change };
+        match copy.apply(LogId { index: LogIndex(index.0 + 1), ..LogId::default() }, &command).answer {
+            Answer::Refused(refusal) => Err(refusal),
+            _ => Ok(State { answers: Answers::default(), ..copy }),
+        }
+    }
+
     fn change(&mut self, context: &mut Context<'_>, change: &Change) -> Answer {
         match change {
             Change::Bootstrap { cluster, lineage, manager, authority } => {
@@ -163,14 +179,18 @@ impl State {
                 })
             }
             Change::Object { key, verb } => self.steer_group(context, key, *verb),
-            Change::DeclareObjects { objects, groups, origin } => {
-                self.atomically(context, |it, context| it.declare_objects(context, objects, groups, origin))
-            }
+            Change::DeclareObjects { objects, groups, origin, prune } => self
+                .atomically(context, |it, context| {
+                    it.declare_objects(context, objects, groups, origin, prune.as_ref())
+                }),
             Change::DeleteObjects { keys, orphan } => {
                 self.atomically(context, |it, context| it.delete_objects(context, keys, *orphan))
             }
             Change::ReportObject(report) => {
                 self.atomically(context, |it, context| it.report_object(context, report))
+            }
+            Change::FinishPrune { id } => {
+                self.atomically(context, |it, context| it.finish_prune(context, *id))
             }
             Change::Resize { group, size, if_revision } => self.resize(context, group, *size, *if_revision),
             Change::Report(report) => self.report(context, report),

@@ -10,6 +10,7 @@ mod care;
 mod command;
 mod group;
 mod objects;
+mod prune;
 mod report;
 mod roster;
 mod spec;

@@ -131,6 +131,7 @@ impl Machine {
         self.declared.send_if_modified(|known| {
             let same = known.state.groups.ptr_eq(&now.state.groups)
                 && known.state.objects.ptr_eq(&now.state.objects)
+                && known.state.prunes.ptr_eq(&now.state.prunes)
                 && known.state.managers.ptr_eq(&now.state.managers)
                 && known.state.learners.ptr_eq(&now.state.learners)
                 && known.state.authorities == now.state.authorities;

@@ -62,8 +62,11 @@ impl Story {
                 .collect();
             let groups = draft.specs.into_iter().map(Declaration::of).collect();
             let objects = draft.objects.into_iter().map(Into::into).collect();
-            self.propose(&mut cluster, Change::DeclareObjects { objects, groups, origin: Origin::default() })
-                .await;
+            self.propose(
+                &mut cluster,
+                Change::DeclareObjects { prune: None, objects, groups, origin: Origin::default() },
+            )
+            .await;
             // The members, their entries and three resources, of which one is replaced in each version.
             let is_whole = |cluster: &Cluster| {
                 let provider = cluster.provider();

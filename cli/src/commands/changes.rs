@@ -1,8 +1,10 @@
 //! `infrakit plan`, `apply` and `delete`, which work for every kind.
 
 mod apply;
+mod declared;
 pub(crate) mod delete;
 pub(crate) mod deletion;
+mod fields;
 mod objects;
 mod planned;
 mod prune;
@@ -15,14 +17,16 @@ mod wait_object;
 use std::path::PathBuf;
 
 use clap::Args;
-use model::command::Origin;
 
 use crate::global::Global;
 use crate::report::Failure;
-use apply::{Consent, Files, commit, plan};
+use apply::{commit, plan};
+use declared::Files;
+use request::Consent;
 use saved::Out;
 
-pub(crate) use apply::{Declared, Named, commit_declared, commit_text, finish_commit};
+pub(crate) use apply::{commit_declared, commit_text, finish, finish_commit};
+pub(crate) use declared::{Declared, Named};
 pub(crate) use request::{Wait, about, briefly, key};
 pub(crate) use wait_group::{wait_for, wait_until_destroyed};
 
@@ -72,14 +76,14 @@ impl PlanArgs {
 impl CommitArgs {
     pub(crate) async fn run(self, global: &Global) -> Result<u8, Failure> {
         let Self { files, plan: saved, pretend, note, allow_data_loss, yes, wait } = self;
-        let origin = Origin { note: note.unwrap_or_default(), apply_set: files.set.name() };
+        let consent = Consent { note: note.unwrap_or_default(), yes, allow_data_loss };
         match saved {
             _ if pretend => plan(&files, false, &Out::default(), global).await,
             Some(path) => {
-                let (client, reply) = saved::commit(&path, &origin, global).await?;
-                finish_commit(&client, reply, &wait, global).await
+                let (client, applied) = saved::commit(&path, files.set.name(), consent, global).await?;
+                finish(&client, &applied, &wait, global).await
             }
-            None => commit(&files, &origin, Consent { yes, allow_data_loss }, &wait, global).await,
+            None => commit(&files, consent, &wait, global).await,
         }
     }
 }

@@ -23,17 +23,23 @@ pub async fn object(client: &Client, name: &str, brief: bool) -> Result<pb::Obje
     client.call(async |c| c.objects().get(pb::GetObjectRequest { name: name.to_owned(), brief }).await).await
 }
 
-/// The objects of one kind, or of all for an empty one. The managers of earlier releases have none.
+/// The objects of one kind, or of all for an empty one.
 pub async fn objects(client: &Client, kind: &str) -> Result<Vec<pb::Object>, api::Error> {
-    match client
-        .call(async |c| {
-            c.objects().list(pb::ListObjectsRequest { kind: kind.to_owned(), ..Default::default() }).await
-        })
-        .await
-    {
+    Ok(object_list(client, kind, 0).await?.objects)
+}
+
+/// The deletions that the managers have not begun yet.
+pub async fn prunes(client: &Client) -> Result<Vec<pb::PendingPrune>, api::Error> {
+    Ok(object_list(client, "", 1).await?.prunes)
+}
+
+/// The list of a manager before 0.4.0 is empty.
+async fn object_list(client: &Client, kind: &str, page_size: u32) -> Result<pb::ObjectList, api::Error> {
+    let request = pb::ListObjectsRequest { kind: kind.to_owned(), page_size, ..Default::default() };
+    match client.call(async |c| c.objects().list(request.clone()).await).await {
         // This call has no other conflict than an unsupported request.
-        Err(error) if error.code == api::Code::Conflict => Ok(Vec::new()),
-        other => other.map(|it| it.objects),
+        Err(error) if error.code == api::Code::Conflict => Ok(pb::ObjectList::default()),
+        other => other,
     }
 }
 

@@ -39,7 +39,14 @@ impl Progress {
     }
 
     pub(super) fn of(self, name: impl Into<String>, message: impl Into<String>) -> Item {
-        Item { name: name.into(), progress: self, message: message.into(), group: None, instance: None }
+        Item {
+            name: name.into(),
+            progress: self,
+            message: message.into(),
+            group: None,
+            instance: None,
+            is_cleanup: false,
+        }
     }
 }
 
@@ -52,6 +59,8 @@ pub(crate) struct Item {
     /// The owned group that manages its instance.
     pub(crate) group: Option<GroupId>,
     pub(crate) instance: Option<Arc<Instance>>,
+    /// It has left the spec, and waits to be destroyed. A prune does not wait for it, because it may be waiting for the prune.
+    pub(crate) is_cleanup: bool,
 }
 
 #[derive(Debug, Clone, Default)]

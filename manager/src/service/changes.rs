@@ -1,8 +1,16 @@
-//! Plans and applies changes to the declared specs.
+//! The one pipeline that plans and applies specs. Each RPC converts its request to a [`ChangeSet`], and has no rules of its own.
+//!
+//! A plan and an apply run the same checks. A plan then forecasts the actions, and an apply writes one log entry.
 
+pub(super) mod documents;
 pub(super) mod forecast;
 pub(super) mod groups;
 mod objects;
+mod pipeline;
+mod prune;
 mod resolved;
 mod saved;
 mod scripts;
+mod set;
+
+pub(super) use set::ChangeSet;

@@ -10,7 +10,7 @@ use api::proto::apply_request::What;
 use api::proto::groups_server::Groups;
 use api::{Code, Error, proto as pb};
 use futures_util::Stream;
-use model::command::{Origin, Settle, Verb};
+use model::command::{Settle, Verb};
 use model::observed::{Item, Items};
 use model::plan::{Unasked, operators_word};
 use model::state::{Member, Occupied};
@@ -22,8 +22,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::answers::{is_done, no_group};
-use super::changes::groups::checked_origin;
-use super::object::shown_spec;
+use super::changes::ChangeSet;
+use super::changes::documents::shown_spec;
 use super::pages::{self, Pages};
 use super::{Answered, Service, principal, role};
 use crate::controllers::Assessment;
@@ -51,33 +51,30 @@ impl Groups for Service {
 
     async fn commit(&self, request: Request<pb::CommitRequest>) -> Answered<pb::CommitReply> {
         let by = principal(&request);
-        Ok(Response::new(self.commit_now(request.into_inner(), &by).await?))
+        Ok(Response::new(self.apply_groups(ChangeSet::of(request.into_inner())?, &by).await?))
     }
 
     async fn plan(&self, request: Request<pb::CommitRequest>) -> Answered<pb::PlanReply> {
-        // Plugins evaluate what they validate: templates, URLs, Terraform's functions. A viewer's spec never reaches them.
         let asks_plugins = role(&request) >= model::Role::Operator;
-        let request = request.into_inner();
-        let published = self.read().await?;
-        let written: Vec<_> = request.items.iter().map(|it| it.spec.clone()).collect();
-        let checked = self.check_groups(request, asks_plugins).await?;
-        Ok(Response::new(self.plan_groups(&published, checked, written, asks_plugins).await?))
+        let plan = self.plan_changes(ChangeSet::of(request.into_inner())?, asks_plugins).await?;
+        Ok(Response::new(plan.groups.unwrap_or_default()))
     }
 
     async fn commit_plan(&self, request: Request<pb::CommitPlanRequest>) -> Answered<pb::CommitReply> {
         let by = principal(&request);
-        Ok(Response::new(self.commit_plan_now(request.into_inner(), &by, Origin::default()).await?))
+        Ok(Response::new(self.apply_groups(ChangeSet::of(request.into_inner())?, &by).await?))
     }
 
     async fn apply(&self, request: Request<pb::ApplyRequest>) -> Answered<pb::CommitReply> {
         let by = principal(&request);
         let pb::ApplyRequest { what, note, apply_set } = request.into_inner();
-        let origin = checked_origin(note, apply_set)?;
-        Ok(Response::new(match what {
-            Some(What::Specs(request)) => self.commit_from(request, &by, origin).await?,
-            Some(What::Plan(request)) => self.commit_plan_now(request, &by, origin).await?,
+        let request = match what {
+            Some(What::Specs(request)) => request.into(),
+            Some(What::Plan(request)) => request.into(),
             None => return Err(Error::new(Code::Invalid, "the request has neither specs nor a plan").into()),
-        }))
+        };
+        let set = ChangeSet::of(pb::ApplyObjectsRequest { note, apply_set, ..request })?;
+        Ok(Response::new(self.apply_groups(set, &by).await?))
     }
 
     async fn scale(&self, request: Request<pb::ScaleRequest>) -> Answered<pb::CommitReply> {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Error, proto as pb};
+use api::Error;
 use futures_util::future::join_all;
 use model::command::Origin;
 use model::rollout::Cause;
@@ -17,6 +17,7 @@ use model::state::Lifecycle;
 use model::{Actor, Change, GroupId, GroupSpec, GroupState, Phase, RequestId, Revision, Spec, State};
 
 use super::Service;
+use super::changes::ChangeSet;
 use super::changes::groups::MAX_CONCURRENT_VALIDATIONS;
 use decision::{ACTOR, BootImage, Decision, Step};
 
@@ -151,21 +152,23 @@ impl Service {
 
     /// Commits `spec`, unless the group has had another revision since `revision`.
     async fn commit_image(&self, revision: Revision, spec: &GroupSpec, digest: &str) -> Result<(), Error> {
-        let item = pb::CommitItem { spec: Some(api::spec(spec, Revision(0))), if_revision: Some(revision.0) };
-        let (mut items, waits) = self.commits(vec![item], false).await?;
+        let origin = Origin { note: format!("the boot image changed to {digest}"), apply_set: String::new() };
+        let set = ChangeSet { origin, ..ChangeSet::of_group(spec, revision, Vec::new()) };
+        let mut checked = self.check_changes(&self.replica.published(), set, true).await?;
         // The plugins may have taken seconds. A resize or a pause in that time is no new revision, and must not be undone.
         let _resizing = self.resizing.write().await;
         let state = self.read().await?.state;
         let Some(group) = state.group(&spec.id) else { return Ok(()) };
-        if group.lifecycle != Lifecycle::Managed || is_paused_by_operator(group) {
+        // A commit would cancel the group's prune.
+        let is_pruned = state.prunes.values().any(|it| it.keys.contains(&model::ObjectKey::group(&spec.id)));
+        if group.lifecycle != Lifecycle::Managed || is_paused_by_operator(group) || is_pruned {
             return Ok(());
         }
-        for item in &mut items {
+        for item in &mut checked.groups {
             let Spec::Group(spec) = &mut item.spec;
             spec.allocation = group.spec.allocation.clone();
         }
-        let origin = Origin { note: format!("the boot image changed to {digest}"), apply_set: String::new() };
-        self.store(RequestId(raft::unique()), &Actor(ACTOR.to_owned()), (items, waits), origin).await?;
+        self.store_changes(RequestId(raft::unique()), &Actor(ACTOR.to_owned()), checked).await?;
         tracing::info!(group = %spec.id, digest, "the boot image has changed; starting a rollout");
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The `Objects` service: reads and deletes objects. `apply_objects.rs` plans and applies them.
+//! The `Objects` service.
 
 use std::ops::Bound;
 
@@ -10,7 +10,9 @@ use model::{Change, ObjectKey, Role, State};
 use serde_json::Value;
 use tonic::{Request, Response};
 
+use super::changes::ChangeSet;
 use super::{Answered, Service, pages, principal, role};
+use crate::controllers::prune;
 use crate::controllers::status::Item;
 use crate::spec_template::describe;
 
@@ -22,12 +24,12 @@ pub(super) fn key(name: &str) -> Result<ObjectKey, Error> {
 impl Objects for Service {
     async fn plan(&self, request: Request<pb::ApplyObjectsRequest>) -> Answered<pb::ObjectsPlan> {
         let asks_plugins = role(&request) >= Role::Operator;
-        Ok(Response::new(self.plan_objects(request.into_inner(), asks_plugins).await?))
+        Ok(Response::new(self.plan_changes(ChangeSet::of(request.into_inner())?, asks_plugins).await?))
     }
 
     async fn apply(&self, request: Request<pb::ApplyObjectsRequest>) -> Answered<pb::ObjectsApplied> {
         let by = principal(&request);
-        Ok(Response::new(self.apply_objects(request.into_inner(), &by).await?))
+        Ok(Response::new(self.apply_changes(ChangeSet::of(request.into_inner())?, &by).await?))
     }
 
     async fn list(&self, request: Request<pb::ListObjectsRequest>) -> Answered<pb::ObjectList> {
@@ -40,7 +42,7 @@ impl Objects for Service {
         let page = selected.by_ref().take(pages::most(page_size));
         let objects: Vec<_> = page.map(|(_, it)| self.brief_object(it)).collect();
         let next_page_token = pages.token(selected.next().and(objects.last()).map(|it| it.name.clone()));
-        Ok(Response::new(pb::ObjectList { objects, next_page_token }))
+        Ok(Response::new(pb::ObjectList { objects, next_page_token, prunes: self.pending_prunes() }))
     }
 
     async fn get(&self, request: Request<pb::GetObjectRequest>) -> Answered<pb::Object> {
@@ -68,6 +70,18 @@ impl Objects for Service {
 }
 
 impl Service {
+    fn pending_prunes(&self) -> Vec<pb::PendingPrune> {
+        let published = self.replica.published();
+        let all = published.state.prunes.iter().map(|(id, it)| pb::PendingPrune {
+            apply_set: it.apply_set.clone(),
+            names: published.state.left_to_prune(it).iter().map(ObjectKey::path).collect(),
+            waiting_for: self
+                .world
+                .redact(&prune::obstacle(&published, &self.assessments, *id, it).unwrap_or_default()),
+        });
+        all.filter(|it| !it.names.is_empty()).collect()
+    }
+
     pub(super) fn brief_object(&self, object: &ObjectState) -> pb::Object {
         let status =
             self.assessments.status(&object.spec.key).filter(|(revision, _)| *revision == object.revision);
@@ -126,18 +140,4 @@ impl Service {
             _ => {}
         }
     }
-}
-
-/// The spec of a group for a viewer. That of an owned group can have values from plugins' listings, which may contain secrets.
-pub(super) fn shown_spec(
-    state: &model::State,
-    spec: &model::GroupSpec,
-    revision: model::Revision,
-) -> pb::Spec {
-    let mut spec = spec.clone();
-    if state.owners.contains_key(&spec.id) {
-        spec.template.instance.properties = model::Opaque::from_json("{}");
-        spec.template.flavor.properties = model::Opaque::from_json("{}");
-    }
-    api::spec(&spec, revision)
 }

@@ -3,13 +3,14 @@
 use api::proto::rollouts_server::Rollouts;
 use api::{Code, Error, proto as pb};
 use model::bounds::Bounds;
-use model::command::{Origin, Steer, Verb};
+use model::command::{Steer, Verb};
 use model::state::Accepted;
 use model::{Answer, Change, GroupState, ObjectKey, Revision, Timestamp};
 use tonic::{Request, Response};
 
 use super::answers::{is_done, no_group};
-use super::object::shown_spec;
+use super::changes::ChangeSet;
+use super::changes::documents::shown_spec;
 use super::{Answered, Service, principal};
 
 #[tonic::async_trait]
@@ -84,12 +85,11 @@ impl Rollouts for Service {
         };
         // What a rollout rolled: the size and the rules of updates stay as they are now.
         let spec = earlier.spec.rolled_into(&group.spec);
-        let id = api::request_id(&request.request_id)?;
-        let item =
-            pb::CommitItem { spec: Some(api::spec(&spec, Revision(0))), if_revision: Some(group.revision.0) };
-        let (mut items, waits) = self.commits(vec![item], false).await?;
-        items.iter_mut().for_each(|it| it.ignores_windows = request.now);
-        Ok(Response::new(self.store(id, &by, (items, waits), Origin::default()).await?))
+        let set = ChangeSet {
+            ignores_windows: request.now,
+            ..ChangeSet::of_group(&spec, group.revision, request.request_id)
+        };
+        Ok(Response::new(self.apply_groups(set, &by).await?))
     }
 
     async fn history(&self, request: Request<pb::HistoryRequest>) -> Answered<pb::HistoryReply> {

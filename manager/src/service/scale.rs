@@ -7,6 +7,7 @@ use model::{Actor, Allocation, Answer, Change, GroupSpec, Revision, State};
 
 use super::Service;
 use super::answers::{is_done, no_group, refused};
+use super::changes::ChangeSet;
 use super::changes::forecast::summary;
 
 /// How often a scale is retried below feature level 3 when another commit came in between.
@@ -56,7 +57,7 @@ impl Service {
                 }],
                 allow_missing_plugins: false,
             };
-            match self.commit_now(commit, by).await {
+            match self.apply_groups(ChangeSet::of(commit)?, by).await {
                 Err(Error { code: Code::Conflict, .. }) if request.if_revision.is_none() => {}
                 result => return result,
             }

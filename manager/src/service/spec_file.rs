@@ -10,8 +10,9 @@ use similar::TextDiff;
 use tonic::{Request, Response};
 
 use super::answers::{is_done, no_group};
-use super::changes::groups::checked_origin;
-use super::object::{key, shown_spec};
+use super::changes::ChangeSet;
+use super::changes::documents::{self, shown_spec};
+use super::object::key;
 use super::rollout::kept;
 use super::{Answered, Service, principal, role};
 
@@ -24,14 +25,15 @@ const DIFF_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(100);
 impl SpecFiles for Service {
     async fn plan(&self, request: Request<pb::PlanSpecFileRequest>) -> Answered<pb::SpecFilePlan> {
         let asks_plugins = role(&request) >= Role::Operator;
-        let pb::PlanSpecFileRequest { text, allow_missing_plugins } = request.into_inner();
+        let pb::PlanSpecFileRequest { text, allow_missing_plugins, apply_set, prune } = request.into_inner();
         let rejected = |problems| Ok(Response::new(pb::SpecFilePlan { problems, ..Default::default() }));
         let draft = match parse(text).await? {
             Ok(draft) => draft,
             Err(problems) => return rejected(problems.list.iter().map(problem).collect()),
         };
-        let request = objects_request(&draft, allow_missing_plugins);
-        let plan = match self.plan_file(request.clone(), asks_plugins).await {
+        let request =
+            pb::ApplyObjectsRequest { apply_set, prune, ..objects_request(&draft, allow_missing_plugins) };
+        let plan = match self.plan_changes(ChangeSet::of(request.clone())?, asks_plugins).await {
             Ok(plan) => plan,
             Err(error) if matches!(error.code, Code::Unavailable | Code::Busy | Code::Internal) => {
                 return Err(error.into());
@@ -48,6 +50,7 @@ impl SpecFiles for Service {
             plan_digest: if groups.iter().any(|it| it.refused) { String::new() } else { plan_digest },
             groups,
             objects: plan.objects,
+            pruned: plan.pruned,
             diffs,
         }))
     }
@@ -62,11 +65,14 @@ impl SpecFiles for Service {
                 .cause(first.join("\n"))
                 .remedy("fix the file; nothing was changed")
         })?;
-        let mut request = objects_request(&draft, asked.allow_missing_plugins);
-        let mut planned = None;
+        let mut request = pb::ApplyObjectsRequest {
+            apply_set: asked.apply_set,
+            prune: asked.prune,
+            ..objects_request(&draft, asked.allow_missing_plugins)
+        };
         // A repeated request is not checked again, because its own commit has changed the plan.
         if !asked.plan_digest.is_empty() && !is_done(&self.read().await?.state, id)? {
-            let plan = self.plan_file(request.clone(), true).await?;
+            let plan = self.plan_changes(ChangeSet::of(request.clone())?, true).await?;
             request = pin(request, &plan);
             if digest(&request, &plan) != asked.plan_digest {
                 return Err(Error::new(Code::Conflict, "the plan is out of date")
@@ -76,27 +82,10 @@ impl SpecFiles for Service {
                     .remedy("review a new plan; nothing was changed")
                     .into());
             }
-            planned = plan.groups;
         }
-        let request_id = api::request_id_bytes(id);
-        let commit =
-            pb::CommitRequest { request_id: request_id.clone(), ..request.commit.unwrap_or_default() };
-        if request.objects.is_empty() {
-            let origin = checked_origin(asked.note, String::new())?;
-            // A saved plan's actions are compared once more after the plugins have validated the specs, which can be slow.
-            let groups = match planned.map(|it| PlanFile::of(commit.clone(), it)) {
-                Some(PlanFile { cluster, lineage, plans, allow_missing_plugins, .. }) => {
-                    let saved =
-                        pb::CommitPlanRequest { request_id, cluster, lineage, plans, allow_missing_plugins };
-                    self.commit_plan_now(saved, &by, origin).await?
-                }
-                None => self.commit_from(commit, &by, origin).await?,
-            };
-            return Ok(Response::new(pb::ObjectsApplied { objects: Vec::new(), groups: Some(groups) }));
-        }
-        let (note, allow_data_loss) = (asked.note, asked.allow_data_loss);
-        let request = pb::ApplyObjectsRequest { commit: Some(commit), note, allow_data_loss, ..request };
-        Ok(Response::new(self.apply_objects(request, &by).await?))
+        request.commit.get_or_insert_default().request_id = api::request_id_bytes(id);
+        (request.note, request.allow_data_loss) = (asked.note, asked.allow_data_loss);
+        Ok(Response::new(self.apply_changes(ChangeSet::of(request)?, &by).await?))
     }
 
     async fn get(&self, request: Request<pb::GetSpecFileRequest>) -> Answered<pb::SpecFile> {
@@ -120,24 +109,6 @@ impl SpecFiles for Service {
     }
 }
 
-impl Service {
-    /// Groups alone are planned as by `Groups.Plan`, which needs no feature level.
-    async fn plan_file(
-        &self,
-        request: pb::ApplyObjectsRequest,
-        asks_plugins: bool,
-    ) -> Result<pb::ObjectsPlan, Error> {
-        if !request.objects.is_empty() {
-            return self.plan_objects(request, asks_plugins).await;
-        }
-        let (published, commit) = (self.read().await?, request.commit.unwrap_or_default());
-        let written = commit.items.iter().map(|it| it.spec.clone()).collect();
-        let checked = self.check_groups(commit, asks_plugins).await?;
-        let groups = self.plan_groups(&published, checked, written, asks_plugins).await?;
-        Ok(pb::ObjectsPlan { objects: Vec::new(), groups: Some(groups) })
-    }
-}
-
 async fn parse(text: String) -> Result<Result<Draft, Problems>, Error> {
     let parsed = tokio::task::spawn_blocking(move || draft::read("", text.as_bytes(), Yaml::Unsaid));
     parsed
@@ -155,15 +126,9 @@ fn objects_request(draft: &Draft, allow_missing_plugins: bool) -> pb::ApplyObjec
     }
 }
 
-/// The request with the specs that the plugins resolved, and conditional on the revisions that the plan is based on.
-fn pin(mut request: pb::ApplyObjectsRequest, plan: &pb::ObjectsPlan) -> pb::ApplyObjectsRequest {
-    let items = request.commit.iter_mut().flat_map(|it| &mut it.items);
-    for (item, planned) in items.zip(plan.groups.iter().flat_map(|it| &it.planned)) {
-        item.spec = planned.resolved.clone().or(item.spec.take());
-        item.if_revision = Some(planned.stored_revision);
-    }
-    request.if_revisions = plan.objects.iter().map(|it| (it.name.clone(), it.stored_revision)).collect();
-    request
+/// The request with the specs that the plugins resolved, and conditional on the plan.
+fn pin(request: pb::ApplyObjectsRequest, plan: &pb::ObjectsPlan) -> pb::ApplyObjectsRequest {
+    PlanFile::of_objects(request, plan.clone()).into_request(Vec::new())
 }
 
 /// Covers what is stored and what is done, but not the order or the timing of the actions.
@@ -187,6 +152,9 @@ fn digest(pinned: &pb::ApplyObjectsRequest, plan: &pb::ObjectsPlan) -> String {
             .iter()
             .map(|it| json!([it.name, it.stored_revision, it.actions, it.data_loss]).to_string()),
     );
+    facts.extend((!pinned.apply_set.is_empty()).then(|| pinned.apply_set.clone()));
+    let pruned = plan.pruned.iter().flat_map(|it| &it.items);
+    facts.extend(pruned.map(|it| json!([it.name, it.revision, it.data_loss]).to_string()));
     facts.sort();
     api::token_id(facts.join("\n").as_bytes()).as_str().to_owned()
 }
@@ -219,13 +187,11 @@ fn placed(error: Error, draft: &Draft) -> Vec<pb::SpecProblem> {
 /// The revision and the spec of `KIND/NAME`.
 fn stored(state: &State, name: &str) -> Result<(u64, Value), Error> {
     let key = key(name)?;
-    if let Some(id) = key.as_group() {
-        let group = state.group(&id).ok_or_else(|| no_group(id.as_str()))?;
-        return Ok((group.revision.0, api::written_spec(shown_spec(state, &group.spec, group.revision))));
-    }
-    let object =
-        state.objects.get(&key).ok_or_else(|| Error::new(Code::NotFound, format!("{name} not found")))?;
-    Ok((object.revision.0, api::object_document(&api::object_spec(&object.spec))))
+    let missing = || match key.as_group() {
+        Some(id) => no_group(id.as_str()),
+        None => Error::new(Code::NotFound, format!("{name} not found")),
+    };
+    documents::stored(state, &key).map(|(revision, it)| (revision.0, it)).ok_or_else(missing)
 }
 
 fn diffs(state: &State, request: pb::ApplyObjectsRequest) -> Vec<pb::SpecDiff> {

@@ -89,3 +89,11 @@ impl GroupResize {
         format!("the size of group/{group}")
     }
 }
+
+/// What an apply deletes from its apply set once the applied specs serve. Since feature level 4.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct PruneRequest {
+    /// The apply is refused if one of these has another revision, or has left the set.
+    pub keys: Vec<(ObjectKey, Revision)>,
+    pub allow_data_loss: bool,
+}

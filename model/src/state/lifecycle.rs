@@ -23,6 +23,7 @@ impl State {
         let declared = items.iter().map(|item| match &item.spec {
             Spec::Group(spec) => {
                 let committed = self.declare_group(context, spec, item);
+                self.spare_from_prunes(context, &ObjectKey::group(&spec.id));
                 self.move_to_apply_set(&spec.id, &item.origin.apply_set);
                 if item.ignores_windows {
                     self.ignore_windows(context, &spec.id);

@@ -1,6 +1,5 @@
 //! Applies the log entries about objects other than groups.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::State;
@@ -12,7 +11,7 @@ use crate::command::{Declaration, Origin, Verb};
 use crate::event::Kind;
 use crate::ids::{GroupId, ObjectKey, Revision};
 use crate::limits::MAX_OBJECTS;
-use crate::objects::change::{GroupResize, ObjectDeclaration, ObjectReport};
+use crate::objects::change::{GroupResize, ObjectDeclaration, ObjectReport, PruneRequest};
 use crate::secret;
 
 impl State {
@@ -36,6 +35,7 @@ impl State {
         objects: &[ObjectDeclaration],
         groups: &[Declaration],
         origin: &Origin,
+        prune: Option<&PruneRequest>,
     ) -> Result<Answer, Refusal> {
         let mut removed = Vec::new();
         for item in objects {
@@ -48,8 +48,14 @@ impl State {
         }
         groups.iter().try_for_each(|it| self.check_group_relations(&it.spec))?;
         let answer = accepted(self.declare(context, groups))?;
+        if let Some(prune) = prune {
+            let groups = groups.iter().filter_map(|it| it.spec.as_group()).map(|it| ObjectKey::group(&it.id));
+            let applied = objects.iter().map(|it| it.spec.key.clone()).chain(groups).collect();
+            self.schedule_prune(context, &origin.apply_set, prune, &applied)?;
+        }
         self.check_relations(objects.iter().map(|it| &it.spec))?;
-        removed.iter().try_for_each(|it| self.check_unused(it))?;
+        let pruned = prune.iter().flat_map(|it| &it.keys).map(|(key, _)| key).collect();
+        self.check_unused(&removed, &pruned)?;
         Ok(answer)
     }
 
@@ -74,6 +80,7 @@ impl State {
         {
             return Err(Refusal::NoSecret { name });
         }
+        self.spare_from_prunes(context, key);
         let is_unchanged = stored.as_ref().is_some_and(|it| *it.spec == item.spec);
         let mut object = match stored {
             Some(stored) => Arc::unwrap_or_clone(stored),
@@ -114,49 +121,10 @@ impl State {
         Ok(())
     }
 
-    fn revise(&mut self, context: &Context<'_>, object: &mut ObjectState) {
+    pub(super) fn revise(&mut self, context: &Context<'_>, object: &mut ObjectState) {
         object.revision = Revision(self.revisions.get(&object.spec.key).map_or(0, |it| it.0) + 1);
         (object.committed_at, object.committed_by) = (context.at, context.by.clone());
         self.revisions.insert(object.spec.key.clone(), object.revision);
-    }
-
-    /// Deletes objects of any kind. With `orphan`, they are forgotten immediately, and what they have created stays.
-    pub(super) fn delete_objects(
-        &mut self,
-        context: &mut Context<'_>,
-        keys: &[ObjectKey],
-        orphan: bool,
-    ) -> Result<Answer, Refusal> {
-        for key in keys.iter().collect::<BTreeSet<_>>() {
-            if let Some(group) = key.as_group() {
-                self.check_not_owned(&group)?;
-                accepted(self.steer_group(context, key, if orphan { Verb::Release } else { Verb::Destroy }))?;
-                continue;
-            }
-            let object = self.objects.get(key).cloned().ok_or_else(|| not_found(key))?;
-            if orphan {
-                self.remove_object(context, key, "no longer managed; what it created was left in place");
-            } else if !object.deleting {
-                let mut object = ObjectState { deleting: true, ..Arc::unwrap_or_clone(object) };
-                self.revise(context, &mut object);
-                self.objects.insert(key.clone(), Arc::new(object));
-                context.emit(None, Kind::ObjectDeleting, format!("{}: being deleted", key.path()));
-            }
-        }
-        keys.iter().try_for_each(|key| self.check_unused(&key.clone().into()))?;
-        Ok(Answer::Done)
-    }
-
-    fn remove_object(&mut self, context: &mut Context<'_>, key: &ObjectKey, message: &str) {
-        let Some(object) = self.objects.remove(key) else { return };
-        self.missing_data = self.missing_data.iter().filter(|it| it.key != *key).cloned().collect();
-        for group in &object.owned {
-            self.owners.remove(group);
-            if self.groups.get(group).is_some_and(|it| it.lifecycle != Lifecycle::Destroying) {
-                self.steer_group(context, &ObjectKey::group(group), Verb::Release);
-            }
-        }
-        context.emit(None, Kind::ObjectDeleted, format!("{}: {message}", key.path()));
     }
 
     pub(super) fn report_object(
@@ -249,6 +217,6 @@ pub(super) fn accepted(answer: Answer) -> Result<Answer, Refusal> {
     }
 }
 
-fn not_found(key: &ObjectKey) -> Refusal {
+pub(super) fn not_found(key: &ObjectKey) -> Refusal {
     ObjectRefusal::NotFound.because(format!("{} not found", key.path()))
 }

@@ -1,7 +1,9 @@
 //! Small things that the state keeps for people.
 
-use crate::ids::LogIndex;
+use crate::ids::{LogIndex, ObjectKey, Revision};
 use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
 
 use crate::access::Secret;
 use crate::time::Timestamp;
@@ -38,4 +40,16 @@ pub struct BackupKey {
     pub key: Secret,
     /// Whether an administrator has fetched a copy. Without one, the backups are lost with the managers.
     pub exported: bool,
+}
+
+/// A deletion that waits until its successors serve. Since feature level 4.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Prune {
+    /// Empty for a part of an explicit deletion.
+    pub apply_set: String,
+    /// What is deleted. A key that is declared again leaves this set.
+    pub keys: OrdSet<ObjectKey>,
+    /// What was applied together with the prune, each with its revision then.
+    pub successors: OrdMap<ObjectKey, Revision>,
+    pub allows_data_loss: bool,
 }

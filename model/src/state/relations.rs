@@ -29,7 +29,7 @@ impl State {
             Change::Object { key, verb } => match (key.as_group(), verb) {
                 (Some(group), Verb::Destroy | Verb::Release) => {
                     self.check_not_owned(&group)?;
-                    self.check_unused(&key.clone().into())
+                    self.check_unused(&[key.clone().into()], &BTreeSet::new())
                 }
                 (Some(group), Verb::Rollout(Steer::Abort | Steer::Restart)) => self.check_not_owned(&group),
                 _ => Ok(()),
@@ -74,9 +74,11 @@ impl State {
         specs: impl Iterator<Item = &'a ObjectSpec>,
     ) -> Result<(), Refusal> {
         let mut claimants: BTreeMap<&str, Vec<&ObjectKey>> = BTreeMap::new();
-        for (key, object) in &self.objects {
+        // An object that is being deleted hands its claims over.
+        for (key, object) in self.objects.iter().filter(|(_, it)| !it.deleting || self.level < 4) {
             object.spec.relations.claims.iter().for_each(|it| claimants.entry(it).or_default().push(key));
         }
+        let suspects = self.near_cycles();
         for ObjectSpec { key, relations, .. } in specs {
             relations.uses.iter().try_for_each(|it| self.check_exists(it, key))?;
             for claim in &relations.claims {
@@ -90,7 +92,9 @@ impl State {
                     )));
                 }
             }
-            if let Some(last) = self.last_in_cycle(key) {
+            if suspects.contains(key)
+                && let Some(last) = self.last_in_cycle(key)
+            {
                 return Err(ObjectRefusal::Invalid.because(format!(
                     "the references form a cycle: {} depends on {}, which refers back to it",
                     key.path(),
@@ -99,6 +103,16 @@ impl State {
             }
         }
         Ok(())
+    }
+
+    /// The objects on a cycle of references, and those between two cycles. Only they need a search of their own.
+    fn near_cycles(&self) -> BTreeSet<&ObjectKey> {
+        let edges = || {
+            self.objects
+                .iter()
+                .flat_map(|(key, it)| it.spec.relations.uses.iter().map(move |it| (key, &it.key)))
+        };
+        &leading_to_cycles(edges()) & &leading_to_cycles(edges().map(|(from, to)| (to, from)))
     }
 
     fn last_in_cycle<'a>(&'a self, start: &'a ObjectKey) -> Option<&'a ObjectKey> {
@@ -123,20 +137,38 @@ impl State {
         old.map(|part| Target { key: new.key.clone(), part: Some(part.clone()) }).collect()
     }
 
-    pub(super) fn check_unused(&self, target: &Target) -> Result<(), Refusal> {
-        let users: Vec<String> = self.declared_users(target).take(10).map(|it| it.path()).collect();
-        if users.is_empty() {
-            return Ok(());
+    /// Checks in one pass that only the `ignored` objects use the targets.
+    pub(super) fn check_unused(
+        &self,
+        targets: &[Target],
+        ignored: &BTreeSet<&ObjectKey>,
+    ) -> Result<(), Refusal> {
+        let objects = self.objects.values().filter(|it| !it.deleting && !ignored.contains(&it.spec.key));
+        let mut used = BTreeSet::from_iter(objects.flat_map(|it| &it.spec.relations.uses).cloned());
+        if targets.iter().any(|it| it.key.as_group().is_none()) {
+            let groups = self
+                .groups
+                .values()
+                .filter(|it| self.is_declared(it) && !ignored.contains(&ObjectKey::group(&it.spec.id)));
+            used.extend(groups.flat_map(|it| reference::targets_of(&it.spec.template)));
         }
+        // The parts of an object are sorted right after it.
+        let is_used = |target: &&Target| used.range(*target..).next().is_some_and(|it| target.contains(it));
+        let Some(target) = targets.iter().find(is_used) else { return Ok(()) };
+        let users = Vec::from_iter(
+            self.declared_users(target).filter(|it| !ignored.contains(it)).take(10).map(|it| it.path()),
+        );
         Err(ObjectRefusal::InUse.because(format!("{target} is used by {}", users.join(", "))))
+    }
+
+    /// The spec of an owned group does not count, because it lags behind that of its owner.
+    fn is_declared(&self, group: &GroupState) -> bool {
+        !is_leaving(group) && !self.owners.contains_key(&group.spec.id)
     }
 
     /// The objects whose specs use the target, and that are not being deleted.
     pub fn declared_users<'a>(&'a self, target: &'a Target) -> impl Iterator<Item = ObjectKey> {
-        // The spec of an owned group lags behind that of its owner.
-        let is_user = move |it: &GroupState| {
-            !is_leaving(it) && !self.owners.contains_key(&it.spec.id) && uses(&it.spec.template, target)
-        };
+        let is_user = move |it: &GroupState| self.is_declared(it) && uses(&it.spec.template, target);
         self.users(target, |it| !it.deleting, is_user)
     }
 
@@ -191,10 +223,28 @@ impl State {
     }
 }
 
-fn is_leaving(group: &GroupState) -> bool {
+pub(super) fn is_leaving(group: &GroupState) -> bool {
     matches!(group.lifecycle, Lifecycle::Destroying | Lifecycle::Releasing)
 }
 
 fn uses(template: &Template, target: &Target) -> bool {
     reference::targets_of(template).iter().any(|it| target.contains(it))
+}
+
+/// The nodes that a topological sort leaves over.
+fn leading_to_cycles<T: Ord + Copy>(edges: impl Iterator<Item = (T, T)>) -> BTreeSet<T> {
+    let (mut outgoing, mut sources) = (BTreeMap::<T, usize>::new(), BTreeMap::<T, Vec<T>>::new());
+    for (from, to) in edges {
+        *outgoing.entry(from).or_default() += 1;
+        sources.entry(to).or_default().push(from);
+    }
+    let mut sorted = Vec::from_iter(sources.keys().copied().filter(|it| !outgoing.contains_key(it)));
+    while let Some(node) = sorted.pop() {
+        for source in sources.remove(&node).unwrap_or_default() {
+            let left = outgoing.entry(source).or_default();
+            *left -= 1;
+            sorted.extend((*left == 0).then_some(source));
+        }
+    }
+    outgoing.into_iter().filter(|(_, left)| *left > 0).map(|(node, _)| node).collect()
 }

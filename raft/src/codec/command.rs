@@ -17,7 +17,7 @@ use prost::Message;
 use super::access::{authority, from_authority, from_new_token, from_rotate, new_token, rotate};
 use super::report::{from_intent_id, from_report, from_round, from_slot, intent_id, report, round, slot};
 use super::spec::{from_key, from_name, from_object, key, name, object, unknown_kind};
-use super::{Corrupt, FORMAT, care, format_at, objects, terraform};
+use super::{Corrupt, FORMAT, care, format_at, objects, prune, terraform};
 use crate::proto as pb;
 use crate::types::Encoded;
 
@@ -80,15 +80,19 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
         Change::UseBackupKey { key, export } => {
             Wire::UseBackupKey(pb::BackupKey { key: key.expose().to_vec().into(), exported: *export })
         }
-        Change::DeclareObjects { objects, groups, origin } => Wire::DeclareObjects(pb::DeclareObjects {
-            objects: objects.iter().map(objects::declaration).collect(),
-            groups: groups.iter().map(declaration).collect(),
-            note: origin.note.clone(),
-            apply_set: origin.apply_set.clone(),
-        }),
+        Change::DeclareObjects { objects, groups, origin, prune } => {
+            Wire::DeclareObjects(pb::DeclareObjects {
+                prune: prune.as_ref().map(prune::request),
+                objects: objects.iter().map(objects::declaration).collect(),
+                groups: groups.iter().map(declaration).collect(),
+                note: origin.note.clone(),
+                apply_set: origin.apply_set.clone(),
+            })
+        }
         Change::DeleteObjects { keys, orphan } => {
             Wire::DeleteObjects(pb::DeleteObjects { keys: keys.iter().map(key).collect(), orphan: *orphan })
         }
+        Change::FinishPrune { id } => Wire::FinishPrune(id.0),
         Change::ReportObject(it) => Wire::ReportObject(objects::report(it)),
         Change::Report(it) if level < 2 => Wire::Round(round(it)),
         Change::Report(it) => Wire::Report(report(it)),
@@ -219,6 +223,7 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
         },
         Wire::UseBackupKey(it) => Change::UseBackupKey { key: Secret::new(&it.key[..]), export: it.exported },
         Wire::DeclareObjects(it) => Change::DeclareObjects {
+            prune: it.prune.map(prune::from_request).transpose()?,
             objects: it.objects.into_iter().map(objects::from_declaration).collect::<Result<_, _>>()?,
             groups: it.groups.into_iter().map(from_declaration).collect::<Result<_, _>>()?,
             origin: Origin { note: it.note, apply_set: it.apply_set },
@@ -227,6 +232,7 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
             keys: it.keys.into_iter().map(|it| from_key(Some(it))).collect::<Result<_, _>>()?,
             orphan: it.orphan,
         },
+        Wire::FinishPrune(id) => Change::FinishPrune { id: LogIndex(id) },
         Wire::ReportObject(it) => Change::ReportObject(objects::from_report(it)?),
         Wire::Report(it) => Change::Report(from_report(it)?),
         Wire::Lead(node) => Change::Lead { node: NodeId(node) },

@@ -18,7 +18,7 @@ use super::group::{destroyed, from_destroyed, from_group, guess_of_group, write_
 use super::report::{from_slot, slot};
 use super::roster;
 use super::spec::{from_name, name, unknown_kind};
-use super::{Corrupt, FORMAT, format_at, objects, terraform};
+use super::{Corrupt, FORMAT, format_at, objects, prune, terraform};
 use crate::proto as pb;
 
 pub(crate) fn encode_state(state: &State) -> Vec<u8> {
@@ -147,6 +147,7 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
         terraform: state.terraform.iter().map(terraform::state).collect(),
         objects: state.objects.values().map(|it| objects::state(it)).collect(),
         missing_data: state.missing_data.iter().map(objects::target).collect(),
+        prunes: state.prunes.iter().map(prune::state).collect(),
         tombstones: state.tombstones.iter().map(tombstone).collect(),
         backup_key: state
             .backup_key
@@ -206,6 +207,7 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
         state.leaving.insert(NodeId(it.id), from_manager(it.manager)?);
     }
     state.missing_data = read.missing_data.into_iter().map(objects::from_target).collect::<Result<_, _>>()?;
+    state.prunes = read.prunes.into_iter().map(prune::from_state).collect::<Result<_, _>>()?;
     state.learners = read.learners.into_iter().map(NodeId).collect();
     state.removed = read.removed.into_iter().map(|it| (NodeId(it.id), it.storage)).collect();
     state.authorities = read.authorities.map(from_authorities).transpose()?;

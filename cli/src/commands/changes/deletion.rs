@@ -24,7 +24,9 @@ pub(crate) async fn until_gone(
     keys: &[ObjectKey],
     timeout: Duration,
 ) -> Result<(), Failure> {
-    for key in keys {
+    // Groups come first: while one waits for its warm pool, the deletion of the other objects has not begun.
+    let (groups, objects): (Vec<_>, Vec<_>) = keys.iter().partition(|it| it.as_group().is_some());
+    for key in groups.into_iter().chain(objects) {
         match key.as_group() {
             Some(id) => wait_until_destroyed(client, id.as_str(), timeout).await?,
             None => wait_object::until_deleted(client, &key.path(), timeout).await?,

@@ -4,8 +4,9 @@ use api::proto as pb;
 use kit::escape;
 use serde_json::{Value, json};
 
+use super::fields::{self, Fields};
 use super::objects;
-use super::prune::Pruned;
+use super::prune;
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::Failure;
@@ -21,32 +22,42 @@ pub(super) fn has_changes(planned: &pb::Planned) -> bool {
     planned.summary != "Noop" || !planned.actions.is_empty()
 }
 
-pub(super) fn print(
-    all: &[pb::Planned],
-    objects: &[pb::ObjectChange],
-    pruned: &Pruned,
-    global: &Global,
-) -> Result<(), Failure> {
-    let items: Vec<Value> = all.iter().map(as_json).collect();
-    let prune: Vec<Value> =
-        pruned.groups.iter().map(|it| json!({"group": it.id, "instances": it.running})).collect();
-    let plan = json!({ "items": items, "prune": prune, "objects": objects::as_json(objects), "pruneObjects": pruned.object_names() });
-    if output::object(global.output, "Plan", plan)? {
+pub(super) fn print(plan: &pb::ObjectsPlan, global: &Global) -> Result<(), Failure> {
+    let none = pb::PlanReply::default();
+    let (groups, pruned) = (plan.groups.as_ref().unwrap_or(&none), prune::items(&plan.pruned));
+    let pruned_groups = pruned
+        .iter()
+        .filter_map(|it| Some(json!({"group": prune::group_name(it)?, "instances": it.instances})));
+    let pruned_data = pruned.iter().filter(|it| !it.data_loss.is_empty());
+    let value = json!({
+        "items": Value::from_iter(groups.planned.iter().map(as_json)),
+        "prune": Value::from_iter(pruned_groups),
+        "objects": objects::as_json(&plan.objects),
+        "pruneObjects": prune::object_names(pruned),
+        "pruneDataLoss": Value::from_iter(pruned_data.map(|it| json!({"name": it.name, "dataLoss": it.data_loss}))),
+        "fields": Value::from_iter(groups.fields.iter().map(fields::as_json)),
+    });
+    if output::object(global.output, "Plan", value)? {
         return Ok(());
     }
-    objects::print(objects)?;
-    pruned
-        .object_names()
-        .iter()
-        .try_for_each(|it| output::line(&format!("{it}: Prune: delete it, and what it has created")))?;
-    for planned in all {
-        output::block(&text(planned, global.output))?;
+    objects::print(&plan.objects, &groups.fields)?;
+    let fields = Fields::of(&groups.fields);
+    for planned in &groups.planned {
+        let text = text(planned, global.output);
+        let mut parts = text.splitn(2, '\n');
+        parts.next().into_iter().try_for_each(output::block)?;
+        fields.print(&format!("group/{}", planned.group))?;
+        parts.try_for_each(output::block)?;
     }
-    for it in &pruned.groups {
-        output::line(&format!(
-            "{} (at revision {}): Prune: destroy the group and its {} instances",
-            it.id, it.revision, it.running
-        ))?;
+    for it in pruned {
+        output::line(&match prune::group_name(it) {
+            Some(name) => format!(
+                "{name} (at revision {}): Prune: destroy the group and its {} instances",
+                it.revision, it.instances
+            ),
+            None => format!("{}: Prune: delete it, and what it has created", it.name),
+        })?;
+        objects::print_data_loss(&it.data_loss)?;
     }
     Ok(())
 }

@@ -1,18 +1,17 @@
 //! Apply sets: the groups that one directory or pipeline declares, of which those that it no longer declares can be pruned.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
-use api::{Client, Code, proto as pb};
+use api::{Client, proto as pb};
 use clap::Args;
-use model::command::Origin;
-use model::objects::ObjectSpec;
-use model::objects::resource::Resources;
-use model::{GroupSpec, ObjectKey};
+use diagnosis::reads;
 
 use super::deletion;
-use super::request::about;
-use crate::report::Failure;
-use diagnosis::reads;
+use super::request::key;
+use crate::report::{self, Failure};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Args)]
 pub(super) struct ApplySet {
@@ -20,8 +19,8 @@ pub(super) struct ApplySet {
     /// that --prune cleans up
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     applyset: Option<String>,
-    /// Also select for destruction every group or other object that belongs to the --applyset but is no longer declared in
-    /// the files; `apply` and `commit` destroy these groups, and `plan` only lists them
+    /// Also delete every group or other object of the --applyset that the files no longer declare; the managers
+    /// do that once the applied specs serve, and `plan` only lists them
     #[arg(long, requires = "applyset")]
     pub(super) prune: bool,
 }
@@ -31,106 +30,70 @@ impl ApplySet {
     pub(super) fn name(&self) -> String {
         self.applyset.clone().unwrap_or_default()
     }
-
-    /// What `--prune` destroys; nothing without that flag.
-    pub(super) async fn to_prune(
-        &self,
-        client: &Client,
-        declared: &[GroupSpec],
-        objects: &[ObjectSpec],
-    ) -> Result<Pruned, Failure> {
-        let Some(set) = self.applyset.as_ref().filter(|_| self.prune) else { return Ok(Pruned::default()) };
-        let declared: BTreeSet<&str> = declared.iter().map(|it| it.id.as_str()).collect();
-        let mut groups =
-            client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?.groups;
-        let is_leaving = |it: &pb::Group| matches!(it.lifecycle.as_str(), "Destroying" | "Releasing");
-        groups.retain(|it| it.apply_set == *set && !declared.contains(it.id.as_str()) && !is_leaving(it));
-        let stored = reads::objects(client, "")
-            .await?
-            .into_iter()
-            .filter(|it| it.apply_set == *set && it.state != "Deleting");
-        let keys = stored.filter_map(|it| model::objects::key(&it.name).ok());
-        Ok(Pruned { groups, objects: keys.filter(|key| objects.iter().all(|it| it.key != *key)).collect() })
-    }
 }
 
-#[derive(Default)]
-pub(super) struct Pruned {
-    pub(super) groups: Vec<pb::Group>,
-    pub(super) objects: Vec<ObjectKey>,
+pub(super) fn items(plan: &Option<pb::PrunePlan>) -> &[pb::PrunedObject] {
+    plan.as_ref().map_or(&[], |it| &it.items)
 }
 
-impl Pruned {
-    pub(super) fn is_empty(&self) -> bool {
-        self.groups.is_empty() && self.objects.is_empty()
-    }
-
-    pub(super) fn object_names(&self) -> Vec<String> {
-        self.objects.iter().map(ObjectKey::path).collect()
-    }
-
-    pub(super) fn keys(&self) -> Vec<ObjectKey> {
-        self.groups
-            .iter()
-            .map(|it| ObjectKey::group(&it.id.as_str().into()))
-            .chain(self.objects.iter().cloned())
-            .collect()
-    }
+pub(super) fn group_name(pruned: &pb::PrunedObject) -> Option<&str> {
+    pruned.name.strip_prefix("group/")
 }
 
-/// Refuses to prune resources that hold data, as after a rename of their object.
-pub(super) async fn check_data_loss(client: &Client, pruned: &Pruned) -> Result<(), Failure> {
-    for key in pruned.objects.iter().filter(|it| it.kind.as_str() == "resource") {
-        let spec = api::object_spec_from(
-            &reads::object(client, &key.path(), false).await?.spec.unwrap_or_default(),
-        )?;
-        if let Some((name, _)) = spec.read(Resources::read).0.into_iter().find(|(_, it)| it.holds_data) {
-            let error =
-                api::Error::new(Code::Guarded, format!("pruning {} destroys the data of {name}", key.path()));
-            return Err(error.remedy("pass --allow-data-loss to confirm; nothing was changed").into());
-        }
-    }
-    Ok(())
+pub(super) fn object_names(pruned: &[pb::PrunedObject]) -> Vec<&str> {
+    pruned.iter().filter(|it| group_name(it).is_none()).map(|it| it.name.as_str()).collect()
 }
 
-pub(super) async fn confirm(pruned: &Pruned, origin: &Origin, yes: bool) -> Result<(), Failure> {
-    let names: Vec<String> = pruned
-        .groups
-        .iter()
-        .map(|it| format!("`{}` ({} instances)", it.id, it.running))
-        .chain(pruned.object_names())
-        .collect();
+pub(super) async fn confirm(request: &pb::ApplyObjectsRequest, yes: bool) -> Result<(), Failure> {
+    let describe = |it: &pb::PrunedObject| match group_name(it) {
+        Some(name) => format!("`{name}` ({} instances)", it.instances),
+        None if it.data_loss.is_empty() => it.name.clone(),
+        None => format!("{} (with the data of {})", it.name, it.data_loss.join(", ")),
+    };
+    let names = Vec::from_iter(items(&request.if_pruned).iter().map(describe));
     let effect = format!("Pruning destroys {}", names.join(", "));
-    crate::commands::confirm(yes || pruned.is_empty(), &effect, &origin.apply_set).await
+    crate::commands::confirm(yes || names.is_empty(), &effect, &request.apply_set).await
 }
 
-pub(super) async fn destroy(client: &Client, pruned: &Pruned) -> Result<(), Failure> {
-    if !pruned.objects.is_empty() {
-        // They may use each other, so they are deleted together.
-        return deletion::start(client, &pruned.keys(), false).await.map_err(|error| {
-            let failure = Failure::from(error);
-            let remedy = failure.remedy.replace("nothing was changed", "then repeat the command");
-            Failure {
-                what: format!("the specs were applied, but nothing was pruned: {}", failure.what),
-                remedy,
-                ..failure
-            }
-        });
-    }
-    for group in &pruned.groups {
-        let request = about(&group.id);
-        match client.call(async |c| c.groups().destroy(request.clone()).await).await {
-            Err(error) if error.code != Code::NotFound => {
-                let failure = Failure::from(error);
-                let what = format!(
-                    "the specs were applied, but pruning stopped at `{}`: {}",
-                    group.id, failure.what
-                );
-                let remedy = failure.remedy.replace("nothing was changed", "then repeat the command");
-                return Err(Failure { what, remedy, ..failure });
-            }
-            Ok(_) | Err(_) => {}
+/// Waits until the prune is no longer pending. Returns what the managers are deleting, which lacks what was applied again.
+pub(super) async fn until_begun(
+    client: &Client,
+    pruned: &[pb::PrunedObject],
+    timeout: Duration,
+) -> Result<Vec<pb::PrunedObject>, Failure> {
+    let (began, names) = (Instant::now(), BTreeSet::from_iter(pruned.iter().map(|it| &it.name)));
+    let (is_ours, mut shown) =
+        (|it: &pb::PendingPrune| it.names.iter().any(|it| names.contains(it)), String::new());
+    while let Some(pending) = reads::prunes(client).await?.into_iter().find(is_ours) {
+        if began.elapsed() > timeout {
+            return Err(Failure::new(format!("the prune has not begun within {timeout:?}"))
+                .cause(pending.waiting_for)
+                .remedy("the managers keep waiting; `infrakit status` shows the prune")
+                .exit(report::DEADLINE));
         }
+        if pending.waiting_for != shown && !pending.waiting_for.is_empty() {
+            report::note(&format!("the prune waits: {}", pending.waiting_for));
+            shown = pending.waiting_for;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Ok(())
+    let groups = reads::groups(client).await?.into_iter().filter(|it| it.lifecycle != "Destroying");
+    let objects = reads::objects(client, "").await?.into_iter().filter(|it| it.state != "Deleting");
+    let staying =
+        BTreeSet::from_iter(groups.map(|it| format!("group/{}", it.id)).chain(objects.map(|it| it.name)));
+    let (spared, deleted): (Vec<_>, Vec<_>) =
+        pruned.iter().cloned().partition(|it| staying.contains(&it.name));
+    spared.iter().for_each(|it| {
+        report::warn(&format!("{} was not pruned; `infrakit events` has the reason", it.name))
+    });
+    Ok(deleted)
+}
+
+pub(super) async fn until_gone(
+    client: &Client,
+    pruned: &[pb::PrunedObject],
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let keys = pruned.iter().map(|it| key(&it.name)).collect::<Result<Vec<_>, _>>()?;
+    deletion::until_gone(client, &keys, timeout).await
 }

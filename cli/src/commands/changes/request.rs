@@ -1,10 +1,8 @@
-//! What requests about groups have in common.
+//! What requests about groups and objects have in common.
 
-use api::proto::apply_request::What;
-use api::{Client, proto as pb};
+use api::{Client, Code, proto as pb};
 use clap::Args;
 use model::ObjectKey;
-use model::command::Origin;
 
 use super::validation::validated;
 use crate::commands::request_id;
@@ -29,25 +27,66 @@ pub(crate) fn briefly(name: &str) -> pb::GroupRequest {
     pb::GroupRequest { brief: true, ..about(name) }
 }
 
-/// Commits specs or a saved plan. Without an origin it uses the calls that managers before 0.4.0 know too.
+/// The same request for the calls that managers before 0.4.0 know too, if they can express it.
+fn only_groups(request: &pb::ApplyObjectsRequest) -> Option<&pb::CommitRequest> {
+    let is_plain = request.objects.is_empty() && request.apply_set.is_empty() && request.note.is_empty();
+    request.commit.as_ref().filter(|_| is_plain && request.if_plan.is_none())
+}
+
+/// A manager before 0.5.0 ignores `prune`.
+fn cannot_prune(outcome: &str) -> api::Error {
+    api::Error::new(
+        Code::Conflict,
+        "the leader runs a release before 0.5.0, which cannot prune for this client",
+    )
+    .remedy(format!("upgrade the managers, or use the `infrakit` of their release; {outcome}"))
+}
+
+pub(super) async fn plan(
+    client: &Client,
+    request: &pb::ApplyObjectsRequest,
+) -> Result<pb::ObjectsPlan, api::Error> {
+    let call = async |c: api::Services| match only_groups(request) {
+        Some(groups) => Ok(c
+            .groups()
+            .plan(groups.clone())
+            .await?
+            .map(|it| pb::ObjectsPlan { groups: Some(it), ..Default::default() })),
+        None => c.objects().plan(request.clone()).await,
+    };
+    let plan = validated(async || client.call(&call).await).await?;
+    if request.prune && plan.pruned.is_none() { Err(cannot_prune("nothing was changed")) } else { Ok(plan) }
+}
+
 pub(super) async fn apply(
     client: &Client,
-    what: What,
-    origin: &Origin,
-) -> Result<pb::CommitReply, api::Error> {
-    let call = async |c: api::Services| match what.clone() {
-        what if *origin != Origin::default() => {
-            let Origin { note, apply_set } = origin.clone();
-            c.groups().apply(pb::ApplyRequest { what: Some(what), note, apply_set }).await
-        }
-        What::Specs(request) => c.groups().commit(request).await,
-        What::Plan(request) => c.groups().commit_plan(request).await,
+    request: &pb::ApplyObjectsRequest,
+) -> Result<pb::ObjectsApplied, api::Error> {
+    let call = async |c: api::Services| match only_groups(request) {
+        Some(groups) => Ok(c
+            .groups()
+            .commit(groups.clone())
+            .await?
+            .map(|it| pb::ObjectsApplied { groups: Some(it), ..Default::default() })),
+        None => c.objects().apply(request.clone()).await,
     };
-    validated(async || client.call(&call).await).await
+    let applied = validated(async || client.call(&call).await).await?;
+    if request.prune && applied.pruned.is_none() {
+        Err(cannot_prune("the specs were applied"))
+    } else {
+        Ok(applied)
+    }
 }
 
 /// Reads `KIND/NAME`. A name alone is that of a group.
 pub(crate) fn key(text: &str) -> Result<ObjectKey, Failure> {
     let whole = if text.contains('/') { text.to_owned() } else { format!("group/{text}") };
     model::objects::key(&whole).map_err(Failure::usage)
+}
+
+/// What the user adds to the specs or the saved plan.
+pub(super) struct Consent {
+    pub(super) note: String,
+    pub(super) yes: bool,
+    pub(super) allow_data_loss: bool,
 }

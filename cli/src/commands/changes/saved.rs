@@ -1,14 +1,13 @@
-//! Plans that are kept in a file, and committed as they were shown.
+//! Plans that are saved in a file, and applied as they were shown.
 
 use std::path::{Path, PathBuf};
 
 use api::{Client, PlanFile, proto as pb};
 use clap::Args;
 use manager::private_file::save;
-use model::command::Origin;
 
-use super::prune::ApplySet;
-use super::request::apply;
+use super::request::{Consent, apply};
+use super::validation::validated;
 use crate::commands::{client, read_file_within, request_id};
 use crate::global::{Format, Global};
 use crate::output;
@@ -34,16 +33,8 @@ impl Out {
         self.out.as_deref() == Some(Path::new("-"))
     }
 
-    pub(super) fn is_wanted(&self) -> bool {
-        self.out.is_some()
-    }
-
     /// Whether the file may be written, before anything is asked.
-    pub(super) fn check(&self, set: &ApplySet) -> Result<(), Failure> {
-        if set.prune && self.out.is_some() {
-            return Err(Failure::usage("a saved plan cannot prune groups")
-                .remedy("leave out --out, and run `infrakit apply --prune` on the same files"));
-        }
+    pub(super) fn check(&self) -> Result<(), Failure> {
         let Some(out) =
             self.out.as_ref().filter(|out| !self.is_all() && !self.force && out.symlink_metadata().is_ok())
         else {
@@ -56,12 +47,12 @@ impl Out {
 
     pub(super) fn write(
         &self,
-        request: pb::CommitRequest,
-        reply: pb::PlanReply,
+        request: pb::ApplyObjectsRequest,
+        reply: pb::ObjectsPlan,
         global: &Global,
     ) -> Result<(), Failure> {
         let Some(out) = &self.out else { return Ok(()) };
-        let (name, plan) = (out.display(), PlanFile::of(request, reply).write());
+        let (name, plan) = (out.display(), PlanFile::of_objects(request, reply).write());
         if self.is_all() {
             return output::raw(&plan);
         }
@@ -79,17 +70,48 @@ impl Out {
 /// The size limit of a plan file, which lists every action besides the specs.
 const MAX_PLAN_FILE: usize = 64 << 20;
 
-/// Commits it; the managers that were asked, and what they have stored.
+/// The plan itself is the confirmation of its prune. A loss of data still needs its own.
 pub(super) async fn commit(
-    plan: &Path,
-    origin: &Origin,
+    path: &Path,
+    apply_set: String,
+    consent: Consent,
     global: &Global,
-) -> Result<(Client, pb::CommitReply), Failure> {
-    let (name, bytes) = read_file_within(plan, MAX_PLAN_FILE)?;
-    let PlanFile { cluster, lineage, allow_missing_plugins, plans, .. } = PlanFile::read(&name, &bytes)?;
-    let request_id = request_id();
-    let request = pb::CommitPlanRequest { request_id, cluster, lineage, plans, allow_missing_plugins };
-    let client = client(global).await?;
-    let reply = apply(&client, pb::apply_request::What::Plan(request), origin).await?;
-    Ok((client, reply))
+) -> Result<(Client, pb::ObjectsApplied), Failure> {
+    let (name, bytes) = read_file_within(path, MAX_PLAN_FILE)?;
+    let (plan, client) = (PlanFile::read(&name, &bytes)?, client(global).await?);
+    if plan.has_only_groups() {
+        let groups = Some(commit_groups(&client, plan, consent.note, apply_set).await?);
+        return Ok((client, pb::ObjectsApplied { groups, ..Default::default() }));
+    }
+    let mut request = plan.into_request(request_id());
+    if !apply_set.is_empty() && apply_set != request.apply_set {
+        if request.prune {
+            return Err(Failure::usage(format!("{name} prunes the apply set `{}`", request.apply_set))
+                .remedy("leave out --applyset; nothing was changed"));
+        }
+        request.apply_set = apply_set;
+    }
+    (request.note, request.allow_data_loss) = (consent.note, consent.allow_data_loss);
+    let applied = apply(&client, &request).await?;
+    Ok((client, applied))
+}
+
+/// Uses the calls with which the managers of earlier releases check a plan too.
+async fn commit_groups(
+    client: &Client,
+    plan: PlanFile,
+    note: String,
+    apply_set: String,
+) -> Result<pb::CommitReply, api::Error> {
+    let PlanFile { cluster, lineage, allow_missing_plugins, plans, .. } = plan;
+    let saved =
+        pb::CommitPlanRequest { request_id: request_id(), cluster, lineage, plans, allow_missing_plugins };
+    let call = async |c: api::Services| {
+        if note.is_empty() && apply_set.is_empty() {
+            return c.groups().commit_plan(saved.clone()).await;
+        }
+        let what = Some(pb::apply_request::What::Plan(saved.clone()));
+        c.groups().apply(pb::ApplyRequest { what, note: note.clone(), apply_set: apply_set.clone() }).await
+    };
+    validated(async || client.call(&call).await).await
 }

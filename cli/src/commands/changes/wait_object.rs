@@ -26,6 +26,15 @@ pub(crate) async fn until_deleted(client: &Client, name: &str, timeout: Duration
     follow(client, name, timeout, |object| Ok(object.is_none_or(|it| it.state != "Deleting"))).await
 }
 
+/// Prints the state of the resources that have not converged, because a group may be waiting for them.
+pub(super) async fn note_open_resources(client: &Client, applied: &[pb::ObjectChange]) {
+    let all = diagnosis::reads::objects(client, "resource").await.unwrap_or_default();
+    let names = std::collections::BTreeSet::from_iter(applied.iter().map(|it| &it.name));
+    for it in all.iter().filter(|it| it.state != "Converged" && names.contains(&it.name)) {
+        report::note(&format!("{}: {}", it.name, it.summary));
+    }
+}
+
 async fn follow(
     client: &Client,
     name: &str,

@@ -1,9 +1,9 @@
 //! `infrakit group diff`: what two specs of a group have in common, and what not.
 
-use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
+use api::fields::{Difference, Lists, differences};
 use api::{Client, Code, proto as pb, yaml};
 use clap::Args;
 use kit::escape;
@@ -30,7 +30,7 @@ pub(crate) struct DiffArgs {
     /// Revision to compare to [default: the latest revision]
     #[arg(value_name = "B")]
     to: Option<u64>,
-    /// Compare the stored specs with the groups in this file
+    /// Compare the stored specs with the groups and other objects in this file
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// Exit with code 2 if there are differences
@@ -118,6 +118,19 @@ async fn with_file(client: &Client, path: &Path, args: &DiffArgs) -> Result<Vec<
             let after = (file.clone(), api::written_spec(api::spec(spec, Revision(0))));
             pairs.push(Pair { group, before, after });
         }
+        for spec in
+            draft.objects.iter().filter(|it| args.name.as_ref().is_none_or(|name| *name == it.key.path()))
+        {
+            let before = match diagnosis::reads::object(client, &spec.key.path(), false).await {
+                Ok(it) => {
+                    (format!("revision {}", it.revision), api::object_document(&it.spec.unwrap_or_default()))
+                }
+                Err(error) if error.code == Code::NotFound => ("not declared".to_owned(), Value::Null),
+                Err(error) => return Err(error.into()),
+            };
+            let after = (file.clone(), api::object_document(&api::object_spec(spec)));
+            pairs.push(Pair { group: spec.key.path(), before, after });
+        }
     }
     match &args.name {
         Some(name) if pairs.is_empty() => {
@@ -167,32 +180,15 @@ impl Pair {
     }
 
     fn as_json(&self) -> Value {
-        let mut changes = Vec::new();
-        compare("", Some(&self.before.1), Some(&self.after.1), &mut changes);
+        // A side that lacks the field is left out, so that it differs from null.
+        let change = |(path, before, after): Difference<'_>| {
+            let sides = [("path", Some(path.into())), ("before", before.cloned()), ("after", after.cloned())];
+            Value::from_iter(sides.into_iter().filter_map(|(side, value)| Some((side, value?))))
+        };
+        let changes = Value::from_iter(
+            differences(&self.before.1, &self.after.1, Lists::Whole).into_iter().map(change),
+        );
         json!({"group": self.group, "from": self.before.0, "to": self.after.0, "changes": changes})
-    }
-}
-
-/// The fields in which two values differ, each with its path. Lists are compared as a whole.
-fn compare(path: &str, before: Option<&Value>, after: Option<&Value>, changes: &mut Vec<Value>) {
-    match (before, after) {
-        (before, after) if before == after => {}
-        (Some(Value::Object(before)), Some(Value::Object(after))) => {
-            let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-            for name in names {
-                let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-                compare(&path, before.get(name), after.get(name), changes);
-            }
-        }
-        // What one of them lacks is left out, so that it is no null.
-        (before, after) => {
-            let mut change = json!({ "path": path });
-            let sides = [("before", before), ("after", after)];
-            for (side, value) in sides.into_iter().filter_map(|(side, value)| Some((side, value?))) {
-                change[side] = value.clone();
-            }
-            changes.push(change);
-        }
     }
 }
 

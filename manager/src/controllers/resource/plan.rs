@@ -182,7 +182,9 @@ impl<'a> Planner<'a> {
         {
             return None;
         }
-        if let Some(user) = self.state.declared_users(&self.target(name)).next() {
+        if self.wanted.0.contains_key(name)
+            && let Some(user) = self.state.declared_users(&self.target(name)).next()
+        {
             return Some(format!("it must be replaced, but {} uses it", user.path()));
         }
         let holds_data =
@@ -219,7 +221,8 @@ impl<'a> Planner<'a> {
                 self.plan.changes.destroy.push(view.state.spec.id.clone());
                 wait("destroying".to_owned())
             };
-            self.plan.items.push(Item { group: Some(view.state.spec.id.clone()), ..item });
+            let is_cleanup = !self.wanted.0.contains_key(name);
+            self.plan.items.push(Item { group: Some(view.state.spec.id.clone()), is_cleanup, ..item });
         }
     }
 }

@@ -7,10 +7,9 @@ use api::{Code, Error, proto as pb};
 use model::command::Declaration;
 use model::forecast::{Step, Verb, Why, forecast};
 use model::observed::{ListingHistory, Scope, View};
-use model::state::Answers;
 use model::{
-    Actor, Allocation, Answer, Change, Command, GroupId, GroupSpec, InstanceRef, LogId, LogIndex, Observed,
-    RequestId, Revision, Slot, Spec, State, Timestamp,
+    Allocation, Change, GroupId, GroupSpec, InstanceRef, LogIndex, Observed, Revision, Slot, Spec, State,
+    Timestamp,
 };
 use raft::{Published, Role};
 
@@ -40,7 +39,12 @@ impl Service {
             planned.push(plan);
         }
         let of = self.replica.identity();
-        Ok(pb::PlanReply { planned, cluster: of.cluster.to_string(), lineage: of.lineage })
+        Ok(pb::PlanReply {
+            planned,
+            cluster: of.cluster.to_string(),
+            lineage: of.lineage,
+            fields: Vec::new(),
+        })
     }
 
     /// The instances of a group at its provider: as they were last observed, or by a new listing when there is no
@@ -162,20 +166,11 @@ impl Service {
 
     /// The state after the commit; why it is refused, if it is.
     fn committed(&self, published: &Published, item: &Declaration) -> Result<State, String> {
-        let mut copy = (*published.state).clone();
-        // Nobody repeats a request to it, and one more answer would copy the latest.
-        copy.answers = Answers::default();
-        let log = LogId { index: next(published), ..LogId::default() };
-        let command = Command {
-            id: RequestId(raft::unique()),
-            by: Actor("plan".into()),
-            at: self.clock.now().max(copy.time),
-            change: Change::Declare { items: vec![item.clone()] },
-        };
-        match copy.apply(log, &command).answer {
-            Answer::Refused(refusal) => Err(format!("refused: {refusal}")),
-            _ => Ok(copy),
-        }
+        let change = Change::Declare { items: vec![item.clone()] };
+        published
+            .state
+            .dry_run(published.index, self.clock.now(), change)
+            .map_err(|it| format!("refused: {it}"))
     }
 }
 

@@ -1,15 +1,14 @@
-//! Commits of specs, after their plugins have validated them.
+//! Validates the groups of a change, with their plugins.
 
 use std::collections::BTreeSet;
 
 use api::{Code, Error, proto as pb};
 use futures_util::future::join_all;
 use model::answer::Committed;
-use model::command::{Declaration, Origin};
-use model::limits::MAX_NOTE;
+use model::command::Declaration;
 use model::objects::reference;
 use model::problem::MAX_PROBLEMS;
-use model::{Actor, Answer, Change, GroupSpec, GroupState, PluginName, Problem, RequestId, Revision, Spec};
+use model::{Actor, GroupSpec, GroupState, PluginName, Problem, Revision, Spec};
 
 use crate::service::Service;
 use crate::telemetry;
@@ -105,7 +104,7 @@ impl Service {
     }
 
     /// The commits of a request, after validation by their plugins.
-    pub(crate) async fn commits(
+    async fn commits(
         &self,
         asked: Vec<pb::CommitItem>,
         allow_missing: bool,
@@ -128,7 +127,7 @@ impl Service {
     }
 
     /// Like [`commits`](Self::commits), but unless it `asks_plugins`, the specs reach no plugin.
-    pub(crate) async fn check_groups(
+    pub(super) async fn check_groups(
         &self,
         request: pb::CommitRequest,
         asks_plugins: bool,
@@ -173,7 +172,7 @@ impl Service {
     }
 
     /// The commits of a request, checked without their plugins.
-    pub(crate) fn declarations(&self, asked: Vec<pb::CommitItem>) -> Result<Vec<Declaration>, Error> {
+    fn declarations(&self, asked: Vec<pb::CommitItem>) -> Result<Vec<Declaration>, Error> {
         let state = self.replica.published().state;
         let (mut items, mut names) = (Vec::new(), BTreeSet::new());
         for item in asked {
@@ -188,53 +187,6 @@ impl Service {
             items.push(Declaration { if_revision, ..Declaration::of(spec) });
         }
         Ok(items)
-    }
-
-    pub(crate) async fn commit_now(
-        &self,
-        request: pb::CommitRequest,
-        by: &Actor,
-    ) -> Result<pb::CommitReply, Error> {
-        self.commit_from(request, by, Origin::default()).await
-    }
-
-    pub(crate) async fn commit_from(
-        &self,
-        request: pb::CommitRequest,
-        by: &Actor,
-        origin: Origin,
-    ) -> Result<pb::CommitReply, Error> {
-        let id = api::request_id(&request.request_id)?;
-        if request.items.is_empty() {
-            return Err(Error::new(Code::Invalid, "the request has no group to commit"));
-        }
-        let accepted = self.commits(request.items, request.allow_missing_plugins).await?;
-        self.store(id, by, accepted, origin).await
-    }
-
-    /// Declares what plugins have accepted, with why each waits for a missing one.
-    pub(crate) async fn store(
-        &self,
-        id: RequestId,
-        by: &Actor,
-        (mut items, waits): (Vec<Declaration>, Vec<Option<String>>),
-        origin: Origin,
-    ) -> Result<pb::CommitReply, Error> {
-        let began = std::time::SystemTime::now();
-        for (item, waits) in items.iter_mut().zip(&waits) {
-            item.unvalidated = waits.is_some();
-            item.origin = origin.clone();
-        }
-        let before = self.replica.published();
-        let plans: Vec<String> = items.iter().map(|item| self.summary(&before, item)).collect();
-        let Answer::Committed(list) = self.propose(id, by, Change::Declare { items }).await? else {
-            return Err(Error::new(Code::Internal, "unexpected response to a commit (a bug)"));
-        };
-        let mut reply = self.commit_reply(by, began, &list, plans);
-        for (item, waits) in reply.committed.iter_mut().zip(waits) {
-            item.waits = waits.unwrap_or_default();
-        }
-        Ok(reply)
     }
 
     /// What was committed, as a reply, with a plan for each.
@@ -281,17 +233,4 @@ fn check_rules(spec: &GroupSpec, stored: Option<&GroupState>) -> Result<(), Erro
         .remedy("set Updating.MaxUnavailable to at least 1; nothing was changed"));
     }
     Ok(())
-}
-
-/// Checks the change note and the name of the apply set.
-pub(crate) fn checked_origin(note: String, apply_set: String) -> Result<Origin, Error> {
-    if note.len() > MAX_NOTE {
-        let what = format!("the note has {} bytes, and the limit is {MAX_NOTE}", note.len());
-        return Err(Error::new(Code::Invalid, what).remedy("shorten it; nothing was changed"));
-    }
-    if apply_set.len() > 100 || !apply_set.chars().all(|c| c.is_ascii_alphanumeric() || "._-/".contains(c)) {
-        return Err(Error::new(Code::Invalid, "the name of the apply set is not valid")
-            .remedy("use up to 100 letters, digits, `.`, `_`, `-` and `/`; nothing was changed"));
-    }
-    Ok(Origin { note, apply_set })
 }

@@ -1,89 +1,91 @@
-//! Commits of plans that are kept: what is stored is what was planned, or nothing.
+//! Checks that a reviewed plan still holds, so that an apply does what was planned, or nothing.
 
 use std::collections::BTreeSet;
 
 use api::{Code, Error, proto as pb};
-use model::command::{Declaration, Origin};
-use model::{Actor, Revision, Spec};
-use raft::Published;
+use model::{GroupId, Revision, State};
 
+use super::set::Checked;
 use crate::service::Service;
-use crate::service::answers::is_done;
 
-const AGAIN: &str = "review the changes and create a new plan; nothing was changed";
+fn outdated(subject: &str, cause: String) -> Error {
+    Error::new(Code::Conflict, format!("the plan for {subject} is out of date"))
+        .cause(model::problem::excerpt(&cause))
+        .remedy("review the changes and create a new plan; nothing was changed")
+}
 
 impl Service {
-    /// Stores the specs of a plan if nothing has changed that it rests on.
-    pub(crate) async fn commit_plan_now(
-        &self,
-        request: pb::CommitPlanRequest,
-        by: &Actor,
-        origin: Origin,
-    ) -> Result<pb::CommitReply, Error> {
-        let id = api::request_id(&request.request_id)?;
-        if request.plans.is_empty() {
-            return Err(Error::new(Code::Invalid, "the plan has no group to commit"));
+    /// Checks the cluster and the revisions that the plan is based on.
+    pub(super) fn check_basis(&self, state: &State, plan: &pb::ObjectsPlan) -> Result<(), Error> {
+        let (here, none) = (self.replica.identity(), pb::PlanReply::default());
+        let groups = plan.groups.as_ref().unwrap_or(&none);
+        is_of_here((&groups.cluster, groups.lineage), (here.cluster.as_str(), here.lineage))?;
+        let groups = groups.planned.iter().map(|it| {
+            let stored = state.group(&GroupId::new(&it.group)).map(|it| (it.revision, &it.committed_by));
+            (format!("group `{}`", it.group), it.stored_revision, stored)
+        });
+        let objects = plan.objects.iter().map(|it| {
+            let stored = model::objects::key(&it.name).ok().and_then(|key| state.objects.get(&key));
+            (it.name.clone(), it.stored_revision, stored.map(|it| (it.revision, &it.committed_by)))
+        });
+        for (subject, planned, stored) in groups.chain(objects) {
+            let cause = match stored {
+                _ if stored.map_or(Revision(0), |it| it.0) == Revision(planned) => continue,
+                Some((now, _)) if planned == 0 => {
+                    format!("it did not exist when the plan was created, but is now at revision {now}")
+                }
+                Some((now, by)) => format!(
+                    "the plan was created at revision {planned}, but {by} has since committed revision {now}"
+                ),
+                None => format!("the plan was created at revision {planned}, but it no longer exists"),
+            };
+            return Err(outdated(&subject, cause));
         }
-        let of = self.replica.identity();
-        is_of_here((&request.cluster, request.lineage), (of.cluster.as_str(), of.lineage))?;
-        let published = self.read().await?;
-        // A repeated request is not checked again: its own commit has changed what it rested on.
-        let is_done = is_done(&published.state, id)?;
-        let (mut items, mut expected) = (Vec::new(), Vec::new());
-        for plan in request.plans {
-            items.push(pb::CommitItem { spec: plan.spec, if_revision: Some(plan.stored_revision) });
-            expected.push(plan.actions);
-        }
-        let accepted = self.commits(items, request.allow_missing_plugins).await?;
-        if !is_done {
-            for (item, expected) in accepted.0.iter().zip(&expected) {
-                self.still_holds(&published, item, expected).await?;
-            }
-        }
-        self.store(id, by, accepted, origin).await
+        Ok(())
     }
 
-    /// Whether a group would do the same as was planned.
-    async fn still_holds(
+    /// Checks that the change would do what was planned, and makes it conditional on the plan's revisions.
+    pub(super) async fn check_actions(
         &self,
-        published: &Published,
-        item: &Declaration,
-        expected: &[pb::PlannedAction],
+        change: &mut Checked,
+        plan: &pb::ObjectsPlan,
     ) -> Result<(), Error> {
-        let Spec::Group(spec) = &item.spec;
-        let changed = |cause: String| {
-            Error::new(Code::Conflict, format!("the plan for group `{}` is out of date", spec.id))
-                .cause(cause)
-                .remedy(AGAIN)
-        };
-        let stored = published.state.group(&spec.id);
-        let revision = stored.map_or(Revision(0), |group| group.revision);
-        let planned = item.if_revision.unwrap_or_default();
-        if revision != planned {
-            return Err(changed(match stored {
-                Some(_) if planned == Revision(0) => {
-                    format!(
-                        "the group did not exist when the plan was created, but is now at revision \
-                         {revision}"
-                    )
-                }
-                Some(group) => format!(
-                    "the plan was created at revision {planned}, but {} has since committed revision \
-                     {revision}",
-                    group.committed_by
-                ),
-                None => format!("the plan was created at revision {planned}, but the group no longer exists"),
-            }));
+        let groups = plan.groups.as_ref().map_or(&[][..], |it| &it.planned);
+        let names = change.groups.iter().filter_map(|it| Some(it.spec.as_group()?.id.as_str()));
+        if !names.eq(groups.iter().map(|it| &it.group))
+            || !change.changes.iter().map(|it| &it.name).eq(plan.objects.iter().map(|it| &it.name))
+        {
+            return Err(outdated("this request", "it has other groups or objects".to_owned()));
         }
-        let observed = self.seen(published, item).await?;
-        let now = self.forecast(published, item, observed, true).await;
-        if now.refused {
-            return Err(changed(now.summary));
+        for ((item, now), planned) in change.objects.iter_mut().zip(&change.changes).zip(&plan.objects) {
+            item.if_revision = Some(Revision(planned.stored_revision));
+            if (&now.actions, &now.data_loss) != (&planned.actions, &planned.data_loss) {
+                return Err(outdated(&now.name, format!("its actions are now: {}", now.actions.join("; "))));
+            }
         }
-        match difference(expected, &now.actions) {
-            Some(difference) => Err(changed(difference)),
-            None => Ok(()),
+        for (item, planned) in change.groups.iter_mut().zip(groups) {
+            item.if_revision = Some(Revision(planned.stored_revision));
+            let observed = self.seen(&change.base, item).await?;
+            let now = self.forecast(&change.base, item, observed, true).await;
+            if let Some(cause) =
+                if now.refused { Some(now.summary) } else { difference(&planned.actions, &now.actions) }
+            {
+                return Err(outdated(&format!("group `{}`", planned.group), cause));
+            }
         }
+        Ok(())
+    }
+}
+
+/// The number of instances may differ, because an autoscaler changes it at any time.
+pub(super) fn check_pruned(expected: &pb::PrunePlan, now: &pb::PrunePlan) -> Result<(), Error> {
+    let [expected, now] = [expected, now]
+        .map(|it| BTreeSet::from_iter(it.items.iter().map(|it| (&it.name, it.revision, &it.data_loss))));
+    match expected.symmetric_difference(&now).next() {
+        Some((name, ..)) => {
+            Err(outdated("the prune", format!("{name} has changed, joined the apply set or left it")))
+        }
+        None => Ok(()),
     }
 }
 

@@ -176,6 +176,7 @@ fn changes_of_objects() -> Vec<Change> {
     };
     vec![
         Change::DeclareObjects {
+            prune: None,
             objects: vec![
                 object("resource/base", base),
                 object("ingress/front", front),

@@ -97,7 +97,7 @@ impl Stack {
         let draft = draft::read("stack", text.as_bytes(), Yaml::Unsaid)
             .unwrap_or_else(|problems| panic!("{problems}"));
         let objects = draft.objects.into_iter().map(Into::into).collect();
-        let change = Change::DeclareObjects { objects, groups, origin: Origin::default() };
+        let change = Change::DeclareObjects { prune: None, objects, groups, origin: Origin::default() };
         self.story.propose(&mut self.cluster, change).await;
     }
 

@@ -1,0 +1,212 @@
+//! Reads what spec files declare.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use api::{PlanFile, proto as pb};
+use clap::Args;
+use model::draft::{self, Draft, Spot};
+use model::objects::ObjectSpec;
+use model::{GroupSpec, Revision};
+
+use super::prune::ApplySet;
+use crate::commands::request_id;
+use crate::files::{self, Reading};
+use crate::lint::{self, Findings};
+use crate::report::{self, Failure};
+
+/// Spec files and directories.
+#[derive(Args)]
+pub(crate) struct Named {
+    #[command(flatten)]
+    paths: Paths,
+    /// Also read the subdirectories of a directory
+    #[arg(short = 'R', long)]
+    recursive: bool,
+}
+
+/// At least one of these is required, or a saved plan where a command takes one.
+#[derive(Args)]
+#[group(id = "declared", required = true, multiple = true)]
+struct Paths {
+    /// Spec files in JSON or YAML, directories of spec files, URLs, or `-` for standard input
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Same as the FILE argument, for kubectl-style usage (repeatable)
+    #[arg(short, long, value_name = "FILE")]
+    file: Vec<PathBuf>,
+}
+
+#[derive(Args)]
+pub(crate) struct Files {
+    #[command(flatten)]
+    named: Named,
+    /// Accept groups whose plugins are not running
+    ///
+    /// Once such a group is committed, the managers store it, but do not act on it until its plugins have
+    /// started and validated the spec.
+    #[arg(long)]
+    pub(crate) allow_missing_plugins: bool,
+    /// Fail unless the group's current revision is N; use 0 to require that the group does not exist
+    #[arg(long, value_name = "N")]
+    pub(crate) if_revision: Option<u64>,
+    #[command(flatten)]
+    pub(super) set: ApplySet,
+    #[command(flatten)]
+    reading: Reading,
+}
+
+impl Files {
+    /// What the files declare, and the request that applies it.
+    pub(super) async fn read(&self) -> Result<(Declared, pb::ApplyObjectsRequest), Failure> {
+        let declared =
+            Declared::in_texts(&self.named.texts_for(&self.reading, self.set.prune).await?, &self.reading)?;
+        let request = declared.request(self.allow_missing_plugins, self.if_revision);
+        Ok((
+            declared,
+            pb::ApplyObjectsRequest { apply_set: self.set.name(), prune: self.set.prune, ..request },
+        ))
+    }
+}
+
+/// The groups and other objects of files.
+pub(crate) struct Declared {
+    pub(crate) specs: Vec<GroupSpec>,
+    parts: Parts,
+    pub(crate) objects: Vec<ObjectSpec>,
+}
+
+/// Where the instance and the flavor of each group are: the file, and the spot in it.
+type Parts = Vec<(String, [Spot; 2])>;
+
+impl Named {
+    pub(crate) fn of(files: Vec<PathBuf>) -> Self {
+        Self { paths: Paths { files, file: Vec::new() }, recursive: false }
+    }
+
+    /// The name and the text of every file, templates rendered.
+    pub(crate) async fn texts(&self, reading: &Reading) -> Result<Vec<Text>, Failure> {
+        self.texts_for(reading, false).await
+    }
+
+    async fn texts_for(&self, reading: &Reading, prunes: bool) -> Result<Vec<Text>, Failure> {
+        let mut texts = Vec::new();
+        for path in self.paths.files.iter().chain(&self.paths.file) {
+            for path in files::expanded(path, self.recursive, prunes)? {
+                texts.push(reading.read(&path).await?);
+            }
+        }
+        Ok(texts)
+    }
+
+    pub(crate) async fn read(&self, reading: &Reading) -> Result<Declared, Failure> {
+        Declared::in_texts(&self.texts(reading).await?, reading)
+    }
+}
+
+/// The name of a file, for messages, and its bytes.
+pub(crate) type Text = (String, Vec<u8>);
+
+impl Declared {
+    /// The groups of all files, whose problems are reported together.
+    pub(crate) fn in_texts(texts: &[Text], reading: &Reading) -> Result<Self, Failure> {
+        let mut declared = Self { specs: Vec::new(), parts: Parts::new(), objects: Vec::new() };
+        let mut problems: Option<Failure> = None;
+        for (name, bytes) in texts {
+            if PlanFile::is_meant(bytes) {
+                return Err(Failure::new(format!("{name} is a saved plan, not a spec file"))
+                    .remedy(format!(
+                        "commit the plan with `infrakit group commit --plan {name}`; nothing was changed"
+                    ))
+                    .exit(report::INVALID_FILE));
+            }
+            match draft::read(name, bytes, reading.version()) {
+                Ok(Draft { specs, parts, objects, warnings }) => {
+                    files::warn(&warnings);
+                    declared.specs.extend(specs);
+                    declared.objects.extend(objects);
+                    declared.parts.extend(parts.into_iter().map(|parts| (name.clone(), parts)));
+                }
+                Err(wrong) => {
+                    let failure = Failure::from(wrong);
+                    problems = Some(match problems {
+                        None => failure,
+                        Some(before) => {
+                            Failure { what: format!("{}\n{}", before.what, failure.what), ..before }
+                        }
+                    });
+                }
+            }
+        }
+        problems.map_or(Ok(declared), Err)
+    }
+
+    /// What the checks that need no cluster find in each group.
+    pub(crate) fn findings(&self) -> impl Iterator<Item = Findings> {
+        self.specs.iter().zip(&self.parts).map(|(spec, (file, spots))| lint::group(spec, file, spots))
+    }
+
+    /// The file that declares each group.
+    pub(crate) fn files(&self) -> impl Iterator<Item = &str> {
+        self.parts.iter().map(|(file, _)| file.as_str())
+    }
+
+    pub(super) fn request(
+        &self,
+        allow_missing_plugins: bool,
+        if_revision: Option<u64>,
+    ) -> pb::ApplyObjectsRequest {
+        let item = |spec| pb::CommitItem { spec: Some(api::spec(spec, Revision(0))), if_revision };
+        let items = self.specs.iter().map(item).collect();
+        let groups = pb::CommitRequest { request_id: request_id(), items, allow_missing_plugins };
+        pb::ApplyObjectsRequest {
+            objects: self.objects.iter().map(api::object_spec).collect(),
+            if_revision,
+            ..groups.into()
+        }
+    }
+
+    /// For a command that handles only groups.
+    pub(crate) fn refuse_objects(&self, command: &str) -> Result<(), Failure> {
+        let Some(first) = self.objects.first() else { return Ok(()) };
+        Err(Failure::usage(format!(
+            "`{command}` handles only groups, but the files declare {}",
+            first.key.path()
+        ))
+        .remedy("pass those specs to `infrakit apply`; nothing was changed"))
+    }
+
+    /// The same without the groups of these names.
+    pub(crate) fn without(&self, names: &BTreeSet<&str>) -> Self {
+        let all = self.specs.iter().cloned().zip(self.parts.iter().cloned());
+        let (specs, parts) = all.filter(|(spec, _)| !names.contains(spec.id.as_str())).unzip();
+        Self { specs, parts, objects: self.objects.clone() }
+    }
+
+    /// The objections of plugins, each with its place in the files, as problems of a file are reported.
+    pub(super) fn placed(&self, error: api::Error) -> Failure {
+        let line = |it: &pb::Objection| {
+            let (file, spots) = self.parts.get(it.item as usize)?;
+            let (place, path) = spots[usize::from(it.flavor)].of_property(&it.path);
+            let says = if it.absent { "does not answer" } else { "rejected the properties" };
+            Some(kit::escape::line(&format!(
+                "{file}:{place}: {path}: plugin `{}` {says}: {}",
+                it.plugin, it.cause
+            )))
+        };
+        let lines: Vec<String> = error.objections.iter().filter_map(line).collect();
+        let absent = error.objections.iter().filter(|it| it.absent).map(|it| it.plugin.as_str());
+        let tip = crate::tips::for_plugin_names(absent);
+        let failure = Failure::from(error);
+        let failure = Failure { remedy: tip.unwrap_or(failure.remedy), ..failure };
+        match lines.len() {
+            0 => failure,
+            1 => Failure { what: lines.concat(), cause: String::new(), ..failure },
+            n => Failure {
+                what: format!("{n} problems\n{}", lines.join("\n")),
+                cause: String::new(),
+                ..failure
+            },
+        }
+    }
+}

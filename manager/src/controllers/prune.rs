@@ -1,0 +1,81 @@
+//! Finishes the stored prunes. The state checks that the successors are ready, and the leader adds what it has observed.
+
+use std::time::Duration;
+
+use model::failpoints::{Protection, is_left_out};
+use model::observed::Service;
+use model::state::{Prune, PruneStep};
+use model::{Actor, Change, Command, GroupState, LogIndex, ObjectKey, RequestId, State};
+use raft::Published;
+
+use super::shared::{Assessments, Shared};
+use super::status::Progress;
+use super::traffic::Ingresses;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Runs until the replica stops.
+pub(super) async fn finish_all<W>(shared: &Shared<W>) {
+    let mut states = shared.replica.watch_declared();
+    while states.wait_for(|it| !it.state.prunes.is_empty()).await.is_ok() {
+        let published = shared.replica.published();
+        let prunes = &published.state.prunes;
+        for (id, prune) in prunes {
+            if obstacle(&published, &shared.assessments, *id, prune).is_some() {
+                continue;
+            }
+            let (by, change) = (Actor("leader".into()), Change::FinishPrune { id: *id });
+            let command = Command { id: RequestId(raft::unique()), by, at: shared.clock.now(), change };
+            if let Err(error) = shared.lease.propose(&command).await {
+                tracing::debug!(%error, "cannot finish a prune yet");
+            }
+        }
+        // A pause that grows with the work of a pass bounds its share of the leader's time.
+        let keys: usize = prunes.values().map(|it| it.keys.len() + it.successors.len()).sum();
+        tokio::time::sleep(CHECK_INTERVAL + Duration::from_millis(keys as u64)).await;
+    }
+}
+
+/// Why a prune cannot end now.
+pub(crate) fn obstacle(
+    published: &Published,
+    assessments: &Assessments,
+    id: LogIndex,
+    prune: &Prune,
+) -> Option<String> {
+    let state = &published.state;
+    let deletes = state.prune_step(prune) == PruneStep::Delete && !state.left_to_prune(prune).is_empty();
+    let mut successors = prune.successors.keys().filter(|_| deletes && !is_left_out(Protection::PruneWaits));
+    successors.find_map(|key| why_not_serving(state, assessments, key)).or_else(|| {
+        state.dry_run(published.index, state.time, Change::FinishPrune { id }).err().map(|it| it.to_string())
+    })
+}
+
+fn why_not_serving(state: &State, assessments: &Assessments, key: &ObjectKey) -> Option<String> {
+    if let Some(group) = key.as_group().and_then(|it| state.group(&it)) {
+        let (serving, desired) = (serving(state, assessments, group), group.desired());
+        return (serving < desired)
+            .then(|| format!("{} has {serving} of {desired} members in service", key.path()));
+    }
+    let object = state.objects.get(key)?;
+    let Some((_, status)) = assessments.status(key).filter(|it| it.0 == object.revision) else {
+        return Some(format!("{} has no status yet", key.path()));
+    };
+    let open = status.items.iter().find(|it| it.progress != Progress::Converged && !it.is_cleanup)?;
+    Some(format!("{} has not converged: {}: {}", key.path(), open.name, open.message))
+}
+
+fn serving(state: &State, assessments: &Assessments, group: &GroupState) -> usize {
+    let Some(assessment) = assessments.of(&group.spec.id) else { return 0 };
+    let (observed, ingresses) = (&assessment.observed, Ingresses::of(&group.spec.id, state, assessments));
+    let holders = group.roster.values().filter_map(|it| it.occupied()).filter(|it| it.terminating.is_none());
+    holders
+        .filter(|it| observed.service(group, it) == Service::Serving)
+        .map(|it| &it.instance)
+        .filter(|it| {
+            observed.seen(it).is_some()
+                && observed.outage(it).is_none()
+                && ingresses.not_serving(it).is_none()
+        })
+        .count()
+}

@@ -1,0 +1,146 @@
+//! The steps of a plan and of an apply.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use api::{Code, Error, proto as pb};
+use model::objects::change::PruneRequest;
+use model::problem::excerpt;
+use model::{Actor, Answer, RequestId, State};
+use raft::Published;
+
+use super::set::{ChangeSet, Checked};
+use super::{documents, prune, saved};
+use crate::service::Service;
+use crate::service::answers::{is_done, refused};
+
+impl Service {
+    /// Unless it `asks_plugins`, the specs reach no plugin. Plugins evaluate what they validate, which a viewer must not cause.
+    pub(crate) async fn plan_changes(
+        &self,
+        set: ChangeSet,
+        asks_plugins: bool,
+    ) -> Result<pb::ObjectsPlan, Error> {
+        let (before, written) =
+            (self.read().await?, set.commit.items.iter().map(|it| it.spec.clone()).collect());
+        let checked = self.check_changes(&before, set, asks_plugins).await?;
+        let fields = documents::changed_fields(&before.state, &checked);
+        let groups =
+            self.plan_groups(&checked.base, (checked.groups, checked.waits), written, asks_plugins).await?;
+        Ok(pb::ObjectsPlan {
+            objects: checked.changes,
+            groups: Some(pb::PlanReply { fields, ..groups }),
+            pruned: checked.pruned,
+        })
+    }
+
+    pub(crate) async fn apply_changes(
+        &self,
+        mut set: ChangeSet,
+        by: &Actor,
+    ) -> Result<pb::ObjectsApplied, Error> {
+        let id = api::request_id(&set.commit.request_id)?;
+        // The state machine checks all that a commit of groups depends on, so that needs no round trip to the other managers.
+        let is_plain = set.objects.is_empty() && !set.prunes && set.if_plan.is_none();
+        let before = if is_plain { self.replica.published() } else { self.read().await? };
+        if !is_plain && is_done(&before.state, id)? {
+            set.drop_conditions();
+        }
+        let (if_plan, if_pruned, allows_data_loss) =
+            (set.if_plan.take(), set.if_pruned.take(), set.allows_data_loss);
+        if let Some(plan) = &if_plan {
+            self.check_basis(&before.state, plan)?;
+        }
+        let mut checked = self.check_changes(&before, set, true).await?;
+        if let Some(plan) = &if_plan {
+            self.check_actions(&mut checked, plan).await?;
+        }
+        if let Some(expected) = &if_pruned {
+            saved::check_pruned(expected, &checked.pruned.clone().unwrap_or_default())?;
+        }
+        if !allows_data_loss {
+            check_keeps_data(&checked)?;
+        }
+        checked.prune.iter_mut().for_each(|it| it.allow_data_loss = allows_data_loss);
+        self.store_changes(id, by, checked).await
+    }
+
+    /// [`Service::apply_changes`] for the RPCs whose reply has only groups.
+    pub(crate) async fn apply_groups(&self, set: ChangeSet, by: &Actor) -> Result<pb::CommitReply, Error> {
+        if set.commit.items.is_empty() {
+            return Err(Error::new(Code::Invalid, "the request has no group to commit"));
+        }
+        Ok(self.apply_changes(set, by).await?.groups.unwrap_or_default())
+    }
+
+    /// A loss of data is no error here, because a plan has to show it.
+    pub(crate) async fn check_changes(
+        &self,
+        before: &Published,
+        set: ChangeSet,
+        asks_plugins: bool,
+    ) -> Result<Checked, Error> {
+        let (state, allow_missing) = (&*before.state, set.commit.allow_missing_plugins);
+        let keys = prune::select(state, &set);
+        let (mut groups, waits) = self.check_groups(set.commit, asks_plugins).await?;
+        groups.iter_mut().for_each(|it| it.ignores_windows = set.ignores_windows);
+        prune::inherit_sizes(state, &keys, &set.objects, &mut groups);
+        let mut checked = Checked {
+            groups,
+            waits,
+            objects: set.objects,
+            changes: Vec::new(),
+            origin: set.origin,
+            pruned: set.prunes.then(|| prune::describe(state, &keys)),
+            prune: (!keys.is_empty()).then_some(PruneRequest { keys, allow_data_loss: true }),
+            base: before.clone(),
+        };
+        // The plan of each group reports its own refusal.
+        if checked.has_only_groups() {
+            return Ok(checked);
+        }
+        let dry_run = |it: &Checked| {
+            state.dry_run(before.index, self.clock.now(), it.change()).map_err(|it| refused(&it))
+        };
+        let after = dry_run(&checked)?;
+        checked.changes =
+            self.check_objects(&mut checked.objects, (state, &after), allow_missing, asks_plugins).await?;
+        // The objects may have more claims now.
+        checked.base.state = Arc::new(State { objects: dry_run(&checked)?.objects, ..state.clone() });
+        Ok(checked)
+    }
+
+    pub(crate) async fn store_changes(
+        &self,
+        id: RequestId,
+        by: &Actor,
+        checked: Checked,
+    ) -> Result<pb::ObjectsApplied, Error> {
+        let began = SystemTime::now();
+        let summaries = Vec::from_iter(checked.groups.iter().map(|it| self.summary(&checked.base, it)));
+        let Answer::Committed(list) = self.propose(id, by, checked.change()).await? else {
+            return Err(Error::new(Code::Internal, "unexpected response to a commit (a bug)"));
+        };
+        let Checked { waits, objects, mut changes, pruned, .. } = checked;
+        let (mut groups, after) =
+            (self.commit_reply(by, began, &list, summaries), self.replica.published().state);
+        groups.committed.iter_mut().zip(waits).for_each(|(it, waits)| it.waits = waits.unwrap_or_default());
+        for (change, object) in changes.iter_mut().zip(&objects) {
+            change.revision = after.revisions.get(&object.spec.key).map_or(0, |it| it.0);
+        }
+        Ok(pb::ObjectsApplied { objects: changes, groups: Some(groups), pruned })
+    }
+}
+
+/// The state would keep the data anyway. Refusing the change now spares the operator a stalled object.
+fn check_keeps_data(checked: &Checked) -> Result<(), Error> {
+    let changed = checked.changes.iter().map(|it| ("the change to", &it.name, &it.data_loss));
+    let pruned =
+        checked.pruned.iter().flat_map(|it| &it.items).map(|it| ("pruning", &it.name, &it.data_loss));
+    let Some((what, name, parts)) = changed.chain(pruned).find(|it| !it.2.is_empty()) else { return Ok(()) };
+    Err(Error::new(
+        Code::Guarded,
+        format!("{what} {name} destroys the data of {}", excerpt(&parts.join(", "))),
+    )
+    .remedy("review it with `infrakit plan`, and pass --allow-data-loss to confirm; nothing was changed"))
+}

@@ -1,0 +1,129 @@
+//! A change to the declared specs, before and after its checks.
+
+use std::collections::BTreeSet;
+
+use api::{Code, Error, proto as pb};
+use model::command::{Declaration, Origin};
+use model::limits::MAX_NOTE;
+use model::objects::change::{ObjectDeclaration, PruneRequest};
+use model::{Change, Revision};
+use raft::Published;
+
+/// The specs to store and the apply set to prune, with the caller's consents and conditions.
+#[derive(Default)]
+pub(crate) struct ChangeSet {
+    /// The groups, the request's ID, and whether plugins may be missing.
+    pub(crate) commit: pb::CommitRequest,
+    pub(crate) objects: Vec<ObjectDeclaration>,
+    pub(crate) origin: Origin,
+    pub(crate) prunes: bool,
+    pub(crate) allows_data_loss: bool,
+    pub(crate) ignores_windows: bool,
+    /// What the caller has reviewed.
+    pub(crate) if_plan: Option<pb::ObjectsPlan>,
+    pub(crate) if_pruned: Option<pb::PrunePlan>,
+}
+
+impl ChangeSet {
+    pub(crate) fn of(request: impl Into<pb::ApplyObjectsRequest>) -> Result<Self, Error> {
+        let request = request.into();
+        if request.prune && request.apply_set.is_empty() {
+            return Err(Error::new(Code::Invalid, "the request prunes, but names no apply set")
+                .remedy("name the apply set; nothing was changed"));
+        }
+        Ok(Self {
+            objects: declarations(&request)?,
+            commit: request.commit.unwrap_or_default(),
+            origin: checked_origin(request.note, request.apply_set)?,
+            prunes: request.prune,
+            allows_data_loss: request.allow_data_loss,
+            ignores_windows: false,
+            if_pruned: request.if_pruned.or_else(|| request.if_plan.as_ref()?.pruned.clone()),
+            if_plan: request.if_plan,
+        })
+    }
+
+    /// A new spec for a group that must still be at `revision`.
+    pub(crate) fn of_group(spec: &model::GroupSpec, revision: Revision, request_id: Vec<u8>) -> Self {
+        let item = pb::CommitItem { spec: Some(api::spec(spec, Revision(0))), if_revision: Some(revision.0) };
+        Self {
+            commit: pb::CommitRequest { request_id, items: vec![item], allow_missing_plugins: false },
+            ..Self::default()
+        }
+    }
+
+    /// A repeated request would fail the conditions because of its own effect. The state machine repeats its first answer.
+    pub(super) fn drop_conditions(&mut self) {
+        (self.if_plan, self.if_pruned) = (None, None);
+        self.commit.items.iter_mut().for_each(|it| it.if_revision = None);
+        self.objects.iter_mut().for_each(|it| it.if_revision = None);
+    }
+}
+
+/// A change set that the plugins and the controllers have accepted.
+pub(crate) struct Checked {
+    pub(crate) groups: Vec<Declaration>,
+    /// For each group, why its plugins have not validated it.
+    pub(super) waits: Vec<Option<String>>,
+    pub(super) objects: Vec<ObjectDeclaration>,
+    pub(super) changes: Vec<pb::ObjectChange>,
+    pub(super) origin: Origin,
+    pub(super) prune: Option<PruneRequest>,
+    pub(super) pruned: Option<pb::PrunePlan>,
+    /// The state that the groups are planned against. It has the new objects, to which they may refer.
+    pub(super) base: Published,
+}
+
+impl Checked {
+    /// The log entry. Groups alone get the entry that every feature level has.
+    pub(super) fn change(&self) -> Change {
+        let declare = |(it, waits): (&Declaration, &Option<String>)| Declaration {
+            unvalidated: waits.is_some(),
+            origin: self.origin.clone(),
+            ..it.clone()
+        };
+        let groups = self.groups.iter().zip(&self.waits).map(declare).collect();
+        if self.has_only_groups() {
+            return Change::Declare { items: groups };
+        }
+        Change::DeclareObjects {
+            objects: self.objects.clone(),
+            groups,
+            origin: self.origin.clone(),
+            prune: self.prune.clone(),
+        }
+    }
+
+    pub(super) fn has_only_groups(&self) -> bool {
+        self.objects.is_empty() && self.prune.is_none()
+    }
+}
+
+fn declarations(request: &pb::ApplyObjectsRequest) -> Result<Vec<ObjectDeclaration>, Error> {
+    let mut names = BTreeSet::new();
+    let declaration = |it: &pb::ObjectSpec| {
+        let spec = api::object_spec_from(it)?;
+        if !names.insert(spec.key.clone()) {
+            return Err(Error::new(Code::Invalid, format!("{} is declared twice", spec.key.path())));
+        }
+        Ok(ObjectDeclaration {
+            if_revision: request.if_revisions.get(&it.name).copied().or(request.if_revision).map(Revision),
+            spec,
+            allow_data_loss: request.allow_data_loss,
+        })
+    };
+    request.objects.iter().map(declaration).collect()
+}
+
+/// Checks the change note and the name of the apply set.
+fn checked_origin(note: String, apply_set: String) -> Result<Origin, Error> {
+    if note.len() > MAX_NOTE {
+        let what = format!("the note has {} bytes, and the limit is {MAX_NOTE}", note.len());
+        return Err(Error::new(Code::Invalid, what).remedy("shorten it; nothing was changed"));
+    }
+    if apply_set.len() > 100 || !apply_set.chars().all(|c| c.is_ascii_alphanumeric() || "._-/".contains(c)) {
+        return Err(Error::new(Code::Invalid, "the name of the apply set is not valid")
+            .remedy("use up to 100 letters, digits, `.`, `_`, `-` and `/`; nothing was changed"));
+    }
+    Ok(Origin { note, apply_set })
+}
