@@ -76,6 +76,9 @@ const ADDED_METHODS: &[(&str, &str)] = &[
     ("members_server", "confirm_loss"),
     ("nodes_server", "plugins"),
     ("nodes_server", "diagnose_plugins"),
+    ("objects_server", "history"),
+    ("objects_server", "set_paused"),
+    ("objects_server", "set_protected"),
 ];
 
 /// Gives the added methods a body, so that an implementation of a released server trait still compiles. tonic's own default

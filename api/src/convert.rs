@@ -195,6 +195,7 @@ pub fn group(status: &GroupStatus, template: &Template, slots: &[SlotStatus]) ->
     let next = Next { group: &status.id, plugin: &template.instance.plugin, waits: &status.waits };
     pb::Group {
         id: status.id.to_string(),
+        protected: false,
         revision: status.revision.0,
         committed_at_ms: status.committed_at.0,
         committed_by: status.committed_by.clone(),

@@ -142,6 +142,17 @@ pub(crate) enum Verb {
     /// The command is refused if an object that stays uses one of them. Objects that are deleted together are
     /// taken down in the order of their references.
     Delete(changes::delete::DeleteArgs),
+    /// Suspend all actions on an object of any kind, and on the instances that it owns
+    Pause(changes::switch::SwitchArgs),
+    /// Resume an object that was paused, or that is held after a restore
+    Resume(changes::switch::SwitchArgs),
+    /// Protect an object of any kind from being deleted or pruned
+    ///
+    /// A change that destroys the data of its resources is refused too, even with --allow-data-loss. Members
+    /// are still replaced and scaled; `instance protect` prevents that.
+    Protect(changes::switch::SwitchArgs),
+    /// Remove the deletion protection of an object
+    Unprotect(changes::switch::SwitchArgs),
     /// Print the addresses of group members for Ansible, Prometheus, SSH or a hosts file
     Inventory(inventory::InventoryArgs),
     /// Run a temporary single-manager cluster for experiments
@@ -352,6 +363,10 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::Get(args) => interruptible(objects::run_get(args, &global)).await,
         Verb::Describe(args) => interruptible(objects::run_describe(args, &global)).await,
         Verb::Delete(args) => interruptible(changes::delete::run(args, &global)).await,
+        Verb::Pause(args) => interruptible(args.set_paused(true, &global)).await,
+        Verb::Resume(args) => interruptible(args.set_paused(false, &global)).await,
+        Verb::Protect(args) => interruptible(args.set_protected(true, &global)).await,
+        Verb::Unprotect(args) => interruptible(args.set_protected(false, &global)).await,
         Verb::Inventory(args) => interruptible(inventory::run(args, &global)).await,
         Verb::Dev(args) => dev::run(args, &global).await,
         Verb::Up(args) => up::run(args, &global).await,

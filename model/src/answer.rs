@@ -189,6 +189,8 @@ pub enum ObjectRefusal {
     Owned,
     /// The change destroys data, and no operator has confirmed that. Since feature level 4.
     DataLoss,
+    /// The object has deletion protection. Since feature level 4.
+    Protected,
 }
 
 impl ObjectRefusal {

@@ -156,6 +156,17 @@ pub enum Change {
         orphan: bool,
     },
     ReportObject(ObjectReport),
+    /// Switch the deletion protection of a group or another object on or off.
+    SetProtection {
+        key: ObjectKey,
+        protected: bool,
+    },
+    /// Promote or abort a rollout, unless the group has another revision.
+    DecideRollout {
+        group: GroupId,
+        promotes: bool,
+        revision: Revision,
+    },
     /// Carry out the prune that this log entry stored, or cancel it if what it waits for has failed.
     FinishPrune {
         id: LogIndex,
@@ -262,6 +273,8 @@ impl Change {
     /// entry, so none is written while the cluster has such a manager.
     pub fn level(&self) -> u32 {
         match self {
+            Change::Object { key, verb: Verb::Pause | Verb::Resume } if key.as_group().is_none() => 4,
+            Change::SetProtection { .. } | Change::DecideRollout { .. } => 4,
             Change::Object { key, verb } => key.as_group().map_or(3, |_| verb.level()),
             Change::ReportObject(it) if it.changes.holds_data.len() + it.changes.missing.len() > 0 => 4,
             Change::Member(it) if it.order == Order::ConfirmLoss => 4,

@@ -122,6 +122,12 @@ kinds! {
     ObjectDeleting,
     /// An object was removed.
     ObjectDeleted,
+    /// An operator paused an object other than a group.
+    ObjectPaused,
+    /// An operator resumed such an object.
+    ObjectResumed,
+    /// The deletion protection of a group or another object was switched on or off.
+    ObjectProtectionChanged,
     /// An apply left groups or objects to be deleted once the applied specs serve.
     PruneScheduled,
     /// A scheduled prune was dropped, in whole or for one name. The message has the reason.
@@ -246,6 +252,14 @@ impl Kind {
     /// The kind with this name; none if only a newer program knows it.
     pub fn named(name: &str) -> Option<Self> {
         Self::all().find(|kind| kind.as_str() == name)
+    }
+}
+
+impl Event {
+    /// Whether the event is about the object with this `KIND/NAME`. Such an event's message starts with that name.
+    pub fn is_about_object(&self, name: &str) -> bool {
+        self.kind.as_str().starts_with("Object")
+            && self.message.strip_prefix(name).is_some_and(|it| it.starts_with(": "))
     }
 }
 

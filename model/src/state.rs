@@ -35,6 +35,7 @@ mod settings;
 mod settle;
 mod slot;
 mod strays;
+mod switches;
 mod terraform;
 mod tombstones;
 mod trial;
@@ -62,7 +63,7 @@ pub use destroyed::Tombstone;
 pub use group::{Accepted, GroupState, Lifecycle, Paused, Recorded, TemplateRecord};
 pub use groups::Groups;
 pub use invariants::Broken;
-pub use object_state::ObjectState;
+pub use object_state::{ObjectRevision, ObjectState};
 pub use prune::PruneStep;
 pub use records::{BackupKey, FormerSecret, Prune, StoredSecret, Variable};
 pub use roster::Roster;
@@ -86,6 +87,8 @@ pub struct State {
     pub missing_data: OrdSet<Target>,
     /// The deletions that wait, by the log entry that asked for them. Since feature level 4.
     pub prunes: OrdMap<LogIndex, Prune>,
+    /// The groups and objects with deletion protection. Since feature level 4.
+    pub protected: OrdSet<ObjectKey>,
     /// Revision numbers outlive their object: one that is declared again goes on counting, so
     /// that an old `--if-revision` never fits by accident.
     pub revisions: OrdMap<ObjectKey, Revision>,
@@ -177,6 +180,17 @@ impl State {
                 self.atomically(context, |it, context| {
                     it.delete_objects(context, std::slice::from_ref(key), *verb == Verb::Release)
                 })
+            }
+            Change::Object { key, verb: verb @ (Verb::Pause | Verb::Resume) }
+                if key.as_group().is_none() && self.level >= 4 =>
+            {
+                self.set_paused(context, key, *verb)
+            }
+            Change::SetProtection { key, protected } => {
+                self.set_protected(context, key, *protected).unwrap_or_else(Answer::Refused)
+            }
+            Change::DecideRollout { group, promotes, revision } => {
+                self.decide_rollout(context, group, *promotes, *revision)
             }
             Change::Object { key, verb } => self.steer_group(context, key, *verb),
             Change::DeclareObjects { objects, groups, origin, prune } => self

@@ -5,14 +5,16 @@ mod declared;
 pub(crate) mod delete;
 pub(crate) mod deletion;
 mod fields;
+pub(crate) mod history;
 mod objects;
 mod planned;
 mod prune;
 mod request;
 mod saved;
+pub(crate) mod switch;
 mod validation;
 mod wait_group;
-mod wait_object;
+pub(crate) mod wait_object;
 
 use std::path::PathBuf;
 
@@ -27,7 +29,7 @@ use saved::Out;
 
 pub(crate) use apply::{commit_declared, commit_text, finish, finish_commit};
 pub(crate) use declared::{Declared, Named};
-pub(crate) use request::{Wait, about, briefly, key};
+pub(crate) use request::{Wait, about, briefly, group_name, is_object, key};
 pub(crate) use wait_group::{wait_for, wait_until_destroyed};
 
 #[derive(Args)]

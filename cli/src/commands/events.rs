@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 use tokio_stream::StreamExt;
 
-use super::changes::briefly;
+use super::changes::{briefly, group_name, is_object};
 use super::{client, duration};
 use crate::global::{Format, Global};
 use crate::output::{self, rfc3339};
@@ -15,7 +15,8 @@ use crate::report::Failure;
 
 #[derive(Args)]
 pub(crate) struct EventsArgs {
-    /// Show only this group's events
+    /// Show only the events of this group, or of this KIND/NAME
+    #[arg(value_parser = group_name)]
     pub(crate) group: Option<String>,
     /// Keep printing new events
     #[arg(short, long)]
@@ -52,7 +53,9 @@ pub(crate) async fn run(args: EventsArgs, global: &Global) -> Result<u8, Failure
         }
     }
     follow(&client, &group, args.follow, &mut shown, async |event| print_event(&event, global)).await?;
-    if shown.entry == 0 && !group.is_empty() {
+    if shown.entry == 0 && is_object(&group) {
+        diagnosis::reads::object(&client, &group, true).await?;
+    } else if shown.entry == 0 && !group.is_empty() {
         // One that is gone has events still: perhaps the name is wrong.
         client.call(async |c| c.groups().describe(briefly(&group)).await).await?;
     }

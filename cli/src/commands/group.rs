@@ -13,7 +13,9 @@ use show::{inspect, list};
 
 pub(super) use show::{as_spec, brief_json, describe, follow, header, row, wait_json};
 
-use super::changes::{CommitArgs, PlanArgs, Wait, about, briefly, finish_commit, wait_until_destroyed};
+use super::changes::{
+    CommitArgs, PlanArgs, Wait, about, briefly, finish_commit, group_name, wait_until_destroyed,
+};
 use super::{client, confirm, duration, request_id, watching};
 use crate::global::{Format, Global};
 use crate::output;
@@ -36,6 +38,7 @@ pub(crate) enum GroupVerb {
     #[command(alias = "get")]
     Describe {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
         /// Keep running and print the group again whenever it changes
         #[arg(short, long)]
@@ -44,6 +47,7 @@ pub(crate) enum GroupVerb {
     /// Print a group's stored spec
     Inspect {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
     },
     /// Compare two revisions of a group's spec, or compare the stored spec with a file
@@ -58,6 +62,7 @@ pub(crate) enum GroupVerb {
     #[command(visible_alias = "resize")]
     Scale {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
         /// Desired number of members
         size: u32,
@@ -75,6 +80,7 @@ pub(crate) enum GroupVerb {
     #[command(alias = "settle")]
     Resolve {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
         /// The Unknown slot, as `group describe` shows it: a number such as 3, or a logical ID such as db-1
         slot: String,
@@ -95,6 +101,7 @@ pub(crate) enum GroupVerb {
     /// cluster, first run `group free` in that cluster.
     Adopt {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
         /// IDs of the instances to adopt
         #[arg(required = true, value_name = "ID")]
@@ -106,6 +113,7 @@ pub(crate) enum GroupVerb {
     /// only strays that this cluster created. Each stray is drained first, which moves its workloads away.
     DestroyStrays {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
         /// IDs of the strays to destroy [default: all strays that this cluster created]
         #[arg(value_name = "ID")]
@@ -121,11 +129,13 @@ pub(crate) enum GroupVerb {
     /// pause are stored, and take effect after `group resume`.
     Pause {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
     },
     /// Resume a paused group
     Resume {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
     },
     /// Stop managing a group and leave its instances running
@@ -135,6 +145,7 @@ pub(crate) enum GroupVerb {
     #[command(visible_alias = "release")]
     Free {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
         /// Do not ask for confirmation
         #[arg(short, long)]
@@ -143,6 +154,7 @@ pub(crate) enum GroupVerb {
     /// Drain and destroy all members of a group, then delete the group
     Destroy {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
         /// Do not ask for confirmation
         #[arg(short, long)]

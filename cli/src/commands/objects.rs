@@ -44,13 +44,7 @@ pub(crate) async fn run_get(GetArgs { what, spec }: GetArgs, global: &Global) ->
     let client = client(global).await?;
     let objects = match one.map(|it| (it.as_group(), it.path())) {
         Some((None, name)) if spec => {
-            let document = api::object_document(&get(&client, &name, false).await?.spec.unwrap_or_default());
-            let text = if matches!(global.output, Format::Json) {
-                format!("{document:#}")
-            } else {
-                api::yaml::write(&document)
-            };
-            return output::block(text.trim_end()).map(|()| 0);
+            return print_spec(&get(&client, &name, false).await?.spec.unwrap_or_default(), global);
         }
         Some((None, name)) => vec![get(&client, &name, true).await?],
         Some((Some(id), _)) => {
@@ -63,14 +57,24 @@ pub(crate) async fn run_get(GetArgs { what, spec }: GetArgs, global: &Global) ->
         "ObjectList",
         json!({"items": objects.iter().map(brief_json).collect::<Vec<_>>()}),
     )? {
-        let row = |it: pb::Object| vec![it.name, it.state, it.revision.to_string(), it.summary];
-        output::table(
-            global.output,
-            &["NAME", "STATE", "REVISION", "SUMMARY"],
-            objects.into_iter().map(row),
-        )?;
+        print_table(&objects, global.output)?;
     }
     Ok(0)
+}
+
+pub(super) fn print_table(objects: &[pb::Object], format: Format) -> Result<(), Failure> {
+    let row = |it: &pb::Object| {
+        let summary = if it.protected { format!("{} (protected)", it.summary) } else { it.summary.clone() };
+        vec![it.name.clone(), it.state.clone(), it.revision.to_string(), summary]
+    };
+    output::table(format, &["NAME", "STATE", "REVISION", "SUMMARY"], objects.iter().map(row))
+}
+
+pub(super) fn print_spec(spec: &pb::ObjectSpec, global: &Global) -> Result<u8, Failure> {
+    let document = api::object_document(spec);
+    let text =
+        if global.output == Format::Json { format!("{document:#}") } else { api::yaml::write(&document) };
+    output::block(text.trim_end()).map(|()| 0)
 }
 
 /// Owned groups are left out, because their objects show them.
@@ -92,7 +96,9 @@ async fn all(client: &Client, kind: Option<&str>) -> Result<Vec<pb::Object>, Fai
 }
 
 fn of_group(group: pb::Group) -> pb::Object {
-    let pb::Group { id, revision, state, summary, apply_set, committed_at_ms, committed_by, .. } = group;
+    let pb::Group {
+        id, revision, state, summary, apply_set, committed_at_ms, committed_by, protected, ..
+    } = group;
     pb::Object {
         name: format!("group/{id}"),
         revision,
@@ -101,17 +107,19 @@ fn of_group(group: pb::Group) -> pb::Object {
         apply_set,
         committed_at_ms,
         committed_by,
+        protected,
         ..Default::default()
     }
 }
 
-fn brief_json(it: &pb::Object) -> Value {
+pub(super) fn brief_json(it: &pb::Object) -> Value {
     json!({
         "name": it.name,
         "revision": it.revision,
         "state": it.state,
         "summary": it.summary,
         "applySet": it.apply_set,
+        "protected": it.protected,
         "committedAt": output::rfc3339(it.committed_at_ms),
         "committedBy": it.committed_by,
     })
@@ -123,7 +131,11 @@ fn item_json(it: &pb::ObjectItem) -> Value {
 }
 
 pub(crate) async fn run_describe(args: DescribeArgs, global: &Global) -> Result<u8, Failure> {
-    let key = key(&args.name)?;
+    describe(&args.name, global).await
+}
+
+pub(super) async fn describe(name: &str, global: &Global) -> Result<u8, Failure> {
+    let key = key(name)?;
     if let Some(id) = key.as_group() {
         return group::describe(id.as_str(), false, global).await;
     }

@@ -1,12 +1,12 @@
-//! `infrakit rollout`: follow, steer and take back the updates of groups.
+//! `infrakit rollout`: follow, control and roll back changes.
 
 use api::proto as pb;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::changes::{Wait, about, finish_commit, wait_for};
+use super::changes::{Wait, about, finish_commit, group_name, history, is_object, wait_for, wait_object};
 use super::group::as_spec;
-use super::{client, duration, request_id};
+use super::{client, duration, objects, request_id};
 use crate::global::{Format, Global};
 use crate::output::{self, ago, rfc3339};
 use crate::report::{Failure, warn};
@@ -15,7 +15,8 @@ use crate::report::{Failure, warn};
 pub(crate) enum RolloutVerb {
     /// Show the progress of a group's rollout and what it is waiting for
     Status {
-        /// Group name
+        /// Group name, or KIND/NAME of another object
+        #[arg(value_parser = group_name)]
         name: String,
         #[command(flatten)]
         wait: Wait,
@@ -26,6 +27,7 @@ pub(crate) enum RolloutVerb {
     /// `group pause` to stop all actions.
     Pause {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
     },
     /// Resume a paused or failed rollout
@@ -35,6 +37,7 @@ pub(crate) enum RolloutVerb {
     /// member and try the replacement again.
     Resume {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
     },
     /// Approve the canaries (the first updated members) and update the remaining members
@@ -43,7 +46,11 @@ pub(crate) enum RolloutVerb {
     /// after the canaries until you run this command.
     Promote {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
+        /// Fail unless the group's current revision is N, so that no later rollout is affected
+        #[arg(long, value_name = "N")]
+        if_revision: Option<u64>,
     },
     /// Abort a rollout and return to the last member configuration that rolled out successfully
     ///
@@ -51,7 +58,11 @@ pub(crate) enum RolloutVerb {
     /// rollback is stored as a new revision of the spec. The group's size and update policy do not change.
     Abort {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
+        /// Fail unless the group's current revision is N, so that no later rollout is affected
+        #[arg(long, value_name = "N")]
+        if_revision: Option<u64>,
     },
     /// Replace every member of a group with a new instance of the same configuration
     ///
@@ -60,6 +71,7 @@ pub(crate) enum RolloutVerb {
     /// keeps the members that it has at that point.
     Restart {
         /// Group name
+        #[arg(value_parser = group_name)]
         name: String,
         #[command(flatten)]
         wait: Wait,
@@ -68,8 +80,11 @@ pub(crate) enum RolloutVerb {
     ///
     /// The member configuration, or template, is the Instance and Flavor sections of the group's spec. The
     /// rollback is stored as a new revision of the spec. The group's size and update policy do not change.
+    ///
+    /// An object of another kind gets the whole spec of its previous revision.
     Undo {
-        /// Group name
+        /// Group name, or KIND/NAME of another object
+        #[arg(value_parser = group_name)]
         name: String,
         /// Revision to roll back to [default: the latest revision that rolled out completely and whose
         /// template differs from the current template]
@@ -78,12 +93,16 @@ pub(crate) enum RolloutVerb {
         /// Do not wait for an update window (Updating.Windows)
         #[arg(long)]
         now: bool,
+        /// Confirm that resources which hold data may be replaced or removed
+        #[arg(long)]
+        allow_data_loss: bool,
         #[command(flatten)]
         wait: Wait,
     },
     /// List the stored revisions of a group's spec, or print one revision
     History {
-        /// Group name
+        /// Group name, or KIND/NAME of another object
+        #[arg(value_parser = group_name)]
         name: String,
         /// Print this revision's spec, in a format that `group commit` accepts
         #[arg(long, value_name = "REVISION")]
@@ -93,6 +112,16 @@ pub(crate) enum RolloutVerb {
 
 pub(crate) async fn run(verb: RolloutVerb, global: &Global) -> Result<u8, Failure> {
     match verb {
+        RolloutVerb::Status { name, wait } if is_object(&name) => {
+            if wait.wait {
+                wait_object::until_converged(&client(global).await?, &name, 0, duration(&wait.timeout)?)
+                    .await?;
+            }
+            objects::describe(&name, global).await
+        }
+        RolloutVerb::Undo { name, to_revision, allow_data_loss, wait, .. } if is_object(&name) => {
+            history::undo(&name, to_revision, allow_data_loss, &wait, global).await
+        }
         RolloutVerb::Status { name, wait } if wait.wait => {
             let (deadline, client) = (duration(&wait.timeout)?, client(global).await?);
             let rollout = client.call(async |c| c.rollouts().status(about(&name)).await).await?;
@@ -114,13 +143,13 @@ pub(crate) async fn run(verb: RolloutVerb, global: &Global) -> Result<u8, Failur
             client(global).await?.call(async |c| c.rollouts().resume(about.clone()).await).await?;
             done(global, &name, "rollout resumed")
         }
-        RolloutVerb::Promote { name } => {
-            let about = about(&name);
+        RolloutVerb::Promote { name, if_revision } => {
+            let about = pb::GroupRequest { if_revision, ..about(&name) };
             client(global).await?.call(async |c| c.rollouts().promote(about.clone()).await).await?;
             done(global, &name, "canaries promoted; updating the remaining members")
         }
-        RolloutVerb::Abort { name } => {
-            let about = about(&name);
+        RolloutVerb::Abort { name, if_revision } => {
+            let about = pb::GroupRequest { if_revision, ..about(&name) };
             client(global).await?.call(async |c| c.rollouts().abort(about.clone()).await).await?;
             done(global, &name, "rollout aborted; follow the rollback with `infrakit rollout status`")
         }
@@ -129,7 +158,7 @@ pub(crate) async fn run(verb: RolloutVerb, global: &Global) -> Result<u8, Failur
             let reply = client.call(async |c| c.rollouts().restart(about.clone()).await).await?;
             finish_commit(&client, reply, &wait, global).await
         }
-        RolloutVerb::Undo { name, to_revision, now, wait } => {
+        RolloutVerb::Undo { name, to_revision, now, wait, .. } => {
             let request = pb::UndoRequest { request_id: request_id(), group: name.clone(), to_revision, now };
             let client = client(global).await?;
             let reply = client.call(async |c| c.rollouts().undo(request.clone()).await).await?;
@@ -227,14 +256,18 @@ fn as_json(it: &pb::Rollout) -> Value {
 }
 
 async fn history(name: String, revision: Option<u64>, global: &Global) -> Result<u8, Failure> {
-    let request = pb::HistoryRequest { group: name, revision };
-    let reply = client(global).await?.call(async |c| c.rollouts().history(request.clone()).await).await?;
+    let client = client(global).await?;
+    if revision.is_some() && is_object(&name) {
+        return objects::print_spec(&history::object_spec(&client, &name, revision).await?.1, global);
+    }
     if revision.is_some() {
+        let request = pb::HistoryRequest { group: name, revision };
+        let reply = client.call(async |c| c.rollouts().history(request.clone()).await).await?;
         let spec = reply.revisions.into_iter().next().and_then(|it| it.spec).unwrap_or_default();
         return as_spec(spec, global);
     }
-    let items: Vec<Value> = reply
-        .revisions
+    let revisions = history::revisions(&client, &name).await?;
+    let items: Vec<Value> = revisions
         .iter()
         .map(|it| {
             json!({
@@ -252,7 +285,7 @@ async fn history(name: String, revision: Option<u64>, global: &Global) -> Result
     if !output::object(global.output, "RevisionList", json!({ "items": items }))? {
         let wide = global.output == Format::Wide;
         let header = ["REVISION", "COMMITTED", "BY", "TEMPLATE", "", "SPEC"];
-        let rows = reply.revisions.iter().map(|it| {
+        let rows = revisions.iter().map(|it| {
             let hash = if wide { &it.config_hash[..] } else { it.config_hash.get(..8).unwrap_or_default() };
             let mark = if it.rolled_out { "rolled out" } else { "" };
             vec![

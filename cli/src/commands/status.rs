@@ -1,16 +1,24 @@
 //! `infrakit status`: the cluster as a whole.
 
+use api::proto as pb;
+use diagnosis::reads;
 use serde_json::json;
 
 use super::group::{brief_json, header, row};
 use super::node::{NODES, node_json, node_row};
 use super::outage::{ask, outage_json, tell_outage};
+use super::{client, objects};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::Failure;
 
 pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let status = ask(global).await?;
+    let pb::ObjectList { objects, prunes, .. } = match status.outage {
+        None if status.level >= 3 => reads::object_list(&client(global).await?, "", 0).await?,
+        _ => pb::ObjectList::default(),
+    };
+    let prune_json = |it: &pb::PendingPrune| json!({"applySet": it.apply_set, "names": it.names, "waitingFor": it.waiting_for});
     let value = json!({
         "cluster": status.cluster,
         "lineage": status.lineage,
@@ -22,6 +30,8 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
         "outage": status.outage.as_ref().map(outage_json),
         "nodes": status.nodes.iter().map(|node| node_json(node, status.term)).collect::<Vec<_>>(),
         "groups": status.groups.iter().map(brief_json).collect::<Vec<_>>(),
+        "objects": objects.iter().map(objects::brief_json).collect::<Vec<_>>(),
+        "prunes": prunes.iter().map(prune_json).collect::<Vec<_>>(),
     });
     if output::object(global.output, "ClusterStatus", value)? {
         return Ok(tell_outage(&status));
@@ -44,6 +54,14 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     if !status.groups.is_empty() {
         output::line("")?;
         output::table(format, header(format), status.groups.iter().map(|group| row(group, format)))?;
+    }
+    if !objects.is_empty() {
+        output::line("")?;
+        objects::print_table(&objects, format)?;
+    }
+    for it in &prunes {
+        output::line("")?;
+        output::line(&format!("pending deletion of {}: {}", it.names.join(", "), it.waiting_for))?;
     }
     for group in &status.groups {
         for condition in group.conditions.iter().filter(|it| it.is_trouble()) {

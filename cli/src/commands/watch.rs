@@ -10,8 +10,9 @@ use serde_json::{Value, json};
 
 #[cfg(feature = "screen")]
 use super::changes::about;
-use super::client;
+use super::changes::{group_name, is_object};
 use super::group::{brief_json, describe, follow};
+use super::{client, objects};
 use crate::global::{Format, Global};
 use crate::output::{self, rfc3339};
 use crate::report::Failure;
@@ -20,7 +21,8 @@ use crate::screen;
 
 #[derive(Args)]
 pub(crate) struct WatchArgs {
-    /// Group name
+    /// Group name, or KIND/NAME of another object
+    #[arg(value_parser = group_name)]
     name: String,
 }
 
@@ -32,6 +34,9 @@ const LIST_EVERY: Duration = Duration::from_secs(1);
 
 pub(crate) async fn watch(args: WatchArgs, global: &Global) -> Result<u8, Failure> {
     let name = &args.name;
+    if is_object(name) {
+        return watch_object(name, global).await;
+    }
     if is_for_programs(global) {
         return describe(name, true, global).await;
     }
@@ -48,6 +53,29 @@ pub(crate) async fn watch(args: WatchArgs, global: &Global) -> Result<u8, Failur
     }
     let mut last = String::new();
     follow(&client, name, true, |group| print_change(group, &mut last)).await
+}
+
+/// Prints a line for each change of the object's state, until the object is gone.
+async fn watch_object(name: &str, global: &Global) -> Result<u8, Failure> {
+    let (client, mut last) = (client(global).await?, None);
+    loop {
+        match diagnosis::reads::object(&client, name, true).await {
+            Ok(it) if last.as_ref() == Some(&it) => {}
+            Ok(it) => {
+                if !output::object(global.output, "Object", objects::brief_json(&it))? {
+                    print_stamped(&format!("{name} ({}): {}", it.state, it.summary))?;
+                }
+                last = Some(it);
+            }
+            Err(error) if error.code == Code::Unavailable && last.is_some() => {}
+            Err(error) => return Err(error.into()),
+        }
+        tokio::time::sleep(LIST_EVERY).await;
+    }
+}
+
+fn print_stamped(text: &str) -> Result<(), Failure> {
+    output::line(&format!("{}  {text}", rfc3339(jiff::Timestamp::now().as_millisecond() as u64)))
 }
 
 pub(crate) async fn top(global: &Global) -> Result<u8, Failure> {
@@ -102,8 +130,7 @@ fn print_change(group: &pb::Group, last: &mut String) -> Result<(), Failure> {
     let waits = group.waits.first().map(|it| format!("; pending: {}", it.message)).unwrap_or_default();
     let text = format!("{} ({}): {}{waits}", group.id, group.state, group.summary);
     if text != *last {
-        let now = jiff::Timestamp::now().as_millisecond() as u64;
-        output::line(&format!("{}  {text}", rfc3339(now)))?;
+        print_stamped(&text)?;
         *last = text;
     }
     Ok(())

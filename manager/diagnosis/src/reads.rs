@@ -34,7 +34,7 @@ pub async fn prunes(client: &Client) -> Result<Vec<pb::PendingPrune>, api::Error
 }
 
 /// The list of a manager before 0.4.0 is empty.
-async fn object_list(client: &Client, kind: &str, page_size: u32) -> Result<pb::ObjectList, api::Error> {
+pub async fn object_list(client: &Client, kind: &str, page_size: u32) -> Result<pb::ObjectList, api::Error> {
     let request = pb::ListObjectsRequest { kind: kind.to_owned(), page_size, ..Default::default() };
     match client.call(async |c| c.objects().list(request.clone()).await).await {
         // This call has no other conflict than an unsupported request.

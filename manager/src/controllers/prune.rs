@@ -58,7 +58,10 @@ fn why_not_serving(state: &State, assessments: &Assessments, key: &ObjectKey) ->
             .then(|| format!("{} has {serving} of {desired} members in service", key.path()));
     }
     let object = state.objects.get(key)?;
-    let Some((_, status)) = assessments.status(key).filter(|it| it.0 == object.revision) else {
+    if object.paused.is_some() {
+        return Some(format!("{} is paused", key.path()));
+    }
+    let Some(status) = assessments.current_status(object) else {
         return Some(format!("{} has no status yet", key.path()));
     };
     let open = status.items.iter().find(|it| it.progress != Progress::Converged && !it.is_cleanup)?;

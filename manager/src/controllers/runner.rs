@@ -20,6 +20,10 @@ pub(super) async fn run<W: World>(key: ObjectKey, shared: Arc<Shared<W>>, change
     let Some(mut context) = Context::new(&key, shared.clone()) else { return };
     let mut controller = registry::controller::<W>(&context.object.spec);
     while context.begin() {
+        if context.object.paused.is_some() {
+            changed.notified().await;
+            continue;
+        }
         let status = controller.reconcile(&mut context).await.unwrap_or_else(|message| {
             context.wake_in(RETRY_INTERVAL);
             Status::new(String::new(), vec![Progress::Stalled.of("controller", message)])

@@ -145,6 +145,11 @@ impl Assessments {
         self.all().statuses.get(key).cloned()
     }
 
+    /// The latest status of an object, unless it is about an earlier revision.
+    pub(crate) fn current_status(&self, object: &model::state::ObjectState) -> Option<Arc<Status>> {
+        self.status(&object.spec.key).filter(|it| it.0 == object.revision).map(|it| it.1)
+    }
+
     pub(super) fn put_status(&self, key: &ObjectKey, revision: Revision, status: Status) {
         let (mut all, status) = (self.all(), Arc::new(status));
         match status.traffic.unserved.is_empty() {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::observed::Item as Instance;
+use model::state::ObjectState;
 use model::{GroupId, InstanceRef};
 
 /// What the load balancers of one ingress do with the members that should get requests.
@@ -99,4 +100,13 @@ impl Status {
 /// Such as `1 route` or `2 routes`.
 pub(super) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// The state of an object as the API and the metrics report it.
+pub(crate) fn state_of(object: &ObjectState, status: Option<&Status>) -> &'static str {
+    match status {
+        _ if object.deleting => "Deleting",
+        _ if object.paused.is_some() => "Paused",
+        status => status.map_or(Progress::Converging, Status::progress).as_str(),
+    }
 }

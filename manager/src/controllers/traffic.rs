@@ -14,9 +14,7 @@ impl Ingresses {
     pub(super) fn of(group: &GroupId, state: &State, assessments: &Assessments) -> Self {
         let target = state.owners.get(group).cloned().unwrap_or_else(|| ObjectKey::group(group)).into();
         let with_status = |key: ObjectKey| {
-            // An earlier revision had other routes.
-            let revision = state.objects.get(&key).map(|it| it.revision);
-            let status = assessments.status(&key).filter(|it| Some(it.0) == revision).map(|(_, it)| it);
+            let status = state.objects.get(&key).and_then(|it| assessments.current_status(it));
             (key, status)
         };
         Self(

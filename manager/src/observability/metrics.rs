@@ -15,6 +15,7 @@ use prometheus_client::registry::Registry;
 use raft::{Replica, Role};
 
 use crate::controllers::Assessments;
+use crate::controllers::status::{Progress, state_of};
 use crate::members::is_fresh;
 
 /// The labels of one series.
@@ -146,6 +147,7 @@ impl Export<'_> {
         if let Role::Leader { .. } = self.replica.metrics().role {
             // Followers know the specs, and not the observed state.
             self.groups(&mut registry, &published.state);
+            self.objects(&mut registry, &published.state);
         }
         let mut text = String::new();
         text::encode(&mut text, &registry).expect("writing to a string cannot fail");
@@ -250,6 +252,42 @@ impl Export<'_> {
             "manager_clock_ahead_seconds",
             "Seconds by which a manager's clock is ahead of the leader's (negative if behind)",
             ahead,
+        );
+    }
+
+    fn objects(&self, registry: &mut Registry, state: &State) {
+        let (converged, stalled, revision) = (Gauges::default(), Gauges::default(), Gauges::default());
+        for (key, object) in &state.objects {
+            let labels = vec![("kind", key.kind.as_str().to_owned()), ("name", key.name.to_string())];
+            let status = self.assessments.current_status(object).filter(|_| object.paused.is_none());
+            converged
+                .get_or_create(&labels)
+                .set(f64::from(state_of(object, status.as_deref()) == "Converged"));
+            stalled
+                .get_or_create(&labels)
+                .set(f64::from(status.is_some_and(|it| it.progress() == Progress::Stalled)));
+            revision.get_or_create(&labels).set(object.revision.0 as f64);
+        }
+        registry.register(
+            "object_converged",
+            "1 if an object other than a group matches its spec, otherwise 0",
+            converged,
+        );
+        registry.register(
+            "object_stalled",
+            "1 if an object other than a group needs attention, otherwise 0",
+            stalled,
+        );
+        registry.register(
+            "object_revision",
+            "Current revision of the spec of an object other than a group",
+            revision,
+        );
+        set(
+            registry,
+            "prunes_pending",
+            "Number of prunes that wait for the applied specs to serve",
+            state.prunes.len() as f64,
         );
     }
 

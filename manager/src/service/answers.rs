@@ -112,6 +112,10 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
                 "save the data first; then change or remove its spec, and apply that with --allow-data-loss; \
                  nothing was changed",
             ),
+            ObjectRefusal::Protected => error(
+                Code::Guarded,
+                "if you mean it, run `infrakit unprotect` on it first; nothing was changed",
+            ),
             ObjectRefusal::Owned => {
                 error(Code::Guarded, "change or delete that object instead; nothing was changed")
             }

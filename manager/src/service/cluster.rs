@@ -187,7 +187,9 @@ impl Service {
         let desired = move |event: &model::event::Event| {
             let of_group = |group: &GroupId| group.as_str() == request.group;
             event.index.0 > request.after
-                && (request.group.is_empty() || event.group.as_ref().is_some_and(of_group))
+                && (request.group.is_empty()
+                    || event.group.as_ref().is_some_and(of_group)
+                    || event.is_about_object(&request.group))
         };
         let (events, stream) = mpsc::channel(64);
         task::spawn(async move {

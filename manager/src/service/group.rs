@@ -292,6 +292,8 @@ impl Service {
         let status = status(&group.spec.id, group, seen, self.clock.now());
         let mut shown = api::group(&status, &group.spec.template, slots);
         shown.apply_set.clone_from(&group.apply_set);
+        shown.protected =
+            self.replica.published().state.protected.contains(&ObjectKey::group(&group.spec.id));
         for (slot, status) in shown.slots.iter_mut().zip(slots) {
             if let Some(location) = assessment.and_then(|it| self.location(group, it, status)) {
                 (slot.addresses, slot.zone) = (location.addresses, location.zone);

@@ -4,6 +4,7 @@ use std::ops::Bound;
 
 use api::proto::objects_server::Objects;
 use api::{Code, Error, proto as pb};
+use model::command::Verb;
 use model::objects::{self, Target};
 use model::state::ObjectState;
 use model::{Change, ObjectKey, Role, State};
@@ -13,11 +14,19 @@ use tonic::{Request, Response};
 use super::changes::ChangeSet;
 use super::{Answered, Service, pages, principal, role};
 use crate::controllers::prune;
-use crate::controllers::status::Item;
+use crate::controllers::status::{Item, state_of};
 use crate::spec_template::describe;
 
 pub(super) fn key(name: &str) -> Result<ObjectKey, Error> {
     objects::key(name).map_err(|why| Error::new(Code::Invalid, why))
+}
+
+fn find<'a>(state: &'a State, key: &ObjectKey) -> Result<&'a ObjectState, Error> {
+    let missing = || {
+        Error::new(Code::NotFound, format!("{} not found", key.path()))
+            .remedy("`infrakit get` lists the objects")
+    };
+    state.objects.get(key).map(|it| &**it).ok_or_else(missing)
 }
 
 #[tonic::async_trait]
@@ -48,16 +57,38 @@ impl Objects for Service {
     async fn get(&self, request: Request<pb::GetObjectRequest>) -> Answered<pb::Object> {
         let (role, pb::GetObjectRequest { name, brief }) = (role(&request), request.into_inner());
         let (key, state) = (key(&name)?, self.read().await?.state);
-        let missing = || {
-            Error::new(Code::NotFound, format!("{} not found", key.path()))
-                .remedy("`infrakit get` lists the objects")
-        };
-        let object = state.objects.get(&key).ok_or_else(missing)?;
+        let object = find(&state, &key)?;
         Ok(Response::new(if brief {
             self.brief_object(object)
         } else {
             self.whole_object(&state, object, role)
         }))
+    }
+
+    async fn history(&self, request: Request<pb::GetObjectRequest>) -> Answered<pb::ObjectHistory> {
+        let (pb::GetObjectRequest { name, brief }, state) = (request.into_inner(), self.read().await?.state);
+        let object = find(&state, &key(&name)?)?;
+        let all = object.history.update(object.revision, object.current());
+        let revisions = all.into_iter().map(|(revision, it)| pb::ObjectRevision {
+            revision: revision.0,
+            at_ms: it.at.0,
+            by: it.by.0,
+            note: it.note,
+            spec: (!brief).then(|| api::object_spec(&it.spec)),
+        });
+        Ok(Response::new(pb::ObjectHistory { revisions: revisions.collect() }))
+    }
+
+    async fn set_paused(&self, request: Request<pb::SwitchRequest>) -> Answered<pb::Done> {
+        self.switch(request, |key, on| Change::Object {
+            key,
+            verb: if on { Verb::Pause } else { Verb::Resume },
+        })
+        .await
+    }
+
+    async fn set_protected(&self, request: Request<pb::SwitchRequest>) -> Answered<pb::Done> {
+        self.switch(request, |key, protected| Change::SetProtection { key, protected }).await
     }
 
     async fn delete(&self, request: Request<pb::DeleteObjectsRequest>) -> Answered<pb::ObjectsDeleted> {
@@ -70,6 +101,16 @@ impl Objects for Service {
 }
 
 impl Service {
+    async fn switch(
+        &self,
+        request: Request<pb::SwitchRequest>,
+        change: fn(ObjectKey, bool) -> Change,
+    ) -> Answered<pb::Done> {
+        let (by, pb::SwitchRequest { request_id, name, on }) = (principal(&request), request.into_inner());
+        self.propose(api::request_id(&request_id)?, &by, change(key(&name)?, on)).await?;
+        Ok(Response::new(pb::Done {}))
+    }
+
     fn pending_prunes(&self) -> Vec<pb::PendingPrune> {
         let published = self.replica.published();
         let all = published.state.prunes.iter().map(|(id, it)| pb::PendingPrune {
@@ -83,11 +124,11 @@ impl Service {
     }
 
     pub(super) fn brief_object(&self, object: &ObjectState) -> pb::Object {
-        let status =
-            self.assessments.status(&object.spec.key).filter(|(revision, _)| *revision == object.revision);
-        let (state, summary) = match status {
-            Some((_, status)) => (status.progress().as_str(), self.world.redact(&status.summary())),
-            None => ("Converging", "waiting for its controller".to_owned()),
+        let status = self.assessments.current_status(object);
+        let summary = match (&object.paused, &status) {
+            (Some(paused), _) => format!("paused by {}; `infrakit resume` continues", paused.by),
+            (None, Some(status)) => self.world.redact(&status.summary()),
+            (None, None) => "waiting for its controller".to_owned(),
         };
         pb::Object {
             name: object.spec.key.path(),
@@ -95,7 +136,8 @@ impl Service {
             committed_at_ms: object.committed_at.0,
             committed_by: object.committed_by.to_string(),
             apply_set: object.apply_set.clone(),
-            state: if object.deleting { "Deleting" } else { state }.to_owned(),
+            state: state_of(object, status.as_deref()).to_owned(),
+            protected: self.replica.published().state.protected.contains(&object.spec.key),
             summary,
             ..pb::Object::default()
         }

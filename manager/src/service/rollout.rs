@@ -33,11 +33,11 @@ impl Rollouts for Service {
     }
 
     async fn promote(&self, request: Request<pb::GroupRequest>) -> Answered<pb::Done> {
-        self.object(request, Verb::Rollout(Steer::Promote)).await
+        self.decide(request, Steer::Promote).await
     }
 
     async fn abort(&self, request: Request<pb::GroupRequest>) -> Answered<pb::Done> {
-        self.object(request, Verb::Rollout(Steer::Abort)).await
+        self.decide(request, Steer::Abort).await
     }
 
     async fn restart(&self, request: Request<pb::GroupRequest>) -> Answered<pb::CommitReply> {
@@ -105,6 +105,22 @@ impl Rollouts for Service {
             }
         };
         Ok(Response::new(pb::HistoryReply { revisions }))
+    }
+}
+
+impl Service {
+    async fn decide(&self, request: Request<pb::GroupRequest>, steer: Steer) -> Answered<pb::Done> {
+        let Some(revision) = request.get_ref().if_revision.map(Revision) else {
+            return self.object(request, Verb::Rollout(steer)).await;
+        };
+        let (by, request) = (principal(&request), request.into_inner());
+        let change = Change::DecideRollout {
+            group: request.group.into(),
+            promotes: steer == Steer::Promote,
+            revision,
+        };
+        self.propose(api::request_id(&request.request_id)?, &by, change).await?;
+        Ok(Response::new(pb::Done {}))
     }
 }
 

@@ -46,6 +46,7 @@ impl Next<'_> {
                 it,
                 Wait::Paused { .. }
                     | Wait::ResourceMissing { .. }
+                    | Wait::NewerThanBackup { .. }
                     | Wait::Validation { was_accepted: true, .. }
             )
         };

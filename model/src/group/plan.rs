@@ -48,7 +48,11 @@ pub fn plan(group: &GroupState, observed: &Observed, now: Timestamp) -> Plan {
             planner.adopt_instances();
         }
         planner.plan.bound();
-        return planner.into_paused_plan(paused);
+        return planner.into_paused_plan(Wait::Paused { since: paused.since, by: paused.by.to_string() });
+    }
+    if let Some(instance) = planner.newer_than_backup() {
+        planner.plan.bound();
+        return planner.into_paused_plan(Wait::NewerThanBackup { instance });
     }
     match group.lifecycle {
         Lifecycle::PendingValidation => {

@@ -378,6 +378,7 @@ fn stalled(
         Wait::Ceiling
         | Wait::DataMissing { .. }
         | Wait::ResourceMissing { .. }
+        | Wait::NewerThanBackup { .. }
         | Wait::HoldsData { .. }
         | Wait::ExclusiveAttachment
         | Wait::Operator { .. }

@@ -44,9 +44,13 @@ impl State {
         names.filter(|(part, _)| has_data(part)).map(|(_, name)| name.to_owned()).collect()
     }
 
-    /// Whether an operator has confirmed a loss of data for the group's owner.
+    /// Whether an operator has confirmed a loss of data for the group's owner. Deletion protection overrides that.
     pub(super) fn allows_data_loss_in(&self, group: &GroupId) -> bool {
-        self.owners.get(group).and_then(|it| self.objects.get(it)).is_some_and(|it| it.allows_data_loss)
+        self.owners
+            .get(group)
+            .filter(|it| !self.protected.contains(*it))
+            .and_then(|it| self.objects.get(it))
+            .is_some_and(|it| it.allows_data_loss)
     }
 
     /// A missing resource that the group's spec refers to.
@@ -56,7 +60,10 @@ impl State {
     }
 
     pub(super) fn check_may_destroy(&self, owner: &ObjectState, group: &GroupId) -> Result<(), Refusal> {
-        if owner.deleting || owner.allows_data_loss || self.group(group).is_none_or(|it| !it.has_data()) {
+        if owner.deleting
+            || self.allows_data_loss_in(group)
+            || self.group(group).is_none_or(|it| !it.has_data())
+        {
             return Ok(());
         }
         Err(ObjectRefusal::DataLoss.because(format!("destroying group `{group}` would destroy its data")))

@@ -84,6 +84,7 @@ impl State {
         key: &ObjectKey,
         orphan: bool,
     ) -> Result<(), Refusal> {
+        self.check_unprotected(key)?;
         if let Some(group) = key.as_group() {
             self.check_not_owned(&group)?;
             return accepted(self.steer_group(

@@ -81,6 +81,9 @@ pub struct GroupState {
     pub apply_set: String,
     /// Its owner has declared that the instances hold data. Since feature level 4.
     pub holds_data: bool,
+    /// No operator has applied or resumed the group since the cluster was restored, so its spec may be out of date. Since
+    /// feature level 4.
+    pub is_restored: bool,
 }
 
 /// A spec that was accepted.
@@ -234,6 +237,7 @@ impl GroupState {
                 vacated: OrdMap::new(),
                 apply_set: String::new(),
                 holds_data: false,
+                is_restored: false,
             },
             Some(before) => GroupState {
                 spec: spec.clone(),

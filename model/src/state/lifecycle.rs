@@ -24,6 +24,7 @@ impl State {
             Spec::Group(spec) => {
                 let committed = self.declare_group(context, spec, item);
                 self.spare_from_prunes(context, &ObjectKey::group(&spec.id));
+                self.end_restore_hold(&spec.id);
                 self.move_to_apply_set(&spec.id, &item.origin.apply_set);
                 if item.ignores_windows {
                     self.ignore_windows(context, &spec.id);
@@ -133,6 +134,20 @@ impl State {
         }
     }
 
+    pub(super) fn decide_rollout(
+        &mut self,
+        context: &mut Context<'_>,
+        id: &GroupId,
+        promotes: bool,
+        expected: Revision,
+    ) -> Answer {
+        if let Some(stored) = self.group(id).map(|it| it.revision).filter(|it| *it != expected) {
+            return Answer::Refused(Refusal::Conflict { group: id.clone(), stored, expected });
+        }
+        let steer = if promotes { Steer::Promote } else { Steer::Abort };
+        self.steer_group(context, &ObjectKey::group(id), Verb::Rollout(steer))
+    }
+
     pub(super) fn steer_group(&mut self, context: &mut Context<'_>, key: &ObjectKey, verb: Verb) -> Answer {
         let Some(id) = key.as_group() else {
             return Answer::Refused(ObjectRefusal::Invalid.because(format!("{} is not a group", key.path())));
@@ -222,9 +237,9 @@ fn pause(group: &mut Arc<GroupState>, context: &Context<'_>) -> Option<String> {
 }
 
 fn resume(group: &mut Arc<GroupState>, context: &Context<'_>) -> Option<String> {
-    group.paused.is_some().then(|| {
+    (group.paused.is_some() || group.is_restored).then(|| {
         let group = Arc::make_mut(group);
-        group.paused = None;
+        (group.paused, group.is_restored) = (None, false);
         // Whatever happened meanwhile is looked at before anything is made.
         group.list_from = context.log.index;
         group.begin_anew(context);

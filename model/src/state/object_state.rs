@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use super::group::Paused;
 use crate::command::Actor;
 use crate::ids::{GroupId, InstanceRef, Revision};
+use crate::limits::{HEAVIEST_HISTORY, MOST_REVISIONS};
 use crate::objects::{ObjectSpec, Target};
 use crate::time::Timestamp;
 
@@ -16,6 +18,11 @@ pub struct ObjectState {
     pub revision: Revision,
     pub committed_at: Timestamp,
     pub committed_by: Actor,
+    /// The change note of this revision. This and the next two fields are set since feature level 4.
+    pub note: String,
+    /// The latest earlier revisions, for history and undo.
+    pub history: OrdMap<Revision, ObjectRevision>,
+    pub paused: Option<Paused>,
     /// The apply set that may prune the object; empty for none.
     pub apply_set: String,
     /// Its controller is cleaning up, and removes it afterwards.
@@ -33,7 +40,35 @@ pub struct ObjectState {
     pub records: OrdMap<String, Arc<str>>,
 }
 
+/// A spec that was applied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ObjectRevision {
+    pub spec: Arc<ObjectSpec>,
+    pub at: Timestamp,
+    pub by: Actor,
+    pub note: String,
+}
+
 impl ObjectState {
+    pub fn current(&self) -> ObjectRevision {
+        ObjectRevision {
+            spec: self.spec.clone(),
+            at: self.committed_at,
+            by: self.committed_by.clone(),
+            note: self.note.clone(),
+        }
+    }
+
+    /// Adds the current revision to the history, which has the same limits as a group's.
+    pub(super) fn archive(&mut self) {
+        self.history.insert(self.revision, self.current());
+        let bytes = |it: &Self| it.history.values().map(|it| it.spec.document.as_json().len()).sum::<usize>();
+        while self.history.len() >= MOST_REVISIONS || self.history.len() > 1 && bytes(self) > HEAVIEST_HISTORY
+        {
+            self.history = self.history.without_min().1;
+        }
+    }
+
     /// Whether the controller must report that the object has converged.
     pub fn is_unsettled(&self) -> bool {
         self.allows_data_loss || !self.formerly_used.is_empty()

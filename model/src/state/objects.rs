@@ -89,6 +89,9 @@ impl State {
                 revision,
                 committed_at: context.at,
                 committed_by: context.by.clone(),
+                note: String::new(),
+                history: Default::default(),
+                paused: None,
                 apply_set: String::new(),
                 deleting: false,
                 allows_data_loss: false,
@@ -98,12 +101,19 @@ impl State {
                 records: Default::default(),
             },
         };
+        object.owned.iter().for_each(|it| self.end_restore_hold(it));
         if !origin.apply_set.is_empty() {
             object.apply_set.clone_from(&origin.apply_set);
         }
         // A pipeline that applies the same spec again must not cancel a confirmation.
         object.allows_data_loss = item.allow_data_loss || is_unchanged && object.allows_data_loss;
         if !is_unchanged {
+            if self.level >= 4 {
+                if revision != Revision(0) {
+                    object.archive();
+                }
+                object.note.clone_from(&origin.note);
+            }
             object
                 .formerly_used
                 .extend(object.spec.relations.uses.difference(&item.spec.relations.uses).cloned());
@@ -137,6 +147,9 @@ impl State {
         let mut object = Arc::unwrap_or_clone(self.objects.get(key).cloned().ok_or_else(|| not_found(key))?);
         if (report.term, report.revision) != (context.log.term, object.revision) {
             return Err(conflict("the spec or the leader has changed".to_owned()));
+        }
+        if object.paused.is_some() {
+            return Err(conflict("the object is paused".to_owned()));
         }
         let gone: Vec<GroupId> =
             object.owned.iter().filter(|it| !self.groups.contains_key(*it)).cloned().collect();

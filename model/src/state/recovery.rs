@@ -4,9 +4,11 @@
 //! an earlier lineage may have been created after the recovered state was written. The planner adopts such an
 //! instance in preference to repeating an old intent, and never destroys it automatically.
 
+use std::sync::Arc;
+
 use super::State;
 use crate::command::Manager;
-use crate::ids::{LogIndex, NodeId};
+use crate::ids::{GroupId, LogIndex, NodeId};
 
 impl State {
     /// This state as the only manager of another lineage has it, which begins after the entry `until`.
@@ -27,8 +29,26 @@ impl State {
         state.managers = std::iter::once((node, me)).collect();
         (state.learners, state.leaving) = Default::default();
         state.rises_to(state.level.max(level));
+        // A prune of the backup may have been cancelled since, and a confirmation used up.
+        state.prunes.clear();
+        if state.level >= 4 {
+            for id in self.groups.keys() {
+                state.groups.get_mut(id).into_iter().for_each(|it| Arc::make_mut(it).is_restored = true);
+            }
+            for key in self.objects.keys() {
+                Arc::make_mut(&mut state.objects[key]).allows_data_loss = false;
+            }
+        }
         state.tokens =
             self.tokens.iter().filter(|(_, it)| !it.once).map(|(id, it)| (id.clone(), it.clone())).collect();
         state
+    }
+
+    pub(super) fn end_restore_hold(&mut self, id: &GroupId) {
+        if self.group(id).is_some_and(|it| it.is_restored)
+            && let Some(group) = self.groups.get_mut(id)
+        {
+            Arc::make_mut(group).is_restored = false;
+        }
     }
 }

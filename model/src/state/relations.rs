@@ -22,12 +22,15 @@ impl State {
             Change::Declare { items } if self.level >= 3 => {
                 items.iter().try_for_each(|it| self.check_group_relations(&it.spec))
             }
-            Change::Resize { group, .. } => self.check_not_owned(group),
+            Change::Resize { group, .. } | Change::DecideRollout { group, promotes: false, .. } => {
+                self.check_not_owned(group)
+            }
             Change::Member(it) if matches!(it.order, Order::Shrink | Order::Preserve) => {
                 self.check_not_owned(&it.group)
             }
             Change::Object { key, verb } => match (key.as_group(), verb) {
                 (Some(group), Verb::Destroy | Verb::Release) => {
+                    self.check_unprotected(key)?;
                     self.check_not_owned(&group)?;
                     self.check_unused(&[key.clone().into()], &BTreeSet::new())
                 }

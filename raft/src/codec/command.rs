@@ -93,6 +93,14 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
             Wire::DeleteObjects(pb::DeleteObjects { keys: keys.iter().map(key).collect(), orphan: *orphan })
         }
         Change::FinishPrune { id } => Wire::FinishPrune(id.0),
+        Change::SetProtection { key: of, protected } => {
+            Wire::SetProtection(pb::SetProtection { key: Some(key(of)), protected: *protected })
+        }
+        Change::DecideRollout { group, promotes, revision } => Wire::DecideRollout(pb::DecideRollout {
+            group: group.to_string(),
+            promotes: *promotes,
+            revision: revision.0,
+        }),
         Change::ReportObject(it) => Wire::ReportObject(objects::report(it)),
         Change::Report(it) if level < 2 => Wire::Round(round(it)),
         Change::Report(it) => Wire::Report(report(it)),
@@ -233,6 +241,12 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
             orphan: it.orphan,
         },
         Wire::FinishPrune(id) => Change::FinishPrune { id: LogIndex(id) },
+        Wire::SetProtection(it) => Change::SetProtection { key: from_key(it.key)?, protected: it.protected },
+        Wire::DecideRollout(it) => Change::DecideRollout {
+            group: it.group.into(),
+            promotes: it.promotes,
+            revision: Revision(it.revision),
+        },
         Wire::ReportObject(it) => Change::ReportObject(objects::from_report(it)?),
         Wire::Report(it) => Change::Report(from_report(it)?),
         Wire::Lead(node) => Change::Lead { node: NodeId(node) },

@@ -109,6 +109,7 @@ pub(super) fn write_group(group: &GroupState, level: u32, written: &mut Vec<u8>)
         stop_first: group.stop_first,
         apply_set: group.apply_set.clone(),
         holds_data: group.holds_data,
+        is_restored: group.is_restored,
         vacated: group
             .vacated
             .iter()
@@ -237,6 +238,7 @@ pub(super) fn from_group(read: pb::Group) -> Result<GroupState, Corrupt> {
         stop_first: read.stop_first,
         apply_set: read.apply_set,
         holds_data: read.holds_data,
+        is_restored: read.is_restored,
         vacated: read
             .vacated
             .into_iter()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::answer::ObjectRefusal;
 use model::objects::change::{GroupResize, ObjectDeclaration, ObjectReport, ReportedChanges};
 use model::objects::{ObjectSpec, Relations, Target};
-use model::state::ObjectState;
+use model::state::{ObjectRevision, ObjectState, Paused};
 use model::{Actor, GroupId, InstanceRef, Opaque, Refusal, Revision, Term, Timestamp};
 
 use super::Corrupt;
@@ -119,6 +119,24 @@ pub(super) fn from_report(it: pb::ObjectReport) -> Result<ObjectReport, Corrupt>
     Ok(ObjectReport { key: from_key(it.key)?, revision: Revision(it.revision), term: Term(it.term), changes })
 }
 
+fn revision((revision, it): (&Revision, &ObjectRevision)) -> pb::ObjectRevision {
+    pb::ObjectRevision {
+        revision: revision.0,
+        spec: Some(object_spec(&it.spec)),
+        at: it.at.0,
+        by: it.by.0.clone(),
+        note: it.note.clone(),
+    }
+}
+
+fn from_revision(it: pb::ObjectRevision) -> Result<(Revision, ObjectRevision), Corrupt> {
+    let spec = Arc::new(from_object_spec(it.spec)?);
+    Ok((
+        Revision(it.revision),
+        ObjectRevision { spec, at: Timestamp(it.at), by: Actor(it.by), note: it.note },
+    ))
+}
+
 pub(super) fn state(it: &ObjectState) -> pb::ObjectState {
     let record = |(name, value): (&String, &Arc<str>)| pb::ObjectRecord {
         name: name.clone(),
@@ -129,6 +147,9 @@ pub(super) fn state(it: &ObjectState) -> pb::ObjectState {
         revision: it.revision.0,
         committed_at: it.committed_at.0,
         committed_by: it.committed_by.0.clone(),
+        note: it.note.clone(),
+        history: it.history.iter().map(revision).collect(),
+        paused: it.paused.as_ref().map(|it| pb::Paused { since: it.since.0, by: it.by.0.clone() }),
         apply_set: it.apply_set.clone(),
         deleting: it.deleting,
         allows_data_loss: it.allows_data_loss,
@@ -145,6 +166,9 @@ pub(super) fn from_state(it: pb::ObjectState) -> Result<ObjectState, Corrupt> {
         revision: Revision(it.revision),
         committed_at: Timestamp(it.committed_at),
         committed_by: Actor(it.committed_by),
+        note: it.note,
+        history: it.history.into_iter().map(from_revision).collect::<Result<_, _>>()?,
+        paused: it.paused.map(|it| Paused { since: Timestamp(it.since), by: Actor(it.by) }),
         apply_set: it.apply_set,
         deleting: it.deleting,
         allows_data_loss: it.allows_data_loss,
@@ -168,6 +192,7 @@ pub(super) fn refusal(why: ObjectRefusal, message: &str) -> pb::ObjectRefusal {
         ObjectRefusal::InUse => Why::InUse,
         ObjectRefusal::Owned => Why::Owned,
         ObjectRefusal::DataLoss => Why::DataLoss,
+        ObjectRefusal::Protected => Why::Protected,
     };
     pb::ObjectRefusal { why: why.into(), message: message.to_owned() }
 }
@@ -181,6 +206,7 @@ pub(super) fn from_refusal(it: pb::ObjectRefusal) -> Result<Refusal, Corrupt> {
         Why::InUse => ObjectRefusal::InUse,
         Why::Owned => ObjectRefusal::Owned,
         Why::DataLoss => ObjectRefusal::DataLoss,
+        Why::Protected => ObjectRefusal::Protected,
     };
     Ok(why.because(it.message))
 }

@@ -17,7 +17,7 @@ use super::command::{from_manager, manager, request_id};
 use super::group::{destroyed, from_destroyed, from_group, guess_of_group, write_group};
 use super::report::{from_slot, slot};
 use super::roster;
-use super::spec::{from_name, name, unknown_kind};
+use super::spec::{from_key, from_name, key, name, unknown_kind};
 use super::{Corrupt, FORMAT, format_at, objects, prune, terraform};
 use crate::proto as pb;
 
@@ -148,6 +148,7 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
         objects: state.objects.values().map(|it| objects::state(it)).collect(),
         missing_data: state.missing_data.iter().map(objects::target).collect(),
         prunes: state.prunes.iter().map(prune::state).collect(),
+        protected: state.protected.iter().map(key).collect(),
         tombstones: state.tombstones.iter().map(tombstone).collect(),
         backup_key: state
             .backup_key
@@ -208,6 +209,7 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
     }
     state.missing_data = read.missing_data.into_iter().map(objects::from_target).collect::<Result<_, _>>()?;
     state.prunes = read.prunes.into_iter().map(prune::from_state).collect::<Result<_, _>>()?;
+    state.protected = read.protected.into_iter().map(|it| from_key(Some(it))).collect::<Result<_, _>>()?;
     state.learners = read.learners.into_iter().map(NodeId).collect();
     state.removed = read.removed.into_iter().map(|it| (NodeId(it.id), it.storage)).collect();
     state.authorities = read.authorities.map(from_authorities).transpose()?;

@@ -90,3 +90,13 @@ pub(super) struct Consent {
     pub(super) yes: bool,
     pub(super) allow_data_loss: bool,
 }
+
+/// Parses the name of a group, which may be written as `infrakit get` prints it.
+pub(crate) fn group_name(text: &str) -> Result<String, std::convert::Infallible> {
+    Ok(text.strip_prefix("group/").unwrap_or(text).to_owned())
+}
+
+/// Whether a name from [`group_name`] is that of another kind.
+pub(crate) fn is_object(name: &str) -> bool {
+    name.contains('/')
+}

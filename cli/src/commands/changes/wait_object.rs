@@ -16,6 +16,10 @@ pub(crate) async fn until_converged(
     timeout: Duration,
 ) -> Result<(), Failure> {
     follow(client, name, timeout, |object| match object {
+        Some(it) if it.state == "Paused" => {
+            Err(Failure::new(format!("{name} is paused, so it cannot converge"))
+                .remedy(format!("the change is stored; run `infrakit resume {name}` to apply it")))
+        }
         Some(it) => Ok(it.state == "Converged" && it.revision >= revision),
         None => Err(Failure::new(format!("{name} was deleted before it converged")).exit(report::NOT_FOUND)),
     })

@@ -12,7 +12,7 @@ use model::draft;
 use serde_json::{Value, json};
 use similar::{ChangeTag, TextDiff};
 
-use crate::commands::changes::about;
+use crate::commands::changes::{about, group_name, history, is_object};
 use crate::commands::client;
 use crate::files::{self, Reading};
 use crate::global::Global;
@@ -21,8 +21,8 @@ use crate::report::{self, Failure};
 
 #[derive(Args)]
 pub(crate) struct DiffArgs {
-    /// Group name; with --file, compare only this group
-    #[arg(required_unless_present = "file")]
+    /// Group name or KIND/NAME; with --file, compare only this one
+    #[arg(required_unless_present = "file", value_parser = group_name)]
     name: Option<String>,
     /// Revision to compare from [default: the revision before B]
     #[arg(value_name = "A", conflicts_with = "file")]
@@ -69,9 +69,7 @@ pub(crate) async fn run(args: DiffArgs, global: &Global) -> Result<u8, Failure> 
 
 /// Two revisions that are kept.
 async fn revisions(client: &Client, name: &str, from: Option<u64>, to: Option<u64>) -> Result<Pair, Failure> {
-    let request = pb::HistoryRequest { group: name.to_owned(), revision: None };
-    let reply = client.call(async |c| c.rollouts().history(request.clone()).await).await?;
-    let kept: Vec<u64> = reply.revisions.iter().map(|it| it.revision).collect();
+    let kept = Vec::from_iter(history::revisions(client, name).await?.iter().map(|it| it.revision));
     let latest = kept.last().copied().unwrap_or_default();
     let to = to.unwrap_or(latest);
     let from = from.or_else(|| kept.iter().copied().rfind(|it| *it < to));
@@ -83,6 +81,10 @@ async fn revisions(client: &Client, name: &str, from: Option<u64>, to: Option<u6
         }
     }
     let of = async |revision: u64| -> Result<(String, Value), Failure> {
+        if is_object(name) {
+            let (_, spec) = history::object_spec(client, name, Some(revision)).await?;
+            return Ok((format!("revision {revision}"), api::object_document(&spec)));
+        }
         let request = pb::HistoryRequest { group: name.to_owned(), revision: Some(revision) };
         let reply = client.call(async |c| c.rollouts().history(request.clone()).await).await?;
         let spec = reply.revisions.into_iter().next().and_then(|it| it.spec).unwrap_or_default();
@@ -93,7 +95,7 @@ async fn revisions(client: &Client, name: &str, from: Option<u64>, to: Option<u6
 
 fn unknown(name: &str, kept: &[u64], what: String) -> Failure {
     let kept: Vec<String> = kept.iter().map(u64::to_string).collect();
-    Failure::new(format!("group `{name}`: {what}"))
+    Failure::new(format!("`{name}`: {what}"))
         .cause(format!("available revisions: {}", kept.join(", ")))
         .remedy("pass two available revisions; `infrakit rollout history` describes each one")
         .exit(report::NOT_FOUND)

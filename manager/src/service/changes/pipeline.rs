@@ -105,6 +105,11 @@ impl Service {
         let after = dry_run(&checked)?;
         checked.changes =
             self.check_objects(&mut checked.objects, (state, &after), allow_missing, asks_plugins).await?;
+        for (object, _) in
+            checked.objects.iter().zip(&checked.changes).filter(|it| !it.1.data_loss.is_empty())
+        {
+            state.check_unprotected(&object.spec.key).map_err(|it| refused(&it))?;
+        }
         // The objects may have more claims now.
         checked.base.state = Arc::new(State { objects: dry_run(&checked)?.objects, ..state.clone() });
         Ok(checked)

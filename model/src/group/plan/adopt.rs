@@ -20,7 +20,7 @@ use crate::objects::owned;
 use crate::observed::{Backoff, Seen, View};
 use crate::report::Adoption;
 use crate::spec::Allocation;
-use crate::state::{GroupState, Member, Occupied, Verdict};
+use crate::state::{GroupState, Lifecycle, Member, Occupied, Verdict};
 use crate::tags;
 
 impl<'a> Planner<'a> {
@@ -72,6 +72,24 @@ impl<'a> Planner<'a> {
             }
         }
         self.plan.known = self.knows_its_members();
+    }
+
+    /// An instance that this cluster created after the backup from which it was restored, from a template that the backup lacks.
+    /// Acting on the restored spec would undo that change.
+    pub(super) fn newer_than_backup(&self) -> Option<InstanceId> {
+        let group = self.group;
+        if !group.is_restored || group.lifecycle != Lifecycle::Managed {
+            return None;
+        }
+        let is_unknown = |hash: &str| group.templates.values().all(|it| it.hash != hash);
+        self.observed.views.iter().find_map(|(plugin, view)| {
+            let is_newer = |id: &&InstanceId| {
+                view.seen
+                    .get(*id)
+                    .is_some_and(|it| it.lost && it.tag(tags::CONFIG_HASH).is_some_and(is_unknown))
+            };
+            view.compared_with(plugin, &group.roster).unrecorded.iter().find(is_newer).cloned()
+        })
     }
 
     /// Whether it was destroyed so short a time ago that a listing may still show it.

@@ -12,7 +12,7 @@ use crate::limits::{CAPACITY_REFUSALS, HEALTH_EVERY, LARGEST_BATCH, MANY_GONE, M
 use crate::observed::{Backoff, FirstLook, Health, HealthSample, InstanceState, Observed, View};
 use crate::remediation::Mark;
 use crate::report::Creation;
-use crate::state::{GroupState, Lifecycle, Member, Occupied, Paused, Verdict};
+use crate::state::{GroupState, Lifecycle, Member, Occupied, Verdict};
 use crate::time::Timestamp;
 
 /// An existing member, as the planner sees it.
@@ -436,8 +436,8 @@ impl<'a> Planner<'a> {
             || self.observed.bounds.hosts.has(instance) && !self.retires_managers()
     }
 
-    /// The plan of a paused group: it reports observations, and has no actions.
-    pub(super) fn into_paused_plan(mut self, paused: &Paused) -> Plan {
+    /// The plan of a paused or held group: it reports observations, and has no actions.
+    pub(super) fn into_paused_plan(mut self, why: Wait) -> Plan {
         self.plan.actions.clear();
         self.plan.adopt.clear();
         self.patrol();
@@ -448,8 +448,7 @@ impl<'a> Planner<'a> {
                 Wait::Settling { .. } | Wait::Backoff { .. } | Wait::Label { .. } | Wait::Stray { .. }
             )
         });
-        let (since, by) = (paused.since, paused.by.to_string());
-        self.plan.waits.insert(0, Wait::Paused { since, by });
+        self.plan.waits.insert(0, why);
         self.plan
     }
 }

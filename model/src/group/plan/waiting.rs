@@ -182,6 +182,9 @@ pub enum Wait {
     /// An instance is due to be destroyed, but it holds data. Revert the change to its object, or save the data
     /// and apply the spec again with `--allow-data-loss`.
     HoldsData { instance: InstanceId },
+    /// The cluster was restored, and the provider has an instance from a spec that is newer than the backup. No
+    /// action is taken. Apply the current spec, or run `infrakit resume` to return to that of the backup.
+    NewerThanBackup { instance: InstanceId },
 }
 
 impl Wait {
@@ -240,6 +243,7 @@ impl Wait {
             Wait::DataMissing { .. } => "DataMissing",
             Wait::ResourceMissing { .. } => "ResourceMissing",
             Wait::HoldsData { .. } => "HoldsData",
+            Wait::NewerThanBackup { .. } => "NewerThanBackup",
         }
     }
 
@@ -287,6 +291,7 @@ impl Wait {
             | Wait::Retires { .. }
             | Wait::DataMissing { .. }
             | Wait::ResourceMissing { .. }
+            | Wait::NewerThanBackup { .. }
             | Wait::HoldsData { .. }
             | Wait::Missing { .. } => None,
         }
@@ -337,6 +342,7 @@ impl Wait {
             | Wait::Others
             | Wait::Ceiling
             | Wait::ResourceMissing { .. }
+            | Wait::NewerThanBackup { .. }
             | Wait::Rate { .. } => String::new(),
         }
     }
@@ -380,6 +386,7 @@ impl Wait {
             | Wait::Tried { .. }
             | Wait::DataMissing { .. }
             | Wait::ResourceMissing { .. }
+            | Wait::NewerThanBackup { .. }
             | Wait::HoldsData { .. }
             | Wait::Canary { until: None, .. } => true,
             // Whoever starts will be ready or fail, and that is to be seen soon.

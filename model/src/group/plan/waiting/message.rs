@@ -258,6 +258,12 @@ impl fmt::Display for Wait {
                 "Instance {instance} holds data, so it is not destroyed. Revert the change, or save the data \
                  and apply the spec again with --allow-data-loss."
             ),
+            Wait::NewerThanBackup { instance } => write!(
+                f,
+                "Instance {instance} has a newer spec than the backup from which the cluster was restored, so \
+                 no action is taken. Apply the current spec. `infrakit resume` returns to that of the backup \
+                 instead, and replaces the instance."
+            ),
             Wait::Missing { plugin, members: 1 } => {
                 write!(
                     f,
