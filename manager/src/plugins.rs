@@ -11,6 +11,7 @@ mod objects;
 mod pace;
 mod preflight;
 mod prometheus;
+mod reconfigure;
 mod redact;
 mod redacted_listing;
 mod resolve;
@@ -444,6 +445,32 @@ impl World for Plugins {
             }
             Err(error) => Ok(Err(redact(error))),
         }
+    }
+
+    async fn can_reconfigure(
+        &self,
+        from: &model::Template,
+        to: &model::Template,
+    ) -> Result<bool, spi::Error> {
+        self.plan_in_place(from, to).await.map_err(|it| self.redact_error(it))
+    }
+
+    async fn reconfigure(
+        &self,
+        instance: &model::InstanceRef,
+        from: &model::Template,
+        to: &model::Template,
+        lease: &Lease,
+    ) -> Result<(), spi::Error> {
+        self.change_in_place(instance, from, to, lease).await.map_err(|it| self.redact_error(it))
+    }
+
+    async fn drift(
+        &self,
+        instance: &model::InstanceRef,
+        template: &model::Template,
+    ) -> Result<Vec<String>, spi::Error> {
+        self.find_drift(instance, template).await.map_err(|it| self.redact_error(it))
     }
 
     async fn remove(&self, instance: &model::InstanceRef, lease: &Lease) -> Result<(), String> {

@@ -292,6 +292,35 @@ pub trait World: Send + Sync + 'static {
         async move { Err(format!("`{}` cannot be stopped or started", instance.id)) }
     }
 
+    /// Whether a resource can go from one template to the other in place. An error of the class `InvalidSpec` rejects the change.
+    fn can_reconfigure(
+        &self,
+        _from: &Template,
+        _to: &Template,
+    ) -> impl Future<Output = Result<bool, spi::Error>> + Send {
+        async { Ok(false) }
+    }
+
+    /// Makes a resource match `to` in place.
+    fn reconfigure(
+        &self,
+        instance: &InstanceRef,
+        _from: &Template,
+        _to: &Template,
+        _lease: &Lease,
+    ) -> impl Future<Output = Result<(), spi::Error>> + Send {
+        async move { Err(spi::Error::invalid(format!("plugin `{}` changes nothing in place", instance.plugin))) }
+    }
+
+    /// Where a resource differs from its template, as far as its plugin can tell.
+    fn drift(
+        &self,
+        _instance: &InstanceRef,
+        _template: &Template,
+    ) -> impl Future<Output = Result<Vec<String>, spi::Error>> + Send {
+        async { Ok(Vec::new()) }
+    }
+
     /// Destroys an instance that belongs to no group, such as the node of a lost machine.
     fn remove(
         &self,

@@ -276,8 +276,13 @@ impl Change {
             Change::Object { key, verb: Verb::Pause | Verb::Resume } if key.as_group().is_none() => 4,
             Change::SetProtection { .. } | Change::DecideRollout { .. } => 4,
             Change::Object { key, verb } => key.as_group().map_or(3, |_| verb.level()),
-            Change::ReportObject(it) if it.changes.holds_data.len() + it.changes.missing.len() > 0 => 4,
+            Change::ReportObject(it)
+                if it.changes.amend.len() + it.changes.holds_data.len() + it.changes.missing.len() > 0 =>
+            {
+                4
+            }
             Change::Member(it) if it.order == Order::ConfirmLoss => 4,
+            Change::DeclareObjects { objects, .. } if objects.iter().any(|it| it.repair) => 4,
             Change::DeclareObjects { prune: Some(_), .. } | Change::FinishPrune { .. } => 4,
             Change::DeclareObjects { .. } | Change::DeleteObjects { .. } | Change::ReportObject(_) => 3,
             Change::Report(report) => report.level(),

@@ -33,6 +33,8 @@ pub(crate) struct Proposal<'a, W> {
 #[derive(Debug, Default)]
 pub(crate) struct Preview {
     pub(crate) actions: Vec<String>,
+    /// Some actions repair drift, so they are needed even if the spec is unchanged.
+    pub(crate) has_drift: bool,
     /// The resources whose data the change destroys.
     pub(crate) data_loss: Vec<String>,
     /// Claims that depend on a plugin's answer.

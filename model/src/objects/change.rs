@@ -12,11 +12,13 @@ pub struct ObjectDeclaration {
     pub if_revision: Option<Revision>,
     /// The operator confirms that resources with data may be destroyed for this change.
     pub allow_data_loss: bool,
+    /// Its plan has shown drift, which the controller is to repair. Since feature level 4.
+    pub repair: bool,
 }
 
 impl From<ObjectSpec> for ObjectDeclaration {
     fn from(spec: ObjectSpec) -> Self {
-        Self { spec, if_revision: None, allow_data_loss: false }
+        Self { spec, if_revision: None, allow_data_loss: false, repair: false }
     }
 }
 
@@ -34,6 +36,8 @@ pub struct ObjectReport {
 pub struct ReportedChanges {
     /// Groups that the object owns from now on.
     pub declare: Vec<GroupSpec>,
+    /// Owned groups whose instances were changed in place, and now match these specs. Since feature level 4.
+    pub amend: Vec<GroupSpec>,
     pub destroy: Vec<GroupId>,
     /// Whether the instances of each of these owned groups hold data. Since feature level 4.
     pub holds_data: Vec<(GroupId, bool)>,

@@ -91,19 +91,6 @@ impl Resources {
             ordered.extend(free);
         }
     }
-
-    /// The resources that a change to `new` replaces: those that differ, and those that depend on them.
-    pub fn replaced_by<'a>(&self, new: &'a Self) -> BTreeSet<&'a str> {
-        let mut replaced = BTreeSet::new();
-        for name in new.in_order() {
-            let (Some(old), new) = (self.0.get(name), &new.0[name]) else { continue };
-            let differs = (&old.plugin, &old.instance) != (&new.plugin, &new.instance);
-            if differs || new.depends.iter().any(|it| replaced.contains(it.as_str())) {
-                replaced.insert(name);
-            }
-        }
-        replaced
-    }
 }
 
 impl Resource {

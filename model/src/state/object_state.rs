@@ -29,6 +29,8 @@ pub struct ObjectState {
     pub deleting: bool,
     /// An operator has confirmed that this revision may destroy resources with data.
     pub allows_data_loss: bool,
+    /// An operator has applied a plan that repairs drift. Since feature level 4.
+    pub repairs: bool,
     /// What earlier revisions used. It is not destroyed until this object has converged.
     pub formerly_used: BTreeSet<Target>,
     /// The groups that only this object may change. One that was destroyed stays here until the next report.
@@ -71,6 +73,6 @@ impl ObjectState {
 
     /// Whether the controller must report that the object has converged.
     pub fn is_unsettled(&self) -> bool {
-        self.allows_data_loss || !self.formerly_used.is_empty()
+        self.allows_data_loss || self.repairs || !self.formerly_used.is_empty()
     }
 }

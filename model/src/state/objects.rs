@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::State;
 use super::context::Context;
-use super::group::Lifecycle;
+use super::group::{Lifecycle, TemplateRecord};
 use super::object_state::ObjectState;
 use crate::answer::{Answer, ObjectRefusal, Refusal};
 use crate::command::{Declaration, Origin, Verb};
@@ -95,6 +95,7 @@ impl State {
                 apply_set: String::new(),
                 deleting: false,
                 allows_data_loss: false,
+                repairs: false,
                 formerly_used: Default::default(),
                 owned: Default::default(),
                 holds: Default::default(),
@@ -107,7 +108,9 @@ impl State {
         }
         // A pipeline that applies the same spec again must not cancel a confirmation.
         object.allows_data_loss = item.allow_data_loss || is_unchanged && object.allows_data_loss;
-        if !is_unchanged {
+        object.repairs |= item.repair;
+        // A repair is a revision, so that the history shows it and a client can wait for it.
+        if !is_unchanged || item.repair {
             if self.level >= 4 {
                 if revision != Revision(0) {
                     object.archive();
@@ -178,6 +181,17 @@ impl State {
             object.owned.insert(spec.id.clone());
             self.owners.insert(spec.id.clone(), key.clone());
         }
+        for spec in changes.amend.iter().filter(|it| object.owned.contains(&it.id)) {
+            let group = self.groups.get_mut(&spec.id).filter(|it| it.intents.is_empty());
+            let group = group
+                .map(Arc::make_mut)
+                .ok_or_else(|| conflict(format!("group `{}` is changing", spec.id)))?;
+            // The template keeps its key, so no member becomes outdated.
+            let record =
+                TemplateRecord { template: spec.template.clone(), hash: spec.template.fingerprint() };
+            group.templates.insert(group.target, Arc::new(record));
+            Arc::make_mut(&mut group.spec).template = spec.template.clone();
+        }
         for group in changes.destroy.iter().filter(|it| object.owned.contains(*it)) {
             self.check_may_destroy(&object, group)?;
             accepted(self.steer_group(context, &ObjectKey::group(group), Verb::Destroy))?;
@@ -211,7 +225,7 @@ impl State {
             context.emit(None, Kind::ObjectChanged, format!("{}: {message}", key.path()));
         }
         if changes.settled {
-            object.allows_data_loss = false;
+            (object.allows_data_loss, object.repairs) = (false, false);
             object.formerly_used.clear();
         }
         let is_deleted = changes.deleted && object.deleting;

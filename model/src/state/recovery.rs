@@ -36,7 +36,8 @@ impl State {
                 state.groups.get_mut(id).into_iter().for_each(|it| Arc::make_mut(it).is_restored = true);
             }
             for key in self.objects.keys() {
-                Arc::make_mut(&mut state.objects[key]).allows_data_loss = false;
+                let object = Arc::make_mut(&mut state.objects[key]);
+                (object.allows_data_loss, object.repairs) = (false, false);
             }
         }
         state.tokens =

@@ -45,6 +45,7 @@ pub(super) fn declaration(it: &ObjectDeclaration) -> pb::declare_objects::Item {
         spec: Some(object_spec(&it.spec)),
         if_revision: it.if_revision.map(|it| it.0),
         allow_data_loss: it.allow_data_loss,
+        repair: it.repair,
     }
 }
 
@@ -53,6 +54,7 @@ pub(super) fn from_declaration(it: pb::declare_objects::Item) -> Result<ObjectDe
         spec: from_object_spec(it.spec)?,
         if_revision: it.if_revision.map(Revision),
         allow_data_loss: it.allow_data_loss,
+        repair: it.repair,
     })
 }
 
@@ -85,6 +87,7 @@ pub(super) fn report(
         revision: revision.0,
         term: term.0,
         declare: it.declare.iter().map(spec::spec).collect(),
+        amend: it.amend.iter().map(spec::spec).collect(),
         destroy: it.destroy.iter().map(GroupId::to_string).collect(),
         hold: it
             .hold
@@ -105,6 +108,7 @@ pub(super) fn report(
 pub(super) fn from_report(it: pb::ObjectReport) -> Result<ObjectReport, Corrupt> {
     let changes = ReportedChanges {
         declare: it.declare.into_iter().map(|it| spec::from_spec(Some(it))).collect::<Result<_, _>>()?,
+        amend: it.amend.into_iter().map(|it| spec::from_spec(Some(it))).collect::<Result<_, _>>()?,
         destroy: it.destroy.into_iter().map(GroupId::from).collect(),
         hold: it.hold.into_iter().map(|it| (GroupId::new(&it.group), from_member(it))).collect(),
         resize: it.resize.into_iter().map(from_resize).collect(),
@@ -153,6 +157,7 @@ pub(super) fn state(it: &ObjectState) -> pb::ObjectState {
         apply_set: it.apply_set.clone(),
         deleting: it.deleting,
         allows_data_loss: it.allows_data_loss,
+        repairs: it.repairs,
         formerly_used: it.formerly_used.iter().map(target).collect(),
         owned: it.owned.iter().map(GroupId::to_string).collect(),
         holds: it.holds.iter().map(member).collect(),
@@ -172,6 +177,7 @@ pub(super) fn from_state(it: pb::ObjectState) -> Result<ObjectState, Corrupt> {
         apply_set: it.apply_set,
         deleting: it.deleting,
         allows_data_loss: it.allows_data_loss,
+        repairs: it.repairs,
         formerly_used: it.formerly_used.into_iter().map(from_target).collect::<Result<_, _>>()?,
         owned: it.owned.into_iter().map(GroupId::from).collect(),
         holds: it.holds.into_iter().map(from_member).collect(),

@@ -1,8 +1,7 @@
 //! Decides which resources to create and to destroy next.
 //!
-//! A resource never changes in place. It is *outdated* when its spec or a value that it refers to has changed, when it has left the
-//! spec, or when it depends on an outdated resource. Outdated resources are destroyed, dependents first, and are then created again
-//! like new ones.
+//! A resource is *outdated* when it has a change that its plugin cannot make in place, when it has left the spec, or when it depends
+//! on an outdated resource. Outdated resources are destroyed, dependents first, and are then created again like new ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +9,7 @@ use model::objects::change::ReportedChanges;
 use model::objects::resource::{Resource, Resources};
 use model::objects::{Target, owned, reference};
 use model::state::{Lifecycle, ObjectState};
-use model::{GroupSpec, ObjectKey, Opaque, State};
+use model::{GroupSpec, ObjectKey, Opaque, State, Template};
 use serde_json::{Value, json};
 
 use super::record::Record;
@@ -44,6 +43,8 @@ pub(super) struct Plan {
     pub(super) changes: ReportedChanges,
     pub(super) items: Vec<Item>,
     pub(super) waits_for_users: bool,
+    /// The existing resources whose spec has changed, each with its new group. Their plugins must be asked.
+    pub(super) changed: Vec<(String, GroupSpec)>,
 }
 
 pub(super) struct Planner<'a> {
@@ -82,12 +83,13 @@ impl<'a> Planner<'a> {
         }
     }
 
-    pub(super) fn plan(mut self) -> Plan {
+    /// `replaced` has the templates that are valid, and cannot be reached in place.
+    pub(super) fn plan(mut self, replaced: &BTreeMap<String, Template>) -> Plan {
         for name in self.records.keys().filter(|it| !self.groups.contains_key(*it)) {
             self.plan.changes.records.push((name.clone(), None));
         }
         for name in self.wanted.in_order() {
-            self.converge(name, &self.wanted.0[name]);
+            self.converge(name, &self.wanted.0[name], replaced.get(name));
         }
         self.destroy_outdated();
         if self.state.level >= 4 {
@@ -97,7 +99,7 @@ impl<'a> Planner<'a> {
         self.plan
     }
 
-    fn converge(&mut self, name: &'a str, resource: &Resource) {
+    fn converge(&mut self, name: &'a str, resource: &Resource, replacement: Option<&Template>) {
         let view = self.groups.get(name);
         if resource.depends.iter().any(|it| self.outdated.contains(it.as_str())) {
             self.outdated.insert(name);
@@ -128,7 +130,12 @@ impl<'a> Planner<'a> {
                 }
             }
             (Ok(group), Some(view)) if group.template != view.state.spec.template => {
-                self.outdated.extend([name])
+                let exists = view.members().any(|it| it.health.is_settled()) && !view.lacks_data();
+                if exists && replacement != Some(&group.template) {
+                    self.plan.changed.push((name.to_owned(), group));
+                } else {
+                    self.outdated.insert(name);
+                }
             }
             (Ok(_), Some(view)) => {
                 let mut item = view.item(name);

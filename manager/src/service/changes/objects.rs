@@ -35,7 +35,7 @@ impl Service {
             previews.extend(join_all(pending).await);
         }
         let (mut changes, mut problems, mut absent) = (Vec::new(), Vec::new(), Vec::new());
-        for (ObjectDeclaration { spec, .. }, preview) in objects.iter_mut().zip(previews) {
+        for (ObjectDeclaration { spec, repair, .. }, preview) in objects.iter_mut().zip(previews) {
             let (name, stored) = (spec.key.path(), before.objects.get(&spec.key));
             let named = |list: &[String]| {
                 list.iter().map(|it| format!("{name}: {}", self.world.redact(it))).collect::<Vec<_>>()
@@ -47,6 +47,8 @@ impl Service {
             );
             problems.extend(named(&preview.problems));
             absent.extend(named(&preview.absent));
+            *repair = preview.has_drift;
+            let unchanged = unchanged.filter(|_| !preview.has_drift);
             changes.push(pb::ObjectChange {
                 stored_revision: stored.map_or(0, |it| it.revision.0),
                 revision: 0,

@@ -92,13 +92,16 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     for kind in InstanceType::ALL.into_iter().filter(|it| types.contains(&it.name())) {
         plugin = plugin.with_instances(kind.name(), Arc::new(instances::Typed { ec2: ec2.clone(), kind }));
     }
+    let mut changes = resources::Changes::default();
     for definition in resources::all().filter(|it| types.contains(&it.subtype)) {
-        plugin =
-            plugin.with_instances(definition.subtype, Arc::new(Resources::new(account.clone(), definition)));
+        let typed = Arc::new(Resources::new(account.clone(), definition));
+        changes.0.insert(definition.subtype, typed.clone());
+        plugin = plugin.with_instances(definition.subtype, typed);
         if !definition.deduplicates() {
             plugin = plugin.without_tokens_for(definition.subtype);
         }
     }
+    plugin = plugin.with_reconfigure(Arc::new(changes));
     let serves_instances = InstanceType::ALL.iter().any(|it| types.contains(&it.name()));
     Ok(account
         .freshness

@@ -8,6 +8,8 @@ mod data;
 mod definition;
 mod ec2;
 mod iam;
+mod in_place;
+mod rules;
 mod scaling;
 mod unfinished;
 
@@ -28,6 +30,7 @@ use crate::account::{Account, client_token};
 use crate::tags;
 pub(crate) use definition::Definition;
 use definition::{Requests, Resource};
+pub(crate) use in_place::Changes;
 use unfinished::Unfinished;
 
 const SETUP_TAG: &str = "infrakit.aws.setup";
@@ -246,14 +249,9 @@ impl Shared {
 
     async fn set_up(&self, id: &str, requests: &Requests, is_resumed: bool) -> Result<(), Error> {
         let service = self.definition.service;
-        for (step, input) in &requests.steps {
-            let mut input = input.clone();
-            input[step.target] = service.name_of(id).into();
-            match self.account.call_on_new(step.operation, &input, Instant::now() + 2 * CALL_TIMEOUT).await {
-                // A security group has a rule for all outgoing traffic from the start.
-                Err(it)
-                    if it.code == "InvalidPermission.Duplicate"
-                        || is_resumed && ALREADY_DONE.contains(&&*it.code) => {}
+        for (operation, input) in requests.follow_ups(service.name_of(id)) {
+            match self.account.call_on_new(operation, &input, Instant::now() + 2 * CALL_TIMEOUT).await {
+                Err(it) if rules::is_done(&it.code) || is_resumed && ALREADY_DONE.contains(&&*it.code) => {}
                 // The repeated call continues here.
                 Err(it) if it.is_transient() && self.definition.deduplicates() => {
                     return Err(Error::unsure(it.error));

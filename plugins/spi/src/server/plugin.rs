@@ -16,6 +16,7 @@ use crate::interface::instance::{self, Instances};
 use crate::interface::l4::{self, LoadBalancer};
 use crate::interface::metadata::{self, Metadata};
 use crate::interface::preflight::{self, Preflight};
+use crate::interface::reconfigure::{self, Reconfigure};
 use crate::interface::route_source::{self, RouteSource};
 use crate::interface::schema::{self, Schema};
 use crate::interface::stack::{self, Leadership};
@@ -131,6 +132,12 @@ impl Plugin {
     pub fn listing_at_most_every(mut self, interval: Millis) -> Self {
         self.powers.listing_interval = interval;
         self
+    }
+
+    /// Changes resources in place, and reports their drift (`Reconfigure/0.1.0`).
+    #[must_use]
+    pub fn with_reconfigure(self, changes: Arc<dyn Reconfigure>) -> Self {
+        self.with_named("Reconfigure", &reconfigure::INTERFACE, Arc::new(reconfigure::Served(changes)))
     }
 
     /// Serves checks that run before a spec is committed (`Preflight/0.1.0`).

@@ -156,6 +156,7 @@ fn changes_of_objects() -> Vec<Change> {
         spec: ObjectSpec { key: key(name), document: Opaque::from_json(r#"{"properties":{}}"#), relations },
         if_revision: Some(Revision(0)),
         allow_data_loss: true,
+        repair: false,
     };
     let base = Relations { provides: ["net".to_owned()].into(), ..Relations::default() };
     let uses = [key("group/spot").into(), Target { key: key("resource/base"), part: Some("net".into()) }];
@@ -163,6 +164,7 @@ fn changes_of_objects() -> Vec<Change> {
         Relations { uses: uses.into(), claims: ["port 80".to_owned()].into(), ..Relations::default() };
     let changes = ReportedChanges {
         holds_data: Vec::new(),
+        amend: Vec::new(),
         missing: Vec::new(),
         declare: vec![spec("own", "v1", Allocation::Size(1)), spec("old", "v1", Allocation::Size(0))],
         destroy: vec!["old".into()],

@@ -8,6 +8,7 @@ use model::{Opaque, RunStatus};
 use serde_json::{Map, Value};
 use spi::Error;
 
+use super::rules::{self, Rules};
 use crate::account::Account;
 use crate::errors::Failure;
 use crate::shapes::{self, none_of, problem};
@@ -100,6 +101,32 @@ pub(crate) struct Requests {
     pub(super) create: Value,
     pub(super) steps: Vec<(&'static Step, Value)>,
     pub(super) tags: Tags,
+}
+
+impl Requests {
+    /// The rules of a security group in one direction. `None` if the properties leave that direction alone.
+    pub(super) fn rules(&self, direction: &rules::Direction) -> Option<Rules> {
+        let inputs = Vec::from_iter(
+            self.steps.iter().filter(|it| it.0.operation == direction.authorize).map(|it| &it.1),
+        );
+        (!inputs.is_empty()).then(|| inputs.into_iter().flat_map(rules::requested).collect())
+    }
+
+    /// The requests that follow the creation of the resource with this name.
+    pub(super) fn follow_ups(&self, name: &str) -> Vec<(&'static str, Value)> {
+        let mut all = Vec::new();
+        for (step, input) in &self.steps {
+            let mut input = input.clone();
+            input[step.target] = name.into();
+            all.extend(rules::split(input).into_iter().map(|it| (step.operation, it)));
+        }
+        if let Some(wanted) = self.rules(&rules::OUTGOING) {
+            let unwanted =
+                rules::initial_outgoing().into_iter().filter(|(rule, _)| !wanted.contains_key(rule));
+            all.extend(unwanted.map(|(_, it)| (rules::OUTGOING.revoke, rules::request(name, &it))));
+        }
+        all
+    }
 }
 
 impl Definition {

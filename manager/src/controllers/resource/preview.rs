@@ -1,0 +1,119 @@
+//! What applying a `resource` object would do.
+
+use std::collections::BTreeSet;
+
+use model::GroupState;
+use model::objects::resource::{Resource, Resources};
+use model::objects::{Target, owned};
+use spi::Class;
+
+use super::plan::group_of;
+use super::record::Record;
+use crate::controllers::controller::{Preview, Proposal};
+use crate::spec_template;
+use crate::world::World;
+
+pub(super) async fn of<W: World>(new: &Resources, proposal: &Proposal<'_, W>) -> Preview {
+    let (mut preview, key) = (Preview::default(), &proposal.spec.key);
+    let old = proposal.stored().map(|it| it.read(Resources::read)).unwrap_or_default();
+    let records = proposal.before.objects.get(key).map(|it| Record::all(it)).unwrap_or_default();
+    let existing = |name: &str| {
+        records.get(name).filter(|it| !it.output.is_null())?;
+        proposal.before.group(&owned::group_id(key, name))
+    };
+    for name in old.in_order().into_iter().rev().filter(|it| !new.0.contains_key(*it)) {
+        preview.actions.push(format!("destroy {name}"));
+        preview.data_loss.extend(existing(name).filter(|_| old.0[name].holds_data).map(|_| name.to_owned()));
+    }
+    // The resources that get another instance. Until then, references to them have the values of the old one.
+    let mut renewed = BTreeSet::new();
+    for name in new.in_order() {
+        let (resource, group) = (&new.0[name], group_of(proposal.after, key, name, &new.0[name]));
+        let follows = resource.depends.iter().any(|it| renewed.contains(it.as_str()));
+        // The stored spec may have a change that never took effect.
+        let matches = |it: &GroupState| group.as_ref().is_ok_and(|group| group.template == it.spec.template);
+        let is_stored = |it: &Resource| (&it.plugin, &it.instance) == (&resource.plugin, &resource.instance);
+        match existing(name) {
+            Some(current) if !follows && matches(current) => {
+                add_drift(name, current, proposal, &mut preview).await;
+                continue;
+            }
+            _ if !follows && old.0.get(name).is_some_and(is_stored) => continue,
+            Some(current) => {
+                let in_place = match (proposal.world, &group) {
+                    (Some(world), Ok(group)) if !follows => {
+                        world.can_reconfigure(&current.spec.template, &group.template).await
+                    }
+                    _ => Ok(false),
+                };
+                match in_place {
+                    Ok(true) if proposal.before.level >= 4 => {
+                        preview.actions.push(format!("update {name} in place ({})", resource.plugin));
+                        add_drift(name, current, proposal, &mut preview).await;
+                    }
+                    Err(error) if error.class == Class::InvalidSpec => {
+                        preview.problems.push(format!(
+                            "{name}: plugin `{}` rejects the change: {error}",
+                            resource.plugin
+                        ));
+                        continue;
+                    }
+                    other => {
+                        preview.absent.extend(
+                            other.err().map(|it| {
+                                format!("{name}: cannot tell whether it can change in place: {it}")
+                            }),
+                        );
+                        renewed.insert(name);
+                        add_replacement(name, resource, records[name].holds_data, proposal, &mut preview);
+                    }
+                }
+            }
+            None => {
+                renewed.insert(name);
+                preview.actions.push(format!("create {name} ({})", resource.plugin));
+            }
+        }
+        match (spec_template::check_all(&resource.instance), group) {
+            (Err(why), _) => preview.problems.push(format!("{name}: {why}")),
+            (Ok(()), Ok(group)) => proposal.validate(name, group, true, &mut preview).await,
+            (Ok(()), Err(_)) => proposal.find_plugin(name, &resource.plugin, &mut preview).await,
+        }
+    }
+    preview
+}
+
+fn add_replacement<W: World>(
+    name: &str,
+    resource: &Resource,
+    held_data: bool,
+    proposal: &Proposal<'_, W>,
+    preview: &mut Preview,
+) {
+    preview.actions.push(format!("replace {name} ({})", resource.plugin));
+    preview.data_loss.extend((resource.holds_data || held_data).then(|| name.to_owned()));
+    let target = Target { key: proposal.spec.key.clone(), part: Some(name.to_owned()) };
+    if let Some(user) = proposal.after.declared_users(&target).next() {
+        preview.problems.push(format!(
+            "{name}: the change would replace it, but {} uses it; declare the new resource under another name, and change the user to that",
+            user.path()
+        ));
+    }
+}
+
+/// A check that fails finds nothing, so that an unchanged spec can be applied while its provider is down.
+async fn add_drift<W: World>(
+    name: &str,
+    group: &GroupState,
+    proposal: &Proposal<'_, W>,
+    preview: &mut Preview,
+) {
+    let (Some(world), Some(member), 4..) = (proposal.world, group.members().next(), proposal.before.level)
+    else {
+        return;
+    };
+    for difference in world.drift(member, &group.spec.template).await.unwrap_or_default() {
+        preview.actions.push(format!("repair {name}, which has drifted: {difference}"));
+        preview.has_drift = true;
+    }
+}

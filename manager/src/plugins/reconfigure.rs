@@ -1,0 +1,84 @@
+//! The plugin calls that change a resource in place, and that find its drift.
+
+use model::problem::excerpt;
+use model::{InstanceRef, Opaque, Slot, Template, tags};
+use serde_json::Value;
+use spi::{Call, Error, InstanceSpec, Reconfigure, interface};
+
+use super::{Plugins, no_flavor};
+use crate::lease::Lease;
+
+/// Further differences are counted.
+const MAX_DIFFERENCES: usize = 20;
+
+impl Plugins {
+    pub(super) async fn plan_in_place(&self, from: &Template, to: &Template) -> Result<bool, Error> {
+        let plugin = &to.instance.plugin;
+        let [old, new] = [from, to].map(|it| {
+            let mut extras: Value = serde_json::from_str(it.flavor.properties.as_json()).unwrap_or_default();
+            extras["Tags"].take();
+            (&it.instance.plugin, extras)
+        });
+        if old != new {
+            return Ok(false);
+        }
+        // The plugin may have been upgraded since its last handshake, and the answer decides whether a resource is destroyed.
+        let session = self.greet(plugin, &Call::default()).await?;
+        if !session.hello.serves(interface::RECONFIGURE, "") {
+            return Ok(false);
+        }
+        session
+            .client
+            .can_reconfigure(plugin.subtype(), &self.resource_spec(from)?, &self.resource_spec(to)?)
+            .await
+    }
+
+    pub(super) async fn change_in_place(
+        &self,
+        instance: &InstanceRef,
+        from: &Template,
+        to: &Template,
+        lease: &Lease,
+    ) -> Result<(), Error> {
+        let (old, mut new) = (self.resource_spec(from)?, self.resource_spec(to)?);
+        // An orphaned resource is adopted again by this tag.
+        new.tags.insert(tags::CONFIG_HASH.to_owned(), to.fingerprint());
+        let session = self.plugin(&instance.plugin, interface::INSTANCE).await?;
+        let _turn = session.pace.turn().await;
+        lease.held().await;
+        let call = Call { epoch: Some(lease.epoch()), ..Call::default() };
+        session.client.reconfigure(instance.plugin.subtype(), &instance.id, &old, &new, &call).await
+    }
+
+    pub(super) async fn find_drift(
+        &self,
+        instance: &InstanceRef,
+        template: &Template,
+    ) -> Result<Vec<String>, Error> {
+        let session = self.plugin(&instance.plugin, interface::INSTANCE).await?;
+        if !session.hello.serves(interface::RECONFIGURE, "") {
+            return Ok(Vec::new());
+        }
+        let all = session
+            .client
+            .drift(instance.plugin.subtype(), &instance.id, &self.resource_spec(template)?)
+            .await?;
+        let more = (all.len() > MAX_DIFFERENCES)
+            .then(|| format!("{} more differences", all.len() - MAX_DIFFERENCES));
+        Ok(all.iter().take(MAX_DIFFERENCES).map(|it| excerpt(&self.redact(it))).chain(more).collect())
+    }
+
+    fn resource_spec(&self, template: &Template) -> Result<InstanceSpec, Error> {
+        let base = InstanceSpec {
+            properties: Opaque::null(),
+            tags: Default::default(),
+            init: String::new(),
+            logical_id: None,
+            attachments: Vec::new(),
+        };
+        let mut spec = no_flavor::prepare(|it| self.properties(it), template, &Slot::Ordinal(0), base)?;
+        // At its creation, the managers' own tags took precedence over the spec's.
+        spec.tags.retain(|key, _| !key.starts_with("infrakit."));
+        Ok(InstanceSpec { properties: self.properties(&template.instance)?, ..spec })
+    }
+}

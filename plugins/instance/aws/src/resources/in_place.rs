@@ -1,0 +1,172 @@
+//! Changes without a replacement: tags, the rules of a security group, and the size of a volume.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use ipnet::IpNet;
+use model::InstanceId;
+use model::tags::Tags;
+use serde_json::{Value, json};
+use spi::{Call, Error, InstanceSpec, Instances, Reconfigure};
+
+use super::Resources;
+use super::definition::Requests;
+use super::rules::{self, INCOMING, OUTGOING, Rules};
+use crate::tags;
+use crate::wire::{items, text};
+
+/// The resource types by their names.
+#[derive(Default)]
+pub(crate) struct Changes(pub(crate) BTreeMap<&'static str, Arc<Resources>>);
+
+/// A difference from the spec, and the request that corrects it.
+type Correction = (String, &'static str, Value);
+
+#[async_trait]
+impl Reconfigure for Changes {
+    async fn can_reconfigure(
+        &self,
+        subtype: &str,
+        from: &InstanceSpec,
+        to: &InstanceSpec,
+    ) -> Result<bool, Error> {
+        let Some(resources) = self.0.get(subtype) else { return Ok(false) };
+        let (Ok(from), to) = (resources.requests(from), resources.requests(to)?) else { return Ok(false) };
+        if subtype == "ec2-subnet" && from.create != to.create {
+            resources.check_range(&to.create).await?;
+        }
+        Ok(can_change(subtype, from, &to))
+    }
+
+    async fn reconfigure(
+        &self,
+        subtype: &str,
+        instance: &InstanceId,
+        from: &InstanceSpec,
+        to: &InstanceSpec,
+        _: &Call,
+    ) -> Result<(), Error> {
+        let resources =
+            self.0.get(subtype).ok_or_else(|| Error::invalid(format!("{subtype} cannot change in place")))?;
+        let result =
+            resources.change(instance.as_str(), &resources.requests(from)?, &resources.requests(to)?).await;
+        resources.shared.listing.invalidate();
+        result
+    }
+
+    async fn drift(
+        &self,
+        subtype: &str,
+        instance: &InstanceId,
+        spec: &InstanceSpec,
+    ) -> Result<Vec<String>, Error> {
+        let Some(resources) = self.0.get(subtype) else { return Ok(Vec::new()) };
+        let (wanted, all) = (resources.requests(spec)?, resources.describe(&Tags::new(), true).await?);
+        let listed = all.iter().find(|it| it.id == *instance).ok_or_else(|| unlisted(instance.as_str()))?;
+        let actual = listed
+            .properties
+            .as_ref()
+            .and_then(|it| serde_json::from_str(it.as_json()).ok())
+            .unwrap_or_default();
+        let tags = wanted.tags.iter().filter(|(key, it)| listed.tags.get(*key) != Some(it));
+        let rules = correct_rules(instance.as_str(), &actual, &wanted, &wanted).into_iter().map(|it| it.0);
+        Ok(rules
+            .chain(tags.map(|(key, _)| format!("the tag `{key}` is missing or has another value")))
+            .collect())
+    }
+}
+
+fn unlisted(id: &str) -> Error {
+    Error::not_found(format!("{id} is not listed"))
+}
+
+fn can_change(subtype: &str, mut from: Requests, to: &Requests) -> bool {
+    if subtype == "ec2-volume" && to.create["Size"].as_u64() > from.create["Size"].as_u64() {
+        from.create["Size"] = to.create["Size"].clone();
+    }
+    let has_same_steps = from.follow_ups("") == to.follow_ups("");
+    let has_rules = subtype == "ec2-securitygroup"
+        && [INCOMING, OUTGOING].iter().flat_map(|it| to.rules(it)).all(|it| rules::are_comparable(&it));
+    let can_tag = subtype.starts_with("ec2-") || from.tags.keys().all(|it| to.tags.contains_key(it));
+    from.create == to.create && (has_same_steps || has_rules) && can_tag
+}
+
+/// Missing rules come first, so that traffic which both specs allow is never blocked.
+fn correct_rules(id: &str, actual: &Value, from: &Requests, to: &Requests) -> Vec<Correction> {
+    let (mut missing, mut surplus) = (Vec::new(), Vec::new());
+    let initial_ipv4 = Rules::from_iter(rules::initial_outgoing().pop_first());
+    for (direction, initial) in [(INCOMING, Rules::new()), (OUTGOING, initial_ipv4)] {
+        // A direction that has left the spec returns to what a new security group has.
+        let wanted = to.rules(&direction).or_else(|| from.rules(&direction).map(|_| initial));
+        let Some(wanted) = wanted.filter(rules::are_comparable) else { continue };
+        let listed = rules::read(&actual[direction.listed]);
+        for (these, others, list, fault, operation) in [
+            (&wanted, &listed, &mut missing, "missing", direction.authorize),
+            (&listed, &wanted, &mut surplus, "not in the spec", direction.revoke),
+        ] {
+            for (rule, it) in these.iter().filter(|(rule, _)| !others.contains_key(*rule)) {
+                list.push((
+                    format!("the {} rule `{rule}` is {fault}", direction.name),
+                    operation,
+                    rules::request(id, it),
+                ));
+            }
+        }
+    }
+    [missing, surplus].concat()
+}
+
+impl Resources {
+    /// With all tags that the spec gives the resource.
+    fn requests(&self, spec: &InstanceSpec) -> Result<Requests, Error> {
+        let mut requests = self.shared.definition.read(&spec.properties)?;
+        requests.tags.extend(spec.tags.clone().into_iter().chain(self.shared.account.namespace.clone()));
+        tags::checked(&requests.tags)?;
+        Ok(requests)
+    }
+
+    async fn change(&self, id: &str, from: &Requests, to: &Requests) -> Result<(), Error> {
+        let (account, definition) = (&self.shared.account, self.shared.definition);
+        let all = definition.service.list(account).await?;
+        let actual = &all.iter().find(|it| it.id == id).ok_or_else(|| unlisted(id))?.properties;
+        let mut requests =
+            Vec::from_iter(correct_rules(id, actual, from, to).into_iter().map(|it| (it.1, it.2)));
+        if definition.subtype == "ec2-volume"
+            && to.create["Size"].as_u64() > text(&actual["Size"]).parse().ok()
+        {
+            requests.push(("ec2:ModifyVolume", json!({"VolumeId": id, "Size": to.create["Size"]})));
+        }
+        let removed = Vec::from_iter(
+            from.tags.keys().filter(|it| !to.tags.contains_key(*it)).map(|it| json!({"Key": it})),
+        );
+        requests.extend(
+            (!removed.is_empty()).then(|| ("ec2:DeleteTags", json!({"Resources": [id], "Tags": removed}))),
+        );
+        for (operation, input) in requests {
+            if let Err(failure) = account.api.call(operation, input).await
+                && !rules::is_done(&failure.code)
+            {
+                return Err(failure.error);
+            }
+        }
+        Ok(definition.service.tag(account, id, &to.tags).await?)
+    }
+
+    /// EC2 would refuse the new subnet only after the old one is gone.
+    async fn check_range(&self, input: &Value) -> Result<(), Error> {
+        let Some(written) = input["CidrBlock"].as_str() else { return Ok(()) };
+        let invalid = |why: String| Error::invalid(format!("CreateSubnetInput.CidrBlock: {written} {why}"));
+        let range = written.parse::<IpNet>().ok().filter(|it| (16..=28).contains(&it.prefix_len()));
+        let range = range.ok_or_else(|| invalid("is not an address range from /16 to /28".to_owned()))?;
+        let response =
+            self.shared.account.api.call("ec2:DescribeVpcs", json!({"VpcIds": [input["VpcId"]]})).await?;
+        let vpc = &response["VpcSet"][0];
+        let mut blocks =
+            items(&vpc["CidrBlockAssociationSet"]).iter().chain([vpc]).map(|it| text(&it["CidrBlock"]));
+        match blocks.any(|it| it.parse::<IpNet>().is_ok_and(|it| it.contains(&range))) {
+            true => Ok(()),
+            false => Err(invalid(format!("is outside its VPC, which has {}", text(&vpc["CidrBlock"])))),
+        }
+    }
+}
