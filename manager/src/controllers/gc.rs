@@ -32,6 +32,8 @@ pub(super) struct GcController {
     missing_nodes: Absences,
     /// The machines without a node, and since when.
     unjoined: BTreeMap<InstanceId, Instant>,
+    /// The nodes whose removal is in the log, and has not succeeded yet.
+    announced: BTreeSet<InstanceRef>,
 }
 
 impl GcController {
@@ -43,14 +45,31 @@ impl GcController {
             missing_machines: Absences::default(),
             missing_nodes: Absences::default(),
             unjoined: BTreeMap::new(),
+            announced: BTreeSet::new(),
             spec,
         }
     }
 }
 
-/// A node that the orchestrator still hears from has a machine, whatever the listings say.
-fn is_up(node: &Instance) -> bool {
-    describe(&node.unpack())["Properties"]["Status"]["State"] == "ready"
+/// The orchestrator's verdict, such as `ready` or `down`. An instance without one is no node.
+fn state_of(node: &Instance) -> Option<String> {
+    describe(&node.unpack())["Properties"]["Status"]["State"].as_str().map(str::to_owned)
+}
+
+/// The intent is in the log before the call. The state refuses it from a former leader, for an earlier spec and during a pause.
+async fn remove<W: World>(
+    context: &mut Context<W>,
+    node: &InstanceRef,
+    announced: &mut BTreeSet<InstanceRef>,
+) -> Result<(), String> {
+    if !announced.contains(node) {
+        let events = vec![format!("removing node {}", node.id)];
+        context.write(ReportedChanges { events, ..ReportedChanges::default() }).await?;
+        announced.insert(node.clone());
+    }
+    context.world().remove(node, context.lease()).await?;
+    announced.remove(node);
+    Ok(())
 }
 
 #[async_trait]
@@ -135,17 +154,25 @@ impl<W: World> Controller<W> for GcController {
             let (name, node_ref) =
                 (format!("node {}", node.id), InstanceRef::new(&spec.nodes.plugin, &node.id));
             let is_member = context.state.groups.values().any(|it| it.has(&spec.machines.plugin, &machine));
-            if count > most {
+            let state = state_of(node);
+            if state.is_none() {
+                let why =
+                    "is left alone, because it is no orchestrator's node; check the NodeObserver's plugin";
+                items.push(Progress::Stalled.of(name, why));
+            } else if count > most {
                 let why = format!(
                     "the machines of {count} nodes are missing, and the limit is {most}; check the provider, then remove the nodes by hand"
                 );
                 items.push(Progress::Stalled.of(name, why));
-            } else if is_member || is_up(node) || !self.missing_machines.is_gone(&machine, spec.absent_for) {
+            } else if is_member
+                || state.as_deref() == Some("ready")
+                || !self.missing_machines.is_gone(&machine, spec.absent_for)
+            {
                 items.push(Progress::Converging.of(
                     name,
                     format!("its machine {machine} is missing; waiting for proof that it is gone"),
                 ));
-            } else if let Err(why) = context.world().remove(&node_ref, context.lease()).await {
+            } else if let Err(why) = remove(context, &node_ref, &mut self.announced).await {
                 items.push(Progress::Stalled.of(name, format!("cannot be removed: {why}")));
                 context.wake_in(Duration::from_secs(10));
             } else {

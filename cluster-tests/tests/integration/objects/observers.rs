@@ -2,9 +2,13 @@
 
 use super::*;
 
+/// The instance looks like a node that is down, unless its tag `link` is `m_0000`.
 async fn create(cluster: &Cluster, subtype: &str, tags: Value) -> Description {
-    let spec = spi::instance_spec_from_json(&serde_json::json!({"Properties": {}, "Tags": tags}).to_string())
-        .expect("a spec");
+    let state = Some("down").filter(|_| tags["link"] != "m_0000");
+    let spec = spi::instance_spec_from_json(
+        &serde_json::json!({"Properties": {"Status": {"State": state}}, "Tags": tags}).to_string(),
+    )
+    .expect("a spec");
     let id = simulator(cluster)
         .instances(subtype)
         .provision(&spec, &Default::default())
@@ -74,4 +78,22 @@ async fn gc_removes_only_the_nodes_of_a_few_of_the_clusters_own_machines() {
     apply(&cluster, &pool(1));
     until_shown(&cluster, "gc/reaper", "the machines of 3 nodes are missing").await;
     assert_eq!((links().await.len(), instances(&cluster, "compute").await.len()), (4, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gc_leaves_an_instance_that_is_no_node() {
+    let cluster = Cluster::of(1).await;
+    create(&cluster, "net", serde_json::json!({"link": "m_0000"})).await;
+    let stack = "kind: pool\nmetadata: {name: m}\nproperties: {plugin: simulator/compute, count: 1}\n---\n\
+                 kind: gc\nmetadata: {name: reaper}\nproperties:\n  Model: swarm\n  \
+                 InstanceObserver: {plugin: simulator/compute, KeySelector: same}\n  \
+                 NodeObserver: {plugin: simulator/net, KeySelector: same}\n";
+    apply(&cluster, stack);
+    until("the machine has its node", async || {
+        (describe(&cluster, "gc/reaper")["summary"] == "1 machine with a node").then_some(())
+    })
+    .await;
+    run(&cluster, 0, "apply -", &stack.replace("count: 1", "count: 0"));
+    until_shown(&cluster, "gc/reaper", "no orchestrator's node").await;
+    assert_eq!(instances(&cluster, "net").await.len(), 1);
 }
