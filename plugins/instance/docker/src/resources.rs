@@ -111,6 +111,8 @@ impl Instances for Resources {
         labels.extend([(MARKER.to_owned(), "true".to_owned()), (tags::INTENT.to_owned(), token.clone())]);
         (request["Name"], request["Labels"]) = (json!(name), json!(labels));
         let created = match self.of {
+            // An engine before version 25 would create a second network of the same name.
+            _ if self.find(&docker, &name).await.map_err(Error::unsure)?.is_some() => Ok(()),
             Type::Network => docker
                 .create_network(serde_json::from_value(request).map_err(Error::internal)?)
                 .await
@@ -122,7 +124,6 @@ impl Instances for Resources {
                 .await
                 .map(drop),
         };
-        // For a name that is taken, the engine refuses a network, and returns the existing volume.
         match (self.find(&docker, &name).await.map_err(Error::unsure)?, created) {
             (Some(labels), _) if labels.get(tags::INTENT) == Some(&token) => Ok(name.into()),
             (Some(_), _) => Err(Error::new(
