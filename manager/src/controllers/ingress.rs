@@ -6,6 +6,7 @@
 mod calls;
 mod handover;
 mod leaving;
+mod leftovers;
 mod plan;
 mod ports;
 mod preview;

@@ -76,8 +76,7 @@ impl Calls<'_> {
             (what, balancer.remove_route(subtype, *port).map(ignore_missing).boxed())
         }));
         for (_, port) in self.all(calls, items).await.into_iter().zip(&*remove_routes).filter(|it| it.0) {
-            records.routes.remove(port);
-            records.ports.remove(port);
+            records.forget_route(*port);
             events.push(format!("removed the route of port {port} of {name}"));
         }
         events

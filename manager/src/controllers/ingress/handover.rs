@@ -45,6 +45,7 @@ pub(super) fn take_offered(
         members.extend(offered.members().cloned());
         records.routes.insert(port, TAKEN.to_owned());
         records.ports.extend(offered.ports.remove_entry(&port));
+        records.ownership.extend(offered.ownership.remove_entry(&port));
         records.backends.append(&mut offered.backends);
     }
     members

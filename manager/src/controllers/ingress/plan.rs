@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::handover::{Heir, OFFERED, Successor, TAKEN};
 use super::ports::with_port;
-use super::record::{BackendKey, Records, record_name};
+use super::record::{BackendKey, Ownership, Records, record_name};
 use super::wanted::{RouteConfig, Wanted, WantedBalancer, WantedEntry};
 use crate::controllers::status::{Item, Progress};
 
@@ -109,12 +109,12 @@ impl<'a> Inputs<'a> {
             if self.actual.shared_backends { [(0, entries.iter().collect())].into() } else { routed.clone() };
         let capacities = self.plan_wanted_backends(&pools, &mut steps);
         steps.carrying = capacities.iter().filter(|(_, it)| it.is_enough()).map(|(pool, _)| *pool).collect();
+        self.plan_unrecorded_backends(&routed, &mut steps);
         let busy = self.plan_leaving_backends(&pools, &capacities, &mut steps);
         for port in self.records.routes.keys().filter(|it| !routed.contains_key(it)) {
             if let Some(heir) = self.heir(*port) {
                 if heir.has_route() {
-                    steps.records.routes.remove(port);
-                    steps.records.ports.remove(port);
+                    steps.records.forget_route(*port);
                 } else {
                     steps.records.routes.insert(*port, OFFERED.to_owned());
                 }
@@ -124,7 +124,10 @@ impl<'a> Inputs<'a> {
             }
             // Removing a route may cut its connections.
             if !busy.contains(if self.actual.shared_backends { &0 } else { port }) {
-                steps.remove_routes.push(*port);
+                match self.records.ownership.get(port) {
+                    Some(Ownership::Adopted) => steps.records.forget_route(*port),
+                    _ => steps.remove_routes.push(*port),
+                }
             }
             steps.items.push(Progress::Converging.of(claim(self.name, *port), "being removed"));
         }
@@ -154,6 +157,9 @@ impl<'a> Inputs<'a> {
                 steps.items.push(Progress::Stalled.of(name, why));
                 steps.unconfirmed.extend(entry.members().filter(|_| !config.is_discovered).cloned());
                 continue;
+            }
+            if recorded.is_none() && actual.is_some() && self.state.level >= 4 {
+                steps.records.ownership.insert(port, Ownership::Adopted);
             }
             // A discovered route that the load balancer refuses must not keep members from counting as served.
             routed.insert(
@@ -335,7 +341,7 @@ mod tests {
     fn plan_for(entries: Vec<WantedEntry>, records: &Records, actual: &BalancerState) -> Steps {
         let name = PluginName::from("lb");
         Inputs {
-            state: &State::default(),
+            state: &State { level: 4, ..State::default() },
             key: &model::objects::key("ingress/web").expect("a key"),
             name: &name,
             wanted: &Wanted {
@@ -408,5 +414,40 @@ mod tests {
         let routes = vec![RouteConfig { route: route(8080), check: None, is_discovered: false }];
         let steps = plan_for(vec![WantedEntry { routes, ..entry("web") }], &Records::default(), &actual);
         assert_eq!(steps.unconfirmed, [member("web").1].into());
+    }
+
+    fn routed_web() -> WantedEntry {
+        let route = Route { load_balancer_port: 80, ..Route::default() };
+        WantedEntry { routes: vec![RouteConfig { route, check: None, is_discovered: false }], ..entry("web") }
+    }
+
+    #[test]
+    fn only_a_route_that_the_object_created_is_removed() {
+        let existing =
+            BalancerState { routes: vec![routed_web().routes[0].route.clone()], ..Default::default() };
+        for (before, removed) in [(&BalancerState::default(), &[80][..]), (&existing, &[])] {
+            let mut records = plan_for(vec![routed_web()], &Records::default(), before).records;
+            records.backends.clear();
+            assert_eq!(plan_for(Vec::new(), &records, &existing).remove_routes, removed);
+        }
+    }
+
+    #[test]
+    fn after_a_restore_only_the_lost_backends_of_an_exclusive_route_are_taken_over() {
+        let backends = ["lost", "stray"].map(|id| Backend { id: id.into(), ..Backend::default() });
+        let actual = BalancerState { backends: [(80, backends.into())].into(), ..Default::default() };
+        let wanted = WantedEntry { listed: Some(["stray".to_owned()].into()), ..routed_web() };
+        let now = State::default().lineages.now;
+        for (ownership, recorded) in [
+            (Some(Ownership::Exclusive(now + 1)), &["lost", "web"][..]),
+            (Some(Ownership::Exclusive(now)), &["web"]),
+            (Some(Ownership::Adopted), &["web"]),
+            (None, &["web"]),
+        ] {
+            let ownership = ownership.map(|it| (80, it)).into_iter().collect();
+            let records = Records { routes: [(80, String::new())].into(), ownership, ..Records::default() };
+            let steps = plan_for(vec![wanted.clone()], &records, &actual);
+            assert_eq!(Vec::from_iter(steps.records.backends.keys().map(|it| &it.1)), recorded);
+        }
     }
 }

@@ -1,13 +1,14 @@
 //! What an ingress owns on each load balancer.
 //!
-//! The name of a record is the JSON list `[BALANCER, PORT, null]` for a route, `[BALANCER, PORT, ID]` for a backend, and
-//! `[BALANCER, PORT]` for the ports of a route's templates.
+//! The name of a record is the JSON list `[BALANCER, PORT, null]` for a route, `[BALANCER, PORT, ID]` for a backend,
+//! `[BALANCER, PORT]` for the ports of a route's templates, and `[BALANCER, PORT, null, null]` for a route's ownership.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::objects::change::ReportedChanges;
 use model::state::ObjectState;
 use model::{GroupId, InstanceRef, PluginName};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::ports::TemplatePorts;
@@ -24,6 +25,17 @@ pub(super) struct Records {
     pub(super) backends: BTreeMap<BackendKey, Option<Member>>,
     /// By the port of the route. Only a route whose `Port` has changed has an entry.
     pub(super) ports: BTreeMap<u32, TemplatePorts>,
+    /// By the port of the route. A route without an entry was created by this object, and may have the backends of others.
+    pub(super) ownership: BTreeMap<u32, Ownership>,
+}
+
+/// This is a stored format, since feature level 4.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Ownership {
+    /// The route existed before, so it is never removed.
+    Adopted,
+    /// This object created the route, and in this lineage of the cluster all its backends were recorded.
+    Exclusive(u32),
 }
 
 pub(super) fn record_name(balancer: &PluginName, port: u32, backend: Option<&str>) -> String {
@@ -37,6 +49,10 @@ impl Records {
             if let Ok((balancer, port)) = serde_json::from_str::<(String, u32)>(name) {
                 let ports = serde_json::from_str(value).unwrap_or_default();
                 all.entry(balancer.into()).or_default().ports.insert(port, ports);
+            }
+            if let Ok((balancer, port, (), ())) = serde_json::from_str::<(String, u32, (), ())>(name) {
+                let ownership = serde_json::from_str(value).unwrap_or(Ownership::Adopted);
+                all.entry(balancer.into()).or_default().ownership.insert(port, ownership);
             }
             let Ok((balancer, port, backend)) = serde_json::from_str::<(String, u32, Option<String>)>(name)
             else {
@@ -56,6 +72,12 @@ impl Records {
         all
     }
 
+    pub(super) fn forget_route(&mut self, port: u32) {
+        self.routes.remove(&port);
+        self.ports.remove(&port);
+        self.ownership.remove(&port);
+    }
+
     pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
         self.backends.values().flatten()
     }
@@ -68,11 +90,11 @@ impl Records {
                 changes.records.push((record_name(balancer, *port, None), self.routes.get(port).cloned()));
             }
         }
-        for port in BTreeSet::from_iter(self.ports.keys().chain(before.ports.keys())) {
-            if self.ports.get(port) != before.ports.get(port) {
-                let value = self.ports.get(port).map(|it| json!(it).to_string());
-                changes.records.push((json!([balancer.as_str(), port]).to_string(), value));
-            }
+        for (port, value) in changed(&self.ports, &before.ports) {
+            changes.records.push((json!([balancer.as_str(), port]).to_string(), value));
+        }
+        for (port, value) in changed(&self.ownership, &before.ownership) {
+            changes.records.push((json!([balancer.as_str(), port, null, null]).to_string(), value));
         }
         let (mut added, mut removed) = (BTreeSet::new(), BTreeSet::new());
         for key in BTreeSet::from_iter(self.backends.keys().chain(before.backends.keys())) {
@@ -99,4 +121,15 @@ impl Records {
         }
         changes
     }
+}
+
+/// The ports whose value differs, each with its new value as JSON.
+fn changed<T: PartialEq + Serialize>(
+    now: &BTreeMap<u32, T>,
+    before: &BTreeMap<u32, T>,
+) -> Vec<(u32, Option<String>)> {
+    let ports = BTreeSet::from_iter(now.keys().chain(before.keys()))
+        .into_iter()
+        .filter(|it| now.get(it) != before.get(it));
+    ports.map(|port| (*port, now.get(port).map(|it| json!(it).to_string()))).collect()
 }

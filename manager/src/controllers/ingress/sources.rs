@@ -1,6 +1,6 @@
 //! Derives the routes and backends that the load balancers should have from the spec, the groups and the route sources.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::failpoints::{Protection, is_left_out};
@@ -10,7 +10,7 @@ use model::{Health, InstanceRef, Observed, PluginName};
 use spi::{HealthCheck, Location, Route};
 use tokio::time::Instant;
 
-use super::record::Records;
+use super::record::{Ownership, Records};
 use super::sites::{Ports, Sites};
 use super::wanted::{RouteConfig, Wanted, WantedBalancer, WantedEntry, resolved, route_of};
 use crate::controllers::context::{Context, GroupView};
@@ -84,6 +84,9 @@ impl Sources {
         }
         let (mut unresolved, records) = (Vec::new(), Records::all(&context.object));
         let mut ports = Ports::of(spec, &records, &context.state);
+        let is_earlier =
+            |it: &Ownership| matches!(it, Ownership::Exclusive(it) if *it != context.state.lineages.now);
+        let is_restored = records.values().flat_map(|it| it.ownership.values()).any(is_earlier);
         for (index, entry) in spec.entries.iter().enumerate() {
             let mut it = WantedEntry::default();
             it.backends.extend(entry.instances.iter().map(|id| (id.clone(), (id.clone(), None))));
@@ -92,6 +95,9 @@ impl Sources {
                 if let Some(view) = context.group(&source.group) {
                     self.add_members(&view, &mut it, &mut wanted);
                 }
+            }
+            if is_restored {
+                it.listed = self.listed(entry, context);
             }
             let mut routes = Vec::new();
             for route in &entry.routes {
@@ -150,6 +156,17 @@ impl Sources {
             wanted.balancers.entry(name).or_insert(WantedBalancer(entries));
         }
         wanted
+    }
+
+    /// The route may have led to any group since the backup, so this has every instance of the plugins.
+    fn listed<W: World>(&mut self, entry: &Entry, context: &mut Context<W>) -> Option<BTreeSet<String>> {
+        let mut ids = BTreeSet::new();
+        for source in &entry.groups {
+            let plugin = context.state.group(&source.group)?.spec.template.instance.plugin.clone();
+            let listing = context.listing(&plugin).ok().filter(|it| it.unreachable.is_empty())?;
+            ids.extend(listing.items.values().filter_map(|it| self.selector.key(it).ok()));
+        }
+        Some(ids).filter(|it| !it.is_empty())
     }
 
     fn add_members(&mut self, view: &GroupView, entry: &mut WantedEntry, wanted: &mut Wanted) {

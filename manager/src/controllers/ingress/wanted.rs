@@ -33,6 +33,8 @@ pub(super) struct WantedEntry {
     pub(super) groups: BTreeSet<GroupId>,
     /// How many members of those groups must serve: their sizes, less `MaxUnavailable`.
     pub(super) floor: usize,
+    /// After a restore: the IDs of all instances that the groups' plugins list. `None` until their listings are complete.
+    pub(super) listed: Option<BTreeSet<String>>,
     /// By ID, each with its address.
     pub(super) backends: BTreeMap<String, (String, Option<Member>)>,
 }
