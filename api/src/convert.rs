@@ -263,7 +263,7 @@ impl pb::Condition {
     /// Whether it needs the attention of an operator.
     pub fn is_trouble(&self) -> bool {
         match self.r#type.as_str() {
-            "UnexpectedInstance" | "Duplicated" | "Stalled" | "Degraded" => true,
+            "UnexpectedInstance" | "Duplicated" | "Stalled" | "Degraded" | "ImageWatchStopped" => true,
             "Healthy" => self.status == "False",
             _ => false,
         }

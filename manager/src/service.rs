@@ -29,6 +29,7 @@ mod strays;
 mod terraform;
 mod variable;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,7 +55,7 @@ use api::proto::variables_server::VariablesServer;
 use api::{Code, Error};
 use forward::Forward;
 use model::access::TokenId;
-use model::{Actor, Answer, Change, Command, RequestId, State};
+use model::{Actor, Answer, Change, Command, GroupId, RequestId, State};
 use raft::{Published, Replica, Role};
 use tokio::sync::{RwLock, Semaphore, watch};
 use tonic::service::Routes;
@@ -114,6 +115,8 @@ pub(crate) struct ServiceParts {
     /// A resize is no new revision, so a change that is computed from a group's current size cannot be made conditional on that
     /// size. Such a change holds this lock for writing, and every other resize holds it for reading.
     resizing: Arc<RwLock<()>>,
+    /// Why the image watch of each group starts no rollout.
+    image_warnings: watch::Sender<BTreeMap<GroupId, String>>,
     overviews: Arc<overview::Shared>,
     session_rate: Arc<session_rate::SessionRate>,
     /// Permits for `why` and `doctor`. Inventories have their own, because they wait while a plugin is down.
@@ -148,6 +151,7 @@ impl Service {
             about,
             waiting: Arc::new(Semaphore::new(WAITING)),
             resizing: Arc::default(),
+            image_warnings: watch::Sender::default(),
             overviews: Arc::default(),
             session_rate: Arc::default(),
             discovering: Arc::new(Semaphore::new(MAX_CONCURRENT_DIAGNOSES)),

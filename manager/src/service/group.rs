@@ -294,6 +294,17 @@ impl Service {
         shown.apply_set.clone_from(&group.apply_set);
         shown.protected =
             self.replica.published().state.protected.contains(&ObjectKey::group(&group.spec.id));
+        if assessment.is_some()
+            && let Some(why) = self.image_warnings.borrow().get(&group.spec.id)
+        {
+            shown.conditions.push(pb::Condition {
+                r#type: "ImageWatchStopped".to_owned(),
+                status: "True".to_owned(),
+                reason: "ImageNotRolledOut".to_owned(),
+                message: format!("The image watch starts no rollout: {}", self.world.redact(why)),
+                ..Default::default()
+            });
+        }
         for (slot, status) in shown.slots.iter_mut().zip(slots) {
             if let Some(location) = assessment.and_then(|it| self.location(group, it, status)) {
                 (slot.addresses, slot.zone) = (location.addresses, location.zone);

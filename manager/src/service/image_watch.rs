@@ -12,6 +12,7 @@ use std::time::Duration;
 use api::Error;
 use futures_util::future::join_all;
 use model::command::Origin;
+use model::plan::Wait;
 use model::rollout::Cause;
 use model::state::Lifecycle;
 use model::{Actor, Change, GroupId, GroupSpec, GroupState, Phase, RequestId, Revision, Spec, State};
@@ -55,6 +56,8 @@ impl Service {
             for batch in Vec::from_iter(&mut watches).chunks_mut(MAX_CONCURRENT_VALIDATIONS) {
                 join_all(batch.iter_mut().map(|(id, watch)| self.check_and_log(id, watch))).await;
             }
+            let warnings = watches.iter().filter_map(|(id, it)| Some((id.clone(), it.warning.clone()?)));
+            self.image_warnings.send_replace(warnings.collect());
             before = state;
         }
     }
@@ -101,6 +104,7 @@ impl Service {
         match decision::decide(&found, current.digest.as_deref(), &history, &rolled_back, has_seen_change) {
             Decision::UpToDate => {}
             Decision::RolledBack => return held("was rolled back"),
+            Decision::Flapping => return held("keeps coming and going at its source"),
             Decision::PossiblyStale => {
                 return held("is that of an earlier revision, and may be an outdated copy");
             }
@@ -161,7 +165,11 @@ impl Service {
         let Some(group) = state.group(&spec.id) else { return Ok(()) };
         // A commit would cancel the group's prune.
         let is_pruned = state.prunes.values().any(|it| it.keys.contains(&model::ObjectKey::group(&spec.id)));
-        if group.lifecycle != Lifecycle::Managed || is_paused_by_operator(group) || is_pruned {
+        // It would also end the hold of a restored group, which shows only after a listing.
+        let is_newer = |it: &Wait| matches!(it, Wait::NewerThanBackup { .. });
+        let seen = self.assessments.of(&spec.id).filter(|it| !it.observed.views.is_empty());
+        let is_held = group.is_restored && seen.is_none_or(|it| it.plan.waits.iter().any(is_newer));
+        if group.lifecycle != Lifecycle::Managed || is_paused_by_operator(group) || is_pruned || is_held {
             return Ok(());
         }
         for item in &mut checked.groups {

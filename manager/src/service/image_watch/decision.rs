@@ -69,6 +69,8 @@ pub(super) enum Decision {
     UpToDate,
     RollOut,
     RolledBack,
+    /// The source keeps returning to this image, as with two mirrors of which one lags.
+    Flapping,
     /// An earlier revision had this image, and this leader has not seen the source change to it. The leader's host may simply
     /// have an older copy of the file than the previous leader's host.
     PossiblyStale,
@@ -103,6 +105,8 @@ pub(super) fn decide(
         Decision::UpToDate
     } else if rolled_back.iter().any(|it| it == found) {
         Decision::RolledBack
+    } else if history.iter().rev().take_while(|it| it.by_watch).filter(|it| has_it(it)).count() >= 2 {
+        Decision::Flapping
     } else if history.iter().any(has_it) && !has_seen_change {
         Decision::PossiblyStale
     } else {
@@ -153,5 +157,16 @@ mod tests {
             );
         }
         assert_eq!(decide("b", Some("b"), &[], &[], false), Decision::UpToDate);
+    }
+
+    #[test]
+    fn an_image_is_rolled_out_twice_at_most_until_an_operator_commits() {
+        for (revisions, expected) in [
+            ("a b* a*", Decision::RollOut),
+            ("a b* a* b* a*", Decision::Flapping),
+            ("a b* a* b* a* a", Decision::RollOut),
+        ] {
+            assert_eq!(decide("b", Some("a"), &history(revisions), &[], true), expected, "{revisions}");
+        }
     }
 }
