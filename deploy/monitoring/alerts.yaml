@@ -83,6 +83,20 @@ groups:
         annotations:
           summary: Healing of group {{ $labels.group }} has stopped, because many members are unhealthy.
           description: Look for a common cause with `infrakit why {{ $labels.group }}`.
+      - alert: InfraKitObjectStalled
+        expr: max by (kind, name) (infrakit_object_stalled) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.kind }}/{{ $labels.name }} needs attention."
+          description: "`infrakit why {{ $labels.kind }}/{{ $labels.name }}` shows the cause."
+      - alert: InfraKitPrunePending
+        expr: max(infrakit_prunes_pending) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: A prune has been waiting for an hour.
+          description: "`infrakit status` shows what it waits for."
       - alert: InfraKitPluginDown
         expr: infrakit_plugin_up == 0
         for: 5m

@@ -16,6 +16,8 @@ tests:
       - {series: 'infrakit_manager_clock_ahead_seconds{manager="b"}', values: 0.1x90}
       - {series: 'infrakit_group_converged{group="web"}', values: 0x8 1x82}
       - {series: 'infrakit_group_conditions{group="web"}', values: 1x8 0x82}
+      - {series: 'infrakit_object_stalled{kind="ingress", name="web"}', values: 1x8 0x82}
+      - {series: infrakit_prunes_pending, values: 1x8 0x82}
       - {series: 'infrakit_group_desired{group="web"}', values: 3x90}
       - {series: 'infrakit_group_instances{group="web", state="Ready"}', values: 2x8 3x82}
       - {series: 'infrakit_breaker_open{group="web"}', values: 0x90}
@@ -43,6 +45,8 @@ tests:
       - {series: 'infrakit_raft_fsync_seconds_bucket{instance="a", le="+Inf"}', values: 0+9x90}
       - {series: 'infrakit_group_converged{group="web"}', values: 0x90}
       - {series: 'infrakit_group_conditions{group="web"}', values: 1x90}
+      - {series: 'infrakit_object_stalled{kind="ingress", name="web"}', values: 1x90}
+      - {series: infrakit_prunes_pending, values: 1x90}
       - {series: 'infrakit_group_desired{group="web"}', values: 3x90}
       - {series: 'infrakit_group_instances{group="web", state="Ready"}', values: 2x90}
       - {series: 'infrakit_breaker_open{group="web"}', values: 1x90}
@@ -66,6 +70,8 @@ tests:
           - {labels: '{alertname="InfraKitGroupShort"}', value: 1}
           - {labels: '{alertname="InfraKitCondition"}', value: 1}
           - {labels: '{alertname="InfraKitBreakerOpen"}', value: 1}
+          - {labels: '{alertname="InfraKitObjectStalled"}', value: 1}
+          - {labels: '{alertname="InfraKitPrunePending"}', value: 1}
           - {labels: '{alertname="InfraKitPluginDown"}', value: 1}
           - {labels: '{alertname="InfraKitCallsFail"}', value: 1}
           - {labels: '{alertname="InfraKitCertificateExpires"}', value: 1}
