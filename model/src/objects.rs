@@ -21,7 +21,7 @@ mod tests;
 
 use serde_json::Value;
 
-use crate::ids::{GroupId, ObjectKey, ObjectKind};
+use crate::ids::{GroupId, ObjectKey, ObjectKind, PluginName};
 use crate::part::Opaque;
 use crate::problem::{Problem, bounded};
 use crate::spec::GroupSpec;
@@ -52,6 +52,11 @@ pub fn kind(name: &str) -> Option<ObjectKind> {
 /// The names of all kinds, for messages.
 pub fn kind_names() -> String {
     KINDS.iter().fold("group".to_owned(), |names, it| format!("{names}, {}", it.name))
+}
+
+/// The plugins that an object names.
+pub fn plugins(spec: &ObjectSpec) -> Vec<PluginName> {
+    KINDS.iter().filter(|it| it.name == spec.key.kind.as_str()).flat_map(|it| spec.read(it.plugins)).collect()
 }
 
 /// Reads `KIND/NAME`.

@@ -80,10 +80,22 @@ pub(crate) struct BootstrapArgs {
     timeout: String,
 }
 
+/// This machine runs its group's boot script before any manager exists, so no resource has a value yet.
+fn check_seed_needs_no_resource(specs: &[model::GroupSpec]) -> Result<(), Failure> {
+    let refers = |it: &&model::GroupSpec| {
+        it.template.makes_managers() && !model::objects::reference::targets_of(&it.template).is_empty()
+    };
+    let Some(group) = specs.iter().find(refers) else { return Ok(()) };
+    Err(Failure::usage(format!("this machine is to join group `{}`, which refers to a resource", group.id))
+        .remedy("write the resource's value into that group's spec; nothing was changed"))
+}
+
 pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Failure> {
     let until = Instant::now() + duration(&args.timeout)?;
     let declared = args.named.read(&args.reading).await?;
-    declared.refuse_objects("infrakit bootstrap")?;
+    if !args.outside {
+        check_seed_needs_no_resource(&declared.specs)?;
+    }
     let mut secrets = secrets::read(&args.secrets)?;
     if args.outside {
         let BootstrapArgs { state_dir, peers, options, advertise, .. } = args;

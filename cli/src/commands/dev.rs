@@ -50,7 +50,7 @@ pub(crate) async fn run(args: DevArgs, global: &Global) -> Result<u8, Failure> {
     let mut stopped = std::pin::pin!(stop_or_hangup());
     let files = if args.files.is_empty() { vec![example(dir.path())?] } else { args.files.clone() };
     let declared = Named::of(files).read(&args.reading).await;
-    let mut kinds = declared.as_ref().map(|it| up::plugins(&it.specs)).unwrap_or_default();
+    let mut kinds = declared.as_ref().map(up::plugins).unwrap_or_default();
     let has_real_instances = kinds.iter().any(|it| !PLUGINS.contains(&it.as_str()));
     kinds.extend(PLUGINS.map(str::to_owned));
     let kinds = Vec::from_iter(kinds);

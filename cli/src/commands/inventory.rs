@@ -13,7 +13,7 @@ use crate::report::{self, Failure};
 #[derive(Args)]
 pub(crate) struct InventoryArgs {
     /// Groups to include [default: all]
-    #[arg(value_name = "GROUP")]
+    #[arg(value_name = "GROUP", value_parser = super::changes::group_name)]
     groups: Vec<String>,
     /// The format to print
     #[arg(long, value_enum, default_value_t = InventoryFormat::Ansible)]

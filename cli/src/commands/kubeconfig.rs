@@ -14,6 +14,7 @@ use crate::report::{self, Failure};
 #[derive(Args)]
 pub(crate) struct KubeconfigArgs {
     /// A group of the Kubernetes cluster: its control plane, or any of its worker groups
+    #[arg(value_parser = super::changes::group_name)]
     group: String,
     /// How long the credentials are valid, from 1m to 24h
     #[arg(long, value_name = "TIME", default_value = "8h")]

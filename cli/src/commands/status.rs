@@ -6,16 +6,17 @@ use serde_json::json;
 
 use super::group::{brief_json, header, row};
 use super::node::{NODES, node_json, node_row};
-use super::outage::{ask, outage_json, tell_outage};
+use super::outage::{outage_json, tell_outage};
 use super::{client, objects};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::Failure;
 
 pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
-    let status = ask(global).await?;
+    let client = client(global).await?;
+    let status = client.status().await?;
     let pb::ObjectList { objects, prunes, .. } = match status.outage {
-        None if status.level >= 3 => reads::object_list(&client(global).await?, "", 0).await?,
+        None if status.level >= 3 => reads::object_list(&client, "", 0).await?,
         _ => pb::ObjectList::default(),
     };
     let prune_json = |it: &pb::PendingPrune| json!({"applySet": it.apply_set, "names": it.names, "waitingFor": it.waiting_for});

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use model::{GroupSpec, PluginName};
+use model::PluginName;
 use serde_json::Value;
 use spi::Directory;
 use tokio::time::{Instant, sleep};
 
-use super::changes::Named;
+use super::changes::{Declared, Named};
 use super::{client, plugin, plugins_dir};
 use crate::files::Reading;
 use crate::global::Global;
@@ -32,7 +32,6 @@ pub(crate) struct UpArgs {
 
 pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
     let declared = args.named.read(&args.reading).await?;
-    declared.refuse_objects("infrakit up")?;
     if let Some(group) = declared.specs.iter().find(|it| it.template.makes_managers()) {
         return Err(Failure::usage(format!(
             "group `{}` runs managers, which `infrakit up` does not support",
@@ -42,7 +41,7 @@ pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
     }
     let directory = Directory::new(plugins_dir(global)?);
     let mut kinds = vec!["manager".to_owned()];
-    for name in plugins(&declared.specs) {
+    for name in plugins(&declared) {
         if !answers(&directory, &name).await {
             kinds.push(name);
         }
@@ -51,12 +50,11 @@ pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
         wait_for_plugins(&directory, &kinds[1..]).await;
         // The manager of this process, whichever cluster is the default of this user.
         let client = client(&Global { host: Some(hosts::first_local_manager()), ..global.clone() }).await?;
-        let reply = declared.commit(&client, None).await?;
-        let names: Vec<&str> = reply.committed.iter().map(|it| it.group.as_str()).collect();
+        declared.commit(&client, None).await?;
         let said = format!(
             "committed {}; run `infrakit top` in another terminal to watch, or press Ctrl-C to stop \
                  the manager",
-            names.join(", ")
+            declared.names().join(", ")
         );
         output::done(global.output, &said)
     };
@@ -78,10 +76,10 @@ async fn answers(directory: &Directory, name: &str) -> bool {
     found.client().hello().await.is_ok()
 }
 
-/// The plugins that groups name, with the parts of flavors.
-pub(super) fn plugins(specs: &[GroupSpec]) -> BTreeSet<String> {
-    let mut names: Vec<PluginName> = Vec::new();
-    for template in specs.iter().map(|it| &it.template) {
+/// The plugins that the specs name, with the parts of flavors.
+pub(super) fn plugins(declared: &Declared) -> BTreeSet<String> {
+    let mut names: Vec<PluginName> = declared.objects.iter().flat_map(model::objects::plugins).collect();
+    for template in declared.specs.iter().map(|it| &it.template) {
         names.extend([template.instance.plugin.clone(), template.flavor.plugin.clone()]);
         parts(&serde_json::from_str(template.flavor.properties.as_json()).unwrap_or_default(), &mut names);
     }

@@ -13,6 +13,7 @@ use crate::time::Millis;
 
 pub(super) const KIND: Kind = Kind {
     name: "autoscaler",
+    plugins: |_| Vec::new(),
     check: |root| {
         let groups = Autoscaler::read(root).groups;
         Relations {

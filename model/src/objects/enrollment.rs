@@ -12,6 +12,7 @@ use crate::tags::Tags;
 
 pub(super) const KIND: Kind = Kind {
     name: "enrollment",
+    plugins: |root| vec![Enrollment::read(root).plugin],
     check: |root| match Enrollment::read(root).list {
         List::Group(source) => Relations { uses: [source.key.into()].into(), ..Relations::default() },
         List::Fixed(_) => Relations::default(),

@@ -7,6 +7,10 @@ use crate::time::Millis;
 
 pub(super) const KIND: Kind = Kind {
     name: "gc",
+    plugins: |root| {
+        let it = Gc::read(root);
+        vec![it.machines.plugin, it.nodes.plugin]
+    },
     check: |root| {
         Gc::read(root);
         Relations::default()

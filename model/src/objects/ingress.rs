@@ -11,6 +11,10 @@ use crate::time::Millis;
 
 pub(super) const KIND: Kind = Kind {
     name: "ingress",
+    plugins: |root| {
+        let of_entry = |it: Entry| it.route_sources.into_iter().map(|it| it.plugin).chain([it.balancer]);
+        Ingress::read(root).entries.into_iter().flat_map(of_entry).collect()
+    },
     check: |root| {
         let entries = Ingress::read(root).entries;
         let claims = entries

@@ -6,6 +6,7 @@ use super::spec::{Kind, Relations};
 
 pub(super) const KIND: Kind = Kind {
     name: "inventory",
+    plugins: |root| Inventory::read(root).0.into_iter().map(|(_, it)| it.plugin).collect(),
     check: |root| {
         Inventory::read(root);
         Relations::default()

@@ -12,6 +12,7 @@ use crate::spec::GroupSpec;
 
 pub(super) const KIND: Kind = Kind {
     name: "pool",
+    plugins: |root| vec![Pool::read(root).plugin],
     check: |root| {
         Pool::read(root);
         Relations::default()

@@ -12,6 +12,7 @@ use crate::ids::PluginName;
 
 pub(super) const KIND: Kind = Kind {
     name: "resource",
+    plugins: |root| Resources::read(root).0.into_values().map(|it| it.plugin).collect(),
     check: |root| Relations {
         provides: Resources::read(root).0.into_keys().collect(),
         ..Relations::default()

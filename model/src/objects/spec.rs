@@ -6,7 +6,7 @@ use std::fmt;
 use serde_json::Value;
 
 use super::field::{Field, Notes};
-use crate::ids::ObjectKey;
+use crate::ids::{ObjectKey, PluginName};
 use crate::part::Opaque;
 
 /// An entry of the registry.
@@ -14,6 +14,8 @@ pub struct Kind {
     pub name: &'static str,
     /// Reads a document, and reports its problems through the field.
     pub(super) check: fn(&Field<'_>) -> Relations,
+    /// The plugins that a valid document names.
+    pub(super) plugins: fn(&Field<'_>) -> Vec<PluginName>,
 }
 
 /// An object as it was declared.

@@ -17,12 +17,14 @@ const STARTS_WITHIN: Duration = Duration::from_secs(60);
 /// The first manager of every cluster.
 pub(super) const FIRST_MANAGER: u64 = 1;
 
-/// Declares groups that are not there yet, if there are any.
+/// Applies the missing groups, and those other objects that do not exist yet.
 pub(super) async fn declare(missing: &Declared, client: &Client, steps: &mut Steps) -> Result<(), Failure> {
-    if !missing.specs.is_empty() {
-        let reply = missing.commit(client, Some(0)).await?;
-        let names: Vec<&str> = reply.committed.iter().map(|it| it.group.as_str()).collect();
-        steps.done(&format!("committed groups: {}", names.join(", ")));
+    let stored = diagnosis::reads::objects(client, "").await?;
+    let missing = missing.without(&stored.iter().map(|it| it.name.as_str()).collect());
+    if !missing.names().is_empty() {
+        missing.commit(client, Some(0)).await?;
+        let what = if missing.objects.is_empty() { "groups" } else { "objects" };
+        steps.done(&format!("committed {what}: {}", missing.names().join(", ")));
     }
     Ok(())
 }

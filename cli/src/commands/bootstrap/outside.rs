@@ -168,8 +168,12 @@ async fn made(
         }
     }
     let templates = declared.specs.iter().map(|spec| &spec.template);
-    let named: BTreeSet<&str> =
-        templates.flat_map(|it| [it.instance.plugin.lookup(), it.flavor.plugin.lookup()]).collect();
+    let of_objects = Vec::from_iter(declared.objects.iter().flat_map(model::objects::plugins));
+    let named: BTreeSet<&str> = templates
+        .flat_map(|it| [&it.instance.plugin, &it.flavor.plugin])
+        .chain(&of_objects)
+        .map(|it| it.lookup())
+        .collect();
     let first = match &seat.group.allocation {
         Allocation::LogicalIds(ids) => ids.first(),
         Allocation::Size(_) => None,

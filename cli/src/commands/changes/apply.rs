@@ -76,13 +76,9 @@ pub(crate) async fn commit_declared(
 
 impl Declared {
     /// Applies the specs without printing anything. With `if_revision` 0, none of them may exist yet.
-    pub(crate) async fn commit(
-        &self,
-        client: &Client,
-        if_revision: Option<u64>,
-    ) -> Result<pb::CommitReply, Failure> {
+    pub(crate) async fn commit(&self, client: &Client, if_revision: Option<u64>) -> Result<(), Failure> {
         let applied = request::apply(client, &self.request(false, if_revision)).await;
-        Ok(applied.map_err(|it| self.placed(it))?.groups.unwrap_or_default())
+        applied.map(drop).map_err(|it| self.placed(it))
     }
 }
 

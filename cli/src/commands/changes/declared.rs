@@ -166,21 +166,24 @@ impl Declared {
         }
     }
 
-    /// For a command that handles only groups.
-    pub(crate) fn refuse_objects(&self, command: &str) -> Result<(), Failure> {
-        let Some(first) = self.objects.first() else { return Ok(()) };
-        Err(Failure::usage(format!(
-            "`{command}` handles only groups, but the files declare {}",
-            first.key.path()
-        ))
-        .remedy("pass those specs to `infrakit apply`; nothing was changed"))
+    /// The names of the groups, and KIND/NAME of the other objects.
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.specs
+            .iter()
+            .map(|it| it.id.to_string())
+            .chain(self.objects.iter().map(|it| it.key.path()))
+            .collect()
     }
 
-    /// The same without the groups of these names.
+    /// The same without these [names](Self::names).
     pub(crate) fn without(&self, names: &BTreeSet<&str>) -> Self {
         let all = self.specs.iter().cloned().zip(self.parts.iter().cloned());
         let (specs, parts) = all.filter(|(spec, _)| !names.contains(spec.id.as_str())).unzip();
-        Self { specs, parts, objects: self.objects.clone() }
+        Self {
+            specs,
+            parts,
+            objects: self.objects.iter().filter(|it| !names.contains(&*it.key.path())).cloned().collect(),
+        }
     }
 
     /// The objections of plugins, each with its place in the files, as problems of a file are reported.
