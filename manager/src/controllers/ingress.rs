@@ -199,7 +199,7 @@ impl IngressController {
             let steps = inputs.plan();
             let mut changes = steps.records.changes_since(&stored, name);
             // Some may be past holding, which would fail the report. `holds` adds the others.
-            changes.hold.retain(|it| !taken.contains(it));
+            changes.hold.retain(|it| !taken.contains(it) || context.state.can_share_hold(&it.1));
             match context.write(changes).await {
                 Ok(()) => planned.push((name, found, steps, self.drains.remove(name).unwrap_or_default())),
                 Err(why) => results.push((name, Err(why))),

@@ -45,7 +45,8 @@ pub struct ReportedChanges {
     pub missing: Vec<(String, bool)>,
     /// For groups whose size the object has claimed.
     pub resize: Vec<GroupResize>,
-    /// Members that must not be destroyed until the object releases them. A member that is already being destroyed cannot be held.
+    /// Members that must not be destroyed until the object releases them. A member that is already being destroyed can be held
+    /// only while another object holds it.
     pub hold: Vec<(GroupId, InstanceRef)>,
     pub release: Vec<InstanceRef>,
     /// `None` removes a record.

@@ -204,12 +204,11 @@ impl State {
             self.resize_for_object(context, resize)?;
         }
         for (group, member) in &changes.hold {
-            if self
-                .groups
-                .get(group)
+            let stays = self
+                .group(group)
                 .and_then(|it| it.occupied(member))
-                .is_none_or(|it| it.terminating.is_some())
-            {
+                .is_some_and(|it| it.terminating.is_none());
+            if !stays && !self.can_share_hold(member) {
                 return Err(conflict(format!("{member} is being destroyed")));
             }
             object.holds.insert(member.clone());

@@ -208,6 +208,11 @@ impl State {
         self.objects.iter().filter(|(_, it)| it.holds.contains(member)).map(|(key, _)| key)
     }
 
+    /// Whether another object can hold a member whatever its state. While a hold lasts, no call to destroy the member has begun.
+    pub fn can_share_hold(&self, member: &InstanceRef) -> bool {
+        self.level >= 4 && self.holders(member).next().is_some()
+    }
+
     /// The value of a reference that stands in a spec of `within`. `None` if the object that it names does not exist.
     pub fn resolve(
         &self,

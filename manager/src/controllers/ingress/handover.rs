@@ -81,8 +81,8 @@ impl<'a> Heir<'a> {
             .is_some_and(|it| **it != *OFFERED)
     }
 
-    /// Whether the previous owner must still protect a backend that the heir has copied. The heir cannot hold a member whose destroy
-    /// has begun, and does not keep a group from being deleted unless its own spec names that group.
+    /// Whether the previous owner must still protect a backend that the heir has copied. The heir may not hold its member, and
+    /// does not keep a group from being deleted unless its own spec names that group.
     pub(super) fn needs_help_with(&self, id: &str, member: Option<&Member>, state: &State) -> bool {
         let is_protected = |(group, it): &Member| {
             let target = state.owners.get(group).cloned().unwrap_or_else(|| ObjectKey::group(group));

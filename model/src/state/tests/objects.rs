@@ -119,3 +119,25 @@ fn a_secret_that_an_object_refers_to_must_exist_and_cannot_be_removed() {
     machine.apply(pool);
     assert_eq!(why(machine.apply(Change::RemoveSecret { name })), Some(ObjectRefusal::InUse));
 }
+
+#[test]
+fn a_hold_on_a_leaving_member_can_be_shared_until_it_is_released() {
+    let (mut machine, member) = (with_web(), crate::InstanceRef { plugin: "p".into(), id: "i".into() });
+    machine.state.level = 4;
+    machine.apply(declare([object("ingress/heir", json!([{"L4Plugin": "lb"}]))]));
+    std::sync::Arc::make_mut(&mut machine.state.objects[&key("ingress/web")]).holds.insert(member.clone());
+    let hold = report(
+        "ingress/heir",
+        1,
+        ReportedChanges { hold: vec![("web".into(), member.clone())], ..Default::default() },
+    );
+    assert_eq!(machine.apply(hold.clone()), Answer::Done);
+    for name in ["ingress/web", "ingress/heir"] {
+        machine.apply(report(
+            name,
+            1,
+            ReportedChanges { release: vec![member.clone()], ..Default::default() },
+        ));
+    }
+    assert_eq!(why(machine.apply(hold)), Some(ObjectRefusal::Conflict));
+}
