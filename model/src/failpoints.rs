@@ -99,7 +99,7 @@ pub enum Protection {
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
 /// left out together with it.
-pub const PROTECTIONS: [(&str, &[Protection]); 19] = [
+pub const PROTECTIONS: [(&str, &[Protection]); 21] = [
     ("vote-sync", &[Protection::VoteSync]),
     ("barrier+admission", &[Protection::Barrier, Protection::Admission]),
     ("admission", &[Protection::Admission]),
@@ -119,6 +119,8 @@ pub const PROTECTIONS: [(&str, &[Protection]); 19] = [
     ("breaker", &[Protection::Breaker]),
     ("removal-committed", &[Protection::RemovalCommitted]),
     ("quorum-restored", &[Protection::QuorumRestored]),
+    ("data-guard", &[Protection::DataGuard]),
+    ("prune-waits", &[Protection::PruneWaits]),
 ];
 
 /// The failpoints that only the simulation with ground truth notices.

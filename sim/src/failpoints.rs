@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 
 use model::failpoints::{OF_ROLLOUTS, OF_STACKS, PROTECTIONS, Protection};
-use sim::Kind::{Everything, GroundTruth, Healing, Managers, Stacks};
+use sim::Kind::{Everything, GroundTruth, Healing, Managers, Objects, Stacks};
 use sim::{Kind, Plan, run};
 
 /// For each failpoint: the kind of run, its [`Plan::only_faults`], a seed to try first, and a part of the violation that the
@@ -30,6 +30,8 @@ const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUT
     ("breaker", Healing, &[], 502, "while many were ill at once"),
     ("removal-committed", Managers, &[], 501, "while its manager still voted"),
     ("quorum-restored", Managers, &[], 501, "after a broken template"),
+    ("data-guard", Objects, &[], 501, "was replaced by the empty"),
+    ("prune-waits", Objects, &[], 501, "must serve"),
     ("listed-running", GroundTruth, &[], 504, "must serve"),
     ("fresh-health", GroundTruth, &[], 513, "became stable"),
     ("vanished-fails", GroundTruth, &[], 503, "with Vanishes"),

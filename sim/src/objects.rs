@@ -1,13 +1,15 @@
 //! A chain of resources, a group that uses it, an enrollment and an ingress, while leaders are killed.
 //!
 //! Each resource exists once and outlives what depends on it. No member is destroyed while requests can reach it, and the load
-//! balancer always serves enough members.
+//! balancer always serves enough members, also when the group and the ingress are renamed with a prune. A volume survives its
+//! absence from listings and an order to replace it.
 
 use std::time::Duration;
 
-use model::command::{Declaration, Origin};
+use model::command::{Declaration, MemberOrder, Order, Origin};
 use model::draft::{self, Yaml};
-use model::{Change, ObjectKey};
+use model::objects::change::PruneRequest;
+use model::{Change, ObjectKey, Revision};
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
@@ -18,6 +20,7 @@ use crate::story::{Run, Story};
 
 const SIZE: usize = 4;
 const STEP_TIMEOUT: Duration = Duration::from_secs(600);
+const VOLUME: &str = "resource.base.volume";
 /// Each depends on the one before it.
 const CHAIN: [&str; 3] = ["resource.base.vpc", "resource.base.net", "web"];
 
@@ -25,6 +28,7 @@ fn stack(version: u64, surge: u64, unavailable: u64) -> String {
     format!(
         r#"[{{kind: resource, metadata: {{name: base}}, properties: {{
               vpc: {{plugin: ours/a}},
+              volume: {{plugin: ours/a, HoldsData: true}},
               net: {{plugin: ours/a, properties: {{vpc: "@depend('vpc/ID')@"}}}},
               extra: {{plugin: ours/a, properties: {{net: "@depend('net/ID')@", version: {version}}}}}}}}},
             {{kind: group, metadata: {{name: web}}, properties: {{
@@ -39,6 +43,27 @@ fn stack(version: u64, surge: u64, unavailable: u64) -> String {
     )
 }
 
+fn key(name: &str) -> ObjectKey {
+    model::objects::key(name).expect("a key")
+}
+
+fn apply(text: &str, prune: Option<PruneRequest>) -> Change {
+    let draft = draft::read("stack", format!("---\n{text}").as_bytes(), Yaml::Unsaid)
+        .unwrap_or_else(|problems| panic!("{problems}"));
+    let origin = Origin { apply_set: "site".to_owned(), ..Origin::default() };
+    let groups = draft
+        .specs
+        .into_iter()
+        .map(|it| Declaration { origin: origin.clone(), ..Declaration::of(it) })
+        .collect();
+    Change::DeclareObjects {
+        objects: draft.objects.into_iter().map(Into::into).collect(),
+        groups,
+        origin,
+        prune,
+    }
+}
+
 impl Story {
     pub(crate) async fn run_objects(mut self) -> Run {
         let mut cluster = self.found().await;
@@ -46,33 +71,15 @@ impl Story {
         cluster.provider().boots = BOOTS;
         let (balancer, mut damage) = (cluster.outside.balancers[0].clone(), Damage::none());
         let surge = raft::between(0, 2);
-        let (unavailable, mut keys) = (raft::between(u64::from(surge == 0), 1), Vec::new());
+        let unavailable = raft::between(u64::from(surge == 0), 1);
         for version in 1..=3 {
-            let draft = draft::read(
-                "stack",
-                format!("---\n{}", stack(version, surge, unavailable)).as_bytes(),
-                Yaml::Unsaid,
-            );
-            let draft = draft.unwrap_or_else(|problems| panic!("{problems}"));
-            keys = draft
-                .objects
-                .iter()
-                .map(|it| it.key.clone())
-                .chain([ObjectKey::group(&"web".into())])
-                .collect();
-            let groups = draft.specs.into_iter().map(Declaration::of).collect();
-            let objects = draft.objects.into_iter().map(Into::into).collect();
-            self.propose(
-                &mut cluster,
-                Change::DeclareObjects { prune: None, objects, groups, origin: Origin::default() },
-            )
-            .await;
-            // The members, their entries and three resources, of which one is replaced in each version.
+            self.propose(&mut cluster, apply(&stack(version, surge, unavailable), None)).await;
+            // The members, their entries and four resources, of which one is replaced in each version.
             let is_whole = |cluster: &Cluster| {
                 let provider = cluster.provider();
-                let created = provider.instances.len() == 2 + version as usize * (2 * SIZE + 1);
+                let created = provider.instances.len() == 3 + version as usize * (2 * SIZE + 1);
                 created
-                    && provider.existing().count() == 2 * SIZE + 3
+                    && provider.existing().count() == 2 * SIZE + 4
                     && balancer.lock().expect("the balancer").serving() == SIZE
             };
             self.until_despite_kills(&mut cluster, &mut damage, "the stack is whole", |it| {
@@ -81,6 +88,18 @@ impl Story {
             .await;
             balancer.lock().expect("the balancer").least = SIZE - unavailable as usize;
         }
+        self.endanger_volume(&mut cluster, &mut damage).await;
+        let keys = vec![(key("group/web"), Revision(3)), (key("ingress/web"), Revision(1))];
+        let renamed = stack(3, surge, unavailable).replace("web", "shop");
+        self.propose(&mut cluster, apply(&renamed, Some(PruneRequest { keys, allow_data_loss: false })))
+            .await;
+        let is_pruned = |it: &Cluster| {
+            it.leaders_view().is_some_and(|(it, _)| {
+                it.group(&"web".into()).is_none() && !it.objects.contains_key(&key("ingress/web"))
+            })
+        };
+        self.until_despite_kills(&mut cluster, &mut damage, "the old names are pruned", is_pruned).await;
+        let keys = ["resource/base", "group/shop", "enrollment/shares", "ingress/shop"].map(key).into();
         balancer.lock().expect("the balancer").least = 0;
         self.propose(&mut cluster, Change::DeleteObjects { keys, orphan: false }).await;
         let is_empty = |cluster: &Cluster| {
@@ -99,6 +118,27 @@ impl Story {
                 .chain(balancer.route.as_ref().map(|_| "the route is left".to_owned())),
         );
         run
+    }
+
+    async fn endanger_volume(&mut self, cluster: &mut Cluster, damage: &mut Damage) {
+        let Some(instance) =
+            cluster.provider().existing().find(|it| it.group() == VOLUME).map(|it| it.at.clone())
+        else {
+            return;
+        };
+        let until = Instant::now() + Duration::from_millis(raft::between(5000, 60_000));
+        if raft::between(0, 1) == 0 {
+            self.count("a volume that is not listed");
+            cluster.provider().hidden.insert(instance, until);
+        } else {
+            self.count("an order to replace a volume");
+            self.submit(
+                cluster,
+                Change::Member(MemberOrder { group: VOLUME.into(), instance, order: Order::Replace }),
+            )
+            .await;
+        }
+        self.until_despite_kills(cluster, damage, "the time has passed", |_| Instant::now() > until).await;
     }
 
     async fn until_despite_kills(
@@ -133,6 +173,7 @@ fn wrong_lives(all: &[Instance]) -> Vec<String> {
         .filter(|it| it.gone_at.is_none())
         .map(|it| format!("{} of {} is left", it.at, it.group()))
         .collect();
+    wrong.extend(of(VOLUME).skip(1).map(|it| format!("the volume was replaced by the empty {}", it.at)));
     for (used, user) in [(CHAIN[0], CHAIN[1]), (CHAIN[1], "resource.base.extra"), (CHAIN[1], CHAIN[2])] {
         let [only] = Vec::from_iter(of(used))[..] else {
             wrong.push(format!("{used} was created {} times", of(used).count()));

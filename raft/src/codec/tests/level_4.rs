@@ -1,6 +1,8 @@
 //! What feature level 4 can write.
 
-use model::command::{Machine, MemberOrder, MemberRole, Order, Verb};
+use model::command::{Machine, MemberOrder, MemberRole, Order, Origin, Verb};
+use model::objects::ObjectSpec;
+use model::objects::change::{ObjectDeclaration, ObjectReport, PruneRequest, ReportedChanges};
 use model::report::Adoption;
 use model::{Answer, NodeId, Refusal};
 
@@ -18,7 +20,7 @@ pub(super) fn changes() -> Vec<Change> {
     let ready = Fact::Ready { slot: Slot::Ordinal(0), instance: of_compute("i-1") };
     let draining = Fact::DrainingForRestart { instance: of_compute("i-1") };
     let next = Declaration::of(spec("web", "v2", Allocation::Size(1)));
-    vec![
+    [
         Change::Bootstrap {
             cluster: "c".into(),
             lineage: 1,
@@ -42,6 +44,56 @@ pub(super) fn changes() -> Vec<Change> {
         }),
         Change::Report(Report::new(key, Revision(2), Term(1)).with_facts([draining])),
     ]
+    .into_iter()
+    .chain(changes_of_objects())
+    .collect()
+}
+
+fn changes_of_objects() -> Vec<Change> {
+    let key = |name| model::objects::key(name).expect("a key");
+    let declare = |name, repair, prune| {
+        let spec = ObjectSpec {
+            key: key(name),
+            document: model::Opaque::from_json("{}"),
+            relations: Default::default(),
+        };
+        let origin = Origin { note: "why".into(), apply_set: "prod".into() };
+        Change::DeclareObjects {
+            objects: vec![ObjectDeclaration { repair, ..spec.into() }],
+            groups: Vec::new(),
+            origin,
+            prune,
+        }
+    };
+    let changes = ReportedChanges {
+        declare: vec![spec("disk", "v1", Allocation::Size(1))],
+        amend: vec![spec("disk", "v2", Allocation::Size(1))],
+        holds_data: vec![("disk".into(), true)],
+        missing: vec![("disk".into(), true)],
+        ..Default::default()
+    };
+    let prune = PruneRequest { keys: vec![(key("pool/old"), Revision(1))], allow_data_loss: true };
+    vec![
+        declare("pool/old", false, None),
+        declare("resource/base", false, None),
+        declare("resource/base", true, Some(prune)),
+        Change::ReportObject(ObjectReport {
+            key: key("resource/base"),
+            revision: Revision(2),
+            term: Term(1),
+            changes,
+        }),
+        Change::Object { key: key("resource/base"), verb: Verb::Pause },
+        Change::SetProtection { key: key("resource/base"), protected: true },
+        Change::DeleteObjects { keys: vec![key("resource/base")], orphan: false },
+        Change::FinishPrune { id: model::LogIndex(1) },
+        Change::DecideRollout { group: "web".into(), promotes: true, revision: Revision(9) },
+        Change::Member(MemberOrder {
+            group: "web".into(),
+            instance: of_compute("i-9"),
+            order: Order::ConfirmLoss,
+        }),
+    ]
 }
 
 #[test]
@@ -52,4 +104,6 @@ fn the_changes_set_the_new_fields() {
     assert!(state.group(&"web".into()).expect("the group").care.mark(&of_compute("i-1")).needs_activation);
     assert!(state.leaving.contains_key(&NodeId(2)));
     assert!(state.answers.iter().any(|(_, it)| matches!(it, Answer::Refused(Refusal::LastManagers { .. }))));
+    assert_eq!((state.prunes.len(), state.protected.len(), state.missing_data.len()), (1, 1, 1));
+    assert!(state.objects.values().any(|it| it.repairs && it.paused.is_some() && it.history.len() == 1));
 }
