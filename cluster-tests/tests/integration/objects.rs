@@ -2,9 +2,13 @@
 
 mod autoscaler;
 mod creators;
+mod data;
+mod every_kind;
+mod guards;
 mod ingress;
 mod observers;
 mod proxies;
+mod prune;
 mod routes;
 
 use cluster_tests::{Cluster, group, until};

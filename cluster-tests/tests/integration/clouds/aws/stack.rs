@@ -227,3 +227,61 @@ async fn a_change_of_a_listener_never_removes_its_authentication() {
     assert!(error.class == spi::Class::InvalidSpec && error.message.contains("other actions"), "{error}");
     assert_eq!(listener().await, changed);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto: ./deploy/test aws"]
+async fn rules_tags_and_sizes_change_in_place_and_drift_is_repaired() {
+    let (mut cloud, cluster) = (Cloud::start("aws"), Cluster::of(1).await);
+    let first =
+        stack(&cloud.vpc("10.0").await.image).replace("  volume:\n", "  volume:\n    tags: {old: a}\n");
+    cloud.use_policies(&["instances", "resources"], &[]).await;
+    let _plugin = cloud.plugin(&cluster.plugins_dir(), &["listing-lag=1s", "listing-interval=500ms"]).await;
+    let rule = |port| json!({"IpPermissions": [{"IpProtocol": "tcp", "FromPort": port, "ToPort": port, "IpRanges": [{"CidrIp": "10.0.0.0/8"}]}]});
+    let with_rules = |port| {
+        let rules = format!(
+            "AuthorizeSecurityGroupIngressInput: {0}, AuthorizeSecurityGroupEgressInput: {0}",
+            rule(port)
+        );
+        first.replace("Description: web}", &format!("Description: web}}, {rules}"))
+    };
+    apply(&cluster, &with_rules(80));
+    let id = |name: &str| {
+        let all = describe(&cluster, "resource/base");
+        all["items"].as_array().and_then(|all| all.iter().find(|it| it["name"] == name)).expect("an item")["instance"]["ID"].clone()
+    };
+    let (firewall, volume) = (id("firewall"), id("volume"));
+    let ports = async || {
+        let all = cloud.aws("ec2.describe_security_groups", json!({"GroupIds": [firewall]})).await;
+        let lists = ["IpPermissions", "IpPermissionsEgress"]
+            .map(|it| all["SecurityGroups"][0][it].as_array().expect("rules"));
+        Value::from_iter(lists.into_iter().flatten().map(|it| it["FromPort"].clone()))
+    };
+    assert_eq!(ports().await, json!([80, 80]));
+
+    let second = with_rules(443).replace("Size: 7", "Size: 9").replace("old: a", "new: b");
+    assert!(apply(&cluster, &second).contains("update firewall in place"));
+    let found = &cloud.aws("ec2.describe_volumes", json!({"VolumeIds": [volume]})).await["Volumes"][0];
+    let has_tag = |key| found["Tags"].as_array().expect("tags").iter().any(|it| it["Key"] == key);
+    assert!(found["Size"] == 9 && has_tag("new") && !has_tag("old"), "{found}");
+    assert_eq!(ports().await, json!([443, 443]));
+
+    cloud
+        .aws(
+            "ec2.authorize_security_group_ingress",
+            json!({"GroupId": firewall, "IpPermissions": rule(22)["IpPermissions"]}),
+        )
+        .await;
+    until("the drift shows", async || {
+        (describe(&cluster, "resource/base")["state"] == "Stalled").then_some(())
+    })
+    .await;
+    assert!(
+        run(&cluster, 2, "plan - --detailed-exitcode", &second)
+            .contains("`tcp 22 10.0.0.0/8` is not in the spec")
+    );
+    apply(&cluster, &second);
+    assert_eq!(ports().await, json!([443, 443]));
+    assert!(
+        run(&cluster, 65, "apply -", &second.replace("10.9.1.0", "10.8.1.0")).contains("outside its VPC")
+    );
+}
