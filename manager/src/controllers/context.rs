@@ -102,7 +102,9 @@ impl GroupView {
             _ => status.summary,
         };
         let instance = only.and_then(|it| self.listed(&it.instance)).cloned();
-        Item { group: Some(id.clone()), instance, ..progress.of(name, message) }
+        let awaits_consent =
+            seen.is_some_and(|(_, plan)| plan.waits.iter().any(|it| matches!(it, Wait::HoldsData { .. })));
+        Item { group: Some(id.clone()), instance, awaits_consent, ..progress.of(name, message) }
     }
 }
 

@@ -47,6 +47,7 @@ impl Progress {
             group: None,
             instance: None,
             is_cleanup: false,
+            awaits_consent: false,
         }
     }
 }
@@ -62,6 +63,8 @@ pub(crate) struct Item {
     pub(crate) instance: Option<Arc<Instance>>,
     /// It has left the spec, and waits to be destroyed. A prune does not wait for it, because it may be waiting for the prune.
     pub(crate) is_cleanup: bool,
+    /// A stored change destroys its data as soon as an operator confirms that.
+    pub(crate) awaits_consent: bool,
 }
 
 #[derive(Debug, Clone, Default)]

@@ -47,7 +47,10 @@ impl Pool {
         let Observer { plugin, select, .. } = Observer::read(&field, &options);
         let number = |name| field.get(name).number(0, GroupSpec::MOST_MEMBERS).unwrap_or(0);
         Self {
-            holds_data: field.get("HoldsData").flag().unwrap_or_else(|| is_data_type(&plugin)),
+            holds_data: field
+                .get("HoldsData")
+                .flag()
+                .unwrap_or_else(|| is_data_type(&plugin.subtype().into())),
             plugin,
             instance: owned::read_instance(&field, &select),
             count: number("count"),

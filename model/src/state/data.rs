@@ -17,7 +17,7 @@ use crate::objects::change::ReportedChanges;
 use crate::objects::{Target, owned, reference};
 
 impl GroupState {
-    /// Whether the member's data is guarded. An instance that has never been ready has no data.
+    /// Whether the member's data is guarded. One that has never been ready may be replaced, or a failed creation would stay for ever.
     pub fn has_data_on(&self, member: &InstanceRef) -> bool {
         self.holds_data
             && self.lifecycle != Lifecycle::Destroying
@@ -30,8 +30,9 @@ impl GroupState {
         !bounds.allows_data_loss && self.has_data_on(member)
     }
 
+    /// An adopted instance can have data although it has not been ready here.
     fn has_data(&self) -> bool {
-        self.holds_data && self.members().any(|it| self.has_data_on(it))
+        self.holds_data && self.lifecycle != Lifecycle::Destroying && self.running() > 0
     }
 }
 
@@ -45,7 +46,7 @@ impl State {
     }
 
     /// Whether an operator has confirmed a loss of data for the group's owner. Deletion protection overrides that.
-    pub(super) fn allows_data_loss_in(&self, group: &GroupId) -> bool {
+    pub fn allows_data_loss_in(&self, group: &GroupId) -> bool {
         self.owners
             .get(group)
             .filter(|it| !self.protected.contains(*it))

@@ -78,7 +78,7 @@ impl State {
         Ok(Answer::Done)
     }
 
-    pub(super) fn begin_deletion(
+    fn begin_deletion(
         &mut self,
         context: &mut Context<'_>,
         key: &ObjectKey,

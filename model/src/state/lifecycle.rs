@@ -24,7 +24,10 @@ impl State {
             Spec::Group(spec) => {
                 let committed = self.declare_group(context, spec, item);
                 self.spare_from_prunes(context, &ObjectKey::group(&spec.id));
-                self.end_restore_hold(&spec.id);
+                // An owned group is declared by its controller, not by an operator.
+                if !self.owners.contains_key(&spec.id) {
+                    self.end_restore_hold(&spec.id);
+                }
                 self.move_to_apply_set(&spec.id, &item.origin.apply_set);
                 if item.ignores_windows {
                     self.ignore_windows(context, &spec.id);

@@ -1,6 +1,7 @@
 //! Stores a prune with its apply, and carries it out when the applied specs serve. Since feature level 4.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::State;
 use super::context::Context;
@@ -83,12 +84,10 @@ impl State {
         self.check_prunable(context, &keys, request.allow_data_loss)?;
         self.prunes = self.prunes.clone().into_iter().filter(|(_, it)| it.apply_set != apply_set).collect();
 
-        // A successor cannot serve before it has its predecessor's claims. The controllers hand routes and sizes over without a gap.
-        let claims = |key| self.objects.get(key).into_iter().flat_map(|it| &it.spec.relations.claims);
-        let taken = BTreeSet::from_iter(applied.iter().flat_map(claims));
-        let (superseded, waiting): (Vec<_>, Vec<_>) =
-            keys.iter().partition(|key| claims(key).any(|it| taken.contains(it)));
-        superseded.into_iter().try_for_each(|it| self.begin_deletion(context, it, false))?;
+        for (old, new) in self.renames(&keys, applied) {
+            self.rename(context, &old, &new);
+        }
+        let waiting = Vec::from_iter(keys.iter().filter(|it| self.declared(it).is_some()));
         if waiting.is_empty() {
             return Ok(());
         }
@@ -102,6 +101,33 @@ impl State {
         context.emit(None, Kind::PruneScheduled, what);
         self.prunes.insert(context.log.index, prune);
         Ok(())
+    }
+
+    /// The pruned objects whose claims one new object takes, each with that object. It could not serve beside its predecessor.
+    fn renames(&self, pruned: &[ObjectKey], applied: &BTreeSet<ObjectKey>) -> Vec<(ObjectKey, ObjectKey)> {
+        let claims = |key| self.objects.get(key).into_iter().flat_map(|it| &it.spec.relations.claims);
+        let claimants =
+            BTreeMap::from_iter(applied.iter().flat_map(|key| claims(key).map(move |it| (it, key))));
+        let (mut renames, mut taken) = (Vec::new(), BTreeSet::new());
+        for old in pruned {
+            let heirs = BTreeSet::from_iter(claims(old).filter_map(|it| claimants.get(it).copied()));
+            if let [new] = Vec::from_iter(heirs)[..]
+                && self.objects[new].records.is_empty()
+                && taken.insert(new)
+            {
+                renames.push((old.clone(), new.clone()));
+            }
+        }
+        renames
+    }
+
+    /// With the records of its predecessor, the controller treats the rename like any other change of the spec.
+    fn rename(&mut self, context: &mut Context<'_>, from: &ObjectKey, to: &ObjectKey) {
+        let old = self.objects[from].clone();
+        let new = Arc::make_mut(&mut self.objects[to]);
+        (new.records, new.holds, new.paused) = (old.records.clone(), old.holds.clone(), old.paused.clone());
+        new.formerly_used.extend(old.formerly_used.iter().chain(&old.spec.relations.uses).cloned());
+        self.remove_object(context, from, &format!("renamed to {}", to.path()));
     }
 
     pub(super) fn finish_prune(

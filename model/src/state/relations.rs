@@ -77,8 +77,7 @@ impl State {
         specs: impl Iterator<Item = &'a ObjectSpec>,
     ) -> Result<(), Refusal> {
         let mut claimants: BTreeMap<&str, Vec<&ObjectKey>> = BTreeMap::new();
-        // An object that is being deleted hands its claims over.
-        for (key, object) in self.objects.iter().filter(|(_, it)| !it.deleting || self.level < 4) {
+        for (key, object) in &self.objects {
             object.spec.relations.claims.iter().for_each(|it| claimants.entry(it).or_default().push(key));
         }
         let suspects = self.near_cycles();

@@ -68,7 +68,9 @@ pub(super) async fn until_begun(
         if began.elapsed() > timeout {
             return Err(Failure::new(format!("the prune has not begun within {timeout:?}"))
                 .cause(pending.waiting_for)
-                .remedy("the managers keep waiting; `infrakit status` shows the prune")
+                .remedy(
+                    "the managers keep waiting, as `infrakit status` shows; `infrakit delete` does not wait",
+                )
                 .exit(report::DEADLINE));
         }
         if pending.waiting_for != shown && !pending.waiting_for.is_empty() {

@@ -45,16 +45,14 @@ async fn a_saved_plan_renames_a_whole_stack_at_its_size() {
             group(name, 1, &format!(r#""@depend('base/{name}/ID')@""#)).replace("Size: 1", "Min: 1, Max: 9");
         format!(
             "{web}---\n{}---\nkind: resource\nmetadata: {{name: base}}\nproperties: {{{name}: {{plugin: simulator/net}}}}\n",
-            ingress::spec("web", "lb1", 80)
-                .replace("web", name)
-                .replace(&format!("name: {name}"), "name: site")
+            ingress::spec("web", "lb1", 80).replace("web", name)
         )
     };
     run(&cluster, 0, &format!("{PRUNE} --wait"), &stack("old"));
     run(&cluster, 0, "group scale old 3 --wait", "");
     let saved = run(&cluster, 0, "plan - --applyset prod --prune --out -", &stack("new"));
     run(&cluster, 0, "apply --plan - --wait --timeout 120s", &saved);
-    assert_eq!(names(&cluster), "group/new ingress/site resource/base ");
+    assert_eq!(names(&cluster), "group/new ingress/new resource/base ");
     assert_eq!((instances(&cluster, "compute").await.len(), instances(&cluster, "net").await.len()), (3, 1));
     assert_refused(&cluster, 5, "apply --plan -", &saved, "out of date");
 }

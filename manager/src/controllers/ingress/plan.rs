@@ -434,9 +434,13 @@ mod tests {
 
     #[test]
     fn after_a_restore_only_the_lost_backends_of_an_exclusive_route_are_taken_over() {
-        let backends = ["lost", "stray"].map(|id| Backend { id: id.into(), ..Backend::default() });
+        let backends =
+            [("lost", "10.0.0.1"), ("stray", "10.0.0.1"), ("elsewhere", "10.0.0.2")].map(|(id, address)| {
+                Backend { id: id.into(), address: address.into(), state: BackendState::Serving }
+            });
         let actual = BalancerState { backends: [(80, backends.into())].into(), ..Default::default() };
-        let wanted = WantedEntry { listed: Some(["stray".to_owned()].into()), ..routed_web() };
+        let wanted =
+            WantedEntry { listed: Some([("stray".into(), "10.0.0.1".into())].into()), ..routed_web() };
         let now = State::default().lineages.now;
         for (ownership, recorded) in [
             (Some(Ownership::Exclusive(now + 1)), &["lost", "web"][..]),

@@ -1,11 +1,12 @@
 //! Derives the routes and backends that the load balancers should have from the spec, the groups and the route sources.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::failpoints::{Protection, is_left_out};
 use model::objects::ingress::{Entry, Ingress};
-use model::observed::Service;
+use model::observed::{Item as Instance, Service};
 use model::{Health, InstanceRef, Observed, PluginName};
 use spi::{HealthCheck, Location, Route};
 use tokio::time::Instant;
@@ -159,14 +160,28 @@ impl Sources {
     }
 
     /// The route may have led to any group since the backup, so this has every instance of the plugins.
-    fn listed<W: World>(&mut self, entry: &Entry, context: &mut Context<W>) -> Option<BTreeSet<String>> {
-        let mut ids = BTreeSet::new();
+    fn listed<W: World>(
+        &mut self,
+        entry: &Entry,
+        context: &mut Context<W>,
+    ) -> Option<BTreeMap<String, String>> {
+        let mut ids = BTreeMap::new();
         for source in &entry.groups {
             let plugin = context.state.group(&source.group)?.spec.template.instance.plugin.clone();
             let listing = context.listing(&plugin).ok().filter(|it| it.unreachable.is_empty())?;
-            ids.extend(listing.items.values().filter_map(|it| self.selector.key(it).ok()));
+            ids.extend(
+                listing
+                    .items
+                    .values()
+                    .filter_map(|it| Some((self.selector.key(it).ok()?, self.address_of(it)))),
+            );
         }
         Some(ids).filter(|it| !it.is_empty())
+    }
+
+    fn address_of(&mut self, listed: &Arc<Instance>) -> String {
+        self.addresses
+            .get(listed, || Location::of(&listed.unpack()).addresses.into_iter().next().unwrap_or_default())
     }
 
     fn add_members(&mut self, view: &GroupView, entry: &mut WantedEntry, wanted: &mut Wanted) {
@@ -193,12 +208,10 @@ impl Sources {
             };
             match listed.map(|it| (self.selector.key(it), it)) {
                 Some((Ok(id), listed)) => {
-                    let located =
-                        || Location::of(&listed.unpack()).addresses.into_iter().next().unwrap_or_default();
                     let address = if id.parse::<std::net::IpAddr>().is_ok() {
                         id.clone()
                     } else {
-                        self.addresses.get(listed, located)
+                        self.address_of(listed)
                     };
                     entry.backends.insert(id, (address, Some((group.clone(), instance.clone()))));
                     continue;

@@ -33,8 +33,8 @@ pub(super) struct WantedEntry {
     pub(super) groups: BTreeSet<GroupId>,
     /// How many members of those groups must serve: their sizes, less `MaxUnavailable`.
     pub(super) floor: usize,
-    /// After a restore: the IDs of all instances that the groups' plugins list. `None` until their listings are complete.
-    pub(super) listed: Option<BTreeSet<String>>,
+    /// After a restore: the address of each instance that the groups' plugins list, by ID. `None` until their listings are complete.
+    pub(super) listed: Option<BTreeMap<String, String>>,
     /// By ID, each with its address.
     pub(super) backends: BTreeMap<String, (String, Option<Member>)>,
 }

@@ -194,11 +194,15 @@ impl<'a> Planner<'a> {
         {
             return Some(format!("it must be replaced, but {} uses it", user.path()));
         }
-        let holds_data =
-            self.records[name].holds_data || self.wanted.0.get(name).is_some_and(|it| it.holds_data);
-        (holds_data && !self.object.allows_data_loss).then(|| {
+        self.needs_consent(name, view).then(|| {
             "it holds data, so it is not destroyed; save the data, then apply the spec with --allow-data-loss".to_owned()
         })
+    }
+
+    fn needs_consent(&self, name: &str, view: &GroupView) -> bool {
+        let holds_data =
+            self.records[name].holds_data || self.wanted.0.get(name).is_some_and(|it| it.holds_data);
+        holds_data && !self.state.allows_data_loss_in(&view.state.spec.id)
     }
 
     fn destroy_outdated(&mut self) {
@@ -216,7 +220,7 @@ impl<'a> Planner<'a> {
             let item = if view.state.lifecycle == Lifecycle::Destroying {
                 view.item(name)
             } else if let Some(why) = objections.get(name) {
-                Progress::Stalled.of(name, why)
+                Item { awaits_consent: self.needs_consent(name, view), ..Progress::Stalled.of(name, why) }
             } else if let Some(blocked) = objections.keys().next() {
                 // Its dependents must not be destroyed for a change that may never happen.
                 wait(format!("nothing is destroyed until `{blocked}` can be"))

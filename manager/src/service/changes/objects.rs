@@ -35,7 +35,9 @@ impl Service {
             previews.extend(join_all(pending).await);
         }
         let (mut changes, mut problems, mut absent) = (Vec::new(), Vec::new(), Vec::new());
-        for (ObjectDeclaration { spec, repair, .. }, preview) in objects.iter_mut().zip(previews) {
+        for (ObjectDeclaration { spec, repair, allow_data_loss, .. }, preview) in
+            objects.iter_mut().zip(previews)
+        {
             let (name, stored) = (spec.key.path(), before.objects.get(&spec.key));
             let named = |list: &[String]| {
                 list.iter().map(|it| format!("{name}: {}", self.world.redact(it))).collect::<Vec<_>>()
@@ -47,6 +49,14 @@ impl Service {
             );
             problems.extend(named(&preview.problems));
             absent.extend(named(&preview.absent));
+            let status = stored.and_then(|it| self.assessments.current_status(it));
+            let pending = status.iter().flat_map(|it| &it.items).filter(|it| it.awaits_consent);
+            let mut warnings = Vec::from_iter(pending.map(|it| {
+                format!("with --allow-data-loss, an earlier change destroys the data of {}", it.name)
+            }));
+            // A confirmation covers only the objects whose plan shows a loss.
+            *allow_data_loss &= !preview.data_loss.is_empty() || !warnings.is_empty();
+            warnings.extend(preview.absent);
             *repair = preview.has_drift;
             let unchanged = unchanged.filter(|_| !preview.has_drift);
             changes.push(pb::ObjectChange {
@@ -55,7 +65,7 @@ impl Service {
                 unchanged: unchanged.is_some(),
                 actions: if unchanged.is_some() { Vec::new() } else { preview.actions },
                 data_loss: preview.data_loss,
-                warnings: named(&preview.absent),
+                warnings: named(&warnings),
                 name,
             });
         }

@@ -15,6 +15,7 @@ mod managers;
 mod presence;
 mod replacement;
 mod resize;
+mod restore;
 mod rollout;
 mod tombstones;
 mod zones;

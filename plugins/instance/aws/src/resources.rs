@@ -84,6 +84,9 @@ impl Instances for Resources {
         let mut requests = shared.definition.read(&spec.properties)?;
         let mut tags = shared.account.tags_for(&requests.tags, &spec, call);
         tags.extend((!requests.steps.is_empty()).then(|| (SETUP_TAG.to_owned(), "pending".to_owned())));
+        tags.extend(
+            requests.rules(&rules::OUTGOING).map(|_| (rules::RESTRICTED_TAG.to_owned(), "true".to_owned())),
+        );
         tags::checked(&tags)?;
         let generated = spec.name(call).as_str().replace("instance-", "infrakit-");
         shared.definition.complete(&mut requests.create, &generated, &client_token(&spec, call), &tags);

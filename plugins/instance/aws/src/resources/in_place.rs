@@ -95,12 +95,21 @@ fn can_change(subtype: &str, mut from: Requests, to: &Requests) -> bool {
 /// Missing rules come first, so that traffic which both specs allow is never blocked.
 fn correct_rules(id: &str, actual: &Value, from: &Requests, to: &Requests) -> Vec<Correction> {
     let (mut missing, mut surplus) = (Vec::new(), Vec::new());
+    let keeps_default = !tags::read(&actual["TagSet"]).contains_key(rules::RESTRICTED_TAG);
     let initial_ipv4 = Rules::from_iter(rules::initial_outgoing().pop_first());
     for (direction, initial) in [(INCOMING, Rules::new()), (OUTGOING, initial_ipv4)] {
         // A direction that has left the spec returns to what a new security group has.
         let wanted = to.rules(&direction).or_else(|| from.rules(&direction).map(|_| initial));
         let Some(wanted) = wanted.filter(rules::are_comparable) else { continue };
-        let listed = rules::read(&actual[direction.listed]);
+        let mut listed = rules::read(&actual[direction.listed]);
+        if let Some(before) =
+            from.rules(&direction).filter(|_| keeps_default && direction.name == OUTGOING.name)
+        {
+            let default = rules::initial_outgoing();
+            listed.retain(|it, _| {
+                !default.contains_key(it) || before.contains_key(it) || wanted.contains_key(it)
+            });
+        }
         for (these, others, list, fault, operation) in [
             (&wanted, &listed, &mut missing, "missing", direction.authorize),
             (&listed, &wanted, &mut surplus, "not in the spec", direction.revoke),
@@ -150,7 +159,11 @@ impl Resources {
                 return Err(failure.error);
             }
         }
-        Ok(definition.service.tag(account, id, &to.tags).await?)
+        let mut tags = to.tags.clone();
+        if from.rules(&OUTGOING).is_none() && to.rules(&OUTGOING).is_some() {
+            tags.insert(rules::RESTRICTED_TAG.to_owned(), "true".to_owned());
+        }
+        Ok(definition.service.tag(account, id, &tags).await?)
     }
 
     /// EC2 would refuse the new subnet only after the old one is gone.
@@ -167,6 +180,27 @@ impl Resources {
         match blocks.any(|it| it.parse::<IpNet>().is_ok_and(|it| it.contains(&range))) {
             true => Ok(()),
             false => Err(invalid(format!("is outside its VPC, which has {}", text(&vpc["CidrBlock"])))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_of_an_earlier_release_keeps_the_default_outgoing_rule() {
+        let rule = |range| json!({"IpProtocol": "-1", "IpRanges": [{"CidrIp": range}]});
+        let spec = json!({
+            "CreateSecurityGroupInput": {"Description": "d"},
+            "AuthorizeSecurityGroupEgressInput": {"IpPermissions": [rule("10.0.0.0/8")]},
+        });
+        let definition = super::super::all().find(|it| it.subtype == "ec2-securitygroup").expect("the type");
+        let spec = definition.read(&model::Opaque::from_json(spec.to_string())).expect("valid properties");
+        for (tag, corrections) in [("other", 0), (rules::RESTRICTED_TAG, 1)] {
+            let rules = [rule("10.0.0.0/8"), rule("0.0.0.0/0")];
+            let actual = json!({"IpPermissionsEgress": rules, "TagSet": [{"Key": tag, "Value": "true"}]});
+            assert_eq!(correct_rules("sg-1", &actual, &spec, &spec).len(), corrections);
         }
     }
 }

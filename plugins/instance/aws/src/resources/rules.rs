@@ -8,6 +8,10 @@ use serde_json::{Value, json};
 
 use crate::wire::{items, text};
 
+/// Marks a security group whose declared outgoing rules have replaced EC2's default. Releases before 0.5.0 left that default in
+/// place, and machines may depend on it.
+pub(super) const RESTRICTED_TAG: &str = "infrakit.aws.restricted";
+
 pub(super) struct Direction {
     pub(super) name: &'static str,
     pub(super) authorize: &'static str,
