@@ -28,6 +28,8 @@ pub(crate) mod recover;
 pub(crate) mod restore;
 pub(crate) mod rollout;
 pub(crate) mod schema;
+#[cfg(feature = "screen")]
+mod screen;
 pub(crate) mod secret;
 mod served;
 pub(crate) mod status;
@@ -44,7 +46,7 @@ pub(crate) mod why;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::future::Future;
-use std::io::{IsTerminal, Read, Write};
+use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -60,6 +62,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::contexts;
 use crate::global::{Global, LogFormat, PluginsFlag};
+use crate::input::read_file;
 use crate::output;
 use crate::report::{self, Failure};
 use crate::token_login;
@@ -273,39 +276,6 @@ pub(crate) async fn plugin_of_kind(
     Err(Failure::usage(format!("plugin `{name}` does not implement {interface}"))
         .cause(hello.lacks(interface, name.subtype()))
         .remedy("run `infrakit plugin ls` to list each plugin's interfaces"))
-}
-
-/// The name and content of a file, or of the standard input for `-`.
-pub(crate) fn read_file(path: &Path) -> Result<(String, Vec<u8>), Failure> {
-    read_file_within(path, model::draft::LARGEST_FILE)
-}
-
-/// Stops reading at `limit`, and refuses a larger file. A template that was cut off could still render.
-pub(crate) fn read_file_within(path: &Path, limit: usize) -> Result<(String, Vec<u8>), Failure> {
-    let path = &*crate::file_url::to_path(path)?;
-    let (name, bytes) = if path.as_os_str() == "-" {
-        let mut bytes = Vec::new();
-        let read = std::io::stdin().lock().take(limit as u64 + 1).read_to_end(&mut bytes);
-        read.map_err(|error| Failure::new("cannot read standard input").cause(error.to_string()))?;
-        ("<stdin>".to_owned(), bytes)
-    } else {
-        let name = path.display().to_string();
-        let bytes = spi::read_limited(path, limit).map_err(|error| {
-            Failure::new(format!("cannot read {name}")).cause(error.to_string()).exit(report::INVALID_FILE)
-        })?;
-        (name, bytes)
-    };
-    if bytes.len() > limit {
-        let what = format!("the file is larger than the limit of {limit} bytes");
-        let problem = model::Problem {
-            place: None,
-            path: String::new(),
-            what,
-            remedy: "split it into several files".into(),
-        };
-        return Err(model::Problems { file: name, list: vec![problem] }.into());
-    }
-    Ok((name, bytes))
 }
 
 /// The unlock key of a data directory: from this file, or from the environment.

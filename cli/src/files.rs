@@ -11,7 +11,7 @@ use spi::Scripts;
 use spi::http::{self, Trust};
 use template::{Pass, Rendered, Scope};
 
-use crate::commands::read_file;
+use crate::input::read_file;
 use crate::report::{self, Failure};
 
 /// The variables of a template.

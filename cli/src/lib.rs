@@ -13,6 +13,7 @@ mod file_url;
 mod files;
 mod global;
 mod hosts;
+mod input;
 mod legacy;
 mod lint;
 mod manual;
@@ -21,8 +22,6 @@ mod progress;
 #[cfg(all(test, feature = "default"))]
 mod reference;
 mod report;
-#[cfg(feature = "screen")]
-mod screen;
 mod settings;
 mod systemd;
 mod tips;

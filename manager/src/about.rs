@@ -7,8 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use api::proto as pb;
 use raft::Replica;
 
-use crate::backup::Schedule;
-use crate::metrics::Metrics;
+use crate::cluster::backup::Schedule;
+use crate::observability::metrics::Metrics;
 
 /// A manager, its disk and its certificate.
 #[derive(Clone)]

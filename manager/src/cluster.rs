@@ -2,10 +2,10 @@
 
 pub mod backup;
 pub(crate) mod bootstrap;
+pub(crate) mod config;
 pub(crate) mod dial;
 pub(crate) mod join;
 pub(crate) mod leadership;
-pub(crate) mod lease;
 pub(crate) mod members;
 pub(crate) mod outage;
 pub mod recovery;

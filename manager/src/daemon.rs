@@ -14,13 +14,13 @@ use futures_util::future::BoxFuture;
 use raft::Replica;
 use tokio::task::JoinSet;
 
-use crate::bootstrap;
-use crate::config::Config;
+use crate::cluster::bootstrap;
+use crate::cluster::config::Config;
+use crate::cluster::members::Members;
 use crate::disk;
 use crate::error::Error;
-use crate::members::Members;
+use crate::legacy::mux;
 use crate::monitor::Probe;
-use crate::mux;
 use crate::pki::https::{Certificates, Https};
 use crate::replica_thread::ReplicaThread;
 use crate::task::SpawnBoxed;

@@ -9,7 +9,7 @@ use model::access::Secret;
 use raft::Disk;
 
 use crate::error::Error;
-use crate::keyfile;
+use crate::pki::keyfile;
 
 /// The database in the data directory.
 pub(crate) const DB: &str = "db";

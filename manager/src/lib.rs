@@ -7,17 +7,19 @@ mod auth;
 mod call_gate;
 mod clock;
 mod cluster;
-mod config;
 mod controllers;
 mod daemon;
 mod disk;
 mod error;
+mod lease;
 mod legacy;
+mod monitor;
 mod observability;
 mod pki;
 pub mod plugin_list;
 mod plugins;
 pub mod private_file;
+mod reachability;
 mod replica_thread;
 mod service;
 mod spec_template;
@@ -29,29 +31,28 @@ use std::sync::Arc;
 use raft::Replica;
 
 pub use clock::Clock;
+pub use cluster::config::{Adopt, Config, Start};
 pub use cluster::{backup, recovery};
-use cluster::{bootstrap, dial, join, leadership, lease, members, outage, restart_managers};
-pub use config::{Adopt, Config, Start};
 pub use daemon::{Running, start, start_with};
 pub use error::Error;
 pub use lease::Lease;
-use legacy::{mux, tools};
 pub use monitor::Probe;
-use observability::{http, metrics, monitor, telemetry};
+pub use observability::telemetry::Telemetry;
 pub use pki::https::{CertificateFiles, Https};
 pub use pki::keyfile;
-use pki::{ca, keys};
 pub use raft::Profile;
 pub use spi::{
     Backend, BackendState, BalancerFeatures, BalancerState, Balancers, Error as PluginError, HealthCheck,
     Route,
 };
-pub use telemetry::Telemetry;
 /// The name in 0.3.0.
 pub use world::InstanceEvent as Told;
 pub use world::{InstanceEvent, Listed, ListingError, Rejection, Upkeep, Verdict, Work, World};
 
 use call_gate::CallGate;
+use cluster::dial::Secure;
+use cluster::leadership::while_leading;
+use cluster::members::Members;
 use controllers::Assessments;
 use controllers::status::Progress;
 
@@ -73,7 +74,7 @@ impl Statuses {
             let (replica, world, clock) = (replica.clone(), world.clone(), clock.clone());
             controllers::run(term, replica, world, self.0.clone(), clock, CallGate::default())
         };
-        leadership::while_leading(role, work).await;
+        while_leading(role, work).await;
     }
 
     /// The first object that is not reported as `Converged`, with the summary of its status.
@@ -90,9 +91,8 @@ impl Statuses {
 
 /// Like [`reconcile_while_leading`], and also changes the Raft membership as managers join and retire.
 pub async fn manage_while_leading<W: World>(replica: Replica, world: Arc<W>, clock: Clock) {
-    let (gate, dial) = (CallGate::default(), dial::Secure::new(api::tls::Tls::default()));
-    let members =
-        members::Members::new(replica.clone(), replica.watch_role(), clock.clone(), gate.clone(), dial);
+    let (gate, dial) = (CallGate::default(), Secure::new(api::tls::Tls::default()));
+    let members = Members::new(replica.clone(), replica.watch_role(), clock.clone(), gate.clone(), dial);
     let members = &members;
     let work = |term| {
         let assessments = Assessments::default();
@@ -108,5 +108,5 @@ pub async fn manage_while_leading<W: World>(replica: Replica, world: Arc<W>, clo
             tokio::join!(members.keep(term), members.retire(term, &assessments), controllers);
         }
     };
-    leadership::while_leading(replica.watch_role(), work).await;
+    while_leading(replica.watch_role(), work).await;
 }

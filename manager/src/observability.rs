@@ -1,6 +1,4 @@
-//! Metrics, traces and health endpoints.
+//! The counters and traces that the other parts record.
 
-pub(crate) mod http;
 pub(crate) mod metrics;
-pub(crate) mod monitor;
 pub(crate) mod telemetry;

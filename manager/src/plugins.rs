@@ -42,8 +42,8 @@ use spi::{Call, Class, Client, Directory, Flavors, Hello, Instances, interface};
 use tokio::sync::watch;
 
 use crate::lease::Lease;
-use crate::metrics::{self, Metrics};
-use crate::telemetry;
+use crate::observability::metrics::{self, Metrics};
+use crate::observability::telemetry;
 use crate::world::{InstanceEvent, Listed, ListingError, Rejection, Upkeep, Work, World};
 use listing::Lister;
 use pace::Pace;

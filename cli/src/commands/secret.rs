@@ -8,8 +8,9 @@ use clap::Subcommand;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
 
-use super::{client, confirm, interrupted, read_file, request_id};
+use super::{client, confirm, interrupted, request_id};
 use crate::global::Global;
+use crate::input::read_file;
 use crate::output::{self, rfc3339};
 use crate::report::{self, Failure};
 

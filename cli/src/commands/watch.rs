@@ -13,11 +13,11 @@ use super::changes::about;
 use super::changes::{group_name, is_object};
 use super::group::{brief_json, describe, follow};
 use super::{client, objects};
+#[cfg(feature = "screen")]
+use crate::commands::screen;
 use crate::global::{Format, Global};
 use crate::output::{self, rfc3339};
 use crate::report::Failure;
-#[cfg(feature = "screen")]
-use crate::screen;
 
 #[derive(Args)]
 pub(crate) struct WatchArgs {

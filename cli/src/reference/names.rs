@@ -105,8 +105,7 @@ too slowly gets `EventsLost` in place of the events that it missed. Event names 
 
 /// Types and labels come from the golden file, which another test compares with a running manager.
 pub(super) fn metrics() -> String {
-    let (golden, code) =
-        (read("cluster-tests/golden/metrics.txt"), read("manager/src/observability/metrics.rs"));
+    let (golden, code) = (read("cluster-tests/golden/metrics.txt"), read("manager/src/monitor/export.rs"));
     let lines: Vec<&str> = golden.lines().filter_map(|it| Some(it.split_once(' ')?.1)).collect();
     let row = |(family, kind): (&str, &str)| {
         let name = if kind == "counter" { format!("{family}_total") } else { family.to_owned() };

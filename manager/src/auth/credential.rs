@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_ticket_expires_and_cannot_be_altered_or_used_as_a_credential() {
-        let authority = crate::ca::create(&"0123".into()).expect("an authority");
+        let authority = crate::pki::ca::create(&"0123".into()).expect("an authority");
         let authorities = Some(Authorities::new(authority, model::LogIndex(0)));
         let (state, id) = (State { authorities, ..State::default() }, TokenId::new("ab"));
         let ticket = ticket(&state, &id, Timestamp(100)).expect("it is signed");

@@ -10,8 +10,8 @@ use model::{Actor, Change, Command, RequestId, State, Term};
 use raft::{Backup, Key, Replica, Role};
 
 use crate::clock::Clock;
-use crate::keyfile;
-use crate::metrics::Metrics;
+use crate::observability::metrics::Metrics;
+use crate::pki::keyfile;
 use crate::private_file::save;
 
 /// The name of a key file next to backups.

@@ -27,17 +27,16 @@ use raft::{Application, Dial, JoinHandler, Joined, MemberStatus, PeerIdentity, R
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::ca;
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
-use crate::dial::Secure;
-use crate::join::is_final;
-use crate::leadership::leads;
+use crate::cluster::dial::Secure;
+use crate::cluster::join::is_final;
+use crate::cluster::leadership::leads;
+use crate::pki::ca;
+use crate::reachability::{FRESH, is_fresh};
 
 /// A learner with at most this lag becomes a voter.
 const CAUGHT_UP: u64 = 100;
-/// Four heartbeats of the slowest profile.
-const FRESH: Duration = Duration::from_secs(2);
 /// How often the leader checks the membership.
 const EVERY: Duration = Duration::from_millis(100);
 
@@ -393,11 +392,6 @@ fn cannot_take_it(others: &[&MemberStatus], among: &BTreeSet<NodeId>) -> &'stati
         ([_], 1) => "that manager cannot be reached",
         _ => "no other voter can be reached",
     }
-}
-
-/// Whether a member is reachable: it has answered lately.
-pub(crate) fn is_fresh(member: &MemberStatus) -> bool {
-    member.last_ack.is_some_and(|age| age <= FRESH)
 }
 
 /// Whether a learner may become a voter. In a young cluster, even an empty log has a small lag.

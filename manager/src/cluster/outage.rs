@@ -16,7 +16,7 @@ use raft::{MemberStatus, Replica, Role};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::dial::Secure;
+use crate::cluster::dial::Secure;
 
 /// How often it is checked whether there is a leader.
 const EVERY: Duration = Duration::from_millis(250);

@@ -13,7 +13,7 @@ use raft::{Backup, Disk, Holding, Identity};
 
 use crate::disk::{self, DB};
 use crate::error::Error;
-use crate::keyfile;
+use crate::pki::keyfile;
 
 /// Timeout for a connection to another manager.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);

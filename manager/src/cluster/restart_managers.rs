@@ -12,7 +12,7 @@ use rand::RngExt;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::outage::Outage;
+use crate::cluster::outage::Outage;
 use crate::plugins::Plugins;
 
 /// How often it is checked whether there is a leader.

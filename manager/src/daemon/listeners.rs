@@ -9,7 +9,7 @@ use rustls::pki_types::ServerName;
 use tokio::net::{TcpListener, UnixListener};
 
 use crate::auth::authenticate::{self, Bound};
-use crate::config::Config;
+use crate::cluster::config::Config;
 use crate::error::Error;
 
 /// What is bound before anything is changed on the disk.

@@ -11,13 +11,13 @@ use tokio::sync::watch;
 use crate::about::About;
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
-use crate::config::Config;
+use crate::cluster::config::Config;
+use crate::cluster::dial::Secure;
+use crate::cluster::members::Members;
+use crate::cluster::outage::Outage;
 use crate::controllers::Assessments;
-use crate::dial::Secure;
-use crate::members::Members;
-use crate::metrics::Metrics;
 use crate::monitor::Probe;
-use crate::outage::Outage;
+use crate::observability::metrics::Metrics;
 use crate::plugins::Plugins;
 use crate::service::{Mux, Service};
 

@@ -13,13 +13,14 @@ use tokio::net::UnixListener;
 
 use super::listeners::{LocalSocket, NetworkSocket};
 
-use crate::bootstrap::{self, Membership};
-use crate::config::{Config, Start};
-use crate::dial::Secure;
+use crate::cluster::bootstrap::{self, Membership};
+use crate::cluster::config::{Config, Start};
+use crate::cluster::dial::Secure;
+use crate::cluster::recovery;
 use crate::disk::{self, DB};
 use crate::error::Error;
+use crate::pki::{ca, keys};
 use crate::replica_thread::ReplicaThread;
-use crate::{ca, keys, recovery};
 
 /// A replica that runs.
 pub(super) struct Started {

@@ -14,15 +14,18 @@ use tokio::task::JoinSet;
 
 use super::parts::Parts;
 use crate::clock::Clock;
-use crate::config::Config;
+use crate::cluster::config::Config;
+use crate::cluster::{backup, bootstrap, leadership, outage, restart_managers};
+use crate::controllers;
 use crate::controllers::Assessments;
+use crate::legacy::tools;
 use crate::monitor::Probe;
+use crate::monitor::http;
+use crate::observability::metrics;
+use crate::pki::keys;
 use crate::plugins::Plugins;
 use crate::service::Service;
 use crate::task::SpawnBoxed;
-use crate::{
-    backup, bootstrap, controllers, http, keys, leadership, metrics, outage, restart_managers, tools,
-};
 
 /// How long a new leader tries to announce its instance before it continues.
 const ANNOUNCED_IN: Duration = Duration::from_secs(5);

@@ -22,8 +22,8 @@ use tower::Layer;
 
 use crate::auth::authenticate::{self, Bound, Caller, ForeignCallers};
 use crate::auth::{AuthLayer, AuthService};
+use crate::legacy::tools::told;
 use crate::service::{Mux, in_the_api};
-use crate::tools::told;
 
 /// What requests go through.
 #[derive(Clone)]

@@ -11,11 +11,11 @@ use rand::RngExt;
 use rustls::pki_types::ServerName;
 use tokio::time::Instant;
 
-use crate::ca;
 use crate::clock::Clock;
 use crate::error::Error;
-use crate::members::is_fresh;
-use crate::metrics::Metrics;
+use crate::observability::metrics::Metrics;
+use crate::pki::ca;
+use crate::reachability::is_fresh;
 
 /// A certificate is renewed after between half and four fifths of its validity, as in SwarmKit.
 const RENEWED_FROM: f64 = 0.5;

@@ -11,7 +11,7 @@ use opentelemetry::Context;
 use spi::{Call, Class, Flavors, Index, InstanceSpec, Instances, Placement, Shortage, interface};
 
 use super::{PluginSession, Plugins, no_flavor};
-use crate::telemetry;
+use crate::observability::telemetry;
 use crate::world::Work;
 
 /// The delay after a throttled call, if the provider names none.

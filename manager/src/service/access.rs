@@ -15,7 +15,7 @@ use tonic::{Request, Response};
 use super::answers::{is_done, refused};
 use super::{Answered, Service, principal};
 use crate::auth::{audit_name, role_name};
-use crate::ca;
+use crate::pki::ca;
 
 /// The longest name of a user.
 const LONGEST_NAME: usize = 64;

@@ -24,7 +24,7 @@ use tower::service_fn;
 
 use crate::auth::Principal;
 use crate::auth::authenticate::Caller;
-use crate::dial::Secure;
+use crate::cluster::dial::Secure;
 
 /// Header of a forwarded call, which is not forwarded again.
 const FORWARDED: &str = "infrakit-forwarded";

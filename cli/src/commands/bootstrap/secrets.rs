@@ -9,7 +9,8 @@ use model::secret::{self, LARGEST, Missing, SecretName};
 use model::{GroupSpec, Opaque, Part};
 use spi::SecretValues;
 
-use crate::commands::{read_file, request_id};
+use crate::commands::request_id;
+use crate::input::read_file;
 use crate::report::{self, Failure};
 
 /// Reads the arguments of `--secret`.

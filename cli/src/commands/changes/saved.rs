@@ -8,8 +8,9 @@ use manager::private_file::save;
 
 use super::request::{Consent, apply};
 use super::validation::validated;
-use crate::commands::{client, read_file_within, request_id};
+use crate::commands::{client, request_id};
 use crate::global::{Format, Global};
+use crate::input::read_file_within;
 use crate::output;
 use crate::report::{Failure, REFUSED};
 

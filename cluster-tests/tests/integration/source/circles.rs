@@ -121,9 +121,23 @@ impl Tree {
         arrows
     }
 
+    /// The arrows between the entries of each folder. `a.rs` stands for itself and for everything below `a/`.
+    fn arrows_between_folders(&self) -> Arrows {
+        let mut arrows = Arrows::new();
+        for ((from, to), names) in self.arrows() {
+            let [from, to] =
+                [from, to].map(|it| Vec::from_iter(self.files[it].trim_end_matches(".rs").split('/')));
+            let Some(depth) = from.iter().zip(&to).position(|(one, other)| one != other) else { continue };
+            let [from, to] = [from, to]
+                .map(|it| it[..=depth].join("/") + ".rs")
+                .map(|name| self.files.iter().position(|it| *it == name).expect("each folder has a file"));
+            arrows.entry((from, to)).or_default().extend(names);
+        }
+        arrows
+    }
+
     /// A shortest circle through each set of files that need each other.
-    fn circles(&self) -> Vec<String> {
-        let arrows = self.arrows();
+    fn circles(&self, arrows: Arrows) -> Vec<String> {
         let way = |from, to| shortest_way(&arrows, from, to);
         let (mut seen, mut circles) = (BTreeSet::new(), Vec::new());
         for file in 0..self.files.len() {
@@ -363,7 +377,7 @@ fn circles_in(folder: &Path) -> Vec<String> {
     roots.retain(|it| it.extension().is_some_and(|it| it == "rs") && it.exists());
     roots.sort();
     assert!(!roots.is_empty(), "{} has no root file", src.display());
-    roots.iter().flat_map(|it| Tree::of(&src, it).circles()).collect()
+    roots.iter().map(|it| Tree::of(&src, it)).flat_map(|it| it.circles(it.arrows())).collect()
 }
 
 #[test]
@@ -379,6 +393,16 @@ fn the_modules_of_no_crate_import_each_other_in_a_circle() {
         circles.extend(circles_in(folder.as_std_path()).iter().map(|it| format!("{}: {it}", package.name)));
     }
     assert!(circles.is_empty(), "these files need each other:\n{}", circles.join("\n"));
+}
+
+#[test]
+fn the_folders_of_the_manager_and_of_the_cli_have_no_import_cycle() {
+    let cycles = ["manager", "cli"].map(|name| {
+        let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name).join("src");
+        let tree = Tree::of(&src, &src.join("lib.rs"));
+        tree.circles(tree.arrows_between_folders())
+    });
+    assert!(cycles.concat().is_empty(), "{cycles:#?}");
 }
 
 /// Holds small crates against their headlines: a law, and the circle that is to be found. The lines of their

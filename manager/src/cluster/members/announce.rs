@@ -10,8 +10,8 @@ use raft::{Application, Dial, Joined, Role};
 use tokio::sync::watch;
 
 use super::{EVERY, Members};
-use crate::join::is_final;
-use crate::outage::Outage;
+use crate::cluster::join::is_final;
+use crate::cluster::outage::Outage;
 
 /// The longest pause between two announcements.
 const ANNOUNCED_AGAIN: Duration = Duration::from_secs(60);

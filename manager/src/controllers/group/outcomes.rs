@@ -17,7 +17,7 @@ use model::{
 };
 
 use super::{Completion, FIRST_PAUSE, LAST_PAUSE, Reconciler, Refused, holder};
-use crate::members::is_fresh;
+use crate::reachability::is_fresh;
 use crate::task::SpawnBoxed;
 use crate::world::{Notes, Rejection, Upkeep, Verdict, World};
 

@@ -10,8 +10,8 @@ use model::objects::reference;
 use model::problem::MAX_PROBLEMS;
 use model::{Actor, GroupSpec, GroupState, PluginName, Problem, Revision, Spec};
 
+use crate::observability::telemetry;
 use crate::service::Service;
-use crate::telemetry;
 use crate::world::Rejection;
 
 /// Each validation under way takes a connection to its plugins, and thousands at a time cost more than linear processor time.

@@ -5,7 +5,7 @@ use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 
 use super::*;
-use crate::screen::group::{News, Order};
+use crate::commands::screen::group::{News, Order};
 
 /// 2026-01-02 03:04:05 UTC.
 const NOW: u64 = 1_767_323_045_000;

@@ -9,7 +9,7 @@ use ratatui::layout::Rect;
 use ratatui::style::Color;
 use ratatui::text::{Line, Span};
 
-use crate::screen::look::{Look, bold, coloured};
+use crate::commands::screen::look::{Look, bold, coloured};
 
 /// The letter of each state; a state of later versions has its own first letter.
 const LETTERS: [(&str, char); 12] = [

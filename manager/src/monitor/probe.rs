@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use raft::{Replica, Role};
 
+use super::export::Export;
 use crate::clock::Clock;
 use crate::controllers::Assessments;
-use crate::metrics::{Export, Metrics};
+use crate::observability::metrics::Metrics;
 
 /// A follower without a heartbeat for this long is not ready: several heartbeats of the slowest profile.
 const HEARD_WITHIN: Duration = Duration::from_secs(3);
