@@ -34,6 +34,33 @@ pub(crate) fn of_spec() -> Vec<Field> {
     fields
 }
 
+/// The schema of each kind other than group. It rejects no name, because the managers match names in any case.
+pub(crate) fn kind_schemas() -> serde_json::Map<String, Value> {
+    serde_json::from_str(include_str!("kinds.schema.json")).expect("a test parses it")
+}
+
+/// Each kind other than group, followed by its fields, such as `autoscaler.Max` and `ingress.options.DrainTimeout`.
+pub(crate) fn of_kinds() -> Vec<Field> {
+    let mut fields = Vec::new();
+    for (name, mut schema) in kind_schemas() {
+        let own =
+            schema["properties"].as_object_mut().and_then(|it| it.remove("properties")).unwrap_or_default();
+        let description =
+            format!("{} `properties`: {}", plain(&schema["description"]), plain(&own["description"]));
+        fields.push(Field {
+            path: name.clone(),
+            kind: "kind".to_owned(),
+            default: None,
+            is_required: false,
+            description,
+        });
+        add_below(&own, &own, &name, &mut fields);
+        add_below(&own, &own["additionalProperties"], &format!("{name}[NAME]"), &mut fields);
+        add_below(&schema, &schema, &name, &mut fields);
+    }
+    fields
+}
+
 /// The properties in a plugin's schema.
 pub(crate) fn of_plugin(schema: &Value) -> Vec<Field> {
     let mut fields = Vec::new();

@@ -10,7 +10,7 @@ use crate::report::{self, Failure};
 
 #[derive(Args)]
 pub(crate) struct ExplainArgs {
-    /// A spec field such as Updating.MaxSurge, or a built-in plugin's property such as docker.PullPolicy [default: list all]
+    /// A spec field such as Updating.MaxSurge or autoscaler.Max, or a built-in plugin's property such as docker.PullPolicy [default: list all]
     #[arg(value_name = "FIELD.PATH")]
     path: Option<String>,
 }
@@ -49,6 +49,7 @@ pub(crate) fn run(args: &ExplainArgs, global: &Global) -> Result<u8, Failure> {
 /// The fields of a spec, and each built-in plugin with its properties below its name.
 fn all_fields() -> Vec<Field> {
     let mut all = fields::of_spec();
+    all.extend(fields::of_kinds());
     for kind in builtin::KINDS {
         let properties = fields::of_plugin(&kind.schema.properties());
         if properties.is_empty() {

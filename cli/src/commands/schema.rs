@@ -152,6 +152,8 @@ fn named_in(value: &Value, parts: &mut Vec<(String, Value)>) {
 /// The schema of files with groups, in which these plugins have their properties.
 fn whole(plugins: &BTreeMap<String, Value>) -> Value {
     let mut schema: Value = serde_json::from_str(SCHEMA).expect("it is JSON: a test has read it");
+    let of_kind = |(kind, then)| json!({"if": {"required": ["kind"], "properties": {"kind": {"const": kind}}}, "then": then});
+    schema["$defs"]["any"]["allOf"] = crate::fields::kind_schemas().into_iter().map(of_kind).collect();
     for (name, own) in plugins {
         let mut own = own.clone();
         if let Some(own) = own.as_object_mut() {

@@ -10,7 +10,7 @@ fn entry(field: &Field) -> String {
 pub(super) fn spec() -> String {
     let mut page = "# Spec fields
 
-A spec file declares groups in YAML or JSON. The fields from `Allocation` on are below `properties`. `infrakit explain FIELD.PATH`
+A spec file declares groups and [other objects](../objects.md) in YAML or JSON. The fields from `Allocation` on are below `properties`. `infrakit explain FIELD.PATH`
 prints any entry of this page. [Groups](../groups.md) has examples, and [plugin properties](plugins.md) describes what goes into
 `Instance.Properties` and `Flavor.Properties`.
 
@@ -26,6 +26,13 @@ prints any entry of this page. [Groups](../groups.md) has examples, and [plugin 
             page += &format!("## {}\n\n", field.path);
         }
         page += &entry(field);
+    }
+    for field in fields::of_kinds() {
+        page += &if field.kind == "kind" {
+            format!("## Kind {}\n\n{}\n\n", field.path, field.description)
+        } else {
+            entry(&field)
+        };
     }
     page
 }

@@ -39,6 +39,7 @@ async fn each_kind_works_with_each_generic_command() {
             assert!(printed.contains(expected), "{kind}: {line}: {printed}");
             printed
         };
+        check(0, &format!("explain {kind}"), "", "FIELD");
         check(0, "apply - --wait --applyset prod --note first", &spec("41"), "revision 1");
         check(2, "plan - --detailed-exitcode", &spec("42"), "  ~ properties");
         check(2, "group diff --file - --detailed-exitcode", &spec("42"), "42");
