@@ -61,6 +61,10 @@ fn alerts_and_dashboard_ask_for_what_is_told(metrics: &str) {
 async fn a_manager_tells_how_it_is_and_the_alerts_ask_for_what_it_tells() {
     let mut cluster = Cluster::of(3).await;
     cluster.commit(&group("web", 3, "v1")).await.expect("it is accepted");
+    crate::objects::apply(
+        &cluster,
+        "kind: inventory\nmetadata: {name: stock}\nproperties: {all: [{plugin: simulator/disk}]}\n",
+    );
     let ports = free_ports(3);
     for (i, port) in ports.iter().enumerate() {
         let (monitor, backups) = (format!("127.0.0.1:{port}"), cluster.path().join(format!("backups-{i}")));

@@ -58,6 +58,11 @@ async fn every_released_metric_is_still_exported() {
     deployment.write("lab/faults/provision", "refuse x 1");
     deployment.write("web.yaml", &group("web", 1, "v1"));
     deployment.cli.succeeds("group commit --wait web.yaml");
+    deployment.write(
+        "stock.yaml",
+        "kind: inventory\nmetadata: {name: stock}\nproperties: {all: [{plugin: simulator/disk}]}\n",
+    );
+    deployment.cli.succeeds("apply --wait stock.yaml");
     let leader = deployment.leader().await;
     let is_complete = |text: &String| text.contains("infrakit_backup_age_seconds");
     let text =

@@ -8,7 +8,9 @@ fn properties(kind: &str) -> &'static str {
         "group" => {
             "{Allocation: {Size: 1}, Instance: {Plugin: simulator/compute, Properties: {v: %}}, Flavor: {Plugin: vanilla}}"
         }
-        "autoscaler" => "{Groups: [web], Min: 1, Max: %}",
+        "autoscaler" => {
+            "{Groups: [web], Min: 1, Max: %, Schedules: [{Start: '0 8 * * *', End: '0 9 * * *', Min: 1}]}"
+        }
         "enrollment" => "{List: web, Instance: {Plugin: simulator/net, Properties: {v: %}}}",
         "gc" => {
             "{Model: swarm, InstanceObserver: {plugin: simulator/disk, KeySelector: k%}, NodeObserver: {plugin: simulator/disk, KeySelector: k}}"

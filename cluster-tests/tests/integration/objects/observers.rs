@@ -1,14 +1,46 @@
 //! The kinds that watch listings: `inventory` and `gc`.
 
+use std::sync::Arc;
+
+use model::tags::Tags;
+use model::{InstanceId, Opaque};
+use spi::{Call, Error, InstanceSpec};
+
 use super::*;
 
-/// The instance looks like a node that is down, unless its tag `link` is `m_0000`.
+/// Lists another plugin's instances as nodes that are down.
+struct DownNodes<I>(I);
+
+#[async_trait::async_trait]
+impl<I: Instances> Instances for DownNodes<I> {
+    async fn validate(&self, properties: &Opaque) -> Result<(), Error> {
+        self.0.validate(properties).await
+    }
+
+    async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {
+        self.0.provision(spec, call).await
+    }
+
+    async fn label(&self, id: &InstanceId, labels: &Tags, call: &Call) -> Result<(), Error> {
+        self.0.label(id, labels, call).await
+    }
+
+    async fn destroy(&self, id: &InstanceId, reason: &str, call: &Call) -> Result<(), Error> {
+        self.0.destroy(id, reason, call).await
+    }
+
+    async fn describe(&self, tags: &Tags, _: bool) -> Result<Vec<Description>, Error> {
+        let down = |it| Description {
+            properties: Some(Opaque::from_json(r#"{"Status": {"State": "down"}}"#)),
+            ..it
+        };
+        Ok(self.0.describe(tags, false).await?.into_iter().map(down).collect())
+    }
+}
+
 async fn create(cluster: &Cluster, subtype: &str, tags: Value) -> Description {
-    let state = Some("down").filter(|_| tags["link"] != "m_0000");
-    let spec = spi::instance_spec_from_json(
-        &serde_json::json!({"Properties": {"Status": {"State": state}}, "Tags": tags}).to_string(),
-    )
-    .expect("a spec");
+    let spec = spi::instance_spec_from_json(&serde_json::json!({"Properties": {}, "Tags": tags}).to_string())
+        .expect("a spec");
     let id = simulator(cluster)
         .instances(subtype)
         .provision(&spec, &Default::default())
@@ -59,9 +91,12 @@ async fn gc_removes_only_the_nodes_of_a_few_of_the_clusters_own_machines() {
     for link in ["foreign", "m_0001", "m_0002", "m_0003", "m_0004"] {
         create(&cluster, "net", serde_json::json!({"link": link})).await;
     }
-    let observer =
-        |subtype: &str| format!(r"{{plugin: simulator/{subtype}, KeySelector: '\{{\{{.Tags.link\}}\}}'}}");
-    let (machines, nodes) = (observer("compute"), observer("net"));
+    let nodes = Arc::new(DownNodes(simulator(&cluster).instances("net")));
+    let _served =
+        spi::serve(&cluster.plugins_dir(), "nodes", spi::Plugin::default().with_instances("", nodes))
+            .expect("a plugin");
+    let observer = |plugin: &str| format!(r"{{plugin: {plugin}, KeySelector: '\{{\{{.Tags.link\}}\}}'}}");
+    let (machines, nodes) = (observer("simulator/compute"), observer("nodes"));
     let spec = format!(
         "kind: gc\nmetadata: {{name: reaper}}\nproperties:\n  Model: swarm\n  InstanceObserver: {machines}\n  NodeObserver: {nodes}\n  \
          ModelProperties: {{TickUnit: 100ms}}\n"

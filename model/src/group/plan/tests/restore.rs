@@ -1,6 +1,7 @@
 //! A group after the cluster was restored from a backup.
 
 use super::*;
+use crate::command::{Manager, Program};
 
 /// What was made after the backup that this lineage began with.
 fn made_since(story: &Story, slot: &Slot) -> tags::Tags {
