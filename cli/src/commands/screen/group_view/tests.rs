@@ -75,7 +75,7 @@ fn drawn(screen: &GroupScreen, width: u16, height: u16) -> String {
 
 /// The screens stand in files, so that they are read as they are seen.
 fn is_golden(name: &str, screen: &str) {
-    let path = format!("{}/src/screen/group_view/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/src/commands/screen/group_view/{name}.txt", env!("CARGO_MANIFEST_DIR"));
     let golden = std::fs::read_to_string(&path).unwrap_or_default();
     assert_eq!(screen, golden, "{path} has another screen than:\n{screen}");
 }
