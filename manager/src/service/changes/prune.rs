@@ -36,7 +36,7 @@ pub(super) fn describe(state: &State, keys: &[(ObjectKey, Revision)]) -> pb::Pru
 }
 
 /// A new group without `Size` would start at its `Min`, and the prune would then remove most of the capacity. So it starts at the
-/// size of a pruned group that it succeeds: one with the same user, else with the same template, else autoscaled like itself.
+/// size of a pruned group that it succeeds, by the first [`Trait`] that they share.
 pub(super) fn inherit_sizes(
     state: &State,
     pruned: &[(ObjectKey, Revision)],
@@ -73,6 +73,8 @@ enum Trait {
     UserAndTemplate(ObjectKey, String),
     User(ObjectKey),
     Template(String),
+    /// A claim of its user, such as the port of an ingress that is renamed too.
+    Claim(String),
     Autoscaled,
 }
 
@@ -91,6 +93,9 @@ fn by_trait<'a>(
             let Some(hash) = templates.get(&id) else { continue };
             add(Trait::UserAndTemplate(key.clone(), hash.clone()), &id);
             add(Trait::User(key.clone()), &id);
+            for claim in &relations.claims {
+                add(Trait::Claim(claim.clone()), &id);
+            }
             if relations.claims.contains(&GroupResize::claim(&id)) {
                 add(Trait::Autoscaled, &id);
             }
