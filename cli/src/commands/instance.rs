@@ -256,7 +256,12 @@ pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failu
         }
         InstanceVerb::Destroy { plugin: name, ids, yes, .. } => {
             let what = ids.join(", ");
-            confirm(yes, &format!("This destroys {what} through plugin {name}"), &what).await?;
+            confirm(
+                yes,
+                &format!("This destroys {what} through plugin {name}, even if it is protected or holds data"),
+                &what,
+            )
+            .await?;
             for id in &ids {
                 find(global, &name, id).await?;
             }
@@ -306,6 +311,7 @@ async fn confirm_loss(member: String, yes: bool, global: &Global) -> Result<u8, 
     let request = pb::MemberRequest { request_id: request_id(), member, ..Default::default() };
     let it = client(global).await?.call(async |c| c.members().confirm_loss(request.clone()).await).await?;
     output::done(global.output, &format!("{} is lost, and an empty instance takes its place", it.instance))?;
+    report::note("existing members keep the old ID; replace them with `infrakit rollout restart GROUP`");
     Ok(0)
 }
 

@@ -28,6 +28,9 @@ pub(crate) struct UpArgs {
     /// NAME only
     #[arg(long = "set", value_name = "KEY=VALUE")]
     options: Vec<String>,
+    /// Confirm a change that destroys data, such as the replacement of a volume
+    #[arg(long)]
+    allow_data_loss: bool,
 }
 
 pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
@@ -50,7 +53,7 @@ pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
         wait_for_plugins(&directory, &kinds[1..]).await;
         // The manager of this process, whichever cluster is the default of this user.
         let client = client(&Global { host: Some(hosts::first_local_manager()), ..global.clone() }).await?;
-        declared.commit(&client, None).await?;
+        declared.commit(&client, args.allow_data_loss).await?;
         let said = format!(
             "committed {}; run `infrakit top` in another terminal to watch, or press Ctrl-C to stop \
                  the manager",

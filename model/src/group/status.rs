@@ -267,12 +267,13 @@ pub fn status(
         |it: &&SlotStatus| it.state == SlotState::Unknown && it.instance.is_none() && it.message.is_empty();
     let unconfirmed = slots.iter().filter(is_inherited).filter(|it| !it.incoming).count();
     let desired = group.desired();
+    let lacks_data = |it: &Wait| matches!(it, Wait::ResourceMissing { .. });
     let converged = group.lifecycle == Lifecycle::Managed
         && matches!(group.phase, Phase::Succeeded { at } | Phase::RolledBack { at } if at == group.target)
         // Who has no work by an operator's word is as is wanted.
         && (running, ready + drained, updated) == (desired, desired, desired)
         && group.intents.is_empty()
-        && seen.is_none_or(|(_, plan)| plan.is_at_rest());
+        && seen.is_none_or(|(_, plan)| plan.is_at_rest() && !plan.waits.iter().any(lacks_data));
     let all = seen.map_or(&[][..], |(_, plan)| &plan.waits[..]);
     // The waits of many members must not crowd out their cause. The order stays that of the plan.
     let mut shown = Vec::from_iter(0..all.len());

@@ -55,7 +55,7 @@ impl State {
     }
 
     /// A missing resource that the group's spec refers to.
-    pub(super) fn missing_resource_of(&self, group: &GroupId) -> Option<Target> {
+    pub fn missing_resource_of(&self, group: &GroupId) -> Option<Target> {
         let group = self.group(group).filter(|_| !self.missing_data.is_empty())?;
         reference::targets_of(&group.spec.template).into_iter().find(|it| self.missing_data.contains(it))
     }

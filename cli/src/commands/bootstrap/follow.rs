@@ -22,7 +22,7 @@ pub(super) async fn declare(missing: &Declared, client: &Client, steps: &mut Ste
     let stored = diagnosis::reads::objects(client, "").await?;
     let missing = missing.without(&stored.iter().map(|it| it.name.as_str()).collect());
     if !missing.names().is_empty() {
-        missing.commit(client, Some(0)).await?;
+        missing.create(client).await?;
         let what = if missing.objects.is_empty() { "groups" } else { "objects" };
         steps.done(&format!("committed {what}: {}", missing.names().join(", ")));
     }

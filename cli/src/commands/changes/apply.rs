@@ -75,10 +75,16 @@ pub(crate) async fn commit_declared(
 }
 
 impl Declared {
-    /// Applies the specs without printing anything. With `if_revision` 0, none of them may exist yet.
-    pub(crate) async fn commit(&self, client: &Client, if_revision: Option<u64>) -> Result<(), Failure> {
-        let applied = request::apply(client, &self.request(false, if_revision)).await;
-        applied.map(drop).map_err(|it| self.placed(it))
+    /// Applies specs of which none may exist yet, without printing anything.
+    pub(crate) async fn create(&self, client: &Client) -> Result<(), Failure> {
+        request::apply(client, &self.request(false, Some(0))).await.map(drop).map_err(|it| self.placed(it))
+    }
+
+    /// Applies the specs, and prints only their warnings.
+    pub(crate) async fn commit(&self, client: &Client, allow_data_loss: bool) -> Result<(), Failure> {
+        send(client, self, &pb::ApplyObjectsRequest { allow_data_loss, ..self.request(false, None) })
+            .await
+            .map(drop)
     }
 }
 
@@ -129,6 +135,7 @@ pub(crate) async fn finish(
     // Objects come last. One that has dropped a resource converges only when the old users of that resource are gone.
     for it in applied.objects.iter().filter(|_| wait.wait) {
         wait_object::until_converged(client, &it.name, it.revision, timeout).await?;
+        report::note(&format!("{}: converged", it.name));
     }
     Ok(0)
 }
@@ -151,13 +158,13 @@ async fn wait_for_groups(
 
 fn print_committed(
     applied: &pb::ObjectsApplied,
-    pruned: &[pb::PrunedObject],
+    all_pruned: &[pb::PrunedObject],
     fate: &str,
     global: &Global,
 ) -> Result<(), Failure> {
     let (groups, objects) = (applied.groups.as_ref().map_or(&[][..], |it| &it.committed), &applied.objects);
     let (pruned_objects, pruned) =
-        (prune::object_names(pruned), Vec::from_iter(pruned.iter().filter_map(prune::group_name)));
+        (prune::object_names(all_pruned), Vec::from_iter(all_pruned.iter().filter_map(prune::group_name)));
     let items: Vec<Value> = groups
         .iter()
         .map(|it| {
@@ -188,5 +195,8 @@ fn print_committed(
             report::warn(&format!("{}: committed, but not started yet: {}", it.group, it.waits));
         }
     }
-    pruned_objects.iter().chain(&pruned).try_for_each(|name| output::line(&format!("{name}: {fate}")))
+    all_pruned.iter().try_for_each(|it| {
+        let name = it.name.strip_prefix("group/").unwrap_or(&it.name);
+        output::line(&format!("{name}: {}", if it.is_renamed { "renamed" } else { fate }))
+    })
 }

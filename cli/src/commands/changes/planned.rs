@@ -55,6 +55,9 @@ pub(super) fn print(plan: &pb::ObjectsPlan, global: &Global) -> Result<(), Failu
                 "{name} (at revision {}): Prune: destroy the group and its {} instances",
                 it.revision, it.instances
             ),
+            None if it.is_renamed => {
+                format!("{}: Prune: its successor takes over what it has created", it.name)
+            }
             None => format!("{}: Prune: delete it, and what it has created", it.name),
         })?;
         objects::print_data_loss(&it.data_loss)?;

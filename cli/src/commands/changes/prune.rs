@@ -50,7 +50,7 @@ pub(super) async fn confirm(request: &pb::ApplyObjectsRequest, yes: bool) -> Res
         None if it.data_loss.is_empty() => it.name.clone(),
         None => format!("{} (with the data of {})", it.name, it.data_loss.join(", ")),
     };
-    let names = Vec::from_iter(items(&request.if_pruned).iter().map(describe));
+    let names = Vec::from_iter(items(&request.if_pruned).iter().filter(|it| !it.is_renamed).map(describe));
     let effect = format!("Pruning destroys {}", names.join(", "));
     crate::commands::confirm(yes || names.is_empty(), &effect, &request.apply_set).await
 }

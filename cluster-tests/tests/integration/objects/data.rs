@@ -23,6 +23,13 @@ async fn a_missing_volume_stalls_its_users_until_its_loss_is_confirmed() {
 
     lose(&cluster, "disk", &volume).await;
     until_shown(&cluster, "resource/base", "no longer lists it").await;
+    for name in ["resource/base", "group/db"] {
+        until("it stalls", async || {
+            run(&cluster, 0, &format!("get {name}"), "").contains("Stalled").then_some(())
+        })
+        .await;
+    }
+    assert!(run(&cluster, 0, "events resource/base", "").contains("`volume` holds data and is missing"));
     run(&cluster, 0, "group scale db 2", "");
     until("the group waits", async || {
         describe(&cluster, "group/db").to_string().contains("ResourceMissing").then_some(())

@@ -51,7 +51,9 @@ async fn a_saved_plan_renames_a_whole_stack_at_its_size() {
     run(&cluster, 0, &format!("{PRUNE} --wait"), &stack("old"));
     run(&cluster, 0, "group scale old 3 --wait", "");
     let saved = run(&cluster, 0, "plan - --applyset prod --prune --out -", &stack("new"));
-    run(&cluster, 0, "apply --plan - --wait --timeout 120s", &saved);
+    assert!(
+        run(&cluster, 0, "apply --plan - --wait --timeout 120s", &saved).contains("ingress/old: renamed")
+    );
     assert_eq!(names(&cluster), "group/new ingress/new resource/base ");
     assert_eq!((instances(&cluster, "compute").await.len(), instances(&cluster, "net").await.len()), (3, 1));
     assert_refused(&cluster, 5, "apply --plan -", &saved, "out of date");

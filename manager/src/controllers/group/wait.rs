@@ -63,9 +63,14 @@ impl<W: World> Reconciler<W> {
             }
         };
         let (id, replica, notify) = (self.id.clone(), self.shared.replica.clone(), self.changed.clone());
+        let missing = self.observed.bounds.missing_resource.clone();
+        let is_known = |state: &model::State| {
+            state.group(&id).is_some_and(|it| Arc::ptr_eq(it, group))
+                && state.missing_resource_of(&id) == missing
+        };
         let changed = async {
             // This loop may know of the change already.
-            while replica.published().state.group(&id).is_some_and(|latest| Arc::ptr_eq(latest, group)) {
+            while is_known(&replica.published().state) {
                 notify.notified().await;
             }
         };

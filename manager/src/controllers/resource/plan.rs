@@ -175,6 +175,8 @@ impl<'a> Planner<'a> {
             let is_missing = view.is_some_and(|it| it.lacks_data() || was_missing && !is_back(it));
             if is_missing != was_missing {
                 self.plan.changes.missing.push((name.clone(), is_missing));
+                let what = if is_missing { "holds data and is missing" } else { "is no longer missing" };
+                self.plan.changes.events.push(format!("`{name}` {what}"));
             }
         }
     }

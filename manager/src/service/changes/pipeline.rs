@@ -112,6 +112,10 @@ impl Service {
         }
         // The objects may have more claims now.
         checked.base.state = Arc::new(State { objects: dry_run(&checked)?.objects, ..state.clone() });
+        let keys = checked.prune.iter().flat_map(|it| &it.keys);
+        for (item, (key, _)) in checked.pruned.iter_mut().flat_map(|it| &mut it.items).zip(keys) {
+            item.is_renamed = checked.base.state.declared(key).is_none();
+        }
         Ok(checked)
     }
 
@@ -142,10 +146,13 @@ fn check_keeps_data(checked: &Checked) -> Result<(), Error> {
     let changed = checked.changes.iter().map(|it| ("the change to", &it.name, &it.data_loss));
     let pruned =
         checked.pruned.iter().flat_map(|it| &it.items).map(|it| ("pruning", &it.name, &it.data_loss));
-    let Some((what, name, parts)) = changed.chain(pruned).find(|it| !it.2.is_empty()) else { return Ok(()) };
+    let losses = Vec::from_iter(changed.chain(pruned).filter(|it| !it.2.is_empty()));
+    let Some(((what, name, parts), others)) = losses.split_first() else { return Ok(()) };
+    let others = excerpt(&Vec::from_iter(others.iter().map(|it| it.1.as_str())).join(", "));
+    let also = if others.is_empty() { others } else { format!("; data of {others} is destroyed too") };
     Err(Error::new(
         Code::Guarded,
-        format!("{what} {name} destroys the data of {}", excerpt(&parts.join(", "))),
+        format!("{what} {name} destroys the data of {}{also}", excerpt(&parts.join(", "))),
     )
     .remedy("review it with `infrakit plan`, and pass --allow-data-loss to confirm; nothing was changed"))
 }

@@ -30,6 +30,7 @@ pub(super) fn describe(state: &State, keys: &[(ObjectKey, Revision)]) -> pb::Pru
             revision: revision.0,
             instances: groups.map(|it| it.running() as u64).sum(),
             data_loss: state.data_of(key),
+            is_renamed: false,
         }
     };
     pb::PrunePlan { items: keys.iter().map(item).collect() }

@@ -2,7 +2,7 @@
 
 use crate::ids::{Generation, InstanceId, Revision, Slot};
 use crate::observed::{Health, HealthSample, InstanceState, Observed, RunStatus};
-use crate::plan::Plan;
+use crate::plan::{Plan, Wait};
 use crate::remediation::{Asked, Mark};
 use crate::spec::Allocation;
 use crate::state::{GroupState, Incarnation, Lifecycle, Member, Occupied, Verdict};
@@ -185,6 +185,9 @@ fn slot_status(
                 view.and_then(|view| view.seen.get(view.not_running.get(&it.instance.id)?)?.not_running());
             let sample = seen.and_then(|(observed, _)| observed.health.get(&it.instance));
             let gone = seen.is_some_and(|(_, plan)| plan.gone.iter().any(|(_, lost)| *lost == it.instance));
+            let is_about_it = |wait: &Wait| matches!(wait, Wait::DataMissing { instance, .. } if *instance == it.instance.id);
+            let lacks_data =
+                group.holds_data && seen.is_some_and(|(_, plan)| plan.waits.iter().any(is_about_it));
             let overdue = seen.is_some_and(|(_, plan)| plan.overdue.contains(&it.instance));
             let mark = group.care.mark(&it.instance);
             let drained = mark.drained.filter(|_| it.terminating.is_none());
@@ -195,7 +198,7 @@ fn slot_status(
                     (SlotState::Unknown, outage.map_or(it.since, |(_, trouble)| trouble.since))
                 }
                 _ if drained.is_some() => (SlotState::Drained, drained.unwrap_or(it.since)),
-                _ if gone => (SlotState::Gone, it.since),
+                _ if gone || lacks_data => (SlotState::Gone, it.since),
                 _ if overdue => (SlotState::Failed, it.since),
                 told => told,
             };
