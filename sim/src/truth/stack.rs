@@ -121,7 +121,8 @@ impl Stack {
     fn why_not_at_rest(&self) -> Option<String> {
         let (demand, is_met) = (self.site(|it| it.demand()), self.is_demand_met());
         let provider = self.cluster.provider();
-        let is_wanted = |it: &Instance| it.behaviour == Behaviour::Works && it.group() == FIRST;
+        let is_wanted =
+            |it: &Instance| it.behaviour == Behaviour::Works && it.group() == FIRST && it.fails_at.is_none();
         let is_exact = provider.running_machines().count() == demand
             && provider.running_machines().all(is_wanted)
             && provider.machines().count() == demand + self.shape.warm_pool as usize;
