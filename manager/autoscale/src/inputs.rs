@@ -123,7 +123,7 @@ pub enum MemberState {
     Booting,
     /// Healthy, but a load balancer does not serve it, or an outage has just begun.
     Doubtful,
-    /// Healthy and new. Its load balancers do not serve it yet.
+    /// Healthy and new. Its load balancers are not known to serve it yet.
     Registering,
     /// It serves.
     Ready,

@@ -30,12 +30,16 @@ impl Pass<'_> {
         let draining = self.groups.iter().map(|it| it.leaving as usize).sum::<usize>();
         let mut obstacle = removals.obstacle.clone();
         // Members that do not serve may have to stay. No serving member goes in their place.
-        let mut spare = [MemberState::Doubtful, MemberState::Ready].map(|state| {
-            (state, self.groups.iter().map(|it| it.count(state)).sum::<u32>().saturating_sub(step.size))
-        });
+        let count = |state| self.groups.iter().map(|it| it.count(state)).sum::<u32>();
+        let mut spare =
+            [MemberState::Doubtful, MemberState::Ready].map(|it| (it, count(it).saturating_sub(step.size)));
+        let lacks_serving = count(MemberState::Ready) < step.size;
         for unit in removals.units.iter().take(self.total().saturating_sub(step.size) as usize) {
             let counts = |state: MemberState| unit.member.is_some_and(|it| it.state >= state);
-            if spare.iter().any(|(state, left)| counts(*state) && *left == 0) {
+            // A registering member may serve already: its load balancer's latest reply can be old or lost.
+            if lacks_serving && counts(MemberState::Registering)
+                || spare.iter().any(|(state, left)| counts(*state) && *left == 0)
+            {
                 obstacle.get_or_insert_with(|| "too few other members serve".to_owned());
                 break;
             }

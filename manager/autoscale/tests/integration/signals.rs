@@ -202,6 +202,17 @@ fn no_serving_member_goes_in_place_of_one_that_cannot_be_reached() {
 }
 
 #[test]
+fn a_member_that_may_serve_goes_only_when_enough_others_do() {
+    for (registering, size) in [(4, 6), (3, 3)] {
+        let mut fleet = with_load(6.0);
+        fleet.groups[0].members[..registering].iter_mut().for_each(|it| it.state = MemberState::Registering);
+        (fleet.signals, fleet.policy.scale_down_delay) = (vec![load(3.0)], Millis(0));
+        fleet.decide();
+        assert_eq!(fleet.sizes(), [size]);
+    }
+}
+
+#[test]
 fn a_drained_member_is_no_capacity_but_counts_toward_max() {
     for (max, size) in [(100, 4), (3, 3)] {
         let mut fleet = with_load(3.0);
