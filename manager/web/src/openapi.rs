@@ -170,8 +170,15 @@ fn collect(message: MessageDescriptor, all: &mut Vec<MessageDescriptor>) {
     }
 }
 
+/// These preconditions take an earlier reply unchanged. Their schema is opaque, so that the reply's fields stay required.
+fn repeats_reply(field: &FieldDescriptor) -> bool {
+    matches!(field.name(), "if_plan" | "if_pruned")
+}
+
 fn collect_field(field: &FieldDescriptor, all: &mut Vec<MessageDescriptor>) {
-    if let Kind::Message(message) = field.kind() {
+    if let Kind::Message(message) = field.kind()
+        && !repeats_reply(field)
+    {
         collect(message, all);
     }
 }
@@ -193,6 +200,7 @@ fn object_schema(fields: impl Iterator<Item = FieldDescriptor>) -> Value {
 
 fn field_schema(field: &FieldDescriptor) -> Value {
     let schema = match field.kind() {
+        _ if repeats_reply(field) => json!({"type": "object"}),
         Kind::Message(entry) if field.is_map() => {
             json!({"type": "object", "additionalProperties": kind_schema(&entry.map_entry_value_field().kind())})
         }
