@@ -2,7 +2,8 @@
 //!
 //! A member exists if its ID is listed, whatever its tags are. It is gone when two consecutive listings lack
 //! it and `Healing.AbsentFor` has passed, or when the plugin reports its removal in an event. If a listing is
-//! empty or lacks many members, three listings over five seconds must agree.
+//! empty or lacks many members, three listings over five seconds must agree. A resource needs more evidence, because its users depend
+//! on its ID, and a group of one cannot recognise a truncated listing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +14,14 @@ use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{InstanceRef, IntentId, PluginName, Revision, Slot};
 use crate::intent::Task;
 use crate::limits::{HEALTH_EVERY, MANY_GONE};
+use crate::objects::owned;
 use crate::observed::View;
 use crate::remediation::Asked;
 use crate::spec::Healing;
 use crate::state::{Incarnation, Lifecycle, Verdict};
+
+/// How many consecutive listings must lack a resource or an entry.
+const LISTINGS_FOR_RESOURCE: u32 = 6;
 
 /// Whether a member exists.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -170,7 +175,11 @@ impl<'a> Planner<'a> {
         if late && !said {
             self.wake(absence.first + lasts);
         }
-        let confirmed = said || confirmed && !late;
+        // A missing member with data is only reported.
+        let is_resource = stays && owned::is_irreplaceable(&self.group.spec) && !self.group.holds_data;
+        let is_proven = !is_resource
+            || absence.listings_seen >= LISTINGS_FOR_RESOURCE && self.is_surely_gone(instance, view);
+        let confirmed = said || confirmed && is_proven && !late;
         if confirmed || is_left_out(Protection::ListingGuard) { Presence::Gone } else { Presence::Doubtful }
     }
 

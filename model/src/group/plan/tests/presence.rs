@@ -462,3 +462,17 @@ fn a_listing_that_is_cut_short_does_not_tell_what_a_freed_group_has() {
     assert_eq!((story.made, story.provider.len()), (3, 3));
     assert_eq!(story.group().declared_again, None, "its members are known now");
 }
+
+#[test]
+fn a_resource_outlives_a_run_of_wrong_listings() {
+    let mut resource = spec("v1", Allocation::Size(1));
+    (resource.template.flavor.plugin, resource.healing.replace) =
+        (crate::objects::owned::NO_FLAVOR.into(), Some(false));
+    let mut story = Story::new(resource).settles();
+    story.provider.clear();
+    for listings in 1..=6 {
+        story.now = story.now + Millis::seconds(4);
+        story.look();
+        assert_eq!(story.plan().gone.is_empty(), listings < 6, "after {listings} listings");
+    }
+}

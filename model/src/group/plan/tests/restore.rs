@@ -3,14 +3,14 @@
 use super::*;
 use crate::command::{Manager, Program};
 
-/// What was made after the backup that this lineage began with.
+/// An instance that was created after the restored backup was taken.
 fn made_since(story: &Story, slot: &Slot) -> tags::Tags {
     let mut tags = tags_of(&story.group().template().hash, Some(slot), None);
     tags.insert(tags::INTENT.into(), LOST.into());
     tags
 }
 
-/// Goes on as after a backup was restored.
+/// Restores the current state as if it were a backup.
 fn begin_anew(story: &mut Story) {
     let me = Manager {
         name: "m1".into(),
@@ -28,7 +28,7 @@ fn begin_anew(story: &mut Story) {
 fn a_pet_that_was_healed_since_the_backup_is_taken_in_and_never_destroyed() {
     let mut story = Story::new(spec("v1", ids(&["a"]))).settles();
     begin_anew(&mut story);
-    // Whoever is recorded is gone; another holds the name.
+    // The recorded member is gone, and a newer instance has its logical ID.
     story.provider.clear();
     let tags = made_since(&story, &Slot::Logical("a".into()));
     story.provider.push(("since".into(), tags, Health::Healthy));
@@ -48,7 +48,7 @@ fn of_two_that_hold_a_name_since_a_backup_nobody_is_destroyed_by_itself() {
     story.look();
     let plan = story.plan();
     assert!(plan.actions.is_empty() && plan.strays == [InstanceRef::from("since")], "{plan:?}");
-    assert!(matches!(&plan.anomalies[..], [Anomaly::SecondOfName { .. }]), "an operator is told: {plan:?}");
+    assert!(matches!(&plan.anomalies[..], [Anomaly::SecondOfName { .. }]), "it is reported: {plan:?}");
 }
 
 #[test]
