@@ -2,6 +2,7 @@
 
 mod each_manager;
 pub mod finding;
+mod leftovers;
 
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ pub async fn diagnose(client: &Client, status: &pb::ClusterStatus, with_plugins:
         groups(status, &mut findings);
         findings.extend(flavors(client).await);
         findings.extend(stalled_objects(client).await);
+        findings.extend(leftovers::find(client, status).await);
     }
     each_manager::check(client, status, with_plugins, &mut findings).await;
     findings
