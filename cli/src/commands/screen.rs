@@ -138,7 +138,7 @@ async fn chosen(
                     },
                     _ => {}
                 },
-                Some(next) = heard.recv() => screen.hear(next),
+                Some(next) = heard.recv() => screen.show_all(next),
             }
         }
     };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use api::{Client, Code, proto as pb};
+use api::{Code, proto as pb};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -80,39 +80,46 @@ fn print_stamped(text: &str) -> Result<(), Failure> {
 
 pub(crate) async fn top(global: &Global) -> Result<u8, Failure> {
     let client = client(global).await?;
-    let groups = list(&client).await?;
+    let groups = diagnosis::reads::everything(&client).await?;
     #[cfg(feature = "screen")]
     if is_screen() && !is_for_programs(global) {
-        return screen::top(&client.with_deadline(PATIENCE), groups).await;
+        return screen::top(&client.with_deadline(PATIENCE), groups.0).await;
     }
-    let mut shown = Vec::new();
+    let mut shown = Default::default();
     let mut lines: BTreeMap<String, String> = BTreeMap::new();
     let mut groups: Result<_, api::Error> = Ok(groups);
     loop {
         match groups {
             // Every listing is newer than the last; that alone is no change.
-            Ok(mut groups) => {
+            Ok((mut groups, others)) => {
                 groups.iter_mut().for_each(|it| it.observed_at_ms = None);
                 if !is_for_programs(global) {
                     for group in &groups {
                         print_change(group, lines.entry(group.id.clone()).or_default())?;
                     }
-                } else if groups != shown {
+                    for it in &others {
+                        let text = format!("{} ({}): {}", it.name, it.state, it.summary);
+                        if lines.insert(it.name.clone(), text.clone()).as_ref() != Some(&text) {
+                            print_stamped(&text)?;
+                        }
+                    }
+                } else if (groups.clone(), others.clone()) != shown {
+                    let objects = Value::from_iter(others.iter().map(objects::brief_json));
                     let items: Vec<Value> = groups.iter().map(brief_json).collect();
-                    output::object(global.output, "GroupList", json!({ "items": items }))?;
-                    shown = groups;
+                    output::object(
+                        global.output,
+                        "GroupList",
+                        json!({ "items": items, "objects": objects }),
+                    )?;
+                    shown = (groups, others);
                 }
             }
             Err(error) if error.code == Code::Unavailable => {}
             Err(error) => return Err(error.into()),
         }
         tokio::time::sleep(LIST_EVERY).await;
-        groups = list(&client).await;
+        groups = diagnosis::reads::everything(&client).await;
     }
-}
-
-async fn list(client: &Client) -> Result<Vec<pb::Group>, api::Error> {
-    Ok(client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?.groups)
 }
 
 fn is_for_programs(global: &Global) -> bool {

@@ -28,6 +28,13 @@ pub async fn objects(client: &Client, kind: &str) -> Result<Vec<pb::Object>, api
     Ok(object_list(client, kind, 0).await?.objects)
 }
 
+/// The groups, and the objects of all other kinds.
+pub type Everything = (Vec<pb::Group>, Vec<pb::Object>);
+
+pub async fn everything(client: &Client) -> Result<Everything, api::Error> {
+    Ok((groups(client).await?, objects(client, "").await?))
+}
+
 /// The deletions that the managers have not begun yet.
 pub async fn prunes(client: &Client) -> Result<Vec<pb::PendingPrune>, api::Error> {
     Ok(object_list(client, "", 1).await?.prunes)

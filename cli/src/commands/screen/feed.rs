@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use api::{Client, Code, proto as pb};
+use diagnosis::reads::{self, Everything};
 use tokio::sync::mpsc::{Receiver, Sender};
 use tokio_stream::StreamExt;
 
@@ -98,11 +99,11 @@ pub(super) async fn orders(
     std::future::pending().await
 }
 
-/// Lists all groups again and again; an error is why they cannot be listed at the moment.
-pub(super) async fn groups(client: &Client, news: &Sender<Result<Vec<pb::Group>, String>>) -> Failure {
+/// Polls the groups and the other objects. An error has the reason why they cannot be listed at the moment.
+pub(super) async fn groups(client: &Client, news: &Sender<Result<Everything, String>>) -> Failure {
     loop {
-        let told = match client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await {
-            Ok(list) => Ok(list.groups),
+        let told = match reads::everything(client).await {
+            Ok(list) => Ok(list),
             Err(error) if error.code == Code::Unavailable => Err(why(error)),
             Err(error) => return error.into(),
         };

@@ -7,6 +7,8 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 pub(super) struct ListScreen {
     /// Those in trouble first.
     pub(super) groups: Vec<pb::Group>,
+    /// The other kinds, with the stalled ones first.
+    pub(super) objects: Vec<pb::Object>,
     /// The name of the one that is marked: it keeps its mark when the order changes.
     pub(super) marked: String,
     /// Why nothing is known of the groups at the moment.
@@ -25,10 +27,23 @@ pub(super) enum Does {
 
 impl ListScreen {
     pub(super) fn new(groups: Vec<pb::Group>) -> Self {
-        let mut screen =
-            Self { groups: Vec::new(), marked: String::new(), lost: None, notice: String::new() };
+        let mut screen = Self {
+            groups: Vec::new(),
+            objects: Vec::new(),
+            marked: String::new(),
+            lost: None,
+            notice: String::new(),
+        };
         screen.hear(Ok(groups));
         screen
+    }
+
+    pub(super) fn show_all(&mut self, mut listed: Result<diagnosis::reads::Everything, String>) {
+        if let Ok((_, objects)) = &mut listed {
+            self.objects = std::mem::take(objects);
+            self.objects.sort_by_key(|it| (it.state != "Stalled", it.state == "Converged"));
+        }
+        self.hear(listed.map(|it| it.0));
     }
 
     pub(super) fn hear(&mut self, told: Result<Vec<pb::Group>, String>) {

@@ -14,9 +14,15 @@ use super::look::{Look, colour_of, coloured};
 const KEYS: &str = "up/down: select  enter: watch the group  q: quit";
 
 pub(super) fn draw(frame: &mut Frame<'_>, screen: &ListScreen, look: Look) {
-    let [head, body, foot] =
-        Layout::vertical([Constraint::Length(1), Constraint::Min(0), Constraint::Length(1)])
-            .areas(frame.area());
+    let height = if screen.objects.is_empty() {
+        0
+    } else {
+        (screen.objects.len() + 1).min(usize::from(frame.area().height / 2))
+    };
+    let heights =
+        [Constraint::Length(1), Constraint::Min(0), Constraint::Length(height as u16), Constraint::Length(1)];
+    let [head, body, others, foot] = Layout::vertical(heights).areas(frame.area());
+    frame.render_widget(objects(screen, look), others);
     frame.render_widget(header(screen, look), head);
     let rows = screen.groups.iter().map(|it| {
         let waits = waits_in_order(it).first().map(|wait| escape::line(&wait.message)).unwrap_or_default();
@@ -45,6 +51,20 @@ pub(super) fn draw(frame: &mut Frame<'_>, screen: &ListScreen, look: Look) {
     frame.render_stateful_widget(table, body, &mut TableState::default().with_selected(screen.row()));
     let foot_line = if screen.notice.is_empty() { KEYS.to_owned() } else { escape::line(&screen.notice) };
     frame.render_widget(Line::from(foot_line), foot);
+}
+
+fn objects(screen: &ListScreen, look: Look) -> Table<'static> {
+    let rows = screen.objects.iter().map(|it| {
+        let state = Line::from(coloured(it.state.clone(), colour_of(&it.state), look));
+        Row::new([
+            Cell::from(escape::line(&it.name)),
+            Cell::from(state),
+            Cell::from(escape::line(&it.summary)),
+        ])
+    });
+    let longest = screen.objects.iter().map(|it| it.name.len()).max().unwrap_or_default();
+    Table::new(rows, [Constraint::Length(longest.min(36) as u16), Constraint::Length(11), Constraint::Min(0)])
+        .header(Row::new(["OBJECT", "STATE", "SUMMARY"]).style(Style::new().add_modifier(Modifier::BOLD)))
 }
 
 fn header(screen: &ListScreen, look: Look) -> Line<'static> {
