@@ -107,8 +107,13 @@ fn compile_legacy(directory: &std::path::Path) -> Result<(), Failed> {
 }
 
 /// What plan files have.
-const IN_PLAN_FILES: [&str; 4] =
-    ["infrakit.v1.KeptPlan", "infrakit.v1.ObjectSpec", "infrakit.v1.ObjectChange", "infrakit.v1.PrunePlan"];
+const IN_PLAN_FILES: [&str; 5] = [
+    "infrakit.v1.KeptPlan",
+    "infrakit.v1.Takeover",
+    "infrakit.v1.ObjectSpec",
+    "infrakit.v1.ObjectChange",
+    "infrakit.v1.PrunePlan",
+];
 
 /// The name of a message, and those of all messages that are in it.
 fn add_with_parts(message: &MessageDescriptor, all: &mut BTreeSet<String>) {

@@ -17,6 +17,21 @@ pub fn object_spec(spec: &ObjectSpec) -> pb::ObjectSpec {
     }
 }
 
+/// The messages for the renames and imports of a spec file.
+pub fn takeovers(all: &[objects::takeover::Takeover]) -> Vec<pb::Takeover> {
+    let mut messages = Vec::new();
+    for it in all {
+        let named = || pb::Takeover { name: it.key.path(), ..Default::default() };
+        messages.extend(it.renamed_from.iter().map(|it| pb::Takeover { renamed_from: it.path(), ..named() }));
+        messages.extend(it.imports.iter().map(|it| pb::Takeover {
+            instance: it.instance.to_string(),
+            logical_id: it.logical_id.as_ref().map(ToString::to_string).unwrap_or_default(),
+            ..named()
+        }));
+    }
+    messages
+}
+
 /// The spec in a message, if it is valid.
 pub fn object_spec_from(spec: &pb::ObjectSpec) -> Result<ObjectSpec, Error> {
     let key = objects::key(&spec.name).map_err(|why| Error::new(Code::Invalid, why))?;

@@ -33,13 +33,15 @@ pub struct PlanFile {
     pub allow_missing_plugins: bool,
     /// One for each group.
     pub plans: Vec<KeptPlan>,
-    /// The objects of other kinds. This and the next two fields need format 2.
+    /// The objects of other kinds. This and the next three fields need format 2.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     objects: Vec<(pb::ObjectSpec, pb::ObjectChange)>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     apply_set: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pruned: Option<pb::PrunePlan>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    takeovers: Vec<pb::Takeover>,
     /// Of all else: what was damaged or edited is noticed. It is no signature.
     digest: String,
 }
@@ -72,18 +74,32 @@ impl PlanFile {
             objects: asked.objects.into_iter().zip(planned.objects).collect(),
             apply_set: asked.apply_set,
             pruned: planned.pruned,
+            takeovers: planned.takeovers.unwrap_or_default().items,
             ..Self::of(asked.commit.unwrap_or_default(), planned.groups.unwrap_or_default())
         }
     }
 
     /// Whether `plans` is the whole plan, so that `Groups.CommitPlan` and earlier releases can apply it.
     pub fn has_only_groups(&self) -> bool {
-        self.objects.is_empty() && self.apply_set.is_empty() && self.pruned.is_none()
+        self.objects.is_empty()
+            && self.apply_set.is_empty()
+            && self.pruned.is_none()
+            && self.takeovers.is_empty()
     }
 
     /// The request for `Objects.Apply` that applies exactly this plan.
     pub fn into_request(self, request_id: Vec<u8>) -> pb::ApplyObjectsRequest {
-        let Self { cluster, lineage, plans, allow_missing_plugins, objects, apply_set, pruned, .. } = self;
+        let Self {
+            cluster,
+            lineage,
+            plans,
+            allow_missing_plugins,
+            objects,
+            apply_set,
+            pruned,
+            takeovers,
+            ..
+        } = self;
         let groups = pb::ApplyObjectsRequest::from(pb::CommitPlanRequest {
             request_id,
             cluster,
@@ -98,7 +114,13 @@ impl PlanFile {
             apply_set,
             prune: pruned.is_some(),
             if_pruned: pruned,
-            if_plan: groups.if_plan.map(|it| pb::ObjectsPlan { objects: changes, ..it }),
+            // Those of single resources are in their specs.
+            takeovers: takeovers.iter().filter(|it| model::objects::key(&it.name).is_ok()).cloned().collect(),
+            if_plan: groups.if_plan.map(|it| pb::ObjectsPlan {
+                objects: changes,
+                takeovers: Some(pb::TakeoverPlan { items: takeovers }),
+                ..it
+            }),
             ..groups
         }
     }

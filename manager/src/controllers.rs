@@ -11,6 +11,7 @@ mod enrollment;
 mod gc;
 mod group;
 mod ingress;
+mod inherited;
 mod inventory;
 mod observer;
 mod pool;
@@ -22,12 +23,12 @@ mod selector;
 mod shared;
 pub(crate) mod status;
 mod traffic;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use imbl::ordmap::DiffItem;
 use model::failpoints::{Protection, is_left_out};
 use model::{ObjectKey, State, Term};
 use raft::Replica;
@@ -43,6 +44,7 @@ use caught::caught;
 use group::Reconciler;
 use observer::Observers;
 use shared::Shared;
+use users::Users;
 
 pub(crate) use shared::{Assessment, Assessments};
 
@@ -79,6 +81,7 @@ pub(crate) async fn run<W: World>(
         lease,
         gate,
         balancers: Default::default(),
+        users: Default::default(),
     });
     // Each is woken only by the changes that concern it.
     let mut running: BTreeMap<ObjectKey, Arc<Notify>> = BTreeMap::new();
@@ -94,10 +97,10 @@ pub(crate) async fn run<W: World>(
             changed
         };
     let mut prunes = std::pin::pin!(prune::finish_all(&shared));
-    let mut known = Arc::new(State::default());
+    let (mut known, mut users) = (Arc::new(State::default()), Users::default());
     loop {
         let latest = states.borrow_and_update().state.clone();
-        for key in concerned(&known, &latest) {
+        for key in concerned(&known, &latest, &mut users) {
             match running.get(&key) {
                 Some(changed) => changed.notify_one(),
                 None if exists(&latest, &key) => drop(running.insert(key.clone(), start(&mut tasks, &key))),
@@ -132,30 +135,18 @@ fn exists(state: &State, key: &ObjectKey) -> bool {
     key.as_group().map_or_else(|| state.objects.contains_key(key), |id| state.groups.contains_key(&id))
 }
 
-/// The groups and objects that have changed, and the objects that refer to a changed resource.
-fn concerned(before: &State, after: &State) -> BTreeSet<ObjectKey> {
-    let mut changed = BTreeSet::new();
-    let mut has_outputs = false;
-    for change in before.objects.diff(&after.objects) {
-        let (DiffItem::Add(key, object)
-        | DiffItem::Remove(key, object)
-        | DiffItem::Update { new: (key, object), .. }) = change;
-        has_outputs |= !object.spec.relations.provides.is_empty();
-        changed.insert(key.clone());
-    }
-    if has_outputs {
-        let users = after
-            .objects
-            .iter()
-            .filter(|(_, it)| it.spec.relations.uses.iter().any(|it| changed.contains(&it.key)));
-        let users: Vec<ObjectKey> = users.map(|(key, _)| key.clone()).collect();
-        changed.extend(users);
+/// The groups and objects that have changed, the objects that refer to a changed resource, and those that have lost a user.
+fn concerned(before: &State, after: &Arc<State>, users: &mut Users) -> BTreeSet<ObjectKey> {
+    let mut changed = users.follow(after);
+    for key in users::changed_objects(before, after) {
+        changed.extend(users.of(&key.clone().into()).filter(|it| it.as_group().is_none()).cloned());
+        changed.insert(key);
     }
     for target in before.missing_data.clone().symmetric_difference(after.missing_data.clone()) {
-        changed.extend(after.remaining_users(&target));
+        changed.extend(users.of(&target).cloned());
     }
-    // A controller may have more to record at a higher level.
-    if before.level != after.level {
+    // A controller may have more to record at a higher level, or when a plugin declares data.
+    if before.level != after.level || before.data_types != after.data_types {
         changed.extend(after.objects.keys().cloned());
     }
     changed.extend(after.groups.changed_since(&before.groups).map(ObjectKey::group));

@@ -47,7 +47,7 @@ pub use spi::{
 };
 /// The name in 0.3.0.
 pub use world::InstanceEvent as Told;
-pub use world::{InstanceEvent, Listed, ListingError, Rejection, Upkeep, Verdict, Work, World};
+pub use world::{ChangeMethod, InstanceEvent, Listed, ListingError, Rejection, Upkeep, Verdict, Work, World};
 
 use call_gate::CallGate;
 use cluster::dial::Secure;

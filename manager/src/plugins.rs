@@ -220,7 +220,13 @@ impl Plugins {
             restarts: known.hello.serves(interface::RESTART, plugin.subtype()),
         };
         let min_interval = Duration::from_millis(known.hello.listing_interval().0);
-        Ok(Listed { items, guarantees, unreachable, min_interval })
+        Ok(Listed {
+            items,
+            guarantees,
+            unreachable,
+            min_interval,
+            holds_data: known.hello.serves(interface::DATA, plugin.subtype()),
+        })
     }
 }
 
@@ -447,12 +453,17 @@ impl World for Plugins {
         }
     }
 
-    async fn can_reconfigure(
+    async fn retag(
         &self,
-        from: &model::Template,
-        to: &model::Template,
-    ) -> Result<bool, spi::Error> {
-        self.plan_in_place(from, to).await.map_err(|it| self.redact_error(it))
+        instance: &model::InstanceRef,
+        tags: &model::tags::Tags,
+        lease: &Lease,
+    ) -> Result<(), spi::Error> {
+        self.set_tags(instance, tags, lease).await.map_err(|it| self.redact_error(it))
+    }
+
+    async fn plan_change(&self, from: &Template, to: &Template) -> Result<spi::ChangeMethod, spi::Error> {
+        self.change_method(from, to).await.map_err(|it| self.redact_error(it))
     }
 
     async fn reconfigure(

@@ -4,6 +4,7 @@ mod access;
 mod answers;
 mod changes;
 mod cluster;
+mod conditions;
 mod diagnostics;
 mod external_grpc;
 mod flavor;
@@ -55,9 +56,10 @@ use api::proto::variables_server::VariablesServer;
 use api::{Code, Error};
 use forward::Forward;
 use model::access::TokenId;
+use model::command::GroupVersion;
 use model::{Actor, Answer, Change, Command, GroupId, RequestId, State};
 use raft::{Published, Replica, Role};
-use tokio::sync::{RwLock, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
@@ -112,9 +114,6 @@ pub(crate) struct ServiceParts {
     outages: watch::Receiver<Option<Outage>>,
     about: About,
     waiting: Arc<Semaphore>,
-    /// A resize is no new revision, so a change that is computed from a group's current size cannot be made conditional on that
-    /// size. Such a change holds this lock for writing, and every other resize holds it for reading.
-    resizing: Arc<RwLock<()>>,
     /// Why the image watch of each group starts no rollout.
     image_warnings: watch::Sender<BTreeMap<GroupId, String>>,
     overviews: Arc<overview::Shared>,
@@ -150,7 +149,6 @@ impl Service {
             outages,
             about,
             waiting: Arc::new(Semaphore::new(WAITING)),
-            resizing: Arc::default(),
             image_warnings: watch::Sender::default(),
             overviews: Arc::default(),
             session_rate: Arc::default(),
@@ -223,6 +221,27 @@ impl Service {
                 .cause(format!("waited {PATIENCE:?}"))
                 .remedy("repeat the command; it is applied at most once")),
         }
+    }
+
+    /// Makes changes that were computed from this version of a group. Below feature level 4, they are separate log entries, and the
+    /// version is checked just before them.
+    async fn propose_if_version(
+        &self,
+        by: &Actor,
+        group: GroupId,
+        version: GroupVersion,
+        mut changes: Vec<Change>,
+    ) -> Result<Answer, Error> {
+        if self.replica.published().state.level >= 4 {
+            changes = vec![Change::IfVersion { group, version, changes }];
+        } else {
+            self.read().await?.state.check_version(&group, version).map_err(|it| refused(&it))?;
+        }
+        let mut answer = Answer::Done;
+        for change in changes {
+            answer = self.propose(RequestId(raft::unique()), by, change).await?;
+        }
+        Ok(answer)
     }
 
     /// The state after everything that was committed before the call.

@@ -21,7 +21,7 @@ use model::{
     Description, GroupId, GroupSpec, InstanceId, InstanceRef, Opaque, Outcome, Part, PluginName, Problem,
     Revision,
 };
-pub use spi::Verdict;
+pub use spi::{ChangeMethod, Verdict};
 
 use crate::lease::Lease;
 
@@ -36,6 +36,8 @@ pub struct Listed {
     pub unreachable: BTreeMap<PluginName, String>,
     /// The shortest time that the plugin wants between two listings.
     pub min_interval: Duration,
+    /// The plugin declares that these instances hold data.
+    pub holds_data: bool,
 }
 
 /// Why a plugin could not be listed.
@@ -292,13 +294,23 @@ pub trait World: Send + Sync + 'static {
         async move { Err(format!("`{}` cannot be stopped or started", instance.id)) }
     }
 
-    /// Whether a resource can go from one template to the other in place. An error of the class `InvalidSpec` rejects the change.
-    fn can_reconfigure(
+    /// Sets tags on an instance.
+    fn retag(
+        &self,
+        instance: &InstanceRef,
+        _tags: &Tags,
+        _lease: &Lease,
+    ) -> impl Future<Output = Result<(), spi::Error>> + Send {
+        async move { Err(spi::Error::invalid(format!("plugin `{}` changes no tags", instance.plugin))) }
+    }
+
+    /// How a resource gets from one template to the other. An error of the class `InvalidSpec` rejects the change.
+    fn plan_change(
         &self,
         _from: &Template,
         _to: &Template,
-    ) -> impl Future<Output = Result<bool, spi::Error>> + Send {
-        async { Ok(false) }
+    ) -> impl Future<Output = Result<ChangeMethod, spi::Error>> + Send {
+        async { Ok(ChangeMethod::DestroyFirst) }
     }
 
     /// Makes a resource match `to` in place.

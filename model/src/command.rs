@@ -9,6 +9,7 @@ use crate::ids::{
     Slot,
 };
 use crate::objects::change::{ObjectDeclaration, ObjectReport, PruneRequest};
+use crate::objects::takeover::{Import, Renames};
 use crate::report::Report;
 use crate::secret::SecretName;
 use crate::terraform::{StateName, Step};
@@ -148,6 +149,8 @@ pub enum Change {
         origin: Origin,
         /// It replaces any earlier prune of the origin's apply set.
         prune: Option<PruneRequest>,
+        /// They take effect before the specs are compared with the stored ones.
+        renames: Renames,
     },
     /// Delete these objects of any kind, all or none.
     DeleteObjects {
@@ -171,6 +174,26 @@ pub enum Change {
     FinishPrune {
         id: LogIndex,
     },
+    /// Record whether a plugin declares that the instances of one of its types hold data.
+    SetDataType {
+        plugin: PluginName,
+        holds_data: bool,
+    },
+    /// Make all of these changes, or none if the group has another version.
+    IfVersion {
+        group: GroupId,
+        version: GroupVersion,
+        changes: Vec<Change>,
+    },
+}
+
+/// What a change that is computed from a group depends on. Unlike the revision, it also changes with a resize or a pause.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct GroupVersion {
+    pub revision: Revision,
+    pub size: u32,
+    /// An operator has paused the group or its rollout.
+    pub is_paused: bool,
 }
 
 /// Another one after every change of any variable: what is written has a higher index than all before it, and what is removed
@@ -276,13 +299,16 @@ impl Change {
             Change::Object { key, verb: Verb::Pause | Verb::Resume } if key.as_group().is_none() => 4,
             Change::SetProtection { .. } | Change::DecideRollout { .. } => 4,
             Change::Object { key, verb } => key.as_group().map_or(3, |_| verb.level()),
-            Change::ReportObject(it)
-                if it.changes.amend.len() + it.changes.holds_data.len() + it.changes.missing.len() > 0 =>
+            Change::SetDataType { .. } | Change::IfVersion { .. } => 4,
+            Change::ReportObject(it) if it.changes.needs_level_4() => 4,
+            Change::Member(it) if it.order == Order::ConfirmLoss => 4,
+            Change::DeclareObjects { objects, groups, renames, .. }
+                if objects.iter().any(|it| it.repair || !it.imports.is_empty())
+                    || groups.iter().any(|it| it.level() == 4)
+                    || !renames.is_empty() =>
             {
                 4
             }
-            Change::Member(it) if it.order == Order::ConfirmLoss => 4,
-            Change::DeclareObjects { objects, .. } if objects.iter().any(|it| it.repair) => 4,
             Change::DeclareObjects { prune: Some(_), .. } | Change::FinishPrune { .. } => 4,
             Change::DeclareObjects { .. } | Change::DeleteObjects { .. } | Change::ReportObject(_) => 3,
             Change::Report(report) => report.level(),
@@ -424,6 +450,10 @@ pub struct Declaration {
     pub unvalidated: bool,
     /// Its rollout does not wait for an update window. Since feature level 4.
     pub ignores_windows: bool,
+    /// The operator confirms that members with data may be destroyed for this spec. Since feature level 4.
+    pub allow_data_loss: bool,
+    /// Since feature level 4.
+    pub imports: Vec<Import>,
     pub origin: Origin,
 }
 
@@ -435,13 +465,15 @@ impl Declaration {
             if_revision: None,
             unvalidated: false,
             ignores_windows: false,
+            allow_data_loss: false,
+            imports: Vec::new(),
             origin: Origin::default(),
         }
     }
 
     fn level(&self) -> u32 {
         match self.origin == Origin::default() {
-            _ if self.ignores_windows => 4,
+            _ if self.ignores_windows || self.allow_data_loss || !self.imports.is_empty() => 4,
             true => self.spec.level(),
             false => 3,
         }

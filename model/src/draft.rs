@@ -15,6 +15,7 @@ mod rules;
 mod scalar;
 mod spot;
 mod suspect;
+mod takeover;
 mod tree;
 mod version;
 mod yaml;
@@ -25,6 +26,7 @@ use self::diagnose::Refusal;
 use self::tree::{Tree, Value};
 use self::yaml::Limits;
 use crate::objects::ObjectSpec;
+use crate::objects::takeover::Takeover;
 use crate::problem::{MAX_PROBLEMS, Problem, Problems, bounded};
 use crate::spec::GroupSpec;
 
@@ -50,6 +52,8 @@ pub struct Draft {
     pub parts: Vec<[Spot; 2]>,
     /// The objects of other kinds.
     pub objects: Vec<ObjectSpec>,
+    /// The renames and imports in the metadata of all kinds.
+    pub takeovers: Vec<Takeover>,
     /// Accepted, but probably not intended.
     pub warnings: Problems,
 }
@@ -68,23 +72,29 @@ const RENDER_WITH_FLAGS: &str = "pass `--var NAME=VALUE` or `--template` to rend
 
 /// Reads specs from `bytes`; `file` only names them in messages.
 pub fn read(file: &str, bytes: &[u8], yaml: Yaml) -> Result<Draft, Problems> {
-    let ((specs, parts, objects), warnings) = load(file, bytes, RENDER_WITH_FLAGS, |source, notes| {
-        let mut specs = Vec::new();
-        source.with_known_keys().each_document(yaml, &mut |tree| {
-            group::decode(&tree, notes, &mut specs);
-            if notes.problems.len() > MAX_PROBLEMS {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
+    let ((specs, parts, objects, takeovers), warnings) =
+        load(file, bytes, RENDER_WITH_FLAGS, |source, notes| {
+            let mut specs = Vec::new();
+            source.with_known_keys().each_document(yaml, &mut |tree| {
+                group::decode(&tree, notes, &mut specs);
+                if notes.problems.len() > MAX_PROBLEMS {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
+            })?;
+            if specs.is_empty() && notes.objects.is_empty() && notes.problems.is_empty() {
+                notes.problems.push(whole("the file has no group", "declare one with `kind: group`"));
             }
+            // Every spec that is valid has one of each, in this order.
+            Ok((
+                specs,
+                notes.parts.as_chunks().0.to_vec(),
+                std::mem::take(&mut notes.objects),
+                std::mem::take(&mut notes.takeovers),
+            ))
         })?;
-        if specs.is_empty() && notes.objects.is_empty() && notes.problems.is_empty() {
-            notes.problems.push(whole("the file has no group", "declare one with `kind: group`"));
-        }
-        // Every spec that is valid has one of each, in this order.
-        Ok((specs, notes.parts.as_chunks().0.to_vec(), std::mem::take(&mut notes.objects)))
-    })?;
-    Ok(Draft { specs, parts, objects, warnings })
+    Ok(Draft { specs, parts, objects, takeovers, warnings })
 }
 
 /// Converts a JSON or YAML document to JSON, for commands that pass a file to a plugin.

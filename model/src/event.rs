@@ -128,6 +128,10 @@ kinds! {
     ObjectResumed,
     /// The deletion protection of a group or another object was switched on or off.
     ObjectProtectionChanged,
+    /// A group, another object or a resource got a new name, and kept its instances.
+    ObjectRenamed,
+    /// An existing instance was imported into a group or as a resource.
+    InstanceImported,
     /// An apply left groups or objects to be deleted once the applied specs serve.
     PruneScheduled,
     /// A scheduled prune was dropped, in whole or for one name. The message has the reason.

@@ -95,6 +95,14 @@ pub enum Protection {
     DataGuard,
     /// A prune waits until its successors serve.
     PruneWaits,
+    /// A rename rewrites the references in stored templates, so that no member becomes outdated.
+    RenamedReferences,
+    /// Ingresses and autoscalers keep their records of a renamed group.
+    RenamedRecords,
+    /// A restored group takes no action while its provider shows something newer than the backup.
+    RestoreHold,
+    /// A replaced resource stays until its successor is ready.
+    CreateFirst,
 }
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
@@ -138,7 +146,7 @@ pub const OF_ROLLOUTS: [(&str, &[Protection]); 9] = [
 
 /// The failpoints that only the simulation of whole stacks notices. The breaker also keeps the backends that a new leader
 /// misjudges, so that protection is left out together with `UnlistedIsUnknown`.
-pub const OF_STACKS: [(&str, &[Protection]); 11] = [
+pub const OF_STACKS: [(&str, &[Protection]); 15] = [
     ("unlisted-is-unknown+distrusted-stay", &[Protection::UnlistedIsUnknown, Protection::DistrustedStay]),
     ("distrusted-stay", &[Protection::DistrustedStay]),
     ("reachable-capacity", &[Protection::ReachableCapacity]),
@@ -150,6 +158,10 @@ pub const OF_STACKS: [(&str, &[Protection]); 11] = [
     ("enrolled-until-gone", &[Protection::EnrolledUntilGone]),
     ("entry-follows", &[Protection::EntryFollows]),
     ("confirmed-change", &[Protection::ConfirmedChange]),
+    ("renamed-references", &[Protection::RenamedReferences]),
+    ("renamed-records", &[Protection::RenamedRecords]),
+    ("create-first", &[Protection::CreateFirst]),
+    ("restore-hold", &[Protection::RestoreHold]),
 ];
 
 /// Those that real processes can leave out, in the same way.

@@ -16,6 +16,7 @@ pub mod reference;
 pub mod resource;
 mod source;
 mod spec;
+pub mod takeover;
 #[cfg(test)]
 mod tests;
 

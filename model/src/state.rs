@@ -12,6 +12,7 @@ mod deletion;
 mod destroyed;
 mod group;
 mod groups;
+mod import;
 mod in_place;
 mod invariants;
 mod last_managers;
@@ -25,6 +26,7 @@ mod prune;
 mod records;
 mod recovery;
 mod relations;
+mod rename;
 mod report;
 mod resize;
 mod rollout;
@@ -50,7 +52,7 @@ use crate::access::{Authorities, Token, TokenId};
 use crate::answer::{Answer, Refusal};
 use crate::command::{Actor, Change, Command, Manager, Verb};
 use crate::event::Event;
-use crate::ids::{ClusterId, GroupId, LogId, LogIndex, NodeId, RequestId, Revision};
+use crate::ids::{ClusterId, GroupId, LogId, LogIndex, NodeId, PluginName, RequestId, Revision};
 use crate::lineage::Lineages;
 use crate::objects::Target;
 use crate::secret::SecretName;
@@ -85,6 +87,8 @@ pub struct State {
     pub owners: OrdMap<GroupId, ObjectKey>,
     /// The resources with data that their providers no longer list. Their users get no new members. Since feature level 4.
     pub missing_data: OrdSet<Target>,
+    /// The types whose plugins declare that they hold data. Since feature level 4.
+    pub data_types: OrdSet<PluginName>,
     /// The deletions that wait, by the log entry that asked for them. Since feature level 4.
     pub prunes: OrdMap<LogIndex, Prune>,
     /// The groups and objects with deletion protection. Since feature level 4.
@@ -143,13 +147,7 @@ impl State {
             level: self.level,
             events: Vec::new(),
         };
-        let checked = self
-            .check_against_objects(&command.change)
-            .and_then(|()| self.check_keeps_a_manager(&command.change));
-        let answer = match checked {
-            Ok(()) => self.change(&mut context, &command.change),
-            Err(refusal) => Answer::Refused(refusal),
-        };
+        let answer = self.change(&mut context, &command.change);
         if !matches!(command.change, Change::Report(_) | Change::ReportObject(_)) {
             self.answers.keep(command.id, answer.clone());
         }
@@ -168,11 +166,20 @@ impl State {
     }
 
     fn change(&mut self, context: &mut Context<'_>, change: &Change) -> Answer {
+        if let Err(refusal) =
+            self.check_against_objects(change).and_then(|()| self.check_keeps_a_manager(change))
+        {
+            return Answer::Refused(refusal);
+        }
         match change {
             Change::Bootstrap { cluster, lineage, manager, authority } => {
                 self.bootstrap(context, cluster, *lineage, manager, authority.as_ref())
             }
             Change::Join { manager, token } => self.join(context, manager, token.as_ref()),
+            // An import can be refused after its group was stored.
+            Change::Declare { items } if items.iter().any(|it| !it.imports.is_empty()) => {
+                self.atomically(context, |it, context| objects::accepted(it.declare(context, items)))
+            }
             Change::Declare { items } => self.declare(context, items),
             Change::Object { key, verb: verb @ (Verb::Destroy | Verb::Release) }
                 if key.as_group().is_none() =>
@@ -186,6 +193,13 @@ impl State {
             {
                 self.set_paused(context, key, *verb)
             }
+            Change::SetDataType { plugin, holds_data } => self.set_data_type(plugin, *holds_data),
+            Change::IfVersion { group, version, changes } => self.atomically(context, |it, context| {
+                it.check_version(group, *version)?;
+                changes
+                    .iter()
+                    .try_fold(Answer::Done, |_, change| objects::accepted(it.change(context, change)))
+            }),
             Change::SetProtection { key, protected } => {
                 self.set_protected(context, key, *protected).unwrap_or_else(Answer::Refused)
             }
@@ -193,9 +207,9 @@ impl State {
                 self.decide_rollout(context, group, *promotes, *revision)
             }
             Change::Object { key, verb } => self.steer_group(context, key, *verb),
-            Change::DeclareObjects { objects, groups, origin, prune } => self
+            Change::DeclareObjects { objects, groups, origin, prune, renames } => self
                 .atomically(context, |it, context| {
-                    it.declare_objects(context, objects, groups, origin, prune.as_ref())
+                    it.declare_objects(context, objects, groups, origin, prune.as_ref(), renames)
                 }),
             Change::DeleteObjects { keys, orphan } => {
                 self.atomically(context, |it, context| it.delete_objects(context, keys, *orphan))

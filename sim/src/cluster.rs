@@ -5,9 +5,11 @@ use std::sync::{Arc, MutexGuard};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use manager::{Clock, Statuses};
-use model::{ClusterId, NodeId, State, Timestamp};
+use model::command::Manager;
+use model::{ClusterId, LogId, NodeId, State, Term, Timestamp};
 use raft::{
-    Application, Disk, Identity, JoinHandler, Joined, MemoryDisk, PeerIdentity, Profile, Replica, Role, Sync,
+    Application, Disk, Identity, JoinHandler, Joined, MemoryDisk, PeerIdentity, Profile, Published, Replica,
+    Role, Sync,
 };
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -159,6 +161,7 @@ impl Cluster {
         let disk = disk.map_err(|error| error.to_string())?;
         let identity =
             Identity { cluster: ClusterId::new(CLUSTER), lineage: 1, node: NodeId(node as u64 + 1) };
+        let identity = disk.identity().map_err(|error| error.to_string())?.unwrap_or(identity);
         disk.bind(&identity, &[]).map_err(|error| error.to_string())?;
         let dial = self.net.dial_from(node, lifecycle);
         let started = Replica::start(disk, identity, Profile::Default, Sync::Simulated, dial).await;
@@ -175,6 +178,22 @@ impl Cluster {
         // It can neither write nor speak any more; this only ends its tasks.
         tokio::spawn(async move { running.replica.shutdown().await });
         self.provider().frozen.retain(|it| *it != node);
+    }
+
+    /// Loses all managers, and starts one from a backup.
+    pub(crate) async fn restore(&mut self, backup: &Published, me: Manager) {
+        (0..self.size()).for_each(|node| self.crash(node));
+        // The check for deposed leaders compares terms, and knows no lineages.
+        let term = Term(self.provider().calls.iter().map(|it| it.term).max().unwrap_or_default());
+        let (disk, last) = (MemoryDisk::default(), LogId { term, index: backup.index });
+        Disk::in_memory(&disk, || me.storage.clone())
+            .and_then(|it| {
+                it.begin_anew(&backup.state, Vec::new(), last, backup.state.lineages.now + 1, None, me)
+            })
+            .expect("a disk in memory can be written");
+        self.net = Net::of(vec![disk.clone()]);
+        self.nodes = vec![Node { disk, lifecycle: 0, running: None, copy: None, is_out: false }];
+        self.start(0).await;
     }
 
     /// Keeps a copy of a disk.

@@ -52,6 +52,10 @@ const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUT
     ("enrolled-until-gone", Stacks, &[3], 501, "lost its entry while it served"),
     ("entry-follows", Stacks, &[14], 501, "the entries are"),
     ("confirmed-change", Stacks, &[14], 501, "lost its entry while it served"),
+    ("renamed-references", Stacks, &[15], 501, "a rename alone has changed"),
+    ("renamed-records", Stacks, &[15], 501, "must serve"),
+    ("create-first", Stacks, &[17], 501, "were destroyed without consent"),
+    ("restore-hold", Stacks, &[18], 501, "a restore alone has changed"),
 ];
 
 /// Checks the failpoint of this name, or `each`, and prints a table.

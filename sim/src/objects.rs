@@ -57,6 +57,7 @@ fn apply(text: &str, prune: Option<PruneRequest>) -> Change {
         .map(|it| Declaration { origin: origin.clone(), ..Declaration::of(it) })
         .collect();
     Change::DeclareObjects {
+        renames: Default::default(),
         objects: draft.objects.into_iter().map(Into::into).collect(),
         groups,
         origin,

@@ -6,19 +6,20 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use manager::{
-    Balancers, InstanceEvent, Lease, Listed, ListingError, PluginError, Rejection, Upkeep, Verdict, Work,
-    World,
+    Balancers, ChangeMethod, InstanceEvent, Lease, Listed, ListingError, PluginError, Rejection, Upkeep,
+    Verdict, Work, World,
 };
 use model::objects::owned::NO_FLAVOR;
 use model::spec::Template;
 use model::state::TemplateRecord;
+use model::tags::{self, Tags};
 use model::{Description, GroupSpec, InstanceRef, Opaque, Outcome, Part, PluginName, Task};
 use raft::Published;
 use tokio::sync::{Semaphore, watch};
 
 use crate::balancer::Remote;
 use crate::outside::Outside;
-use crate::provider::Provider;
+use crate::provider::{Provider, change_method};
 
 const MAX_CONCURRENT_CALLS: usize = 8;
 
@@ -161,6 +162,36 @@ impl World for Plugins {
         provider.note(format!("{at} is {}", if suspended { "stopped" } else { "started" }));
         cut.into_iter().for_each(|it| provider.violate(it));
         Ok(Ok(()))
+    }
+
+    async fn retag(&self, at: &InstanceRef, tags: &Tags, lease: &Lease) -> Result<(), PluginError> {
+        lease.held().await;
+        sleep_between(10, 750).await;
+        if raft::between(0, 19) == 0 {
+            return Err(PluginError::unsure("simulated: no answer"));
+        }
+        self.provider().touch(at).into_iter().for_each(|it| it.tags.extend(tags.clone()));
+        Ok(())
+    }
+
+    async fn plan_change(&self, from: &Template, to: &Template) -> Result<ChangeMethod, PluginError> {
+        sleep_between(10, 750).await;
+        Ok(change_method(from, to))
+    }
+
+    async fn reconfigure(
+        &self,
+        at: &InstanceRef,
+        _: &Template,
+        to: &Template,
+        lease: &Lease,
+    ) -> Result<(), PluginError> {
+        lease.held().await;
+        self.provider()
+            .touch(at)
+            .into_iter()
+            .for_each(|it| it.properties = to.instance.properties.as_json().to_owned());
+        self.retag(at, &[(tags::CONFIG_HASH.to_owned(), to.fingerprint())].into(), lease).await
     }
 
     async fn remove(&self, node: &InstanceRef, lease: &Lease) -> Result<(), String> {

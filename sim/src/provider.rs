@@ -9,6 +9,7 @@ mod listing;
 mod nodes;
 mod site;
 mod state;
+mod volumes;
 mod zones;
 
 pub(crate) use self::faults::Fate;
@@ -19,3 +20,4 @@ pub(crate) use self::nodes::NODES;
 pub(crate) use self::site::Site;
 pub(crate) use self::state::{Call, Provider, refused};
 pub(crate) use self::zones::{SELECTOR, ZONES, template, version_of, zone_name};
+pub(crate) use volumes::{BROKEN_TYPE, VOLUMES, change_method};

@@ -220,6 +220,18 @@ impl Story {
         cluster
     }
 
+    /// Clients start again too, because the writes since the backup are lost.
+    pub(crate) async fn restore(&mut self, cluster: &mut Cluster, backup: &raft::Published) {
+        let register = std::mem::take(&mut self.register);
+        self.violations.append(&mut register.lock().expect("the lock is not poisoned").violations);
+        let state = model::State {
+            variables: backup.state.variables.without("n"),
+            answers: Default::default(),
+            ..(*backup.state).clone()
+        };
+        cluster.restore(&raft::Published { state: Arc::new(state), ..backup.clone() }, founder(LEVEL)).await;
+    }
+
     /// The feature level at which the cluster starts. Some start at the level of a release and are upgraded during the run.
     pub(crate) fn first_level(&self) -> u32 {
         match (self.plan.story, self.seed % 8) {

@@ -12,6 +12,7 @@ mod prune;
 mod request;
 mod saved;
 pub(crate) mod switch;
+mod takeovers;
 mod validation;
 mod wait_group;
 pub(crate) mod wait_object;

@@ -62,11 +62,14 @@ pub(crate) async fn run_get(GetArgs { what, spec }: GetArgs, global: &Global) ->
     Ok(0)
 }
 
+fn summary(it: &pb::Object) -> String {
+    let is_pruned = it.conditions.iter().any(|it| it.r#type == "PendingPrune");
+    let marks = [(it.protected, " (protected)"), (is_pruned, " (to be pruned)")];
+    marks.iter().filter(|it| it.0).fold(it.summary.clone(), |text, it| text + it.1)
+}
+
 pub(super) fn print_table(objects: &[pb::Object], format: Format) -> Result<(), Failure> {
-    let row = |it: &pb::Object| {
-        let summary = if it.protected { format!("{} (protected)", it.summary) } else { it.summary.clone() };
-        vec![it.name.clone(), it.state.clone(), it.revision.to_string(), summary]
-    };
+    let row = |it: &pb::Object| vec![it.name.clone(), it.state.clone(), it.revision.to_string(), summary(it)];
     output::table(format, &["NAME", "STATE", "REVISION", "SUMMARY"], objects.iter().map(row))
 }
 
@@ -97,7 +100,16 @@ async fn all(client: &Client, kind: Option<&str>) -> Result<Vec<pb::Object>, Fai
 
 fn of_group(group: pb::Group) -> pb::Object {
     let pb::Group {
-        id, revision, state, summary, apply_set, committed_at_ms, committed_by, protected, ..
+        id,
+        revision,
+        state,
+        summary,
+        apply_set,
+        committed_at_ms,
+        committed_by,
+        protected,
+        conditions,
+        ..
     } = group;
     pb::Object {
         name: format!("group/{id}"),
@@ -108,6 +120,7 @@ fn of_group(group: pb::Group) -> pb::Object {
         committed_at_ms,
         committed_by,
         protected,
+        conditions,
         ..Default::default()
     }
 }
@@ -120,6 +133,7 @@ pub(super) fn brief_json(it: &pb::Object) -> Value {
         "summary": it.summary,
         "applySet": it.apply_set,
         "protected": it.protected,
+        "conditions": Value::from_iter(it.conditions.iter().map(output::condition_json)),
         "committedAt": output::rfc3339(it.committed_at_ms),
         "committedBy": it.committed_by,
     })
@@ -147,7 +161,7 @@ pub(super) async fn describe(name: &str, global: &Global) -> Result<u8, Failure>
     if output::object(global.output, "Object", value)? {
         return Ok(0);
     }
-    output::line(&format!("{}: {}: {}", object.name, object.state, object.summary))?;
+    output::line(&format!("{}: {}: {}", object.name, object.state, summary(&object)))?;
     output::line(&format!(
         "Revision {}, committed {} by {}",
         object.revision,

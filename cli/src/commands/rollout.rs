@@ -158,8 +158,14 @@ pub(crate) async fn run(verb: RolloutVerb, global: &Global) -> Result<u8, Failur
             let reply = client.call(async |c| c.rollouts().restart(about.clone()).await).await?;
             finish_commit(&client, reply, &wait, global).await
         }
-        RolloutVerb::Undo { name, to_revision, now, wait, .. } => {
-            let request = pb::UndoRequest { request_id: request_id(), group: name.clone(), to_revision, now };
+        RolloutVerb::Undo { name, to_revision, now, wait, allow_data_loss } => {
+            let request = pb::UndoRequest {
+                request_id: request_id(),
+                group: name.clone(),
+                to_revision,
+                now,
+                allow_data_loss,
+            };
             let client = client(global).await?;
             let reply = client.call(async |c| c.rollouts().undo(request.clone()).await).await?;
             // The change is stored, so a failure to read the status must not fail the command.
@@ -284,7 +290,14 @@ async fn history(name: String, revision: Option<u64>, global: &Global) -> Result
         .collect();
     if !output::object(global.output, "RevisionList", json!({ "items": items }))? {
         let wide = global.output == Format::Wide;
-        let header = ["REVISION", "COMMITTED", "BY", "TEMPLATE", "", "SPEC"];
+        let header = [
+            "REVISION",
+            "COMMITTED",
+            "BY",
+            if revisions.iter().all(|it| it.config_hash.is_empty()) { "" } else { "TEMPLATE" },
+            "",
+            "SPEC",
+        ];
         let rows = revisions.iter().map(|it| {
             let hash = if wide { &it.config_hash[..] } else { it.config_hash.get(..8).unwrap_or_default() };
             let mark = if it.rolled_out { "rolled out" } else { "" };

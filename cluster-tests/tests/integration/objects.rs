@@ -9,7 +9,9 @@ mod ingress;
 mod observers;
 mod proxies;
 mod prune;
+mod replacement;
 mod routes;
+mod takeover;
 
 use cluster_tests::{Cluster, group, until};
 use model::Description;
@@ -43,6 +45,26 @@ async fn until_shown(cluster: &Cluster, name: &str, text: &str) {
         describe(cluster, name)["items"].to_string().contains(text).then_some(())
     })
     .await;
+}
+
+fn object(kind: &str, name: &str, properties: &str) -> String {
+    format!("kind: {kind}\nmetadata: {{name: {name}}}\nproperties: {properties}\n")
+}
+
+/// Serves the simulator's disks as the plugin `store`, which declares that they hold data.
+fn serve_store(cluster: &Cluster) -> impl Sized + use<> {
+    let disks = std::sync::Arc::new(simulator(cluster).instances("disk"));
+    let plugin = spi::Plugin::default().with_instances("", disks).holding_data_in("");
+    spi::serve(&cluster.plugins_dir(), "store", plugin).expect("it is served")
+}
+
+/// The IDs of all instances.
+async fn ids(cluster: &Cluster) -> Vec<model::InstanceId> {
+    let mut ids = Vec::new();
+    for subtype in ["compute", "disk", "net"] {
+        ids.extend(instances(cluster, subtype).await.into_iter().map(|it| it.id));
+    }
+    ids
 }
 
 fn simulator(cluster: &Cluster) -> spi::Client {

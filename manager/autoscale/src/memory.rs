@@ -63,6 +63,15 @@ impl Memory {
         self.enough.clear();
     }
 
+    /// Replaces the name of each group.
+    pub fn rename_groups(&mut self, current: impl Fn(&str) -> String) {
+        self.exhausted = std::mem::take(&mut self.exhausted)
+            .into_iter()
+            .map(|(group, it)| (current(&group), it))
+            .collect();
+        self.allocation.iter_mut().chain(&mut self.releasing).for_each(|it| it.group = current(&it.group));
+    }
+
     /// Whether the groups have more members than the demand.
     pub fn expects_shrink(&self) -> bool {
         !self.enough.is_empty()

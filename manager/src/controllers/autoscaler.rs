@@ -14,6 +14,7 @@ use autoscale::{Decision, Inputs, Level, Note, Policy};
 use model::objects::ObjectSpec;
 use model::objects::autoscaler::Autoscaler;
 use model::objects::change::ReportedChanges;
+use model::state::ObjectState;
 
 use super::context::{Context, GroupView};
 use super::controller::{Controller, Preview, Proposal};
@@ -60,6 +61,10 @@ impl AutoscalerController {
 impl<W: World> Controller<W> for AutoscalerController {
     async fn preview(&self, proposal: &Proposal<'_, W>) -> Preview {
         preview::of(&self.spec, proposal).await
+    }
+
+    fn renamed_records(&self, object: &ObjectState) -> Vec<(String, Option<String>)> {
+        Records::read(object).changes(object).records
     }
 
     async fn reconcile(&mut self, context: &mut Context<W>) -> Result<Status, String> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::select_all;
+use model::objects::Target;
 use model::objects::change::{ObjectReport, ReportedChanges};
 use model::observed::Item as Instance;
 use model::plan::Wait;
@@ -179,6 +180,13 @@ impl<W: World> Context<W> {
         });
         let state = self.state.group(id)?.clone();
         Some(GroupView { state, assessment: self.shared.assessments.of(id), now: self.shared.clock.now() })
+    }
+
+    /// Something that may still depend on a resource of this object. Its end causes a pass.
+    pub(super) fn user_of(&self, target: &Target) -> Option<ObjectKey> {
+        let mut users = self.shared.users.lock().expect("the lock is not poisoned");
+        users.follow(&self.state);
+        users.of(target).next().cloned()
     }
 
     pub(super) fn ingresses_of(&self, group: &GroupId) -> Ingresses {

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use model::objects::ObjectSpec;
+use model::state::ObjectState;
 use model::{GroupSpec, Opaque, State};
 
 use super::context::Context;
@@ -18,6 +19,11 @@ pub(crate) trait Controller<W: World>: Send + Sync {
     /// Moves the object toward its spec, or toward its deletion. It runs again when the object changes, when anything that it
     /// read through the context changes, and a second after an error.
     async fn reconcile(&mut self, context: &mut Context<W>) -> Result<Status, String>;
+
+    /// The records that change because of [`ObjectState::renamed_groups`].
+    fn renamed_records(&self, _object: &ObjectState) -> Vec<(String, Option<String>)> {
+        Vec::new()
+    }
 }
 
 /// A spec that is about to be applied.

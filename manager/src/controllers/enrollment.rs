@@ -13,13 +13,13 @@ use model::objects::resource::is_data_type;
 use model::objects::{ObjectSpec, owned, reference};
 use model::observed::Item as Instance;
 use model::state::Lifecycle;
-use model::{GroupSpec, InstanceId, InstanceRef, Millis, ObjectKey, Opaque, Timestamp};
+use model::{GroupSpec, GroupState, InstanceId, InstanceRef, Millis, ObjectKey, Opaque, Timestamp};
 use serde_json::json;
 
 use super::context::Context;
 use super::controller::{Controller, Preview, Proposal};
 use super::selector::{KeySelector, PerInstance};
-use super::status::{Progress, Status, counted};
+use super::status::{Item, Progress, Status, counted};
 use crate::spec_template::{self, describe};
 use crate::world::World;
 use record::{Record, Rendered};
@@ -115,6 +115,27 @@ impl EnrollmentController {
     }
 }
 
+/// The groups that are being pruned, and whose members still have entries. They serve until their successors do.
+fn leaving_groups<W: World>(context: &mut Context<W>, members: &[InstanceId]) -> Vec<Arc<GroupState>> {
+    if members.is_empty() || context.object.deleting {
+        return Vec::new();
+    }
+    let state = context.state.clone();
+    let is_leaving = |it: &&Arc<GroupState>| {
+        let key = state.owners.get(&it.spec.id).cloned().unwrap_or_else(|| ObjectKey::group(&it.spec.id));
+        ["group", "pool"].contains(&key.kind.as_str())
+            && (it.lifecycle == Lifecycle::Destroying
+                || state.prunes.values().any(|it| it.keys.contains(&key)))
+            && members.iter().any(|member| it.roster.with_id(member).next().is_some())
+    };
+    state
+        .groups
+        .values()
+        .filter(is_leaving)
+        .filter_map(|it| Some(context.group(&it.spec.id)?.state))
+        .collect()
+}
+
 #[async_trait]
 impl<W: World> Controller<W> for EnrollmentController {
     async fn preview(&self, proposal: &Proposal<'_, W>) -> Preview {
@@ -163,6 +184,11 @@ impl<W: World> Controller<W> for EnrollmentController {
                 }
             }
         }
+        let unwanted = object.records.iter().filter(|(key, _)| !wanted.contains_key(*key));
+        let leaving = leaving_groups(
+            context,
+            &Vec::from_iter(unwanted.map(|(_, it)| Record::decode(it).member.into())),
+        );
         let outdated = std::mem::take(&mut self.outdated);
         for key in BTreeSet::from_iter(wanted.keys().chain(object.records.keys())) {
             let (id, recorded) =
@@ -171,6 +197,17 @@ impl<W: World> Controller<W> for EnrollmentController {
                 (context.owned(&id), changes.records.len() + changes.destroy.len() < MAX_CHANGES);
             let mut item =
                 view.as_ref().map_or_else(|| Progress::Converging.of(key, "waiting"), |it| it.item(key));
+            let plugin =
+                view.as_ref().map_or(&self.spec.plugin, |it| &it.state.spec.template.instance.plugin);
+            let holds_data =
+                context.state.level >= 4 && context.state.holds_data(plugin, self.spec.holds_data);
+            let may_hold_data =
+                holds_data || self.spec.holds_data.unwrap_or_else(|| is_data_type(&self.spec.plugin));
+            if view.as_ref().is_some_and(|it| it.state.holds_data != holds_data) {
+                changes.holds_data.push((id.clone(), holds_data));
+                items.push(Progress::Converging.of(key, "recording whether it holds data"));
+                continue;
+            }
             match (wanted.get(key), view) {
                 (Some(member), None) if has_room => match self.entry(&owner, key, member) {
                     Ok(group) => {
@@ -185,7 +222,7 @@ impl<W: World> Controller<W> for EnrollmentController {
                     let mut current = self.record(member, context.state.level);
                     let follows = !is_left_out(Protection::EntryFollows);
                     match recorded.as_ref().filter(|it| follows && it.is_outdated_by(&current)) {
-                        Some(old) if is_data_type(&self.spec.plugin) => {
+                        Some(old) if may_hold_data => {
                             item.message += "; its member has changed, but it stays because it may hold data";
                             current.rendered.clone_from(&old.rendered);
                         }
@@ -209,6 +246,24 @@ impl<W: World> Controller<W> for EnrollmentController {
                     }
                 }
                 (None, None) if has_room => changes.records.push((key.clone(), None)),
+                (None, Some(_))
+                    if recorded.as_ref().is_some_and(|it| {
+                        leaving
+                            .iter()
+                            .any(|group| group.roster.with_id(&InstanceId::new(&it.member)).next().is_some())
+                    }) => {}
+                (None, Some(_)) if context.state.check_may_destroy(&object, &id).is_err() => {
+                    if may_remove && recorded.is_none_or(|it| !keyless.contains(&InstanceId::new(&it.member)))
+                    {
+                        let why = "its member is gone, but it holds data; save the data, then apply the spec with --allow-data-loss";
+                        item = Item {
+                            awaits_consent: true,
+                            is_cleanup: true,
+                            group: Some(id),
+                            ..Progress::Stalled.of(key, why)
+                        };
+                    }
+                }
                 (None, Some(view))
                     if may_remove
                         && recorded

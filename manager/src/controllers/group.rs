@@ -306,7 +306,12 @@ impl<W: World> Reconciler<W> {
             }
             if let Some(listing) = latest.listing {
                 let known = self.observed.views.get(&plugin);
-                if known.is_none_or(|view| (view.taken_at, view.after) != (listing.taken_at, listing.after)) {
+                if known.is_none() && !group.inherited.is_empty() && listing.after < group.list_from {
+                    // Its tags are from before the rename or the import.
+                    self.shared.observers.poke(&plugin);
+                } else if known
+                    .is_none_or(|view| (view.taken_at, view.after) != (listing.taken_at, listing.after))
+                {
                     let scope =
                         Scope { cluster, lineages, group: &self.id, plugin: &plugin, roster: &group.roster };
                     let mut view =
@@ -483,6 +488,10 @@ impl<W: World> Reconciler<W> {
     /// Whether the task destroys an instance whose slot remains, so that another instance may need its disks.
     fn is_replaced(&self, group: &GroupState, task: &Task) -> bool {
         let Task::Destroy { instance, slot, reason, .. } = task else { return false };
+        // The instance is the data, and an operator has confirmed its loss. Its plugin would refuse a replacement.
+        if group.holds_data && self.shared.replica.published().state.data_types.contains(&instance.plugin) {
+            return false;
+        }
         if is_left_out(Protection::ReplacedReason) {
             return *reason == Reason::RollingUpdate;
         }

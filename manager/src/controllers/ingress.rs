@@ -257,6 +257,14 @@ impl<W: World> Controller<W> for IngressController {
         preview::of(&self.spec, proposal).await
     }
 
+    fn renamed_records(&self, object: &ObjectState) -> Vec<(String, Option<String>)> {
+        let stored = Records::all(&ObjectState { renamed_groups: Default::default(), ..object.clone() });
+        Records::all(object)
+            .iter()
+            .flat_map(|(name, it)| it.changes_since(&stored[name], name).records)
+            .collect()
+    }
+
     async fn reconcile(&mut self, context: &mut Context<W>) -> Result<Status, String> {
         let interval = self.sync_interval(context.state.objects.len());
         let wanted = self.sources.wanted(&self.spec, context, interval).await;

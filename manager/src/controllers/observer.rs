@@ -15,13 +15,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use model::observed::{ListingHistory, Trouble};
-use model::{GroupId, InstanceId, Listing, PluginName};
+use model::{Actor, Change, Command, GroupId, InstanceId, Listing, PluginName, RequestId};
 use raft::Replica;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::caught::{DEFECT, caught};
+use super::inherited::Retagger;
 use crate::clock::Clock;
 use crate::lease::Lease;
 use crate::task;
@@ -67,6 +68,26 @@ struct ObserverDeps<W> {
     world: Arc<W>,
     clock: Clock,
     lease: Lease,
+}
+
+impl<W> ObserverDeps<W> {
+    /// This precedes the listing's publication, so that no member becomes ready before its data is guarded.
+    async fn record_data_type(&self, plugin: &PluginName, holds_data: bool) {
+        let state = self.replica.published().state;
+        if state.level < 4 || state.data_types.contains(plugin) == holds_data {
+            return;
+        }
+        let change = Change::SetDataType { plugin: plugin.clone(), holds_data };
+        let command = Command {
+            id: RequestId(raft::unique()),
+            by: Actor("leader".into()),
+            at: self.clock.now(),
+            change,
+        };
+        if let Err(error) = self.lease.propose(&command).await {
+            tracing::debug!(%plugin, %error, "cannot record whether the type holds data until the next listing");
+        }
+    }
 }
 
 struct Observer {
@@ -230,13 +251,22 @@ async fn list_again_and_again<W: World>(
     let mut backoff = MOVING;
     let mut trouble_since = None;
     let mut listings_seen = ListingHistory::default();
+    let mut retagger = Retagger::default();
     loop {
         let began = Instant::now();
         let (after, taken_at) = (deps.replica.published().index, deps.clock.now());
         let is_first = latest.borrow().listing.is_none();
         let looked = caught(deps.world.list(plugin, &deps.lease)).await;
         let not_before = match looked.unwrap_or_else(|| Err(DEFECT.into())) {
-            Ok(look) => {
+            Ok(mut look) => {
+                deps.record_data_type(plugin, look.holds_data).await;
+                retagger.correct(
+                    &mut look.items,
+                    plugin,
+                    &deps.replica.published().state,
+                    &deps.world,
+                    &deps.lease,
+                );
                 backoff = MOVING;
                 if trouble_since.take().is_some() {
                     tracing::info!(%plugin, "listing the plugin's instances works again");

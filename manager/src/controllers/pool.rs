@@ -5,7 +5,7 @@ use model::objects::change::ReportedChanges;
 use model::objects::pool::Pool;
 use model::objects::{ObjectSpec, owned};
 use model::state::Lifecycle;
-use model::{GroupSpec, ObjectKey, Opaque};
+use model::{GroupSpec, ObjectKey, Opaque, State};
 
 use super::context::Context;
 use super::controller::{Controller, Preview, Proposal};
@@ -21,7 +21,7 @@ impl PoolController {
     }
 
     /// Templates and references stay in the group's spec. They are filled in for each instance.
-    fn group(&self, key: &ObjectKey, size: u32) -> GroupSpec {
+    fn group(&self, state: &State, key: &ObjectKey, size: u32) -> GroupSpec {
         let mut extras = self.0.instance.clone();
         let properties = Opaque::from_json(extras["Properties"].take().to_string());
         extras["Pool"] = (*key.name).into();
@@ -33,8 +33,12 @@ impl PoolController {
             properties,
             Opaque::from_json(extras.to_string()),
         );
-        if self.0.holds_data { group } else { GroupSpec { healing: Default::default(), ..group } }
+        if holds_data(&self.0, state) { group } else { GroupSpec { healing: Default::default(), ..group } }
     }
+}
+
+fn holds_data(pool: &Pool, state: &State) -> bool {
+    state.holds_data(&pool.plugin, pool.holds_data)
 }
 
 #[async_trait]
@@ -49,10 +53,14 @@ impl<W: World> Controller<W> for PoolController {
                 .actions
                 .push(format!("{verb} {}", counted(count.abs_diff(pool.count) as usize, "instance")));
         }
+        let wanted = self.group(proposal.after, &proposal.spec.key, pool.count);
+        let current = proposal.after.group(&wanted.id).filter(|_| stored.is_some());
         let replaces =
-            stored.as_ref().is_some_and(|it| (&it.plugin, &it.instance) != (&pool.plugin, &pool.instance));
+            current.is_some_and(|it| !owned::differ_only_in_names(&it.spec.template, &wanted.template));
         let lost = if replaces { count } else { count.saturating_sub(pool.count) };
-        if lost > 0 && stored.is_some_and(|it| it.holds_data || pool.holds_data) {
+        if lost > 0
+            && stored.is_some_and(|it| holds_data(&it, proposal.after) || holds_data(pool, proposal.after))
+        {
             preview.data_loss.push(counted(lost as usize, "instance"));
         }
         if replaces {
@@ -64,14 +72,7 @@ impl<W: World> Controller<W> for PoolController {
         match spec_template::check_all(&pool.instance) {
             Ok(()) => {
                 let is_complete = proposal.spec.relations.uses.is_empty();
-                proposal
-                    .validate(
-                        "properties",
-                        self.group(&proposal.spec.key, pool.count),
-                        is_complete,
-                        &mut preview,
-                    )
-                    .await;
+                proposal.validate("properties", wanted, is_complete, &mut preview).await;
             }
             Err(why) => preview.problems.push(why),
         }
@@ -89,15 +90,20 @@ impl<W: World> Controller<W> for PoolController {
             changes.deleted = group.is_none();
             changes.destroy.extend(group.filter(|it| it.lifecycle != Lifecycle::Destroying).map(|_| id));
         } else {
-            if context.state.level >= 4 && group.is_some_and(|it| it.holds_data) != self.0.holds_data {
-                changes.holds_data.push((id, self.0.holds_data));
+            let holds_data = holds_data(&self.0, &context.state);
+            if context.state.level >= 4 && group.is_some_and(|it| it.holds_data) != holds_data {
+                changes.holds_data.push((id, holds_data));
             }
             let counts = group.map_or([0; 3], |it| [it.desired(), it.roster.ready(), it.roster.existing()]);
             let [size, ready, existing] = counts.map(|it| it as u32);
-            let wanted = self.group(context.key(), self.0.next_size(size, ready, existing));
+            let wanted = self.group(&context.state, context.key(), self.0.next_size(size, ready, existing));
             if group.is_none_or(|it| *it.spec != wanted) {
                 item.progress = item.progress.max(Progress::Converging);
-                changes.declare.push(wanted);
+                let template = group.map(|it| &it.spec.template).filter(|it| **it != wanted.template);
+                match template.is_some_and(|it| owned::differ_only_in_names(it, &wanted.template)) {
+                    true => changes.amend.push(wanted),
+                    false => changes.declare.push(wanted),
+                }
             }
         }
         context.write(changes).await?;

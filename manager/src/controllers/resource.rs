@@ -2,11 +2,11 @@
 
 mod in_place;
 mod plan;
+mod predecessors;
 mod preview;
 mod record;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use model::objects::resource::Resources;
@@ -19,9 +19,6 @@ use crate::world::World;
 use in_place::InPlace;
 use plan::Planner;
 use record::Record;
-
-/// The users of a resource do not announce that they are gone.
-const USERS_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) struct ResourceController {
     spec: Resources,
@@ -47,10 +44,8 @@ impl<W: World> Controller<W> for ResourceController {
             |name: &String| Some((name.clone(), context.owned(&owned::group_id(&object.spec.key, name))?));
         let groups: BTreeMap<_, _> = records.keys().filter_map(view).collect();
         let mut plan =
-            Planner::new(&context.state, &object, wanted, &records, &groups).plan(&self.in_place.replaced);
-        if plan.waits_for_users {
-            context.wake_in(USERS_INTERVAL);
-        }
+            Planner::new(&context.state, &object, wanted, &records, &groups, &|it| context.user_of(it))
+                .plan(&self.in_place.replaced);
         context.write(std::mem::take(&mut plan.changes)).await?;
         self.in_place.advance(context, &mut plan, &groups).await?;
         Ok(Status::new(counted(wanted.0.len(), "resource"), plan.items))

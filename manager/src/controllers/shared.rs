@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use super::balancer_states::RecentStates;
 use super::observer::Observers;
 use super::status::{Progress, Status};
+use super::users::Users;
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
 use crate::lease::Lease;
@@ -191,4 +192,5 @@ pub(super) struct Shared<W> {
     pub(super) lease: Lease,
     pub(super) gate: CallGate,
     pub(super) balancers: RecentStates,
+    pub(super) users: Mutex<Users>,
 }

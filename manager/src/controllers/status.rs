@@ -48,6 +48,7 @@ impl Progress {
             instance: None,
             is_cleanup: false,
             awaits_consent: false,
+            has_drifted: false,
         }
     }
 }
@@ -65,6 +66,8 @@ pub(crate) struct Item {
     pub(crate) is_cleanup: bool,
     /// A stored change destroys its data as soon as an operator confirms that.
     pub(crate) awaits_consent: bool,
+    /// The provider shows values that differ from the spec.
+    pub(crate) has_drifted: bool,
 }
 
 #[derive(Debug, Clone, Default)]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use model::tags::Tags;
 use model::{InstanceRef, Part, PluginName};
 use spi::{Balancers, Call, Class, Error, Instances, Route, interface};
 
@@ -32,6 +33,19 @@ impl Plugins {
     pub(super) async fn source_routes(&self, source: &Part) -> Result<Vec<Route>, Error> {
         let session = self.plugin(&source.plugin, interface::ROUTE_SOURCE).await?;
         session.client.source_routes(&self.properties(source)?).await
+    }
+
+    pub(super) async fn set_tags(
+        &self,
+        instance: &InstanceRef,
+        tags: &Tags,
+        lease: &Lease,
+    ) -> Result<(), Error> {
+        let session = self.plugin(&instance.plugin, interface::INSTANCE).await?;
+        let _turn = session.pace.turn().await;
+        lease.held().await;
+        let call = Call { epoch: Some(lease.epoch()), ..Call::default() };
+        session.client.instances(instance.plugin.subtype()).label(&instance.id, tags, &call).await
     }
 
     pub(super) async fn remove_instance(&self, instance: &InstanceRef, lease: &Lease) -> Result<(), Error> {

@@ -1,9 +1,9 @@
 //! The plugin calls that change a resource in place, and that find its drift.
 
+use model::objects::owned;
 use model::problem::excerpt;
 use model::{InstanceRef, Opaque, Slot, Template, tags};
-use serde_json::Value;
-use spi::{Call, Error, InstanceSpec, Reconfigure, interface};
+use spi::{Call, ChangeMethod, Error, InstanceSpec, Reconfigure, interface};
 
 use super::{Plugins, no_flavor};
 use crate::lease::Lease;
@@ -12,25 +12,25 @@ use crate::lease::Lease;
 const MAX_DIFFERENCES: usize = 20;
 
 impl Plugins {
-    pub(super) async fn plan_in_place(&self, from: &Template, to: &Template) -> Result<bool, Error> {
+    pub(super) async fn change_method(&self, from: &Template, to: &Template) -> Result<ChangeMethod, Error> {
         let plugin = &to.instance.plugin;
-        let [old, new] = [from, to].map(|it| {
-            let mut extras: Value = serde_json::from_str(it.flavor.properties.as_json()).unwrap_or_default();
-            extras["Tags"].take();
-            (&it.instance.plugin, extras)
-        });
-        if old != new {
-            return Ok(false);
+        if from.instance.plugin != *plugin {
+            return Ok(ChangeMethod::DestroyFirst);
         }
         // The plugin may have been upgraded since its last handshake, and the answer decides whether a resource is destroyed.
         let session = self.greet(plugin, &Call::default()).await?;
         if !session.hello.serves(interface::RECONFIGURE, "") {
-            return Ok(false);
+            return Ok(ChangeMethod::DestroyFirst);
         }
-        session
-            .client
-            .can_reconfigure(plugin.subtype(), &self.resource_spec(from)?, &self.resource_spec(to)?)
-            .await
+        let (old, new) = (self.resource_spec(from)?, self.resource_spec(to)?);
+        let [old_name, new_name] = [from, to].map(|it| owned::extras_of(it)["LogicalID"].take());
+        let is_alike = (&old.init, &old.attachments, &old_name) == (&new.init, &new.attachments, &new_name);
+        let competes = !new.attachments.is_empty() || !new_name.is_null() && new_name == old_name;
+        Ok(match session.client.plan_change(plugin.subtype(), &old, &new).await? {
+            ChangeMethod::InPlace if is_alike => ChangeMethod::InPlace,
+            ChangeMethod::CreateFirst if !competes => ChangeMethod::CreateFirst,
+            _ => ChangeMethod::DestroyFirst,
+        })
     }
 
     pub(super) async fn change_in_place(
@@ -78,7 +78,9 @@ impl Plugins {
         };
         let mut spec = no_flavor::prepare(|it| self.properties(it), template, &Slot::Ordinal(0), base)?;
         // At its creation, the managers' own tags took precedence over the spec's.
-        spec.tags.retain(|key, _| !key.starts_with("infrakit."));
+        spec.tags.retain(|key, _| {
+            !key.starts_with("infrakit.") && key != owned::COLLECTION_TAG && key != owned::ENTRY_TAG
+        });
         Ok(InstanceSpec { properties: self.properties(&template.instance)?, ..spec })
     }
 }

@@ -5,9 +5,11 @@
 pub(super) mod documents;
 pub(super) mod forecast;
 pub(super) mod groups;
+mod imports;
 mod objects;
 mod pipeline;
 mod prune;
+mod renames;
 mod resolved;
 mod saved;
 mod scripts;

@@ -292,8 +292,9 @@ impl Service {
         let status = status(&group.spec.id, group, seen, self.clock.now());
         let mut shown = api::group(&status, &group.spec.template, slots);
         shown.apply_set.clone_from(&group.apply_set);
-        shown.protected =
-            self.replica.published().state.protected.contains(&ObjectKey::group(&group.spec.id));
+        let (state, key) = (self.replica.published().state, ObjectKey::group(&group.spec.id));
+        shown.protected = state.protected.contains(&key);
+        shown.conditions.extend(super::conditions::pending_prune(&state, &key));
         if assessment.is_some()
             && let Some(why) = self.image_warnings.borrow().get(&group.spec.id)
         {

@@ -13,9 +13,8 @@ use api::Error;
 use futures_util::future::join_all;
 use model::command::Origin;
 use model::plan::Wait;
-use model::rollout::Cause;
 use model::state::Lifecycle;
-use model::{Actor, Change, GroupId, GroupSpec, GroupState, Phase, RequestId, Revision, Spec, State};
+use model::{Actor, Change, GroupId, GroupSpec, GroupState, RequestId, State};
 
 use super::Service;
 use super::changes::ChangeSet;
@@ -108,8 +107,12 @@ impl Service {
             Decision::PossiblyStale => {
                 return held("is that of an earlier revision, and may be an outdated copy");
             }
-            Decision::RollOut if is_paused_by_operator(group) => return Ok(None),
-            Decision::RollOut => self.commit_image(group.revision, &spec, &found).await?,
+            Decision::RollOut if self.must_not_commit(group) => return Ok(None),
+            Decision::RollOut => {
+                if !self.commit_image(group, &spec, &found).await? {
+                    return Ok(None);
+                }
+            }
         }
         watch.baseline = Some(found);
         Ok(None)
@@ -154,36 +157,29 @@ impl Service {
         }
     }
 
-    /// Commits `spec`, unless the group has had another revision since `revision`.
-    async fn commit_image(&self, revision: Revision, spec: &GroupSpec, digest: &str) -> Result<(), Error> {
-        let origin = Origin { note: format!("the boot image changed to {digest}"), apply_set: String::new() };
-        let set = ChangeSet { origin, ..ChangeSet::of_group(spec, revision, Vec::new()) };
-        let mut checked = self.check_changes(&self.replica.published(), set, true).await?;
-        // The plugins may have taken seconds. A resize or a pause in that time is no new revision, and must not be undone.
-        let _resizing = self.resizing.write().await;
-        let state = self.read().await?.state;
-        let Some(group) = state.group(&spec.id) else { return Ok(()) };
-        // A commit would cancel the group's prune.
-        let is_pruned = state.prunes.values().any(|it| it.keys.contains(&model::ObjectKey::group(&spec.id)));
-        // It would also end the hold of a restored group, which shows only after a listing.
+    /// Whether a commit would end something that only an operator may end: a pause, a pending prune, or the hold of a restored group.
+    /// A rollout that failures have paused may be replaced by a corrected image.
+    fn must_not_commit(&self, group: &GroupState) -> bool {
+        let (id, state) = (&group.spec.id, self.replica.published().state);
+        let is_pruned = state.prunes.values().any(|it| it.keys.contains(&model::ObjectKey::group(id)));
+        // The hold shows only after a listing.
         let is_newer = |it: &Wait| matches!(it, Wait::NewerThanBackup { .. });
-        let seen = self.assessments.of(&spec.id).filter(|it| !it.observed.views.is_empty());
-        let is_held = group.is_restored && seen.is_none_or(|it| it.plan.waits.iter().any(is_newer));
-        if group.lifecycle != Lifecycle::Managed || is_paused_by_operator(group) || is_pruned || is_held {
-            return Ok(());
-        }
-        for item in &mut checked.groups {
-            let Spec::Group(spec) = &mut item.spec;
-            spec.allocation = group.spec.allocation.clone();
-        }
-        self.store_changes(RequestId(raft::unique()), &Actor(ACTOR.to_owned()), checked).await?;
-        tracing::info!(group = %spec.id, digest, "the boot image has changed; starting a rollout");
-        Ok(())
+        let seen = self.assessments.of(id).filter(|it| !it.observed.views.is_empty());
+        group.version().is_paused
+            || is_pruned
+            || group.is_restored && seen.is_none_or(|it| it.plan.waits.iter().any(is_newer))
     }
-}
 
-/// A commit would end the pause of a rollout. A rollout that failures have paused may be replaced by a corrected image.
-fn is_paused_by_operator(group: &GroupState) -> bool {
-    group.paused.is_some()
-        || matches!((group.phase, &group.rollout.cause), (Phase::Paused { .. }, Some(Cause::Operator(_))))
+    /// The plugins may take seconds, and a resize or a pause in that time must not be undone. The next check tries again.
+    async fn commit_image(&self, group: &GroupState, spec: &GroupSpec, digest: &str) -> Result<bool, Error> {
+        let origin = Origin { note: format!("the boot image changed to {digest}"), apply_set: String::new() };
+        let if_version = Some((spec.id.clone(), group.version()));
+        let set = ChangeSet { origin, if_version, ..ChangeSet::of_group(spec, group.revision, Vec::new()) };
+        match self.apply_changes(set, &Actor(ACTOR.to_owned())).await {
+            Err(error) if error.code == api::Code::Conflict => return Ok(false),
+            other => other?,
+        };
+        tracing::info!(group = %spec.id, digest, "the boot image has changed; starting a rollout");
+        Ok(true)
+    }
 }

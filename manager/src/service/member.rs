@@ -91,7 +91,6 @@ impl Service {
             slot: slot.unwrap_or_default(),
             instance: instance.id.to_string(),
         };
-        let _resizing = if order == Order::Shrink { Some(self.resizing.read().await) } else { None };
         self.propose(id, &by, Change::Member(MemberOrder { group, instance, order })).await?;
         Ok(Response::new(told))
     }

@@ -12,7 +12,7 @@ use serde_json::Value;
 use tonic::{Request, Response};
 
 use super::changes::ChangeSet;
-use super::{Answered, Service, pages, principal, role};
+use super::{Answered, Service, conditions, pages, principal, role};
 use crate::controllers::prune;
 use crate::controllers::status::{Item, state_of};
 use crate::spec_template::describe;
@@ -130,16 +130,21 @@ impl Service {
             (None, Some(status)) => self.world.redact(&status.summary()),
             (None, None) => "waiting for its controller".to_owned(),
         };
-        pb::Object {
+        let state = self.replica.published().state;
+        let shown = pb::Object {
             name: object.spec.key.path(),
             revision: object.revision.0,
             committed_at_ms: object.committed_at.0,
             committed_by: object.committed_by.to_string(),
             apply_set: object.apply_set.clone(),
             state: state_of(object, status.as_deref()).to_owned(),
-            protected: self.replica.published().state.protected.contains(&object.spec.key),
+            protected: state.protected.contains(&object.spec.key),
             summary,
             ..pb::Object::default()
+        };
+        pb::Object {
+            conditions: conditions::of_object(&state, &object.spec.key, &shown, status.as_deref()),
+            ..shown
         }
     }
 

@@ -87,6 +87,7 @@ impl Rollouts for Service {
         let spec = earlier.spec.rolled_into(&group.spec);
         let set = ChangeSet {
             ignores_windows: request.now,
+            allows_data_loss: request.allow_data_loss,
             ..ChangeSet::of_group(&spec, group.revision, request.request_id)
         };
         Ok(Response::new(self.apply_groups(set, &by).await?))

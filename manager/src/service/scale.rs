@@ -35,7 +35,6 @@ impl Service {
         }
         let if_revision = request.if_revision.map(Revision);
         let change = Change::Resize { group: spec.id.clone(), size: request.size, if_revision };
-        let _resizing = self.resizing.read().await;
         let Answer::Committed(list) = self.propose(id, by, change).await? else {
             return Err(Error::new(Code::Internal, "unexpected response to a resize (a bug)"));
         };

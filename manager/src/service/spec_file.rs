@@ -51,6 +51,7 @@ impl SpecFiles for Service {
             groups,
             objects: plan.objects,
             pruned: plan.pruned,
+            takeovers: plan.takeovers,
             diffs,
         }))
     }
@@ -122,6 +123,7 @@ fn objects_request(draft: &Draft, allow_missing_plugins: bool) -> pb::ApplyObjec
     pb::ApplyObjectsRequest {
         commit: Some(pb::CommitRequest { request_id: Vec::new(), items, allow_missing_plugins }),
         objects: draft.objects.iter().map(api::object_spec).collect(),
+        takeovers: api::takeovers(&draft.takeovers),
         ..Default::default()
     }
 }
@@ -155,6 +157,7 @@ fn digest(pinned: &pb::ApplyObjectsRequest, plan: &pb::ObjectsPlan) -> String {
     facts.extend((!pinned.apply_set.is_empty()).then(|| pinned.apply_set.clone()));
     let pruned = plan.pruned.iter().flat_map(|it| &it.items);
     facts.extend(pruned.map(|it| json!([it.name, it.revision, it.data_loss]).to_string()));
+    facts.extend(plan.takeovers.iter().flat_map(|it| &it.items).map(|it| json!(it).to_string()));
     facts.sort();
     api::token_id(facts.join("\n").as_bytes()).as_str().to_owned()
 }

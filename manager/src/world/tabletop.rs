@@ -419,7 +419,13 @@ impl World for Tabletop {
             Fate::Done | Fate::Late(_) => {
                 let (items, min_interval) =
                     (Description::listed(items), self.see(|table| table.listing_interval));
-                Ok(Listed { items, guarantees, unreachable: Default::default(), min_interval })
+                Ok(Listed {
+                    holds_data: false,
+                    items,
+                    guarantees,
+                    unreachable: Default::default(),
+                    min_interval,
+                })
             }
             Fate::Panics => panic!("told so: the caller has a defect"),
             Fate::Refused | Fate::Lost | Fate::HalfMade | Fate::Hangs => {

@@ -102,7 +102,7 @@ impl<'a> Reader<'a> {
     }
 
     fn object(&mut self, kind: ObjectKind, node: &'a Node, fields: &Fields<'a>, path: &str) {
-        let Some((name, _)) = self.metadata(fields, path) else { return };
+        let Some((name, _)) = self.metadata(kind, fields, path) else { return };
         let key = ObjectKey { kind, name: name.as_str().into() };
         self.declare(key.clone(), node, path);
         let names = ["properties", "options"];
@@ -149,24 +149,28 @@ impl<'a> Reader<'a> {
             let path = join(path, "options");
             self.notes.warn(options.place, &path, "group options are ignored", "remove them");
         }
-        let id = self.metadata(&fields, path);
+        let id = self.metadata(kind, &fields, path);
         let properties = self.required(&fields, path, "properties");
         let body = properties.and_then(|node| self.body(node, &join(path, "properties")));
         self.spec(id?, body?)
     }
 
-    fn metadata(&mut self, fields: &Fields<'a>, path: &str) -> Option<(GroupId, Place)> {
+    fn metadata(&mut self, kind: ObjectKind, fields: &Fields<'a>, path: &str) -> Option<(GroupId, Place)> {
         let node = self.required(fields, path, "metadata")?;
         let path = join(path, "metadata");
-        let metadata = self.fields(node, &path, &["name", "id", "tags"])?;
+        let metadata = self.fields(node, &path, &["name", "id", "tags", "renamedFrom", "import"])?;
         if let Some(tags) = metadata.get("tags") {
             self.notes.warn(tags.place, &join(&path, "tags"), "group tags are ignored", "remove them");
         }
-        if metadata.get("id").is_some() {
-            return self.group_id(&metadata, &path, "id", |text| text);
-        }
-        // `workers` and `group/workers` name the same group.
-        self.group_id(&metadata, &path, "name", |text| text.rsplit_once('/').map_or(text, |(_, last)| last))
+        let (id, place) = match metadata.get("id") {
+            Some(_) => self.group_id(&metadata, &path, "id", |text| text),
+            // `workers` and `group/workers` name the same group.
+            None => self.group_id(&metadata, &path, "name", |text| {
+                text.rsplit_once('/').map_or(text, |(_, last)| last)
+            }),
+        }?;
+        self.takeover(ObjectKey { kind, name: id.as_str().into() }, &metadata, &path);
+        Some((id, place))
     }
 
     /// `{ID, Properties}`, optionally with `Plugin: group`.

@@ -7,6 +7,7 @@ use super::tree::{Key, Node, Value};
 use crate::ids::ObjectKey;
 use crate::joining;
 use crate::objects::ObjectSpec;
+use crate::objects::takeover::Takeover;
 use crate::problem::{MAX_PROBLEMS, Place, Problem, excerpt, nearest};
 
 /// What to do about a value that YAML 1.1 and YAML 1.2 read differently.
@@ -22,6 +23,7 @@ pub(super) struct Notes {
     pub(super) parts: Vec<Spot>,
     /// The valid objects other than groups.
     pub(super) objects: Vec<ObjectSpec>,
+    pub(super) takeovers: Vec<Takeover>,
     /// What the file has declared so far.
     pub(super) names: BTreeSet<ObjectKey>,
 }

@@ -14,11 +14,13 @@ pub struct ObjectDeclaration {
     pub allow_data_loss: bool,
     /// Its plan has shown drift, which the controller is to repair. Since feature level 4.
     pub repair: bool,
+    /// The instance with which each of these owned groups starts when it is declared. Since feature level 4.
+    pub imports: Vec<(GroupId, InstanceRef)>,
 }
 
 impl From<ObjectSpec> for ObjectDeclaration {
     fn from(spec: ObjectSpec) -> Self {
-        Self { spec, if_revision: None, allow_data_loss: false, repair: false }
+        Self { spec, if_revision: None, allow_data_loss: false, repair: false, imports: Vec::new() }
     }
 }
 
@@ -34,6 +36,10 @@ pub struct ObjectReport {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ReportedChanges {
+    /// Owned groups that get other names, in this order and before anything else changes. Since feature level 4.
+    pub rename: Vec<(GroupId, GroupId)>,
+    /// The records have the new names of all renamed groups from now on. Since feature level 4.
+    pub follows_renames: bool,
     /// Groups that the object owns from now on.
     pub declare: Vec<GroupSpec>,
     /// Owned groups whose instances were changed in place, and now match these specs. Since feature level 4.
@@ -57,6 +63,13 @@ pub struct ReportedChanges {
     pub settled: bool,
     /// The deletion is complete. The instances of groups that the object still owns are left running.
     pub deleted: bool,
+}
+
+impl ReportedChanges {
+    pub(crate) fn needs_level_4(&self) -> bool {
+        self.follows_renames
+            || self.rename.len() + self.amend.len() + self.holds_data.len() + self.missing.len() > 0
+    }
 }
 
 /// A new size together with the members that it affects. The group never has to choose which members go.

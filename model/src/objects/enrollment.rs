@@ -30,6 +30,8 @@ pub struct Enrollment {
     /// Remove no entry while the key selector fails for any member.
     pub needs_all_keys: bool,
     pub destroy_on_terminate: bool,
+    /// `None` leaves it to the plugin's declaration.
+    pub holds_data: Option<bool>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -46,8 +48,12 @@ impl Enrollment {
             .get("options")
             .with_keys(&[&["SourceKeySelector", "SourceParseErrPolicy", "DestroyOnTerminate"], ignored]);
         let properties = root.get("properties").required().with_keys(&[&["List", "Instance"]]);
-        let instance =
-            properties.get("Instance").required().with_keys(&[&["Plugin", "Labels", "Properties"]]);
+        let instance = properties.get("Instance").required().with_keys(&[&[
+            "Plugin",
+            "Labels",
+            "Properties",
+            "HoldsData",
+        ]]);
         let list = properties.get("List").required();
         let policy = options.get("SourceParseErrPolicy").choice(&["EnableDestroy", "DisableDestroy"]);
         Self {
@@ -56,6 +62,7 @@ impl Enrollment {
                 _ => List::Fixed(list.items().into_iter().map(description).collect()),
             },
             plugin: instance.get("Plugin").plugin(),
+            holds_data: instance.get("HoldsData").flag(),
             labels: instance.get("Labels").tags(),
             properties: instance.get("Properties").value.clone(),
             key_selector: options.get("SourceKeySelector").text(),

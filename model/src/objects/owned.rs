@@ -74,3 +74,30 @@ pub fn group(id: GroupId, size: u32, plugin: &PluginName, properties: Opaque, ex
 pub(crate) fn is_irreplaceable(spec: &GroupSpec) -> bool {
     spec.template.flavor.plugin.as_str() == NO_FLAVOR && spec.healing.replace == Some(false)
 }
+
+/// The tags of an owned template that name its object and its entry. A pool names each entry only when it creates the instance.
+pub fn name_tags(template: &Template) -> Tags {
+    if template.flavor.plugin.as_str() != NO_FLAVOR {
+        return Tags::new();
+    }
+    let extras = extras_of(template);
+    let tag = |key: &str| Some((key.to_owned(), extras["Tags"][key].as_str()?.to_owned()));
+    [COLLECTION_TAG, ENTRY_TAG].into_iter().filter_map(tag).collect()
+}
+
+/// Whether two owned templates are equal apart from the names of their objects and entries.
+pub fn differ_only_in_names(one: &Template, other: &Template) -> bool {
+    let nameless = |it: &Template| {
+        let mut extras = extras_of(it);
+        extras["Pool"].take();
+        extras["Tags"][COLLECTION_TAG].take();
+        extras["Tags"][ENTRY_TAG].take();
+        extras
+    };
+    one.instance == other.instance && (one.flavor == other.flavor || nameless(one) == nameless(other))
+}
+
+/// What a flavor would add to the instances of an owned template.
+pub fn extras_of(template: &Template) -> Value {
+    serde_json::from_str(template.flavor.properties.as_json()).unwrap_or_default()
+}

@@ -27,7 +27,8 @@ pub struct Pool {
     pub count: u32,
     /// How many instances are created or destroyed at a time; 0 for no limit.
     pub parallelism: u32,
-    pub holds_data: bool,
+    /// `None` leaves it to the plugin's declaration.
+    pub holds_data: Option<bool>,
 }
 
 impl Pool {
@@ -50,7 +51,7 @@ impl Pool {
             holds_data: field
                 .get("HoldsData")
                 .flag()
-                .unwrap_or_else(|| is_data_type(&plugin.subtype().into())),
+                .or(is_data_type(&plugin.subtype().into()).then_some(true)),
             plugin,
             instance: owned::read_instance(&field, &select),
             count: number("count"),

@@ -124,6 +124,19 @@ pub fn fill(
     Ok(filled + &json[from..])
 }
 
+/// Points the references to other objects at other resources.
+pub(super) fn redirect(text: &str, to: impl Fn(&Target) -> Target) -> String {
+    let (mut changed, mut from) = (String::new(), 0);
+    for (range, reference) in scan(text) {
+        let Some(reference) = reference.filter(|_| range.start >= from) else { continue };
+        let Some(Target { key, part: Some(name) }) = reference.target().map(|it| to(&it)) else { continue };
+        let reference = Reference { object: Some(key), name, ..reference };
+        changed += &format!("{}{START}{reference}{END}", &text[from..range.start]);
+        from = range.end;
+    }
+    changed + &text[from..]
+}
+
 /// The same JSON, written so that a provider's text is not taken for a reference to a secret or a resource.
 pub fn inert(json: &str) -> String {
     json.replace(secret::SCHEME, r"secret:\/\/").replace(START, r"@depend(\u0027")

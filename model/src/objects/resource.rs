@@ -8,7 +8,7 @@ use super::field::Field;
 use super::source::Observer;
 use super::spec::{Kind, Relations};
 use super::{owned, reference};
-use crate::ids::PluginName;
+use crate::ids::{InstanceId, PluginName};
 
 pub(super) const KIND: Kind = Kind {
     name: "resource",
@@ -36,7 +36,13 @@ pub struct Resource {
     pub instance: Value,
     /// The resources of the same object that this one refers to.
     pub depends: BTreeSet<String>,
-    pub holds_data: bool,
+    /// `None` leaves it to the plugin's declaration.
+    pub holds_data: Option<bool>,
+    /// Whether a replacement is created before this resource is destroyed. `None` leaves it to the plugin.
+    pub creates_first: Option<bool>,
+    /// `NAME`, or `OBJECT/NAME`.
+    pub renamed_from: Option<String>,
+    pub import: Option<InstanceId>,
 }
 
 impl Resources {
@@ -63,7 +69,7 @@ impl Resources {
             (name.to_owned(), Resource::read(field, &options))
         };
         let resources = Self(entries.into_iter().map(read).collect());
-        let ordered = resources.in_order();
+        let ordered = BTreeSet::from_iter(resources.in_order());
         let rest: Vec<&str> =
             resources.0.keys().map(String::as_str).filter(|it| !ordered.contains(it)).collect();
         if let Some(first) = rest.first() {
@@ -80,29 +86,50 @@ impl Resources {
 
     /// Each name after those that it depends on. Names that depend on a cycle are left out.
     pub fn in_order(&self) -> Vec<&str> {
-        let (mut ordered, mut rest): (Vec<&str>, BTreeSet<&str>) =
-            (Vec::new(), self.0.keys().map(String::as_str).collect());
-        loop {
-            let is_free = |name: &&str| self.0[*name].depends.iter().all(|it| !rest.contains(it.as_str()));
-            let free: Vec<&str> = rest.iter().copied().filter(is_free).collect();
-            if free.is_empty() {
-                return ordered;
+        let (mut awaited, mut dependents) =
+            (BTreeMap::<&str, usize>::new(), BTreeMap::<&str, Vec<&str>>::new());
+        for (name, resource) in &self.0 {
+            for other in resource.depends.iter().filter(|it| self.0.contains_key(*it)) {
+                *awaited.entry(name).or_default() += 1;
+                dependents.entry(other).or_default().push(name);
             }
-            rest.retain(|it| !free.contains(it));
-            ordered.extend(free);
         }
+        let mut free =
+            BTreeSet::from_iter(self.0.keys().map(String::as_str).filter(|it| !awaited.contains_key(it)));
+        let mut ordered = Vec::new();
+        while !free.is_empty() {
+            ordered.extend(&free);
+            for name in std::mem::take(&mut free).into_iter().filter_map(|it| dependents.remove(it)).flatten()
+            {
+                let left = awaited.entry(name).or_default();
+                *left -= 1;
+                free.extend((*left == 0).then_some(name));
+            }
+        }
+        ordered
     }
 }
 
 impl Resource {
     fn read(field: Field<'_>, options: &Field<'_>) -> Self {
-        let field = field.with_keys(&[Observer::KEYS, owned::INSTANCE_KEYS, &["HoldsData"]]);
+        let field = field.with_keys(&[
+            Observer::KEYS,
+            owned::INSTANCE_KEYS,
+            &["HoldsData", "CreateFirst", "RenamedFrom", "Import"],
+        ]);
         let Observer { plugin, select, .. } = Observer::read(&field, options);
         let instance = owned::read_instance(&field, &select);
         let text = instance.to_string();
         let depends = reference::all_in(&text).filter(|it| it.object.is_none()).map(|it| it.name).collect();
-        let holds_data = field.get("HoldsData").flag().unwrap_or_else(|| is_data_type(&plugin));
-        Self { holds_data, plugin, instance, depends }
+        Self {
+            holds_data: field.get("HoldsData").flag().or(is_data_type(&plugin).then_some(true)),
+            creates_first: field.get("CreateFirst").flag(),
+            renamed_from: field.get("RenamedFrom").text(),
+            import: field.get("Import").text().map(Into::into),
+            plugin,
+            instance,
+            depends,
+        }
     }
 }
 

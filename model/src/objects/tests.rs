@@ -59,7 +59,7 @@ fn keys_are_read_in_any_case_and_the_tuning_of_dockers_infrakit_is_accepted() {
     let read = &draft.objects[0].read(resource::Resources::read).0["a"];
     assert_eq!(
         (&read.instance["Properties"], &read.instance["Tags"], read.holds_data),
-        (&json!({"size": 1}), &json!({"team": "x"}), true)
+        (&json!({"size": 1}), &json!({"team": "x"}), Some(true))
     );
 }
 

@@ -24,7 +24,7 @@ use super::slot::{Incarnation, Member, Occupied};
 use crate::answer::Denial;
 use crate::bounds::Bounds;
 use crate::failpoints::{Protection, is_left_out};
-use crate::ids::{InstanceId, InstanceRef, IntentId, Revision, Slot};
+use crate::ids::{Generation, InstanceId, InstanceRef, IntentId, Revision, Slot};
 use crate::intent::{Intent, Placement, Reason, Task};
 use crate::limits::MOST_OPEN;
 use crate::remediation::Asked;
@@ -342,7 +342,7 @@ impl GroupState {
         template: Revision,
         place: impl FnOnce(&mut Member, Incarnation),
     ) -> Task {
-        let generation = self.roster.next_generation(slot);
+        let generation = self.roster.next_generation(slot).max(Generation(self.reserved_generations.0 + 1));
         self.roster.update(slot, |member| {
             member.generation = generation;
             place(member, Incarnation::Pending(id));

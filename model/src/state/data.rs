@@ -1,20 +1,24 @@
 //! Keeps instances that hold data from being destroyed, or replaced by empty ones, as a side effect. Since feature level 4.
 //!
-//! An object marks each of its groups that holds data. A member of such a group goes only with the object's deletion, or while an
-//! operator's confirmation lasts. A member that disappears keeps its slot until it returns or an operator confirms the loss.
+//! An object marks each of its groups that holds data, and any other group is marked if its plugin declares that. A member of such a
+//! group goes only with an explicit deletion, or while an operator's confirmation lasts. A member that disappears keeps its slot until it
+//! returns or an operator confirms the loss.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::State;
 use super::group::{GroupState, Lifecycle};
 use super::object_state::ObjectState;
 use super::slot::Occupied;
-use crate::answer::{ObjectRefusal, Refusal};
+use crate::answer::{Answer, ObjectRefusal, Refusal};
 use crate::bounds::Bounds;
 use crate::failpoints::{Protection, is_left_out};
-use crate::ids::{GroupId, InstanceRef, ObjectKey};
+use crate::ids::{GroupId, InstanceRef, ObjectKey, PluginName};
 use crate::objects::change::ReportedChanges;
 use crate::objects::{Target, owned, reference};
+use crate::remediation::Asked;
+use crate::spec::GroupSpec;
 
 impl GroupState {
     /// Whether the member's data is guarded. One that has never been ready may be replaced, or a failed creation would stay for ever.
@@ -27,7 +31,29 @@ impl GroupState {
 
     /// Whether no rollout, scale-in or healing may destroy the member, because of its data.
     pub(crate) fn keeps_data_on(&self, member: &InstanceRef, bounds: &Bounds) -> bool {
-        !bounds.allows_data_loss && self.has_data_on(member)
+        !bounds.allows_data_loss
+            && self.has_data_on(member)
+            && self.care.mark(member).asked != Some(Asked::Shrink)
+    }
+
+    /// How many members with data the spec would replace or remove.
+    pub fn data_lost_by(&self, spec: &GroupSpec) -> usize {
+        if !self.holds_data {
+            return 0;
+        }
+        let hash = spec.template.fingerprint();
+        let target = self.templates.iter().rev().find(|(_, it)| it.hash == hash).map(|(at, _)| *at);
+        let names = spec.allocation.logical_ids().map(BTreeSet::from_iter);
+        let (mut all, mut kept) = (0, 0);
+        for (slot, member) in self.roster.taken(None) {
+            let is_wanted =
+                names.as_ref().zip(slot.logical_id()).is_none_or(|(names, it)| names.contains(it));
+            for it in member.instances().filter(|it| self.has_data_on(&it.instance)) {
+                all += 1;
+                kept += usize::from(is_wanted && Some(it.template) == target);
+            }
+        }
+        all - kept.min(spec.allocation.count())
     }
 
     /// An adopted instance can have data although it has not been ready here.
@@ -37,21 +63,88 @@ impl GroupState {
 }
 
 impl State {
-    /// The parts of an object whose data its deletion would destroy.
+    /// The parts of a group or another object whose data its deletion would destroy.
     pub fn data_of(&self, key: &ObjectKey) -> Vec<String> {
-        let parts = self.objects.get(key).into_iter().flat_map(|it| &it.spec.relations.provides);
-        let names = parts.map(|it| (it.as_str(), it.as_str())).chain([("", "its instances")]);
-        let has_data = |part| self.group(&owned::group_id(key, part)).is_some_and(|it| it.has_data());
-        names.filter(|(part, _)| has_data(part)).map(|(_, name)| name.to_owned()).collect()
+        let parts = self
+            .objects
+            .get(key)
+            .filter(|it| !it.owned.is_empty())
+            .into_iter()
+            .flat_map(|it| it.records.keys());
+        let whole = key.as_group().unwrap_or_else(|| owned::group_id(key, ""));
+        let groups =
+            parts.map(|it| (owned::group_id(key, it), it.as_str())).chain([(whole, "its instances")]);
+        groups
+            .filter(|(id, _)| self.group(id).is_some_and(|it| it.has_data()))
+            .map(|(_, name)| name.to_owned())
+            .collect()
     }
 
-    /// Whether an operator has confirmed a loss of data for the group's owner. Deletion protection overrides that.
+    /// Whether instances of this type hold data. What a spec says overrides the plugin's declaration.
+    pub fn holds_data(&self, plugin: &PluginName, by_spec: Option<bool>) -> bool {
+        by_spec.unwrap_or_else(|| self.data_types.contains(plugin))
+    }
+
+    /// Whether an operator has confirmed a loss of data for the group or its owner. Deletion protection overrides that.
     pub fn allows_data_loss_in(&self, group: &GroupId) -> bool {
-        self.owners
-            .get(group)
-            .filter(|it| !self.protected.contains(*it))
-            .and_then(|it| self.objects.get(it))
-            .is_some_and(|it| it.allows_data_loss)
+        match self.owners.get(group) {
+            Some(key) => {
+                self.objects.get(key).is_some_and(|it| it.allows_data_loss) && !self.protected.contains(key)
+            }
+            None => {
+                self.group(group).is_some_and(|it| it.allows_data_loss)
+                    && !self.protected.contains(&ObjectKey::group(group))
+            }
+        }
+    }
+
+    pub(super) fn set_data_type(&mut self, plugin: &PluginName, holds_data: bool) -> Answer {
+        match holds_data {
+            true => self.data_types.insert(plugin.clone()),
+            false => self.data_types.remove(plugin),
+        };
+        for id in Vec::from_iter(self.groups.keys().cloned()) {
+            self.guard_data(&id, false, true);
+        }
+        Answer::Done
+    }
+
+    /// Marks a group without an owner by its plugins. A pipeline that applies the same spec again must not cancel a confirmation.
+    pub(super) fn guard_data(&mut self, id: &GroupId, is_confirmed: bool, is_unchanged: bool) {
+        let Some(group) =
+            self.group(id).filter(|it| it.spec.template.flavor.plugin.as_str() != owned::NO_FLAVOR)
+        else {
+            return;
+        };
+        let holds_data =
+            group.templates.values().any(|it| self.data_types.contains(&it.template.instance.plugin));
+        let marks = (holds_data, is_confirmed || is_unchanged && group.allows_data_loss);
+        if marks != (group.holds_data, group.allows_data_loss)
+            && let Some(group) = self.groups.get_mut(id).map(Arc::make_mut)
+        {
+            (group.holds_data, group.allows_data_loss) = marks;
+        }
+    }
+
+    /// The group would keep its data anyway. Refusing the spec spares the operator a stalled rollout.
+    pub(super) fn check_keeps_data(
+        &self,
+        stored: &GroupState,
+        spec: &GroupSpec,
+        is_confirmed: bool,
+    ) -> Result<(), Refusal> {
+        if !stored.holds_data || self.owners.contains_key(&spec.id) {
+            return Ok(());
+        }
+        let spec = spec.committed_over(Some(&stored.spec));
+        match stored.data_lost_by(&spec) {
+            lost if lost == 0 || spec == *stored.spec => Ok(()),
+            _ if is_confirmed => self.check_unprotected(&ObjectKey::group(&spec.id)),
+            lost => Err(ObjectRefusal::DataLoss.because(format!(
+                "the change to group/{} destroys the data of {lost} of its instances",
+                spec.id
+            ))),
+        }
     }
 
     /// A missing resource that the group's spec refers to.
@@ -60,7 +153,8 @@ impl State {
         reference::targets_of(&group.spec.template).into_iter().find(|it| self.missing_data.contains(it))
     }
 
-    pub(super) fn check_may_destroy(&self, owner: &ObjectState, group: &GroupId) -> Result<(), Refusal> {
+    /// Whether an object may destroy one of its groups.
+    pub fn check_may_destroy(&self, owner: &ObjectState, group: &GroupId) -> Result<(), Refusal> {
         if owner.deleting
             || self.allows_data_loss_in(group)
             || self.group(group).is_none_or(|it| !it.has_data())

@@ -2,7 +2,7 @@
 
 use imbl::{OrdMap, OrdSet};
 
-use crate::ids::{GroupId, InstanceId, InstanceRef};
+use crate::ids::{Generation, GroupId, InstanceId, InstanceRef};
 use crate::limits::{DESTROYED_KEPT, FORGOTTEN_AFTER};
 use crate::time::Timestamp;
 
@@ -13,13 +13,15 @@ pub struct Destroyed {
     by_time: OrdSet<(Timestamp, InstanceRef)>,
 }
 
-/// A group whose members were all destroyed.
+/// A group that was renamed, or whose members were all destroyed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tombstone {
     pub group: GroupId,
     pub at: Timestamp,
     /// Its last instances. A lagging listing may still show them, and a new group of the same name must not adopt them.
     pub destroyed: Destroyed,
+    /// The highest generation that members of a renamed group may still have. Since feature level 4.
+    pub reserved_generations: Generation,
 }
 
 impl Destroyed {

@@ -9,7 +9,7 @@ use super::destroyed::Destroyed;
 use crate::bounds::Bounds;
 use crate::command::Actor;
 use crate::failpoints::{Protection, is_left_out};
-use crate::ids::{InstanceId, InstanceRef, IntentId, LogIndex, PluginName, Revision, Slot};
+use crate::ids::{Generation, InstanceId, InstanceRef, IntentId, LogIndex, PluginName, Revision, Slot};
 use crate::intent::{Intent, Task};
 use crate::limits::{
     HEAVIEST_HISTORY, MOST_REPEATED, MOST_REVISIONS, RATE_BASE, RATE_PER_MEMBER, RATE_WINDOW,
@@ -79,11 +79,19 @@ pub struct GroupState {
     pub vacated: OrdMap<Slot, InstanceId>,
     /// The apply set that may prune the group; empty for none. Since feature level 3.
     pub apply_set: String,
-    /// Its owner has declared that the instances hold data. Since feature level 4.
+    /// Its owner or its plugin has declared that the instances hold data. Since feature level 4.
     pub holds_data: bool,
     /// No operator has applied or resumed the group since the cluster was restored, so its spec may be out of date. Since
     /// feature level 4.
     pub is_restored: bool,
+    /// An operator has confirmed that the current spec destroys data. Since feature level 4.
+    pub allows_data_loss: bool,
+    /// The instances that were imported, or created before a rename. Their tags may name another group or template. Since feature
+    /// level 4.
+    pub inherited: OrdSet<InstanceRef>,
+    /// New members get higher generations. Plugins derive names from the group, the slot and the generation, and the members of a
+    /// renamed group keep theirs. Since feature level 4.
+    pub reserved_generations: Generation,
 }
 
 /// A spec that was accepted.
@@ -153,6 +161,13 @@ impl GroupState {
     /// Whether this instance of a plugin holds a slot or is to.
     pub fn has(&self, plugin: &PluginName, instance: &InstanceId) -> bool {
         self.roster.slot_of(&InstanceRef::new(plugin, instance)).is_some()
+    }
+
+    /// Whether the instance is a member, is preserved, or is to be destroyed by this group.
+    pub fn manages(&self, instance: &InstanceRef) -> bool {
+        self.roster.slot_of(instance).is_some()
+            || self.care.preserved.contains_key(instance)
+            || self.given_up.contains_key(instance)
     }
 
     /// The plugin that has the instances of a template.
@@ -238,6 +253,9 @@ impl GroupState {
                 apply_set: String::new(),
                 holds_data: false,
                 is_restored: false,
+                allows_data_loss: false,
+                inherited: OrdSet::new(),
+                reserved_generations: Generation(0),
             },
             Some(before) => GroupState {
                 spec: spec.clone(),

@@ -32,10 +32,11 @@ impl State {
                 if item.ignores_windows {
                     self.ignore_windows(context, &spec.id);
                 }
-                committed
+                self.guard_data(&spec.id, item.allow_data_loss, committed.unchanged);
+                self.import(context, &spec.id, &item.imports).map(|()| committed)
             }
         });
-        Answer::Committed(declared.collect())
+        declared.collect::<Result<_, _>>().map_or_else(Answer::Refused, Answer::Committed)
     }
 
     /// The set is not part of the spec, so changing it creates no revision.
@@ -93,6 +94,7 @@ impl State {
             && let Some(tombstone) = self.take_tombstone(id)
         {
             (group.declared_again, group.destroyed) = (None, tombstone.destroyed);
+            group.reserved_generations = tombstone.reserved_generations;
         }
         context.emit(
             Some(id),
@@ -127,6 +129,9 @@ impl State {
         let stored = stored?;
         if stored.lifecycle == Lifecycle::Destroying {
             return Some(Refusal::BeingDestroyed { group: id.clone() });
+        }
+        if let Err(refusal) = self.check_keeps_data(stored, spec, item.allow_data_loss) {
+            return Some(refusal);
         }
         match (&stored.spec.allocation, &spec.allocation) {
             (Allocation::Size(_), Allocation::Size(_))

@@ -36,7 +36,8 @@ impl State {
         if !resize.park.is_empty() && group.care.preserved.len() + resize.park.len() > MOST_PRESERVED {
             return Err(conflict("has too many preserved instances"));
         }
-        if let Some(kept) = resize.park.iter().find(|it| self.keeps(id, it)) {
+        let with_data = || resize.remove.iter().find(|it| group.has_data_on(it));
+        if let Some(kept) = resize.park.iter().find(|it| self.keeps(id, it)).or_else(with_data) {
             return Err(Refusal::Stays { group: id.clone(), instance: kept.id.clone() });
         }
         for (instances, order) in [

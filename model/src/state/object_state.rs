@@ -31,6 +31,10 @@ pub struct ObjectState {
     pub allows_data_loss: bool,
     /// An operator has applied a plan that repairs drift. Since feature level 4.
     pub repairs: bool,
+    /// The instance with which each of these groups starts when the controller declares it. Since feature level 4.
+    pub imports: OrdMap<GroupId, InstanceRef>,
+    /// The new names of groups by the names that the records may still have. Since feature level 4.
+    pub renamed_groups: OrdMap<GroupId, GroupId>,
     /// What earlier revisions used. It is not destroyed until this object has converged.
     pub formerly_used: BTreeSet<Target>,
     /// The groups that only this object may change. One that was destroyed stays here until the next report.
@@ -71,8 +75,14 @@ impl ObjectState {
         }
     }
 
+    /// The current name of a group that a record names.
+    pub fn group_name(&self, recorded: &str) -> GroupId {
+        let recorded = GroupId::new(recorded);
+        self.renamed_groups.get(&recorded).cloned().unwrap_or(recorded)
+    }
+
     /// Whether the controller must report that the object has converged.
     pub fn is_unsettled(&self) -> bool {
-        self.allows_data_loss || self.repairs || !self.formerly_used.is_empty()
+        self.allows_data_loss || self.repairs || !self.formerly_used.is_empty() || !self.imports.is_empty()
     }
 }

@@ -12,6 +12,7 @@ use crate::event::Kind;
 use crate::ids::{GroupId, ObjectKey, Revision};
 use crate::limits::MAX_OBJECTS;
 use crate::objects::change::{GroupResize, ObjectDeclaration, ObjectReport, PruneRequest};
+use crate::objects::takeover::{Import, Renames};
 use crate::secret;
 
 impl State {
@@ -36,12 +37,15 @@ impl State {
         groups: &[Declaration],
         origin: &Origin,
         prune: Option<&PruneRequest>,
+        renames: &Renames,
     ) -> Result<Answer, Refusal> {
+        let referring = self.rename_objects(context, renames)?;
         let mut removed = Vec::new();
         for item in objects {
             removed.extend(self.parts_removed_by(&item.spec));
             self.declare_object(context, item, origin)?;
         }
+        renames.parts.iter().try_for_each(|(from, to)| self.rename_part(context, from, to))?;
         if self.objects.len() > MAX_OBJECTS {
             return Err(ObjectRefusal::Invalid
                 .because(format!("the limit of {MAX_OBJECTS} objects has been reached")));
@@ -56,6 +60,7 @@ impl State {
         self.check_relations(objects.iter().map(|it| &it.spec))?;
         let pruned = prune.iter().flat_map(|it| &it.keys).map(|(key, _)| key).collect();
         self.check_unused(&removed, &pruned)?;
+        self.check_users_follow(renames, referring, groups, &pruned)?;
         Ok(answer)
     }
 
@@ -96,6 +101,8 @@ impl State {
                 deleting: false,
                 allows_data_loss: false,
                 repairs: false,
+                imports: Default::default(),
+                renamed_groups: Default::default(),
                 formerly_used: Default::default(),
                 owned: Default::default(),
                 holds: Default::default(),
@@ -109,6 +116,7 @@ impl State {
         // A pipeline that applies the same spec again must not cancel a confirmation.
         object.allows_data_loss = item.allow_data_loss || is_unchanged && object.allows_data_loss;
         object.repairs |= item.repair;
+        object.imports = item.imports.iter().cloned().collect();
         // A repair is a revision, so that the history shows it and a client can wait for it.
         if !is_unchanged || item.repair {
             if self.level >= 4 {
@@ -160,6 +168,11 @@ impl State {
             object.owned.remove(group);
             self.owners.remove(group);
         }
+        for (from, to) in &changes.rename {
+            object.owned.remove(from).ok_or_else(|| conflict(format!("it does not own group `{from}`")))?;
+            self.rename_group(context, from, to, Some(key))?;
+            object.owned.insert(to.clone());
+        }
         for spec in &changes.declare {
             let is_taken = self.groups.contains_key(&spec.id) || self.owners.contains_key(&spec.id);
             if is_taken && !object.owned.contains(&spec.id) {
@@ -172,12 +185,14 @@ impl State {
             let is_new = self.groups.get(&spec.id).is_none_or(|it| {
                 it.spec.template != spec.template || it.lifecycle == Lifecycle::PendingValidation
             });
-            accepted(
-                self.declare(
-                    context,
-                    &[Declaration { unvalidated: is_new, ..Declaration::of(spec.clone()) }],
-                ),
-            )?;
+            let logical_id = spec.allocation.logical_ids().and_then(|it| it.first().cloned());
+            let imports = Vec::from_iter(
+                object.imports.remove(&spec.id).map(|it| Import { instance: it.id, logical_id }),
+            );
+            accepted(self.declare(
+                context,
+                &[Declaration { unvalidated: is_new, imports, ..Declaration::of(spec.clone()) }],
+            ))?;
             object.owned.insert(spec.id.clone());
             self.owners.insert(spec.id.clone(), key.clone());
         }
@@ -226,6 +241,10 @@ impl State {
         if changes.settled {
             (object.allows_data_loss, object.repairs) = (false, false);
             object.formerly_used.clear();
+            object.imports.clear();
+        }
+        if changes.follows_renames {
+            object.renamed_groups.clear();
         }
         let is_deleted = changes.deleted && object.deleting;
         self.objects.insert(key.clone(), Arc::new(object));

@@ -19,7 +19,7 @@ use crate::spec::{Allocation, GroupSpec};
 impl State {
     pub(super) fn order(&mut self, context: &mut Context<'_>, it: &MemberOrder) -> Answer {
         let (id, instance) = (&it.group, &it.instance);
-        let is_kept = self.keeps(id, instance);
+        let is_kept = self.protects(id, instance);
         let is_scaled_away =
             self.group(id).is_some_and(|it| it.care.mark(instance).asked == Some(Asked::Shrink))
                 && self.size_controller(id).is_some();
@@ -69,7 +69,8 @@ impl State {
             return Answer::Refused(Refusal::NotAMember { group: id.clone(), instance: instance.id.clone() });
         };
         let ends = matches!(it.order, Order::Replace | Order::Destroy | Order::Shrink | Order::Interrupt);
-        if ends && group.has_data_on(instance) {
+        // An order to shrink names the instance that is to go for good, so its loss is no side effect.
+        if ends && it.order != Order::Shrink && group.has_data_on(instance) {
             return Answer::Refused(
                 ObjectRefusal::DataLoss.because(format!("`{}` of group `{id}` holds data", instance.id)),
             );
@@ -150,14 +151,16 @@ impl State {
         Answer::Done
     }
 
-    /// Whether no order ends this member: it is protected, holds data, or hosts a manager. The managers of a group that makes them
+    /// Whether no autoscaler may remove this member: it is protected, holds data, or hosts a manager. The managers of a group that makes them
     /// leave the cluster first.
     pub fn keeps(&self, id: &GroupId, instance: &InstanceRef) -> bool {
+        self.protects(id, instance) || self.group(id).is_some_and(|it| it.has_data_on(instance))
+    }
+
+    fn protects(&self, id: &GroupId, instance: &InstanceRef) -> bool {
         let hosts = self.bounds(LogIndex(0), id).hosts.has(instance);
         self.group(id).is_some_and(|group| {
-            group.care.mark(instance).protected
-                || group.has_data_on(instance)
-                || hosts && !group.template().template.makes_managers()
+            group.care.mark(instance).protected || hosts && !group.template().template.makes_managers()
         })
     }
 

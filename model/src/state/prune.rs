@@ -84,8 +84,8 @@ impl State {
         self.check_prunable(context, &keys, request.allow_data_loss)?;
         self.prunes = self.prunes.clone().into_iter().filter(|(_, it)| it.apply_set != apply_set).collect();
 
-        for (old, new) in self.renames(&keys, applied) {
-            self.rename(context, &old, &new);
+        for (old, new) in self.successions(&keys, applied) {
+            self.hand_over(context, &old, &new);
         }
         let waiting = Vec::from_iter(keys.iter().filter(|it| self.declared(it).is_some()));
         if waiting.is_empty() {
@@ -104,7 +104,11 @@ impl State {
     }
 
     /// The pruned objects whose claims one new object takes, each with that object. It could not serve beside its predecessor.
-    fn renames(&self, pruned: &[ObjectKey], applied: &BTreeSet<ObjectKey>) -> Vec<(ObjectKey, ObjectKey)> {
+    fn successions(
+        &self,
+        pruned: &[ObjectKey],
+        applied: &BTreeSet<ObjectKey>,
+    ) -> Vec<(ObjectKey, ObjectKey)> {
         let claims = |key| self.objects.get(key).into_iter().flat_map(|it| &it.spec.relations.claims);
         let claimants =
             BTreeMap::from_iter(applied.iter().flat_map(|key| claims(key).map(move |it| (it, key))));
@@ -122,10 +126,11 @@ impl State {
     }
 
     /// With the records of its predecessor, the controller treats the rename like any other change of the spec.
-    fn rename(&mut self, context: &mut Context<'_>, from: &ObjectKey, to: &ObjectKey) {
+    fn hand_over(&mut self, context: &mut Context<'_>, from: &ObjectKey, to: &ObjectKey) {
         let old = self.objects[from].clone();
         let new = Arc::make_mut(&mut self.objects[to]);
         (new.records, new.holds, new.paused) = (old.records.clone(), old.holds.clone(), old.paused.clone());
+        new.renamed_groups = old.renamed_groups.clone();
         new.formerly_used.extend(old.formerly_used.iter().chain(&old.spec.relations.uses).cloned());
         self.remove_object(context, from, &format!("renamed to {}", to.path()));
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::State;
 use crate::command::Manager;
+use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{GroupId, LogIndex, NodeId};
 
 impl State {
@@ -33,7 +34,10 @@ impl State {
         state.prunes.clear();
         if state.level >= 4 {
             for id in self.groups.keys() {
-                state.groups.get_mut(id).into_iter().for_each(|it| Arc::make_mut(it).is_restored = true);
+                if let Some(group) = state.groups.get_mut(id).map(Arc::make_mut) {
+                    (group.is_restored, group.allows_data_loss) =
+                        (!is_left_out(Protection::RestoreHold), false);
+                }
             }
             for key in self.objects.keys() {
                 let object = Arc::make_mut(&mut state.objects[key]);

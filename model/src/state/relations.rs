@@ -164,37 +164,17 @@ impl State {
     }
 
     /// The spec of an owned group does not count, because it lags behind that of its owner.
-    fn is_declared(&self, group: &GroupState) -> bool {
+    pub(super) fn is_declared(&self, group: &GroupState) -> bool {
         !is_leaving(group) && !self.owners.contains_key(&group.spec.id)
     }
 
     /// The objects whose specs use the target, and that are not being deleted.
     pub fn declared_users<'a>(&'a self, target: &'a Target) -> impl Iterator<Item = ObjectKey> {
         let is_user = move |it: &GroupState| self.is_declared(it) && uses(&it.spec.template, target);
-        self.users(target, |it| !it.deleting, is_user)
-    }
-
-    /// The objects that may still have something that depends on the target. That includes the old members of a rollout.
-    pub fn remaining_users<'a>(&'a self, target: &'a Target) -> impl Iterator<Item = ObjectKey> {
-        let former = self.objects.values().filter(|it| it.formerly_used.iter().any(|it| target.contains(it)));
-        self.users(
-            target,
-            |_| true,
-            move |group| group.templates.values().any(|it| uses(&it.template, target)),
-        )
-        .chain(former.map(|it| it.spec.key.clone()))
-    }
-
-    fn users<'a>(
-        &'a self,
-        target: &'a Target,
-        counts: fn(&ObjectState) -> bool,
-        is_user: impl Fn(&GroupState) -> bool,
-    ) -> impl Iterator<Item = ObjectKey> {
         let objects = self
             .objects
             .values()
-            .filter(move |it| counts(it) && it.spec.relations.uses.iter().any(|it| target.contains(it)));
+            .filter(move |it| !it.deleting && it.spec.relations.uses.iter().any(|it| target.contains(it)));
         // No group uses another group.
         let groups = target.key.as_group().is_none().then(|| self.groups.values()).into_iter().flatten();
         objects

@@ -71,6 +71,7 @@ impl State {
         }
         group.forget_templates();
         group.forget_marks();
+        group.allows_data_loss = group.allows_data_loss && group.data_lost_by(&group.spec) > 0;
         group.after_breaker(context, &id, was_tripped.map(|it| it.is_some()));
         if group.revision != before {
             self.revisions.insert(report.key.clone(), group.revision);
@@ -246,6 +247,7 @@ impl GroupState {
                     context.emit(Some(id), Kind::InstanceDestroyed, of_slot(&instance, slot.as_ref()));
                     self.given_up.remove(&instance);
                     self.vacate(context, slot.as_ref(), &instance);
+                    self.inherited.remove(&instance);
                     if let Some(slot) = slot.as_ref().filter(|_| reason.replaces()) {
                         self.remember_vacated(context, slot, &instance);
                     }
@@ -339,6 +341,7 @@ impl GroupState {
             self.changed = context.log.index;
             context.emit(Some(id), Kind::InstanceLost, of_slot(&lost.instance, Some(slot)));
             self.vacate(context, Some(slot), &lost.instance);
+            self.inherited.remove(&lost.instance);
             self.remember_vacated(context, slot, &lost.instance);
         }
     }
@@ -455,7 +458,7 @@ impl GroupState {
     }
 
     /// Puts an adopted instance into its slot, behind the member that holds the slot if there is one.
-    fn record_adopted(
+    pub(super) fn record_adopted(
         &mut self,
         context: &Context<'_>,
         slot: &Slot,

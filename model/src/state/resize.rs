@@ -9,12 +9,23 @@ use std::sync::Arc;
 use super::State;
 use super::context::Context;
 use super::group::{GroupState, Lifecycle};
-use crate::answer::{Answer, Committed, Refusal};
+use super::relations::is_leaving;
+use crate::answer::{Answer, Committed, ObjectRefusal, Refusal};
+use crate::command::GroupVersion;
 use crate::event::Kind;
 use crate::ids::{GroupId, Revision};
+use crate::rollout::{Cause, Phase};
 use crate::spec::Allocation;
 
 impl State {
+    pub fn check_version(&self, id: &GroupId, version: GroupVersion) -> Result<(), Refusal> {
+        match self.group(id) {
+            Some(group) if group.version() == version && !is_leaving(group) => Ok(()),
+            Some(_) => Err(ObjectRefusal::Conflict.because(format!("group `{id}` was changed meanwhile"))),
+            None => Err(Refusal::NotFound { group: id.clone() }),
+        }
+    }
+
     pub(super) fn resize(
         &mut self,
         context: &mut Context<'_>,
@@ -32,6 +43,11 @@ impl State {
         if let Some(refusal) = group.refuse_size(size) {
             return Answer::Refused(refusal);
         }
+        if group.holds_data && (size as usize) < group.staying().min(group.desired()) {
+            return Answer::Refused(
+                ObjectRefusal::DataLoss.because(format!("a smaller size destroys data of group `{id}`")),
+            );
+        }
         let unchanged = group.spec.allocation == Allocation::Size(size);
         if !unchanged && let Some(group) = self.groups.get_mut(id) {
             Arc::make_mut(group).resize(context, size);
@@ -46,6 +62,16 @@ impl State {
 }
 
 impl GroupState {
+    pub fn version(&self) -> GroupVersion {
+        let is_rollout_paused =
+            matches!((self.phase, &self.rollout.cause), (Phase::Paused { .. }, Some(Cause::Operator(_))));
+        GroupVersion {
+            revision: self.revision,
+            size: self.spec.allocation.count() as u32,
+            is_paused: self.paused.is_some() || is_rollout_paused,
+        }
+    }
+
     /// Why the group cannot get this size, if it cannot.
     pub fn refuse_size(&self, size: u32) -> Option<Refusal> {
         let (group, limits) = (self.spec.id.clone(), self.spec.size_limits);

@@ -29,7 +29,12 @@ impl State {
             }
         }
         let destroyed = group.destroyed.clone();
-        self.tombstones.push_back(Tombstone { group: group.spec.id.clone(), at: context.at, destroyed });
+        self.tombstones.push_back(Tombstone {
+            group: group.spec.id.clone(),
+            at: context.at,
+            destroyed,
+            reserved_generations: group.reserved_generations,
+        });
         if self.tombstones.len() > MAX_TOMBSTONES
             && let Some(oldest) = self.tombstones.pop_front()
         {

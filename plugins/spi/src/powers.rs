@@ -63,6 +63,9 @@ pub const SCOPES: &str = "Scopes/0.1.0";
 /// An extension of flavor plugins: they describe the nodes and workloads of their orchestrator (`Flavor.Workloads`).
 pub const WORKLOADS: &str = "Workloads/0.1.0";
 
+/// An extension of instance plugins: its objects are the types whose instances hold data.
+pub const DATA: &str = "Data/0.1.0";
+
 /// Prefixes of the objects of `Listing/0.1.0`.
 pub(crate) const LAG: &str = "lag=";
 pub(crate) const INTERVAL: &str = "interval=";
@@ -101,6 +104,7 @@ pub(crate) struct Powers {
     pub(crate) lists_within: Millis,
     pub(crate) listing_interval: Millis,
     pub(crate) without_tokens: Vec<String>,
+    pub(crate) data_types: Vec<String>,
     pub(crate) dry_runs: bool,
     pub(crate) handles_lost: bool,
     pub(crate) has_scopes: bool,
@@ -179,6 +183,9 @@ impl Powers {
             if self.has(extension) {
                 objects.insert(extension.to_owned(), of.to_vec());
             }
+        }
+        if !self.data_types.is_empty() {
+            objects.insert(DATA.to_owned(), self.data_types.clone());
         }
         if self.has(FENCE) {
             let mut names = vec![".".to_owned()];

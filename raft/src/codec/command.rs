@@ -3,10 +3,11 @@
 use model::access::{Secret, TokenId};
 use model::command::Steer;
 use model::command::{
-    Declaration, Machine, Manager, MemberRole, Origin, Program, Settle, Stray, StrayFate, Strays,
-    VariableChange, VariablesVersion, Verb,
+    Declaration, GroupVersion, Machine, Manager, MemberRole, Origin, Program, Settle, Stray, StrayFate,
+    Strays, VariableChange, VariablesVersion, Verb,
 };
 use model::ids::ObjectKind;
+use model::objects::takeover::Import;
 use model::secret::SecretName;
 use model::{
     Actor, Change, ClusterId, Command, InstanceId, InstanceRef, LogIndex, NodeId, ObjectKey, PluginName,
@@ -80,8 +81,9 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
         Change::UseBackupKey { key, export } => {
             Wire::UseBackupKey(pb::BackupKey { key: key.expose().to_vec().into(), exported: *export })
         }
-        Change::DeclareObjects { objects, groups, origin, prune } => {
+        Change::DeclareObjects { objects, groups, origin, prune, renames } => {
             Wire::DeclareObjects(pb::DeclareObjects {
+                renames: objects::renames(renames),
                 prune: prune.as_ref().map(prune::request),
                 objects: objects.iter().map(objects::declaration).collect(),
                 groups: groups.iter().map(declaration).collect(),
@@ -92,6 +94,19 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
         Change::DeleteObjects { keys, orphan } => {
             Wire::DeleteObjects(pb::DeleteObjects { keys: keys.iter().map(key).collect(), orphan: *orphan })
         }
+        Change::SetDataType { plugin, holds_data } => {
+            Wire::SetDataType(pb::SetDataType { plugin: plugin.to_string(), holds_data: *holds_data })
+        }
+        Change::IfVersion { group, version, changes } => Wire::IfVersion(pb::IfVersion {
+            group: group.to_string(),
+            revision: version.revision.0,
+            size: version.size,
+            is_paused: version.is_paused,
+            changes: changes
+                .iter()
+                .map(|it| pb::Command { change: Some(self::change(it, level)), ..Default::default() })
+                .collect(),
+        }),
         Change::FinishPrune { id } => Wire::FinishPrune(id.0),
         Change::SetProtection { key: of, protected } => {
             Wire::SetProtection(pb::SetProtection { key: Some(key(of)), protected: *protected })
@@ -231,6 +246,7 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
         },
         Wire::UseBackupKey(it) => Change::UseBackupKey { key: Secret::new(&it.key[..]), export: it.exported },
         Wire::DeclareObjects(it) => Change::DeclareObjects {
+            renames: objects::from_renames(it.renames)?,
             prune: it.prune.map(prune::from_request).transpose()?,
             objects: it.objects.into_iter().map(objects::from_declaration).collect::<Result<_, _>>()?,
             groups: it.groups.into_iter().map(from_declaration).collect::<Result<_, _>>()?,
@@ -239,6 +255,16 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
         Wire::DeleteObjects(it) => Change::DeleteObjects {
             keys: it.keys.into_iter().map(|it| from_key(Some(it))).collect::<Result<_, _>>()?,
             orphan: it.orphan,
+        },
+        Wire::SetDataType(it) => Change::SetDataType { plugin: it.plugin.into(), holds_data: it.holds_data },
+        Wire::IfVersion(it) => Change::IfVersion {
+            group: it.group.into(),
+            version: GroupVersion { revision: Revision(it.revision), size: it.size, is_paused: it.is_paused },
+            changes: it
+                .changes
+                .into_iter()
+                .map(|it| from_change(it.change.ok_or_else(|| Corrupt::missing("change"))?))
+                .collect::<Result<_, _>>()?,
         },
         Wire::FinishPrune(id) => Change::FinishPrune { id: LogIndex(id) },
         Wire::SetProtection(it) => Change::SetProtection { key: from_key(it.key)?, protected: it.protected },
@@ -351,6 +377,15 @@ fn declaration(item: &Declaration) -> pb::CommitItem {
         if_revision: item.if_revision.map(|revision| revision.0),
         unvalidated: item.unvalidated,
         ignores_windows: item.ignores_windows,
+        allow_data_loss: item.allow_data_loss,
+        imports: item
+            .imports
+            .iter()
+            .map(|it| pb::commit_item::Import {
+                instance: it.instance.to_string(),
+                logical_id: it.logical_id.as_ref().map(ToString::to_string),
+            })
+            .collect(),
         note: item.origin.note.clone(),
         apply_set: item.origin.apply_set.clone(),
     }
@@ -362,6 +397,12 @@ fn from_declaration(item: pb::CommitItem) -> Result<Declaration, Corrupt> {
         if_revision: item.if_revision.map(Revision),
         unvalidated: item.unvalidated,
         ignores_windows: item.ignores_windows,
+        allow_data_loss: item.allow_data_loss,
+        imports: item
+            .imports
+            .into_iter()
+            .map(|it| Import { instance: it.instance.into(), logical_id: it.logical_id.map(Into::into) })
+            .collect(),
         origin: Origin { note: item.note, apply_set: item.apply_set },
     })
 }

@@ -20,7 +20,7 @@ use super::report::{
 };
 use super::roster;
 use super::spec::{from_spec, from_template, spec, template};
-use super::{Corrupt, care};
+use super::{Corrupt, care, objects};
 use crate::proto as pb;
 
 /// The number of the field `Group.roster`, which is written apart from its message.
@@ -110,6 +110,9 @@ pub(super) fn write_group(group: &GroupState, level: u32, written: &mut Vec<u8>)
         apply_set: group.apply_set.clone(),
         holds_data: group.holds_data,
         is_restored: group.is_restored,
+        allows_data_loss: group.allows_data_loss,
+        inherited: group.inherited.iter().map(objects::member).collect(),
+        reserved_generations: group.reserved_generations.0,
         vacated: group
             .vacated
             .iter()
@@ -239,6 +242,9 @@ pub(super) fn from_group(read: pb::Group) -> Result<GroupState, Corrupt> {
         apply_set: read.apply_set,
         holds_data: read.holds_data,
         is_restored: read.is_restored,
+        allows_data_loss: read.allows_data_loss,
+        inherited: read.inherited.into_iter().map(objects::from_member).collect(),
+        reserved_generations: Generation(read.reserved_generations),
         vacated: read
             .vacated
             .into_iter()

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use model::answer::ObjectRefusal;
 use model::objects::change::{GroupResize, ObjectDeclaration, ObjectReport, ReportedChanges};
+use model::objects::takeover::Renames;
 use model::objects::{ObjectSpec, Relations, Target};
 use model::state::{ObjectRevision, ObjectState, Paused};
 use model::{Actor, GroupId, InstanceRef, Opaque, Refusal, Revision, Term, Timestamp};
@@ -46,6 +47,7 @@ pub(super) fn declaration(it: &ObjectDeclaration) -> pb::declare_objects::Item {
         if_revision: it.if_revision.map(|it| it.0),
         allow_data_loss: it.allow_data_loss,
         repair: it.repair,
+        imports: it.imports.iter().map(|(group, it)| member_of((group, it))).collect(),
     }
 }
 
@@ -55,15 +57,52 @@ pub(super) fn from_declaration(it: pb::declare_objects::Item) -> Result<ObjectDe
         if_revision: it.if_revision.map(Revision),
         allow_data_loss: it.allow_data_loss,
         repair: it.repair,
+        imports: it.imports.into_iter().map(from_member_of).collect(),
     })
 }
 
-fn member(it: &InstanceRef) -> pb::HeldMember {
+pub(super) fn member(it: &InstanceRef) -> pb::HeldMember {
     pb::HeldMember { plugin: it.plugin.to_string(), instance: it.id.to_string(), group: String::new() }
 }
 
-fn from_member(it: pb::HeldMember) -> InstanceRef {
+pub(super) fn from_member(it: pb::HeldMember) -> InstanceRef {
     InstanceRef { plugin: it.plugin.into(), id: it.instance.into() }
+}
+
+fn member_of((group, it): (&GroupId, &InstanceRef)) -> pb::HeldMember {
+    pb::HeldMember { group: group.to_string(), ..member(it) }
+}
+
+fn from_member_of(it: pb::HeldMember) -> (GroupId, InstanceRef) {
+    (GroupId::new(&it.group), from_member(it))
+}
+
+fn group_rename((from, to): (&GroupId, &GroupId)) -> pb::GroupRename {
+    pb::GroupRename { from: from.to_string(), to: to.to_string() }
+}
+
+fn from_group_rename(it: pb::GroupRename) -> (GroupId, GroupId) {
+    (it.from.into(), it.to.into())
+}
+
+pub(super) fn renames(it: &Renames) -> Vec<pb::Rename> {
+    let objects = it.objects.clone().into_iter().map(|(from, to)| (from.into(), to.into()));
+    objects
+        .chain(it.parts.clone())
+        .map(|(from, to)| pb::Rename { from: Some(target(&from)), to: Some(target(&to)) })
+        .collect()
+}
+
+pub(super) fn from_renames(all: Vec<pb::Rename>) -> Result<Renames, Corrupt> {
+    let mut renames = Renames::default();
+    for it in all {
+        let (from, to) = (from_target(it.from.unwrap_or_default())?, from_target(it.to.unwrap_or_default())?);
+        match from.part {
+            Some(_) => drop(renames.parts.insert(from, to)),
+            None => drop(renames.objects.insert(from.key, to.key)),
+        }
+    }
+    Ok(renames)
 }
 
 fn resize(it: &GroupResize) -> pb::GroupResize {
@@ -86,14 +125,12 @@ pub(super) fn report(
         key: Some(key(of)),
         revision: revision.0,
         term: term.0,
+        rename: it.rename.iter().map(|(from, to)| group_rename((from, to))).collect(),
+        follows_renames: it.follows_renames,
         declare: it.declare.iter().map(spec::spec).collect(),
         amend: it.amend.iter().map(spec::spec).collect(),
         destroy: it.destroy.iter().map(GroupId::to_string).collect(),
-        hold: it
-            .hold
-            .iter()
-            .map(|(group, it)| pb::HeldMember { group: group.to_string(), ..member(it) })
-            .collect(),
+        hold: it.hold.iter().map(|(group, it)| member_of((group, it))).collect(),
         resize: it.resize.iter().map(resize).collect(),
         release: it.release.iter().map(member).collect(),
         records: it.records.iter().cloned().map(|(name, value)| pb::ObjectRecord { name, value }).collect(),
@@ -107,10 +144,12 @@ pub(super) fn report(
 
 pub(super) fn from_report(it: pb::ObjectReport) -> Result<ObjectReport, Corrupt> {
     let changes = ReportedChanges {
+        rename: it.rename.into_iter().map(from_group_rename).collect(),
+        follows_renames: it.follows_renames,
         declare: it.declare.into_iter().map(|it| spec::from_spec(Some(it))).collect::<Result<_, _>>()?,
         amend: it.amend.into_iter().map(|it| spec::from_spec(Some(it))).collect::<Result<_, _>>()?,
         destroy: it.destroy.into_iter().map(GroupId::from).collect(),
-        hold: it.hold.into_iter().map(|it| (GroupId::new(&it.group), from_member(it))).collect(),
+        hold: it.hold.into_iter().map(from_member_of).collect(),
         resize: it.resize.into_iter().map(from_resize).collect(),
         release: it.release.into_iter().map(from_member).collect(),
         records: it.records.into_iter().map(|it| (it.name, it.value)).collect(),
@@ -158,6 +197,8 @@ pub(super) fn state(it: &ObjectState) -> pb::ObjectState {
         deleting: it.deleting,
         allows_data_loss: it.allows_data_loss,
         repairs: it.repairs,
+        imports: it.imports.iter().map(member_of).collect(),
+        renamed_groups: it.renamed_groups.iter().map(group_rename).collect(),
         formerly_used: it.formerly_used.iter().map(target).collect(),
         owned: it.owned.iter().map(GroupId::to_string).collect(),
         holds: it.holds.iter().map(member).collect(),
@@ -178,6 +219,8 @@ pub(super) fn from_state(it: pb::ObjectState) -> Result<ObjectState, Corrupt> {
         deleting: it.deleting,
         allows_data_loss: it.allows_data_loss,
         repairs: it.repairs,
+        imports: it.imports.into_iter().map(from_member_of).collect(),
+        renamed_groups: it.renamed_groups.into_iter().map(from_group_rename).collect(),
         formerly_used: it.formerly_used.into_iter().map(from_target).collect::<Result<_, _>>()?,
         owned: it.owned.into_iter().map(GroupId::from).collect(),
         holds: it.holds.into_iter().map(from_member).collect(),

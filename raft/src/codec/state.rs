@@ -147,6 +147,7 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
         terraform: state.terraform.iter().map(terraform::state).collect(),
         objects: state.objects.values().map(|it| objects::state(it)).collect(),
         missing_data: state.missing_data.iter().map(objects::target).collect(),
+        data_types: state.data_types.iter().map(ToString::to_string).collect(),
         prunes: state.prunes.iter().map(prune::state).collect(),
         protected: state.protected.iter().map(key).collect(),
         tombstones: state.tombstones.iter().map(tombstone).collect(),
@@ -208,6 +209,7 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
         state.leaving.insert(NodeId(it.id), from_manager(it.manager)?);
     }
     state.missing_data = read.missing_data.into_iter().map(objects::from_target).collect::<Result<_, _>>()?;
+    state.data_types = read.data_types.into_iter().map(model::PluginName::from).collect();
     state.prunes = read.prunes.into_iter().map(prune::from_state).collect::<Result<_, _>>()?;
     state.protected = read.protected.into_iter().map(|it| from_key(Some(it))).collect::<Result<_, _>>()?;
     state.learners = read.learners.into_iter().map(NodeId).collect();
@@ -233,12 +235,22 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
 
 fn tombstone(it: &Tombstone) -> pb::Tombstone {
     let destroyed = it.destroyed.iter().map(|(it, at)| destroyed(it, *at)).collect();
-    pb::Tombstone { group: it.group.to_string(), at: it.at.0, destroyed }
+    pb::Tombstone {
+        group: it.group.to_string(),
+        at: it.at.0,
+        destroyed,
+        reserved_generations: it.reserved_generations.0,
+    }
 }
 
 fn from_tombstone(it: pb::Tombstone) -> Tombstone {
     let destroyed = it.destroyed.into_iter().map(from_destroyed).collect();
-    Tombstone { group: it.group.into(), at: Timestamp(it.at), destroyed }
+    Tombstone {
+        group: it.group.into(),
+        at: Timestamp(it.at),
+        destroyed,
+        reserved_generations: model::Generation(it.reserved_generations),
+    }
 }
 
 fn secret(name: &SecretName, it: &StoredSecret) -> pb::StoredSecret {

@@ -275,6 +275,7 @@ impl World for Machines {
             self.lock().iter().enumerate().skip(1).filter(|(_, it)| !it.is_destroyed).map(describe).collect();
         sleep_between(1, 300).await;
         Ok(Listed {
+            holds_data: false,
             items: Description::listed(items),
             guarantees: Guarantees { class: PluginClass::A, lists_within: Some(Millis(0)), restarts: false },
             unreachable: Default::default(),

@@ -10,7 +10,8 @@ use tokio::time::Instant;
 use super::instance::Instance;
 use super::listing::{self, class};
 use super::state::{Provider, refused};
-use super::zones::zone_name;
+use super::volumes::{BROKEN_TYPE, VOLUMES};
+use super::zones::{version_of, zone_name};
 
 impl Provider {
     /// Does what the intent asks for.
@@ -32,6 +33,9 @@ impl Provider {
         let (plugin, zone) = (work.known.template.instance.plugin.clone(), self.zone_for(work, slot));
         if self.is_unreachable(zone) && work.intent.attempt > 1 {
             return Err(Outcome::Unsure { message: "simulated: the zone is down".into() });
+        }
+        if plugin.as_str() == VOLUMES && version_of(&work.known.template) == BROKEN_TYPE {
+            return Err(refused("this type is not available"));
         }
         let key = (plugin.clone(), work.token.clone());
         if let Some(known) = self.by_token.get(&key).filter(|_| class(&plugin).dedupes()).cloned() {
@@ -82,7 +86,10 @@ impl Provider {
         if self.is_unreachable(self.find(at.id.as_str()).and_then(|it| it.zone)) {
             return Err(refused("the zone is down"));
         }
-        let Some(instance) = self.get_mut(at) else { return Ok(()) };
+        if self.contents.contains(at) {
+            self.violate(format!("the contents of {at} were destroyed without consent"));
+        }
+        let Some(instance) = self.touch(at) else { return Ok(()) };
         (instance.gone_at, instance.ended_by) = (Some(Instant::now()), Some(work.token.clone()));
         let slot = instance.slot.clone();
         self.note(format!(

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::instance::{Behaviour, Instance};
 use super::nodes::NODES;
 use super::state::Provider;
+use super::volumes::VOLUMES;
 use super::zones::{ZONES, zone_name, zones_of};
 
 /// How far the listings of `ours/b` lag behind. The plugin declares this.
@@ -82,6 +83,7 @@ impl Provider {
         let lists_within = (class != PluginClass::D).then(|| lag(plugin).unwrap_or_default());
         let down = self.outage.filter(|_| zones.len() == ZONES).map(|(zone, _)| zone_name(zone).into());
         Ok(Listed {
+            holds_data: plugin.as_str() == VOLUMES,
             items: Description::listed(items),
             guarantees: Guarantees { class, lists_within, restarts: false },
             unreachable: down.into_iter().map(|zone| (zone, "the zone is down".to_owned())).collect(),

@@ -60,6 +60,10 @@ pub(crate) struct Provider {
     pub(crate) by_token: BTreeMap<(PluginName, String), InstanceRef>,
     /// The zone of each slot's disk.
     pub(crate) disks: BTreeMap<Slot, Option<usize>>,
+    /// The volumes with contents that the operator has not given up.
+    pub(crate) contents: BTreeSet<InstanceRef>,
+    /// The instances that the cluster has neither created nor imported.
+    pub(crate) foreign: BTreeSet<InstanceRef>,
     pub(crate) removed_nodes: BTreeSet<InstanceId>,
     pub(crate) drained: BTreeSet<InstanceRef>,
 

@@ -3,8 +3,10 @@
 //! A run is a series of episodes. Each has one lasting fault or one change, with random actions on top, and ends at rest. The load
 //! balancers check every call against the serving floor, and the provider checks that no machine goes while requests reach it.
 
+mod changes;
 mod dependents;
 mod episodes;
+mod files;
 mod shape;
 mod specs;
 
@@ -12,10 +14,11 @@ use std::sync::MutexGuard;
 use std::time::Duration;
 
 use model::event::Kind;
-use model::{Allocation, GroupState};
+use model::{Allocation, GroupState, InstanceRef};
 use tokio::time::Instant;
 
-use self::shape::{FIRST, MAX_SIZE, Shape};
+use self::files::Files;
+use self::shape::{MAX_SIZE, Shape};
 use super::one_of;
 use crate::balancer::Balancer;
 use crate::cluster::Cluster;
@@ -30,12 +33,17 @@ const EPISODES: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// An idle plugin is listed for a tenth of the time, and the return from a fallback group needs listings for every member.
 const LISTINGS_PER_TIMEOUT: u32 = 40;
+/// Longer than an autoscaler's delays, and than an election with a slow first listing.
+const QUIET_TIME: Duration = Duration::from_secs(90);
 
 struct Stack {
     story: Story,
     cluster: Cluster,
     damage: Damage,
     shape: Shape,
+    files: Files,
+    /// The volume that users have written to.
+    written: Option<InstanceRef>,
     /// The `Port` of the route.
     port: u32,
     /// The number of the ingress that has the route.
@@ -70,18 +78,21 @@ impl Story {
             cluster,
             damage: Damage::none(),
             shape,
+            files: Files::new(),
+            written: None,
             port: 8080,
             route_owner: 0,
             restarted_at: None,
             last_change: (Instant::now(), String::new()),
         };
+        stack.add_foreign_volumes();
         stack.apply(Behaviour::Works).await;
         let mut settled_in = stack.come_to_rest("the first apply").await;
         // The first leader may have a clock that is days behind the commands. The next one continues from the time in the log.
         stack.kill_leader();
         for _ in 0..EPISODES {
             if stack.cluster.provider().violations.is_empty() {
-                let name = stack.run_episode().await;
+                let Some(name) = stack.run_episode().await else { break };
                 settled_in = settled_in.max(stack.come_to_rest(name).await);
             }
         }
@@ -121,8 +132,9 @@ impl Stack {
     fn why_not_at_rest(&self) -> Option<String> {
         let (demand, is_met) = (self.site(|it| it.demand()), self.is_demand_met());
         let provider = self.cluster.provider();
-        let is_wanted =
-            |it: &Instance| it.behaviour == Behaviour::Works && it.group() == FIRST && it.fails_at.is_none();
+        let is_wanted = |it: &Instance| {
+            it.behaviour == Behaviour::Works && it.group() == self.files.group && it.fails_at.is_none()
+        };
         let is_exact = provider.running_machines().count() == demand
             && provider.running_machines().all(is_wanted)
             && provider.machines().count() == demand + self.shape.warm_pool as usize;
@@ -141,8 +153,9 @@ impl Stack {
             .values()
             .find(|it| !is_done(it))
             .map(|it| format!("{} has not converged", it.spec.id));
-        busy.or_else(|| statuses.unconverged(&state))
-            .or_else(|| self.shape.has_dependents.then(|| dependents::unfinished(&provider)).flatten())
+        busy.or_else(|| statuses.unconverged(&state)).or_else(|| {
+            self.shape.has_dependents.then(|| dependents::unfinished(&provider, &self.files)).flatten()
+        })
     }
 
     fn is_at_rest(&self) -> bool {
@@ -161,8 +174,23 @@ impl Stack {
         if let Some(id) = old {
             self.violate(format!("{id} runs, although it was created before the restart"));
         }
+        self.use_volumes();
         self.site(Site::end_losses);
         began.elapsed()
+    }
+
+    /// Waits until nothing has changed for a while, and returns the last change.
+    async fn await_quiet(&mut self) -> (Instant, String) {
+        let is_quiet = |it: &Self| it.is_at_rest() && it.last_change.0.elapsed() > QUIET_TIME;
+        self.expect("the stack does not stay at rest", is_quiet).await;
+        self.last_change.clone()
+    }
+
+    async fn expect_no_change(&mut self, before: (Instant, String), cause: &str) {
+        self.pass(QUIET_TIME).await;
+        if self.last_change != before {
+            self.violate(format!("{cause} alone has changed something: {}", self.last_change.1));
+        }
     }
 
     /// Waits until the condition holds, and reports `failure` if it never does.
@@ -173,7 +201,8 @@ impl Stack {
             if Instant::now() > deadline {
                 let serving = Vec::from_iter((0..self.shape.balancers).map(|it| self.balancer(it).serving()));
                 let (demand, running) = (self.site(|it| it.demand()), self.running());
-                let why = self.why_not_at_rest().unwrap_or_default();
+                let open = self.cluster.leaders_view().and_then(|(state, all)| all.unconverged(&state));
+                let why = open.or_else(|| self.why_not_at_rest()).unwrap_or_default();
                 return self.violate(format!(
                     "{failure}: the demand is {demand}, {running} run, and {serving:?} serve; {why}"
                 ));

@@ -9,7 +9,7 @@ use super::declared::{Declared, Files, Text};
 use super::request::{self, Consent, Wait};
 use super::saved::Out;
 use super::wait_group::wait_for;
-use super::{objects, planned, prune, wait_object};
+use super::{objects, planned, prune, takeovers, wait_object};
 use crate::commands::{client, duration};
 use crate::files::Reading;
 use crate::global::Global;
@@ -32,6 +32,7 @@ pub(super) async fn plan(files: &Files, detailed: bool, out: &Out, global: &Glob
     let is_refused = groups.iter().any(|planned| planned.refused);
     let changes = groups.iter().any(planned::has_changes)
         || plan.objects.iter().any(|it| !it.unchanged)
+        || !takeovers::items(&plan.takeovers).is_empty()
         || !prune::items(&plan.pruned).is_empty();
     if !out.is_all() || is_refused {
         planned::print(&plan, global)?;
@@ -178,10 +179,17 @@ fn print_committed(
             })
         })
         .collect();
-    let all = json!({ "items": items, "pruned": pruned, "objects": objects::as_json(objects), "prunedObjects": pruned_objects });
+    let all = json!({
+        "items": items,
+        "pruned": pruned,
+        "objects": objects::as_json(objects),
+        "prunedObjects": pruned_objects,
+        "takeovers": takeovers::items(&applied.takeovers),
+    });
     if output::object(global.output, "Committed", all)? {
         return Ok(());
     }
+    takeovers::print(&applied.takeovers)?;
     objects::print(objects, &[])?;
     for it in groups {
         let replaced = match it.replaced {

@@ -7,6 +7,7 @@ use api::{PlanFile, proto as pb};
 use clap::Args;
 use model::draft::{self, Draft, Spot};
 use model::objects::ObjectSpec;
+use model::objects::takeover::Takeover;
 use model::{GroupSpec, Revision};
 
 use super::prune::ApplySet;
@@ -74,6 +75,7 @@ pub(crate) struct Declared {
     pub(crate) specs: Vec<GroupSpec>,
     parts: Parts,
     pub(crate) objects: Vec<ObjectSpec>,
+    takeovers: Vec<Takeover>,
 }
 
 /// Where the instance and the flavor of each group are: the file, and the spot in it.
@@ -110,7 +112,8 @@ pub(crate) type Text = (String, Vec<u8>);
 impl Declared {
     /// The groups of all files, whose problems are reported together.
     pub(crate) fn in_texts(texts: &[Text], reading: &Reading) -> Result<Self, Failure> {
-        let mut declared = Self { specs: Vec::new(), parts: Parts::new(), objects: Vec::new() };
+        let mut declared =
+            Self { specs: Vec::new(), parts: Parts::new(), objects: Vec::new(), takeovers: Vec::new() };
         let mut problems: Option<Failure> = None;
         for (name, bytes) in texts {
             if PlanFile::is_meant(bytes) {
@@ -121,10 +124,11 @@ impl Declared {
                     .exit(report::INVALID_FILE));
             }
             match draft::read(name, bytes, reading.version()) {
-                Ok(Draft { specs, parts, objects, warnings }) => {
+                Ok(Draft { specs, parts, objects, takeovers, warnings }) => {
                     files::warn(&warnings);
                     declared.specs.extend(specs);
                     declared.objects.extend(objects);
+                    declared.takeovers.extend(takeovers);
                     declared.parts.extend(parts.into_iter().map(|parts| (name.clone(), parts)));
                 }
                 Err(wrong) => {
@@ -161,6 +165,7 @@ impl Declared {
         let groups = pb::CommitRequest { request_id: request_id(), items, allow_missing_plugins };
         pb::ApplyObjectsRequest {
             objects: self.objects.iter().map(api::object_spec).collect(),
+            takeovers: api::takeovers(&self.takeovers),
             if_revision,
             ..groups.into()
         }
@@ -182,6 +187,12 @@ impl Declared {
         Self {
             specs,
             parts,
+            takeovers: self
+                .takeovers
+                .iter()
+                .filter(|it| !names.contains(it.key.path().trim_start_matches("group/")))
+                .cloned()
+                .collect(),
             objects: self.objects.iter().filter(|it| !names.contains(&*it.key.path())).cloned().collect(),
         }
     }

@@ -5,8 +5,7 @@ use kit::escape;
 use serde_json::{Value, json};
 
 use super::fields::{self, Fields};
-use super::objects;
-use super::prune;
+use super::{objects, prune, takeovers};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::Failure;
@@ -35,11 +34,13 @@ pub(super) fn print(plan: &pb::ObjectsPlan, global: &Global) -> Result<(), Failu
         "objects": objects::as_json(&plan.objects),
         "pruneObjects": prune::object_names(pruned),
         "pruneDataLoss": Value::from_iter(pruned_data.map(|it| json!({"name": it.name, "dataLoss": it.data_loss}))),
+        "takeovers": takeovers::items(&plan.takeovers),
         "fields": Value::from_iter(groups.fields.iter().map(fields::as_json)),
     });
     if output::object(global.output, "Plan", value)? {
         return Ok(());
     }
+    takeovers::print(&plan.takeovers)?;
     objects::print(&plan.objects, &groups.fields)?;
     let fields = Fields::of(&groups.fields);
     for planned in &groups.planned {
@@ -48,6 +49,9 @@ pub(super) fn print(plan: &pb::ObjectsPlan, global: &Global) -> Result<(), Failu
         parts.next().into_iter().try_for_each(output::block)?;
         fields.print(&format!("group/{}", planned.group))?;
         parts.try_for_each(output::block)?;
+        objects::print_data_loss(
+            (planned.data_loss > 0).then(|| format!("{} of its instances", planned.data_loss)).as_slice(),
+        )?;
     }
     for it in pruned {
         output::line(&match prune::group_name(it) {
@@ -233,6 +237,7 @@ fn as_json(planned: &pb::Planned) -> Value {
         "group": planned.group,
         "warnings": planned.warnings,
         "storedRevision": planned.stored_revision,
+        "dataLoss": planned.data_loss,
         "summary": planned.summary,
         "actions": planned.actions.iter().map(action).collect::<Vec<_>>(),
         "promotedAfterStep": (planned.promoted_after > 0).then_some(planned.promoted_after),

@@ -30,7 +30,9 @@ pub(crate) fn briefly(name: &str) -> pb::GroupRequest {
 /// The same request for the calls that managers before 0.4.0 know too, if they can express it.
 fn only_groups(request: &pb::ApplyObjectsRequest) -> Option<&pb::CommitRequest> {
     let is_plain = request.objects.is_empty() && request.apply_set.is_empty() && request.note.is_empty();
-    request.commit.as_ref().filter(|_| is_plain && request.if_plan.is_none())
+    request.commit.as_ref().filter(|_| {
+        is_plain && request.if_plan.is_none() && request.takeovers.is_empty() && !request.allow_data_loss
+    })
 }
 
 /// A manager before 0.5.0 ignores `prune`.
@@ -55,6 +57,13 @@ pub(super) async fn plan(
         None => c.objects().plan(request.clone()).await,
     };
     let plan = validated(async || client.call(&call).await).await?;
+    if !request.takeovers.is_empty() && plan.takeovers.is_none() {
+        return Err(api::Error::new(
+            Code::Conflict,
+            "the leader runs a release before 0.5.0, which cannot rename or import",
+        )
+        .remedy("upgrade the managers; nothing was changed"));
+    }
     if request.prune && plan.pruned.is_none() { Err(cannot_prune("nothing was changed")) } else { Ok(plan) }
 }
 
@@ -62,6 +71,10 @@ pub(super) async fn apply(
     client: &Client,
     request: &pb::ApplyObjectsRequest,
 ) -> Result<pb::ObjectsApplied, api::Error> {
+    // A manager before 0.5.0 would ignore them, and create new instances.
+    if !request.takeovers.is_empty() && request.if_plan.is_none() {
+        plan(client, request).await?;
+    }
     let call = async |c: api::Services| match only_groups(request) {
         Some(groups) => Ok(c
             .groups()

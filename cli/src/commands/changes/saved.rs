@@ -80,7 +80,7 @@ pub(super) async fn commit(
 ) -> Result<(Client, pb::ObjectsApplied), Failure> {
     let (name, bytes) = read_file_within(path, MAX_PLAN_FILE)?;
     let (plan, client) = (PlanFile::read(&name, &bytes)?, client(global).await?);
-    if plan.has_only_groups() {
+    if plan.has_only_groups() && !consent.allow_data_loss {
         let groups = Some(commit_groups(&client, plan, consent.note, apply_set).await?);
         return Ok((client, pb::ObjectsApplied { groups, ..Default::default() }));
     }

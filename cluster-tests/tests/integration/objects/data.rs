@@ -59,3 +59,34 @@ async fn a_pool_of_disks_changes_after_a_confirmation() {
     );
     assert_refused(&cluster, 6, "apply -", &pool("count: 1, tags: {team: b}"), "--allow-data-loss");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_of_a_declared_data_type_changes_after_a_confirmation() {
+    let cluster = Cluster::of(1).await;
+    let _store = serve_store(&cluster);
+    let spec = |image| group("stores", 2, image).replace("simulator/compute", "store");
+    apply(&cluster, &spec("v1"));
+    assert!(run(&cluster, 0, "plan -", &spec("v2")).contains("destroys the data of 2 of its instances"));
+    run(&cluster, 0, "apply - --allow-data-loss --wait --timeout 120s", &spec("v2"));
+    assert_refused(&cluster, 6, "rollout undo stores", "", "destroys the data");
+    let disks = instances(&cluster, "disk").await;
+    assert!(disks.len() == 2 && disks.iter().all(|it| has(it, "v2")), "{disks:?}");
+    run(&cluster, 0, &format!("instance destroy {} --shrink --yes", disks[0].id), "");
+    until("the named one is gone", async || (ids(&cluster).await == [disks[1].id.clone()]).then_some(()))
+        .await;
+    run(&cluster, 0, "group destroy stores --yes --wait", "");
+    assert_eq!(ids(&cluster).await, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_with_data_outlives_its_member_until_its_loss_is_confirmed() {
+    let cluster = Cluster::of(1).await;
+    let _store = serve_store(&cluster);
+    let spec = object("enrollment", "homes", "{List: web, Instance: {Plugin: store, Properties: {}}}");
+    apply(&cluster, &format!("{}---\n{spec}", group("web", 2, "v1")));
+    run(&cluster, 0, "group scale web 1 --wait", "");
+    until_shown(&cluster, "enrollment/homes", "its member is gone, but it holds data").await;
+    assert_eq!(instances(&cluster, "disk").await.len(), 2);
+    run(&cluster, 0, "apply - --allow-data-loss --wait --timeout 120s", &spec);
+    assert_eq!(instances(&cluster, "disk").await.len(), 1);
+}

@@ -65,9 +65,19 @@ async fn each_kind_works_with_each_generic_command() {
             (0, "protect NAME", "is on"),
             (6, "delete NAME --yes", "deletion protection"),
             (0, "unprotect NAME", "is off"),
-            (0, "delete NAME --yes --wait", "deleted"),
+            (0, "get NAME -o json", r#""type": "Converged""#),
         ] {
             check(code, line, "", expected);
         }
+        let before = ids(&cluster).await;
+        check(
+            0,
+            "apply - --wait",
+            &spec("41").replace("name: it", "name: it2, renamedFrom: it"),
+            "rename from",
+        );
+        check(0, "rollout history NAME2", "", "(note: first)");
+        assert_eq!(ids(&cluster).await, before, "{kind}");
+        check(0, "delete NAME2 --yes --wait", "", "deleted");
     }
 }

@@ -5,10 +5,6 @@ use model::draft::{self, Yaml};
 
 use super::*;
 
-fn object(kind: &str, name: &str, properties: &str) -> String {
-    format!("kind: {kind}\nmetadata: {{name: {name}}}\nproperties: {properties}\n")
-}
-
 /// The error of each RPC. A change with an apply set prunes it.
 async fn errors(
     client: &api::Client,
@@ -66,10 +62,14 @@ async fn each_guard_holds_at_each_entry_point() {
     };
     let pool = |rest| object("pool", "disks", &format!("{{plugin: simulator/disk, {rest}}}"));
     let net = |name| object("resource", name, "{net: {plugin: simulator/net}}");
+    let _store = serve_store(&cluster);
+    let stores = |size, image| group("stores", size, image).replace("simulator/compute", "store");
     for (set, text) in [
         ("data", volume("data", 1)),
         ("vault", volume("vault", 1)),
         ("disks", pool("count: 2")),
+        ("stores", stores(2, "v1")),
+        ("declared", object("resource", "declared", "{v: {plugin: store}}")),
         ("net", net("base")),
         ("web", group("web", 1, r#""@depend('base/net/ID')@""#)),
     ] {
@@ -85,6 +85,10 @@ async fn each_guard_holds_at_each_entry_point() {
         (pool("count: 1"), "", "destroys the data of 1 instance"),
         (pool("count: 2, HoldsData: false, tags: {a: b}"), "", "destroys the data of 2 instances"),
         (other.clone(), "disks", "destroys the data of its instances"),
+        (stores(1, "v1"), "", "destroys the data of 1 of its instances"),
+        (stores(2, "v2"), "", "destroys the data of 2 of its instances"),
+        (other.clone(), "stores", "destroys the data of its instances"),
+        (net("declared"), "", "destroys the data of v"),
         (other.clone(), "net", "is used by group/web"),
         (other.clone(), "web", "deletion protection"),
         (volume("vault", 2), "", "deletion protection"),
@@ -101,6 +105,7 @@ async fn each_guard_holds_at_each_entry_point() {
     }
     assert_refused(&cluster, 6, "group destroy web --yes", "", "deletion protection");
     assert_refused(&cluster, 6, "apply - --allow-data-loss", &volume("vault", 2), "deletion protection");
+    assert_refused(&cluster, 6, "group scale stores 1", "", "destroys data");
     for verb in ["promote", "abort"] {
         assert_refused(&cluster, 5, &format!("rollout {verb} web --if-revision 7"), "", "revision 7");
     }

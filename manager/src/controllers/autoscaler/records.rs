@@ -78,7 +78,16 @@ impl Records {
         if get::<u64>(object, REVISION) != object.revision.0 {
             memory.reset_delays();
         }
-        Self { memory, templates: get(object, TEMPLATES), warm: get(object, WARM_POOL) }
+        let current = |group: &str| object.group_name(group).to_string();
+        memory.rename_groups(current);
+        let (templates, mut warm): (BTreeMap<String, _>, Vec<WarmInstance>) =
+            (get(object, TEMPLATES), get(object, WARM_POOL));
+        warm.iter_mut().for_each(|it| it.group = current(&it.group));
+        Self {
+            memory,
+            templates: templates.into_iter().map(|(group, it)| (current(&group), it)).collect(),
+            warm,
+        }
     }
 
     /// The records that differ from the stored ones.

@@ -349,6 +349,10 @@ impl<W: World> Reconciler<W> {
         // What has accepted it, and cannot be asked, may accept it still.
         rejections.retain(|it| waits || !it.absent);
         let told = rejections.iter().map(|Rejection { plugin, absent, message, .. }| {
+            // A reference without a value keeps the spec from reaching its plugin.
+            if message.starts_with("waiting for ") {
+                return message.clone();
+            }
             let verdict = if *absent { "is unavailable" } else { "rejects the spec" };
             format!("plugin `{plugin}` {verdict}: {message}")
         });

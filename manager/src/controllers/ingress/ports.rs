@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use model::state::ObjectState;
 use model::{GroupId, InstanceRef, State};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +19,12 @@ pub(super) struct TemplatePorts {
 }
 
 impl TemplatePorts {
+    pub(super) fn with_names_of(self, object: &ObjectState) -> Self {
+        let templates =
+            self.templates.into_iter().map(|(group, it)| (object.group_name(&group).to_string(), it));
+        Self { templates: templates.collect(), ..self }
+    }
+
     /// Takes in a change of the route's port. A repetition changes nothing, because a group may have been rolled back meanwhile.
     pub(super) fn change(&mut self, from: u32, to: u32, groups: &BTreeSet<GroupId>, state: &State) {
         if self.route == to {

@@ -47,7 +47,8 @@ impl Records {
         let mut all = BTreeMap::<PluginName, Self>::new();
         for (name, value) in &object.records {
             if let Ok((balancer, port)) = serde_json::from_str::<(String, u32)>(name) {
-                let ports = serde_json::from_str(value).unwrap_or_default();
+                let ports =
+                    serde_json::from_str::<TemplatePorts>(value).unwrap_or_default().with_names_of(object);
                 all.entry(balancer.into()).or_default().ports.insert(port, ports);
             }
             if let Ok((balancer, port, (), ())) = serde_json::from_str::<(String, u32, (), ())>(name) {
@@ -60,7 +61,7 @@ impl Records {
             };
             let records = all.entry(balancer.into()).or_default();
             let member = |[group, plugin, id]: [String; 3]| {
-                (group.into(), InstanceRef { plugin: plugin.into(), id: id.into() })
+                (object.group_name(&group), InstanceRef { plugin: plugin.into(), id: id.into() })
             };
             match backend {
                 Some(id) => {

@@ -15,14 +15,14 @@ use tokio::time::Instant;
 use super::plan::Plan;
 use crate::controllers::context::{Context, GroupView};
 use crate::controllers::status::{Item, Progress};
-use crate::world::World;
+use crate::world::{ChangeMethod, World};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct InPlace {
     /// The new templates that are valid, and need a replacement.
-    pub(super) replaced: BTreeMap<String, Template>,
+    pub(super) replaced: BTreeMap<String, (Template, ChangeMethod)>,
     /// The description of each resource when it last had no drift. The plugin is asked again only when that changes.
     matching: BTreeMap<String, Arc<Instance>>,
     /// What the last attempt left open for each resource, and when the next one is due.
@@ -78,9 +78,9 @@ impl InPlace {
             return Ok(self.retry_later(stalled(&rejection.message)));
         }
         let member = view.members().next().filter(|_| context.state.level >= 4);
-        match (world.can_reconfigure(from, to).await, member) {
+        match (world.plan_change(from, to).await, member) {
             (Err(error), _) => return Ok(self.retry_later(stalled(&error.message))),
-            (Ok(true), Some(member)) => {
+            (Ok(ChangeMethod::InPlace), Some(member)) => {
                 if let Err(error) = world.reconfigure(&member.instance, from, to, context.lease()).await {
                     return Ok(self.retry_later(stalled(&error.message)));
                 }
@@ -88,7 +88,7 @@ impl InPlace {
                 let events = vec![format!("updated {name} in place")];
                 context.write(ReportedChanges { amend: vec![group], events, ..Default::default() }).await?;
             }
-            (Ok(_), _) => drop(self.replaced.insert(name.to_owned(), group.template)),
+            (Ok(method), _) => drop(self.replaced.insert(name.to_owned(), (group.template, method))),
         }
         context.wake_in(Duration::ZERO);
         Ok(Progress::Converging.of(name, "changing"))
@@ -118,8 +118,10 @@ impl InPlace {
                     Err(error) => unrepaired(error),
                 }
             }
-            Ok(drift) => Progress::Stalled
-                .of(name, format!("has drifted from its spec: {drift}; `infrakit apply` repairs it")),
+            Ok(drift) => {
+                let what = format!("has drifted from its spec: {drift}; `infrakit apply` repairs it");
+                Item { has_drifted: true, ..Progress::Stalled.of(name, what) }
+            }
             Err(error) if repairs => unrepaired(error),
             // A check that could not be made gives no verdict.
             Err(_) => item.clone(),

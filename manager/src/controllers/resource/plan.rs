@@ -1,21 +1,25 @@
 //! Decides which resources to create and to destroy next.
 //!
 //! A resource is *outdated* when it has a change that its plugin cannot make in place, when it has left the spec, or when it depends
-//! on an outdated resource. Outdated resources are destroyed, dependents first, and are then created again like new ones.
+//! on an outdated resource. Outdated resources are destroyed, dependents first, and are then created again like new ones. Where both instances
+//! can exist, the old one becomes a [predecessor](super::predecessors) instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::failpoints::{Protection, is_left_out};
 use model::objects::change::ReportedChanges;
 use model::objects::resource::{Resource, Resources};
 use model::objects::{Target, owned, reference};
 use model::state::{Lifecycle, ObjectState};
-use model::{GroupSpec, ObjectKey, Opaque, State, Template};
+use model::{GroupSpec, GroupState, ObjectKey, Opaque, State, Template};
 use serde_json::{Value, json};
 
+use super::predecessors::{self, resource_of};
 use super::record::Record;
 use crate::controllers::context::GroupView;
 use crate::controllers::status::{Item, Progress};
 use crate::spec_template::{describe, render_all};
+use crate::world::ChangeMethod;
 
 /// How many records one log entry changes. Each may hold a large description.
 const MAX_RECORDS: usize = 20;
@@ -38,11 +42,24 @@ pub(super) fn group_of(
     Ok(owned::group(owned::group_id(key, name), 1, &resource.plugin, filled(&properties)?, filled(&extras)?))
 }
 
+/// Whether the group takes this template without a change to its instance: after a rename, or when the plugin has not accepted the spec
+/// with which the instance was imported.
+pub(super) fn is_amendable(group: &GroupState, template: &Template) -> bool {
+    let is_unchecked_import = group.lifecycle == Lifecycle::PendingValidation && !group.inherited.is_empty();
+    owned::differ_only_in_names(&group.spec.template, template)
+        || is_unchecked_import && group.spec.template.instance.plugin == template.instance.plugin
+}
+
+pub(super) fn creates_first(resource: &Resource, method: ChangeMethod, state: &State) -> bool {
+    state.level >= 4
+        && resource.creates_first.unwrap_or(method == ChangeMethod::CreateFirst)
+        && !is_left_out(Protection::CreateFirst)
+}
+
 #[derive(Default)]
 pub(super) struct Plan {
     pub(super) changes: ReportedChanges,
     pub(super) items: Vec<Item>,
-    pub(super) waits_for_users: bool,
     /// The existing resources whose spec has changed, each with its new group. Their plugins must be asked.
     pub(super) changed: Vec<(String, GroupSpec)>,
 }
@@ -53,6 +70,7 @@ pub(super) struct Planner<'a> {
     wanted: &'a Resources,
     records: &'a BTreeMap<String, Record>,
     groups: &'a BTreeMap<String, GroupView>,
+    user_of: &'a dyn Fn(&Target) -> Option<ObjectKey>,
     outdated: BTreeSet<&'a str>,
     /// These match their spec, and their current instance is recorded.
     ready: BTreeSet<&'a str>,
@@ -66,6 +84,7 @@ impl<'a> Planner<'a> {
         wanted: &'a Resources,
         records: &'a BTreeMap<String, Record>,
         groups: &'a BTreeMap<String, GroupView>,
+        user_of: &'a dyn Fn(&Target) -> Option<ObjectKey>,
     ) -> Self {
         let is_leaving = |(name, view): &(&String, &GroupView)| {
             !wanted.0.contains_key(*name) || view.state.lifecycle == Lifecycle::Destroying
@@ -77,6 +96,7 @@ impl<'a> Planner<'a> {
             wanted,
             records,
             groups,
+            user_of,
             outdated,
             ready: BTreeSet::new(),
             plan: Plan::default(),
@@ -84,7 +104,7 @@ impl<'a> Planner<'a> {
     }
 
     /// `replaced` has the templates that are valid, and cannot be reached in place.
-    pub(super) fn plan(mut self, replaced: &BTreeMap<String, Template>) -> Plan {
+    pub(super) fn plan(mut self, replaced: &BTreeMap<String, (Template, ChangeMethod)>) -> Plan {
         for name in self.records.keys().filter(|it| !self.groups.contains_key(*it)) {
             self.plan.changes.records.push((name.clone(), None));
         }
@@ -99,9 +119,25 @@ impl<'a> Planner<'a> {
         self.plan
     }
 
-    fn converge(&mut self, name: &'a str, resource: &Resource, replacement: Option<&Template>) {
+    fn converge(
+        &mut self,
+        name: &'a str,
+        resource: &Resource,
+        replacement: Option<&(Template, ChangeMethod)>,
+    ) {
         let view = self.groups.get(name);
-        if resource.depends.iter().any(|it| self.outdated.contains(it.as_str())) {
+        if view.is_none()
+            && let Some(old) = self.predecessors(name).next()
+        {
+            self.rename(old, name);
+            return self.plan.items.push(Progress::Converging.of(name, "returning to its previous instance"));
+        }
+        let is_replaced =
+            |it: &String| self.outdated.contains(it.as_str()) && !self.is_unfinished_successor(it);
+        // Only a new group can start with an imported instance.
+        let awaits_import =
+            |it: &GroupView| self.object.imports.contains_key(&it.state.spec.id) && it.state.running() == 0;
+        if resource.depends.iter().any(is_replaced) || view.is_some_and(awaits_import) {
             self.outdated.insert(name);
         }
         if self.outdated.contains(name) && view.is_some() {
@@ -114,7 +150,7 @@ impl<'a> Planner<'a> {
         let output =
             self.records.get(name).filter(|_| view.is_some()).map(|it| it.output.clone()).unwrap_or_default();
         let mut record =
-            Record { depends: resource.depends.clone(), holds_data: resource.holds_data, output };
+            Record { depends: resource.depends.clone(), holds_data: self.holds_data(resource), output };
         let has_room = self.plan.changes.records.len() < MAX_RECORDS;
         match (group, view) {
             (Err(why), _) => {
@@ -125,17 +161,39 @@ impl<'a> Planner<'a> {
             (Ok(group), None) => {
                 self.plan.items.push(Progress::Converging.of(name, "creating"));
                 if has_room {
-                    self.plan.changes.declare.push(group);
-                    self.plan.changes.records.push((name.to_owned(), Some(record.encode())));
+                    self.create(name, group, record);
                 }
             }
             (Ok(group), Some(view)) if group.template != view.state.spec.template => {
                 let exists = view.members().any(|it| it.health.is_settled()) && !view.lacks_data();
-                if exists && replacement != Some(&group.template) {
-                    self.plan.changed.push((name.to_owned(), group));
+                let method = replacement.filter(|it| it.0 == group.template).map(|it| it.1);
+                let previous =
+                    self.predecessors(name).find(|it| self.groups[*it].state.spec.template == group.template);
+                let is_unused = || (self.user_of)(&self.target(name)).is_none();
+                if is_amendable(&view.state, &group.template) {
+                    self.plan
+                        .changes
+                        .amend
+                        .extend((self.plan.changes.amend.len() < MAX_RECORDS).then_some(group));
+                } else if let Some(previous) = previous.filter(|_| exists && is_unused()) {
+                    self.rename(name, &predecessors::free_name(name, self.records));
+                    self.rename(previous, name);
+                } else if exists && method.is_none() {
+                    return self.plan.changed.push((name.to_owned(), group));
+                } else if exists
+                    && method.is_some_and(|it| creates_first(resource, it, self.state))
+                    && !self.needs_consent(name, view)
+                    && is_unused()
+                {
+                    if has_room {
+                        self.rename(name, &predecessors::free_name(name, self.records));
+                        self.create(name, group, record);
+                    }
                 } else {
                     self.outdated.insert(name);
+                    return;
                 }
+                self.plan.items.push(Progress::Converging.of(name, "changing"));
             }
             (Ok(_), Some(view)) => {
                 let mut item = view.item(name);
@@ -156,6 +214,38 @@ impl<'a> Planner<'a> {
                 self.plan.items.push(item);
             }
         }
+    }
+
+    fn create(&mut self, name: &str, group: GroupSpec, record: Record) {
+        let changes = &mut self.plan.changes;
+        changes
+            .holds_data
+            .extend((record.holds_data && self.state.level >= 4).then(|| (group.id.clone(), true)));
+        changes.declare.push(group);
+        changes.records.push((name.to_owned(), Some(Record { output: Value::Null, ..record }.encode())));
+    }
+
+    fn rename(&mut self, from: &str, to: &str) {
+        let (key, changes) = (&self.object.spec.key, &mut self.plan.changes);
+        changes.rename.push((owned::group_id(key, from), owned::group_id(key, to)));
+        changes.records.extend([(from.to_owned(), None), (to.to_owned(), Some(self.records[from].encode()))]);
+        self.outdated.remove(from);
+    }
+
+    /// The predecessors that a resource can still return to.
+    fn predecessors(&self, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let groups = self.groups;
+        predecessors::of(name, groups).filter(move |it| groups[*it].state.lifecycle != Lifecycle::Destroying)
+    }
+
+    /// Whether all dependents of the resource still use its predecessor.
+    fn is_unfinished_successor(&self, name: &str) -> bool {
+        self.records.get(name).is_some_and(|it| it.output.is_null())
+            && self.predecessors(name).next().is_some()
+    }
+
+    fn holds_data(&self, resource: &Resource) -> bool {
+        self.state.holds_data(&resource.plugin, resource.holds_data)
     }
 
     /// Tells the state which resources hold data, and which of those are missing.
@@ -192,6 +282,7 @@ impl<'a> Planner<'a> {
             return None;
         }
         if self.wanted.0.contains_key(name)
+            && (self.user_of)(&self.target(name)).is_some()
             && let Some(user) = self.state.declared_users(&self.target(name)).next()
         {
             return Some(format!("it must be replaced, but {} uses it", user.path()));
@@ -203,31 +294,56 @@ impl<'a> Planner<'a> {
 
     fn needs_consent(&self, name: &str, view: &GroupView) -> bool {
         let holds_data =
-            self.records[name].holds_data || self.wanted.0.get(name).is_some_and(|it| it.holds_data);
+            self.records[name].holds_data || self.wanted.0.get(name).is_some_and(|it| self.holds_data(it));
         holds_data && !self.state.allows_data_loss_in(&view.state.spec.id)
+    }
+
+    fn awaits_successor(&self, name: &str) -> bool {
+        let resource = resource_of(name);
+        resource != name && self.wanted.0.contains_key(resource) && !self.ready.contains(resource)
     }
 
     fn destroy_outdated(&mut self) {
         let existing: Vec<(&str, &GroupView)> =
             self.outdated.iter().filter_map(|it| Some((*it, self.groups.get(*it)?))).collect();
-        let objections: BTreeMap<&str, String> =
-            existing.iter().filter_map(|(name, view)| Some((*name, self.objection(name, view)?))).collect();
+        let objections: BTreeMap<&str, String> = existing
+            .iter()
+            .filter(|it| !self.awaits_successor(it.0))
+            .filter_map(|(name, view)| Some((*name, self.objection(name, view)?)))
+            .collect();
+        let mut dependents = BTreeMap::<&str, Vec<&str>>::new();
+        for name in self.groups.keys().filter(|_| !existing.is_empty()) {
+            self.records[name].depends.iter().for_each(|it| dependents.entry(it).or_default().push(name));
+        }
         for (name, view) in existing {
-            let dependent = self.groups.keys().find(|it| self.records[*it].depends.contains(name));
+            let resource = resource_of(name);
+            let is_predecessor = resource != name;
+            // A ready dependent has the values of the successor.
+            let is_bound = |it: &&&str| !is_predecessor || !self.ready.contains(**it);
+            let dependent = dependents
+                .get(resource)
+                .into_iter()
+                .flatten()
+                .find(is_bound)
+                .filter(|_| is_predecessor || !self.is_unfinished_successor(name));
             // Those that still use a lost resource get its successor.
             let is_needed = view.state.running() > 0 || !self.wanted.0.contains_key(name);
-            let user = if is_needed { self.state.remaining_users(&self.target(name)).next() } else { None };
-            self.plan.waits_for_users |= user.is_some();
+            let user = if is_needed { (self.user_of)(&self.target(name)) } else { None };
             let wait = |what: String| Progress::Converging.of(name, what);
             let item = if view.state.lifecycle == Lifecycle::Destroying {
                 view.item(name)
+            } else if self.awaits_successor(name) {
+                wait(format!("stays until the new `{resource}` is ready"))
             } else if let Some(why) = objections.get(name) {
                 Item { awaits_consent: self.needs_consent(name, view), ..Progress::Stalled.of(name, why) }
             } else if let Some(blocked) = objections.keys().next() {
                 // Its dependents must not be destroyed for a change that may never happen.
                 wait(format!("nothing is destroyed until `{blocked}` can be"))
             } else if let Some(dependent) = dependent {
-                wait(format!("waiting for `{dependent}` to be destroyed first"))
+                wait(format!(
+                    "waiting for `{dependent}` to be {} first",
+                    if is_predecessor { "replaced" } else { "destroyed" }
+                ))
             } else if let Some(user) = user {
                 wait(format!("waiting until {} no longer uses it", user.path()))
             } else {

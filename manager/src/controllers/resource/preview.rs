@@ -7,23 +7,34 @@ use model::objects::resource::{Resource, Resources};
 use model::objects::{Target, owned};
 use spi::Class;
 
-use super::plan::group_of;
+use super::plan::{creates_first, group_of, is_amendable};
+use super::predecessors;
 use super::record::Record;
 use crate::controllers::controller::{Preview, Proposal};
 use crate::spec_template;
-use crate::world::World;
+use crate::world::{ChangeMethod, World};
 
 pub(super) async fn of<W: World>(new: &Resources, proposal: &Proposal<'_, W>) -> Preview {
     let (mut preview, key) = (Preview::default(), &proposal.spec.key);
     let old = proposal.stored().map(|it| it.read(Resources::read)).unwrap_or_default();
-    let records = proposal.before.objects.get(key).map(|it| Record::all(it)).unwrap_or_default();
-    let existing = |name: &str| {
-        records.get(name).filter(|it| !it.output.is_null())?;
-        proposal.before.group(&owned::group_id(key, name))
+    // In this state, renamed resources have their new names.
+    let (state, object) = (proposal.after, &proposal.after.objects[key]);
+    let records = Record::all(object);
+    // The current instance of a resource, and then its predecessors.
+    let instances = |name: &str| {
+        let names = [name].into_iter().chain(predecessors::of(name, &records));
+        let created = names.filter_map(|it| Some((records.get(it).filter(|it| !it.output.is_null())?, it)));
+        Vec::from_iter(
+            created.filter_map(|(record, it)| {
+                Some((&**state.group(&owned::group_id(key, it))?, record.holds_data))
+            }),
+        )
     };
-    for name in old.in_order().into_iter().rev().filter(|it| !new.0.contains_key(*it)) {
+    for name in
+        old.in_order().into_iter().rev().filter(|it| !new.0.contains_key(*it) && records.contains_key(*it))
+    {
         preview.actions.push(format!("destroy {name}"));
-        preview.data_loss.extend(existing(name).filter(|_| old.0[name].holds_data).map(|_| name.to_owned()));
+        preview.data_loss.extend(instances(name).iter().any(|it| it.1).then(|| name.to_owned()));
     }
     // The resources that get another instance. Until then, references to them have the values of the old one.
     let mut renewed = BTreeSet::new();
@@ -31,23 +42,32 @@ pub(super) async fn of<W: World>(new: &Resources, proposal: &Proposal<'_, W>) ->
         let (resource, group) = (&new.0[name], group_of(proposal.after, key, name, &new.0[name]));
         let follows = resource.depends.iter().any(|it| renewed.contains(it.as_str()));
         // The stored spec may have a change that never took effect.
-        let matches = |it: &GroupState| group.as_ref().is_ok_and(|group| group.template == it.spec.template);
+        let matches = |it: &GroupState| group.as_ref().is_ok_and(|group| is_amendable(it, &group.template));
         let is_stored = |it: &Resource| (&it.plugin, &it.instance) == (&resource.plugin, &resource.instance);
-        match existing(name) {
+        let existing = instances(name);
+        let held_data = existing.iter().any(|it| it.1);
+        match existing.first().map(|it| it.0) {
+            _ if object.imports.contains_key(&owned::group_id(key, name)) => drop(renewed.insert(name)),
             Some(current) if !follows && matches(current) => {
                 add_drift(name, current, proposal, &mut preview).await;
                 continue;
             }
             _ if !follows && old.0.get(name).is_some_and(is_stored) => continue,
+            Some(_) if !follows && existing.iter().any(|it| matches(it.0)) => {
+                preview
+                    .actions
+                    .push(format!("return {name} to its previous instance, and destroy the new one"));
+                preview.data_loss.extend(held_data.then(|| name.to_owned()));
+            }
             Some(current) => {
-                let in_place = match (proposal.world, &group) {
+                let method = match (proposal.world, &group) {
                     (Some(world), Ok(group)) if !follows => {
-                        world.can_reconfigure(&current.spec.template, &group.template).await
+                        world.plan_change(&current.spec.template, &group.template).await
                     }
-                    _ => Ok(false),
+                    _ => Ok(ChangeMethod::DestroyFirst),
                 };
-                match in_place {
-                    Ok(true) if proposal.before.level >= 4 => {
+                match method {
+                    Ok(ChangeMethod::InPlace) if proposal.before.level >= 4 => {
                         preview.actions.push(format!("update {name} in place ({})", resource.plugin));
                         add_drift(name, current, proposal, &mut preview).await;
                     }
@@ -59,13 +79,17 @@ pub(super) async fn of<W: World>(new: &Resources, proposal: &Proposal<'_, W>) ->
                         continue;
                     }
                     other => {
+                        let is_first =
+                            !follows && other.as_ref().is_ok_and(|it| creates_first(resource, *it, state));
+                        let order = if is_first { ", creating the new one first" } else { "" };
+                        preview.actions.push(format!("replace {name} ({}){order}", resource.plugin));
                         preview.absent.extend(
                             other.err().map(|it| {
                                 format!("{name}: cannot tell whether it can change in place: {it}")
                             }),
                         );
                         renewed.insert(name);
-                        add_replacement(name, resource, records[name].holds_data, proposal, &mut preview);
+                        check_replacement(name, resource, held_data, proposal, &mut preview);
                     }
                 }
             }
@@ -83,15 +107,17 @@ pub(super) async fn of<W: World>(new: &Resources, proposal: &Proposal<'_, W>) ->
     preview
 }
 
-fn add_replacement<W: World>(
+fn check_replacement<W: World>(
     name: &str,
     resource: &Resource,
     held_data: bool,
     proposal: &Proposal<'_, W>,
     preview: &mut Preview,
 ) {
-    preview.actions.push(format!("replace {name} ({})", resource.plugin));
-    preview.data_loss.extend((resource.holds_data || held_data).then(|| name.to_owned()));
+    preview.data_loss.extend(
+        (held_data || proposal.after.holds_data(&resource.plugin, resource.holds_data))
+            .then(|| name.to_owned()),
+    );
     let target = Target { key: proposal.spec.key.clone(), part: Some(name.to_owned()) };
     if let Some(user) = proposal.after.declared_users(&target).next() {
         preview.problems.push(format!(

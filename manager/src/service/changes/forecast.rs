@@ -102,6 +102,7 @@ impl Service {
         let (id, state) = (&spec.id, &published.state);
         let mut planned = pb::Planned {
             resolved: None,
+            data_loss: state.group(id).map_or(0, |it| it.data_lost_by(spec) as u32),
             group: id.to_string(),
             summary: String::new(),
             actions: Vec::new(),
@@ -138,7 +139,7 @@ impl Service {
         planned.takes_ms = foretold.takes.map(|it| it.0);
         planned.strays = foretold.strays.iter().take(api::MOST_STRAYS).map(ToString::to_string).collect();
         planned.more_strays = (foretold.strays.len() - planned.strays.len()) as u64;
-        if state.group(id).is_none() && planned.actions.is_empty() {
+        if state.group(id).is_none() && planned.actions.is_empty() && item.imports.is_empty() {
             planned.actions = creations(&spec.allocation);
         }
         if planned.summary == NOOP && !planned.actions.is_empty() {

@@ -8,7 +8,7 @@ use model::answer::Committed;
 use model::command::Declaration;
 use model::objects::reference;
 use model::problem::MAX_PROBLEMS;
-use model::{Actor, GroupSpec, GroupState, PluginName, Problem, Revision, Spec};
+use model::{Actor, GroupSpec, GroupState, PluginName, Problem, Revision, Spec, State};
 
 use crate::observability::telemetry;
 use crate::service::Service;
@@ -106,10 +106,11 @@ impl Service {
     /// The commits of a request, after validation by their plugins.
     async fn commits(
         &self,
+        state: &State,
         asked: Vec<pb::CommitItem>,
         allow_missing: bool,
     ) -> Result<(Vec<Declaration>, Vec<Option<String>>), Error> {
-        let mut items = self.declarations(asked)?;
+        let mut items = Self::declarations(state, asked)?;
         let mut rejections = Vec::with_capacity(items.len());
         let submitted: Vec<GroupSpec> =
             items.iter().filter_map(|item| item.spec.as_group().cloned()).collect();
@@ -118,10 +119,16 @@ impl Service {
         }
         let specs: Vec<&GroupSpec> = items.iter().filter_map(|item| item.spec.as_group()).collect();
         let waits = Self::verdict_of_plugins(&specs, rejections, allow_missing)?;
+        // A renamed resource has no value under its new name yet, but the plugins have accepted the template before.
+        let is_accepted = |spec: &GroupSpec| {
+            state
+                .group(&spec.id)
+                .is_some_and(|it| it.spec.template == spec.template && !it.awaits_validation())
+        };
         let waits = waits
             .into_iter()
             .zip(&specs)
-            .map(|(why, spec)| why.or_else(|| self.missing_resource(spec)))
+            .map(|(why, spec)| why.or_else(|| self.missing_resource(spec).filter(|_| !is_accepted(spec))))
             .collect();
         Ok((items, waits))
     }
@@ -129,13 +136,14 @@ impl Service {
     /// Like [`commits`](Self::commits), but unless it `asks_plugins`, the specs reach no plugin.
     pub(super) async fn check_groups(
         &self,
+        state: &State,
         request: pb::CommitRequest,
         asks_plugins: bool,
     ) -> Result<(Vec<Declaration>, Vec<Option<String>>), Error> {
         if asks_plugins {
-            return self.commits(request.items, request.allow_missing_plugins).await;
+            return self.commits(state, request.items, request.allow_missing_plugins).await;
         }
-        let items = self.declarations(request.items)?;
+        let items = Self::declarations(state, request.items)?;
         let why = vec![Some("validation by plugins requires the role operator".to_owned()); items.len()];
         Ok((items, why))
     }
@@ -172,8 +180,7 @@ impl Service {
     }
 
     /// The commits of a request, checked without their plugins.
-    fn declarations(&self, asked: Vec<pb::CommitItem>) -> Result<Vec<Declaration>, Error> {
-        let state = self.replica.published().state;
+    fn declarations(state: &State, asked: Vec<pb::CommitItem>) -> Result<Vec<Declaration>, Error> {
         let (mut items, mut names) = (Vec::new(), BTreeSet::new());
         for item in asked {
             let spec = api::spec_from(item.spec)?;

@@ -57,6 +57,9 @@ impl Service {
             // A confirmation covers only the objects whose plan shows a loss.
             *allow_data_loss &= !preview.data_loss.is_empty() || !warnings.is_empty();
             warnings.extend(preview.absent);
+            if stored.is_some_and(|it| it.paused.is_some()) && unchanged.is_none() {
+                warnings.push("it is paused, so the change takes effect after `infrakit resume`".to_owned());
+            }
             *repair = preview.has_drift;
             let unchanged = unchanged.filter(|_| !preview.has_drift);
             changes.push(pb::ObjectChange {

@@ -4,13 +4,16 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use api::{Code, Error, proto as pb};
+use model::command::GroupVersion;
 use model::objects::change::PruneRequest;
+use model::objects::takeover::Renames;
 use model::problem::excerpt;
-use model::{Actor, Answer, RequestId, State};
+use model::{Actor, Answer, GroupId, RequestId, Spec, State};
 use raft::Published;
 
+use super::imports::Importer;
 use super::set::{ChangeSet, Checked};
-use super::{documents, prune, saved};
+use super::{documents, prune, renames, saved};
 use crate::service::Service;
 use crate::service::answers::{is_done, refused};
 
@@ -24,13 +27,14 @@ impl Service {
         let (before, written) =
             (self.read().await?, set.commit.items.iter().map(|it| it.spec.clone()).collect());
         let checked = self.check_changes(&before, set, asks_plugins).await?;
-        let fields = documents::changed_fields(&before.state, &checked);
+        let fields = documents::changed_fields(&checked.stored, &checked);
         let groups =
             self.plan_groups(&checked.base, (checked.groups, checked.waits), written, asks_plugins).await?;
         Ok(pb::ObjectsPlan {
             objects: checked.changes,
             groups: Some(pb::PlanReply { fields, ..groups }),
             pruned: checked.pruned,
+            takeovers: Some(checked.takeovers),
         })
     }
 
@@ -41,15 +45,18 @@ impl Service {
     ) -> Result<pb::ObjectsApplied, Error> {
         let id = api::request_id(&set.commit.request_id)?;
         // The state machine checks all that a commit of groups depends on, so that needs no round trip to the other managers.
-        let is_plain = set.objects.is_empty() && !set.prunes && set.if_plan.is_none();
+        let is_plain =
+            set.objects.is_empty() && !set.prunes && set.if_plan.is_none() && set.takeovers.is_empty();
         let before = if is_plain { self.replica.published() } else { self.read().await? };
         if !is_plain && is_done(&before.state, id)? {
             set.drop_conditions();
         }
         let (if_plan, if_pruned, allows_data_loss) =
             (set.if_plan.take(), set.if_pruned.take(), set.allows_data_loss);
+        let if_version = set.if_version.take();
         if let Some(plan) = &if_plan {
-            self.check_basis(&before.state, plan)?;
+            let renamed = with_renames(&before, &renames::select(&before.state, &set)?)?;
+            self.check_basis(&renamed, plan)?;
         }
         let mut checked = self.check_changes(&before, set, true).await?;
         if let Some(plan) = &if_plan {
@@ -62,7 +69,8 @@ impl Service {
             check_keeps_data(&checked)?;
         }
         checked.prune.iter_mut().for_each(|it| it.allow_data_loss = allows_data_loss);
-        self.store_changes(id, by, checked).await
+        checked.groups.iter_mut().for_each(|it| it.allow_data_loss &= allows_data_loss);
+        self.store_changes(id, by, checked, if_version).await
     }
 
     /// [`Service::apply_changes`] for the RPCs whose reply has only groups.
@@ -74,17 +82,26 @@ impl Service {
     }
 
     /// A loss of data is no error here, because a plan has to show it.
-    pub(crate) async fn check_changes(
+    async fn check_changes(
         &self,
         before: &Published,
-        set: ChangeSet,
+        mut set: ChangeSet,
         asks_plugins: bool,
     ) -> Result<Checked, Error> {
-        let (state, allow_missing) = (&*before.state, set.commit.allow_missing_plugins);
+        let renames = renames::select(&before.state, &set)?;
+        let stored = with_renames(before, &renames)?;
+        let (state, allow_missing) = (&*stored, set.commit.allow_missing_plugins);
         let keys = prune::select(state, &set);
-        let (mut groups, waits) = self.check_groups(set.commit, asks_plugins).await?;
-        groups.iter_mut().for_each(|it| it.ignores_windows = set.ignores_windows);
+        let (mut groups, waits) = self.check_groups(state, set.commit, asks_plugins).await?;
+        for item in &mut groups {
+            let Spec::Group(spec) = &item.spec;
+            item.allow_data_loss = state.group(&spec.id).is_some_and(|it| it.data_lost_by(spec) > 0);
+            item.ignores_windows = set.ignores_windows;
+        }
         prune::inherit_sizes(state, &keys, &set.objects, &mut groups);
+        let mut importer = Importer::new(state, Some(&*self.world).filter(|_| asks_plugins));
+        importer.add_to_groups(&mut groups, &set.takeovers).await?;
+        importer.add_to_resources(&mut set.objects, &renames).await?;
         let mut checked = Checked {
             groups,
             waits,
@@ -94,21 +111,26 @@ impl Service {
             pruned: set.prunes.then(|| prune::describe(state, &keys)),
             prune: (!keys.is_empty()).then_some(PruneRequest { keys, allow_data_loss: true }),
             base: before.clone(),
+            takeovers: pb::TakeoverPlan { items: [renames::describe(&renames), importer.planned].concat() },
+            renames,
+            stored: stored.clone(),
         };
         // The plan of each group reports its own refusal.
         if checked.has_only_groups() {
             return Ok(checked);
         }
         let dry_run = |it: &Checked| {
-            state.dry_run(before.index, self.clock.now(), it.change()).map_err(|it| refused(&it))
+            before.state.dry_run(before.index, self.clock.now(), it.change()).map_err(|it| refused(&it))
         };
         let after = dry_run(&checked)?;
         checked.changes =
             self.check_objects(&mut checked.objects, (state, &after), allow_missing, asks_plugins).await?;
-        for (object, _) in
+        for (object, change) in
             checked.objects.iter().zip(&checked.changes).filter(|it| !it.1.data_loss.is_empty())
         {
-            state.check_unprotected(&object.spec.key).map_err(|it| refused(&it))?;
+            let cause =
+                || format!("the change destroys the data of {}", excerpt(&change.data_loss.join(", ")));
+            state.check_unprotected(&object.spec.key).map_err(|it| refused(&it).cause(cause()))?;
         }
         // The objects may have more claims now.
         checked.base.state = Arc::new(State { objects: dry_run(&checked)?.objects, ..state.clone() });
@@ -119,26 +141,40 @@ impl Service {
         Ok(checked)
     }
 
-    pub(crate) async fn store_changes(
+    async fn store_changes(
         &self,
         id: RequestId,
         by: &Actor,
         checked: Checked,
+        if_version: Option<(GroupId, GroupVersion)>,
     ) -> Result<pb::ObjectsApplied, Error> {
         let began = SystemTime::now();
         let summaries = Vec::from_iter(checked.groups.iter().map(|it| self.summary(&checked.base, it)));
-        let Answer::Committed(list) = self.propose(id, by, checked.change()).await? else {
+        let answer = match if_version {
+            Some((group, version)) => {
+                self.propose_if_version(by, group, version, vec![checked.change()]).await?
+            }
+            None => self.propose(id, by, checked.change()).await?,
+        };
+        let Answer::Committed(list) = answer else {
             return Err(Error::new(Code::Internal, "unexpected response to a commit (a bug)"));
         };
-        let Checked { waits, objects, mut changes, pruned, .. } = checked;
+        let Checked { waits, objects, mut changes, pruned, takeovers, .. } = checked;
         let (mut groups, after) =
             (self.commit_reply(by, began, &list, summaries), self.replica.published().state);
         groups.committed.iter_mut().zip(waits).for_each(|(it, waits)| it.waits = waits.unwrap_or_default());
         for (change, object) in changes.iter_mut().zip(&objects) {
             change.revision = after.revisions.get(&object.spec.key).map_or(0, |it| it.0);
         }
-        Ok(pb::ObjectsApplied { objects: changes, groups: Some(groups), pruned })
+        Ok(pb::ObjectsApplied { objects: changes, groups: Some(groups), pruned, takeovers: Some(takeovers) })
     }
+}
+
+fn with_renames(before: &Published, renames: &Renames) -> Result<Arc<State>, Error> {
+    if renames.is_empty() {
+        return Ok(before.state.clone());
+    }
+    before.state.renamed(before.index, renames).map(Arc::new).map_err(|it| refused(&it))
 }
 
 /// The state would keep the data anyway. Refusing the change now spares the operator a stalled object.

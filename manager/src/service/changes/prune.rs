@@ -15,9 +15,7 @@ pub(super) fn select(state: &State, set: &ChangeSet) -> Vec<(ObjectKey, Revision
     if !set.prunes {
         return Vec::new();
     }
-    let groups =
-        set.commit.items.iter().flat_map(|it| &it.spec).map(|it| ObjectKey::group(&GroupId::new(&it.id)));
-    let declared = BTreeSet::from_iter(groups.chain(set.objects.iter().map(|it| it.spec.key.clone())));
+    let declared = set.keys();
     state.apply_set(&set.origin.apply_set).filter(|(key, _)| !declared.contains(key)).collect()
 }
 

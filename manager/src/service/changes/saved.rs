@@ -57,6 +57,9 @@ impl Service {
         {
             return Err(outdated("this request", "it has other groups or objects".to_owned()));
         }
+        if change.takeovers != plan.takeovers.clone().unwrap_or_default() {
+            return Err(outdated("this request", "it has other renames or imports now".to_owned()));
+        }
         for ((item, now), planned) in change.objects.iter_mut().zip(&change.changes).zip(&plan.objects) {
             item.if_revision = Some(Revision(planned.stored_revision));
             if (&now.actions, &now.data_loss) != (&planned.actions, &planned.data_loss) {

@@ -1,12 +1,14 @@
 //! A change to the declared specs, before and after its checks.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use api::{Code, Error, proto as pb};
-use model::command::{Declaration, Origin};
+use model::command::{Declaration, GroupVersion, Origin};
 use model::limits::MAX_NOTE;
 use model::objects::change::{ObjectDeclaration, PruneRequest};
-use model::{Change, Revision};
+use model::objects::takeover::Renames;
+use model::{Change, GroupId, ObjectKey, Revision, State};
 use raft::Published;
 
 /// The specs to store and the apply set to prune, with the caller's consents and conditions.
@@ -17,11 +19,14 @@ pub(crate) struct ChangeSet {
     pub(crate) objects: Vec<ObjectDeclaration>,
     pub(crate) origin: Origin,
     pub(crate) prunes: bool,
+    pub(crate) takeovers: Vec<pb::Takeover>,
     pub(crate) allows_data_loss: bool,
     pub(crate) ignores_windows: bool,
     /// What the caller has reviewed.
     pub(crate) if_plan: Option<pb::ObjectsPlan>,
     pub(crate) if_pruned: Option<pb::PrunePlan>,
+    /// The group that the change was computed from.
+    pub(crate) if_version: Option<(GroupId, GroupVersion)>,
 }
 
 impl ChangeSet {
@@ -36,10 +41,12 @@ impl ChangeSet {
             commit: request.commit.unwrap_or_default(),
             origin: checked_origin(request.note, request.apply_set)?,
             prunes: request.prune,
+            takeovers: request.takeovers,
             allows_data_loss: request.allow_data_loss,
             ignores_windows: false,
             if_pruned: request.if_pruned.or_else(|| request.if_plan.as_ref()?.pruned.clone()),
             if_plan: request.if_plan,
+            if_version: None,
         })
     }
 
@@ -50,6 +57,17 @@ impl ChangeSet {
             commit: pb::CommitRequest { request_id, items: vec![item], allow_missing_plugins: false },
             ..Self::default()
         }
+    }
+
+    /// What the change declares.
+    pub(super) fn keys(&self) -> BTreeSet<ObjectKey> {
+        let groups = self
+            .commit
+            .items
+            .iter()
+            .flat_map(|it| &it.spec)
+            .map(|it| ObjectKey::group(&GroupId::new(&it.id)));
+        groups.chain(self.objects.iter().map(|it| it.spec.key.clone())).collect()
     }
 
     /// A repeated request would fail the conditions because of its own effect. The state machine repeats its first answer.
@@ -70,6 +88,10 @@ pub(crate) struct Checked {
     pub(super) origin: Origin,
     pub(super) prune: Option<PruneRequest>,
     pub(super) pruned: Option<pb::PrunePlan>,
+    pub(super) renames: Renames,
+    pub(super) takeovers: pb::TakeoverPlan,
+    /// The stored specs under their new names.
+    pub(super) stored: Arc<State>,
     /// The state that the groups are planned against. It has the new objects, to which they may refer.
     pub(super) base: Published,
 }
@@ -91,11 +113,12 @@ impl Checked {
             groups,
             origin: self.origin.clone(),
             prune: self.prune.clone(),
+            renames: self.renames.clone(),
         }
     }
 
     pub(super) fn has_only_groups(&self) -> bool {
-        self.objects.is_empty() && self.prune.is_none()
+        self.objects.is_empty() && self.prune.is_none() && self.takeovers.items.is_empty()
     }
 }
 
@@ -111,6 +134,7 @@ fn declarations(request: &pb::ApplyObjectsRequest) -> Result<Vec<ObjectDeclarati
             spec,
             allow_data_loss: request.allow_data_loss,
             repair: false,
+            imports: Vec::new(),
         })
     };
     request.objects.iter().map(declaration).collect()

@@ -1,14 +1,14 @@
 //! The changes of size that cluster-autoscaler requests. A request is checked as a whole before anything is changed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::external_grpc::proto as pb;
 use api::{Code, Error};
 use model::command::{MemberOrder, Order};
 use model::problem::excerpt;
 use model::remediation::Asked;
-use model::{Actor, Change, InstanceRef, Refusal, RequestId, State};
+use model::{Actor, Change, InstanceRef, Refusal, State};
 
 use super::instances::Instance;
 use super::node_group::NodeGroup;
@@ -16,7 +16,7 @@ use crate::service::Service;
 use crate::service::answers::refused;
 
 /// Shorter than the autoscaler's default timeout of 5 s, so that a request does not start after its caller has given up.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(4);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A checked request.
 pub(super) struct Resize {
@@ -126,29 +126,34 @@ fn needs_removal(state: &State, group: &NodeGroup, member: &InstanceRef) -> Resu
 }
 
 impl Service {
-    /// Plans a change from the group's current size, and makes it before any other resize can intervene.
+    /// Plans a change from the group's current size, and plans it again if another change comes first.
     pub(super) async fn resize_node_group(
         &self,
         by: &Actor,
         id: &str,
-        plan: impl FnOnce(&NodeGroup) -> Result<Resize, Error>,
+        plan: impl Fn(&NodeGroup) -> Result<Resize, Error>,
     ) -> Result<pb::Empty, Error> {
-        let _resizing = tokio::time::timeout(LOCK_TIMEOUT, self.resizing.write()).await.map_err(|_| {
-            Error::new(Code::Busy, "other resizes are still in progress")
-                .remedy("try again; nothing was changed")
-        })?;
-        let group = NodeGroup::named(&self.read().await?.state, by, id)?;
-        let Resize { size, remove } = plan(&group)?;
-        if size != group.size {
-            let change =
-                Change::Resize { group: group.id().clone(), size, if_revision: Some(group.state.revision) };
-            self.propose(RequestId(raft::unique()), by, change).await?;
+        let began = Instant::now();
+        while began.elapsed() < RETRY_TIMEOUT {
+            let group = NodeGroup::named(&self.read().await?.state, by, id)?;
+            let (Resize { size, remove }, version) = (plan(&group)?, group.state.version());
+            let resize =
+                Change::Resize { group: group.id().clone(), size, if_revision: Some(version.revision) };
+            let shrink = |instance| {
+                Change::Member(MemberOrder { group: group.id().clone(), instance, order: Order::Shrink })
+            };
+            let changes = (size != group.size)
+                .then_some(resize)
+                .into_iter()
+                .chain(remove.into_iter().map(shrink))
+                .collect();
+            let is_overtaken = || self.replica.published().state.check_version(group.id(), version).is_err();
+            match self.propose_if_version(by, group.id().clone(), version, changes).await {
+                Err(error) if error.code == Code::Conflict && is_overtaken() => {}
+                result => return result.map(|_| pb::Empty {}),
+            }
         }
-        // Each entry removes a member and lowers the size together, so the group is consistent if the leader fails in between.
-        for instance in remove {
-            let order = MemberOrder { group: group.id().clone(), instance, order: Order::Shrink };
-            self.propose(RequestId(raft::unique()), by, Change::Member(order)).await?;
-        }
-        Ok(pb::Empty {})
+        Err(Error::new(Code::Busy, "other resizes are still in progress")
+            .remedy("try again; nothing was changed"))
     }
 }

@@ -70,6 +70,7 @@ function planView(plan) {
   };
   return [
     plan.warnings.map((it) => finding("warn", it)),
+    (plan.takeovers?.items ?? []).map((it) => h("p", it.renamedFrom ? `${it.name} is renamed from ${it.renamedFrom}.` : `${it.name} imports ${it.instance}.`)),
     plan.groups.map((it) => section(`group/${it.group}`, it, groupPlan)),
     plan.objects.map((it) => section(it.name, it, objectPlan)),
   ];
@@ -77,7 +78,7 @@ function planView(plan) {
 
 function applyButton(plan) {
   const names = [...plan.groups.map((it) => `group/${it.group}`), ...plan.objects.map((it) => it.name)];
-  const lost = plan.objects.flatMap((it) => it.dataLoss);
+  const lost = [...plan.groups.filter((it) => it.dataLoss).map((it) => `${counted(it.dataLoss, "member")} of group/${it.group}`), ...plan.objects.flatMap((it) => it.dataLoss)];
   const options = ({ note }) => [...(note ? [`--note=${note}`] : []), ...(lost.length ? ["--allow-data-loss"] : [])];
   const saved = (values) => `${command("plan", "spec.yaml", "--out", "plan.json", "--force")} && ${command("apply", "--plan", "plan.json", ...options(values))}`;
   return actionButton({

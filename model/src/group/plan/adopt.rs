@@ -74,8 +74,8 @@ impl<'a> Planner<'a> {
         self.plan.known = self.knows_its_members();
     }
 
-    /// An instance that this cluster created after the backup from which it was restored, from a template that the backup lacks.
-    /// Acting on the restored spec would undo that change.
+    /// An instance that this cluster created after the backup from which it was restored, from a template that the backup lacks, or
+    /// a member that has been renamed since. Acting on the restored spec would undo that change.
     pub(super) fn newer_than_backup(&self) -> Option<InstanceId> {
         let group = self.group;
         if !group.is_restored || group.lifecycle != Lifecycle::Managed {
@@ -88,7 +88,15 @@ impl<'a> Planner<'a> {
                     .get(*id)
                     .is_some_and(|it| it.lost && it.tag(tags::CONFIG_HASH).is_some_and(is_unknown))
             };
-            view.compared_with(plugin, &group.roster).unrecorded.iter().find(is_newer).cloned()
+            let is_renamed =
+                |id: &&InstanceId| view.seen.get(*id).is_some_and(|it| it.tag(tags::GROUP).is_some());
+            let compared = view.compared_with(plugin, &group.roster);
+            compared
+                .unrecorded
+                .iter()
+                .find(is_newer)
+                .or_else(|| view.untagged.iter().find(is_renamed))
+                .cloned()
         })
     }
 

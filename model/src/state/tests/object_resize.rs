@@ -29,6 +29,7 @@ fn with_owner() -> Machine {
             .into()
     });
     machine.apply(Change::DeclareObjects {
+        renames: Default::default(),
         prune: None,
         objects: objects.into(),
         groups: Vec::new(),

@@ -18,6 +18,7 @@ fn object(name: &str, properties: Value) -> ObjectSpec {
 
 fn declare(specs: impl IntoIterator<Item = ObjectSpec>) -> Change {
     Change::DeclareObjects {
+        renames: Default::default(),
         prune: None,
         objects: specs.into_iter().map(Into::into).collect(),
         groups: Vec::new(),

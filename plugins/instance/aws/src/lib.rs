@@ -97,6 +97,9 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         let typed = Arc::new(Resources::new(account.clone(), definition));
         changes.0.insert(definition.subtype, typed.clone());
         plugin = plugin.with_instances(definition.subtype, typed);
+        if definition.holds_data {
+            plugin = plugin.holding_data_in(definition.subtype);
+        }
         if !definition.deduplicates() {
             plugin = plugin.without_tokens_for(definition.subtype);
         }

@@ -99,6 +99,8 @@ pub async fn plugin(config: &Config) -> Result<Plugin, String> {
     Ok(Plugin::default()
         .with_instances("network", of(resources::Type::Network))
         .with_instances("volume", of(resources::Type::Volume))
+        .holding_data_in("volume")
+        .with_reconfigure(Arc::new(resources::Replacements))
         .with_instances("", Arc::new(containers))
         .with_events(events)
         .knowing_tokens()

@@ -32,6 +32,27 @@ pub(crate) struct Resources {
     pub(crate) namespace: Tags,
 }
 
+/// The engine changes no network or volume in place.
+pub(crate) struct Replacements;
+
+#[async_trait]
+impl spi::Reconfigure for Replacements {
+    async fn plan_change(
+        &self,
+        subtype: &str,
+        from: &InstanceSpec,
+        to: &InstanceSpec,
+    ) -> Result<spi::ChangeMethod, Error> {
+        let [old, new] =
+            [from, to].map(|it| serde_json::from_str::<Value>(it.properties.as_json()).unwrap_or_default());
+        let has_own_name = new["Name"].is_null() || new["Name"] != old["Name"];
+        // Address ranges, the names of bridges and the ports of containers can be taken.
+        let coexist =
+            !subtype.is_empty() && has_own_name && new["IPAM"].is_null() && new["Options"].is_null();
+        Ok(if coexist { spi::ChangeMethod::CreateFirst } else { spi::ChangeMethod::DestroyFirst })
+    }
+}
+
 fn to_json(value: impl serde::Serialize) -> Value {
     serde_json::to_value(value).unwrap_or_default()
 }

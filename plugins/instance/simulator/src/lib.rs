@@ -150,7 +150,22 @@ pub fn plugin(config: &Config) -> std::io::Result<Plugin> {
     for name in balancer::NAMES {
         plugin = plugin.with_load_balancer(name, Arc::new(Balancer::new(name)));
     }
-    Ok(plugin)
+    Ok(plugin.with_reconfigure(Arc::new(Replacements)))
+}
+
+/// Simulated instances compete for nothing.
+struct Replacements;
+
+#[async_trait]
+impl spi::Reconfigure for Replacements {
+    async fn plan_change(
+        &self,
+        _: &str,
+        _: &InstanceSpec,
+        _: &InstanceSpec,
+    ) -> Result<spi::ChangeMethod, Error> {
+        Ok(spi::ChangeMethod::CreateFirst)
+    }
 }
 
 /// One type of instance.

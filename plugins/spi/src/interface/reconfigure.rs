@@ -22,35 +22,51 @@ pub(crate) static INTERFACE: Interface = Interface {
     methods: &[Method::plain("Plan"), Method::fenced("Apply"), Method::plain("Drift")],
 };
 
-/// Changes in place, for all types of an instance plugin. Two specs in one call differ only in their properties and tags.
+/// How an instance gets from one spec to another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum ChangeMethod {
+    /// By [`Reconfigure::reconfigure`].
+    InPlace,
+    /// It is replaced, and both instances can exist at the same time.
+    CreateFirst,
+    /// It is replaced, and its successor may need its name or its addresses.
+    #[default]
+    DestroyFirst,
+}
+
+/// Changes of resources, for all types of an instance plugin.
 #[async_trait]
 pub trait Reconfigure: Send + Sync + 'static {
-    /// Whether an instance can go from one spec to the other in place. [`Class::InvalidSpec`] means that its replacement could not
-    /// be created either, and keeps the instance.
-    async fn can_reconfigure(
+    /// Compares the properties and tags of two specs. [`Class::InvalidSpec`] means that a replacement could not be created either,
+    /// and keeps the instance.
+    async fn plan_change(
         &self,
         subtype: &str,
         from: &InstanceSpec,
         to: &InstanceSpec,
-    ) -> Result<bool, Error>;
+    ) -> Result<ChangeMethod, Error>;
 
     /// Makes the instance match `to`, whatever it has now. The call is repeated until it succeeds.
     async fn reconfigure(
         &self,
-        subtype: &str,
+        _subtype: &str,
         instance: &InstanceId,
-        from: &InstanceSpec,
-        to: &InstanceSpec,
-        call: &Call,
-    ) -> Result<(), Error>;
+        _from: &InstanceSpec,
+        _to: &InstanceSpec,
+        _call: &Call,
+    ) -> Result<(), Error> {
+        Err(Error::invalid(format!("`{instance}` cannot change in place")))
+    }
 
     /// What [`Reconfigure::reconfigure`] would have to correct, with one phrase for each difference.
     async fn drift(
         &self,
-        subtype: &str,
-        instance: &InstanceId,
-        spec: &InstanceSpec,
-    ) -> Result<Vec<String>, Error>;
+        _subtype: &str,
+        _instance: &InstanceId,
+        _spec: &InstanceSpec,
+    ) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
 }
 
 pub(crate) struct Served(pub(crate) Arc<dyn Reconfigure>);
@@ -66,7 +82,7 @@ impl Object for Served {
         let (instance, from, to) = (&instance.into(), &from.into(), &to.into());
         let mut reply = Reply::default();
         match method {
-            "Plan" => reply.in_place = self.0.can_reconfigure(&r#type, from, to).await?,
+            "Plan" => reply.method = Some(self.0.plan_change(&r#type, from, to).await?),
             "Apply" => self.0.reconfigure(&r#type, instance, from, to, call).await?,
             "Drift" => reply.differences = self.0.drift(&r#type, instance, to).await?,
             _ => return Err(request.no_method()),
@@ -77,16 +93,16 @@ impl Object for Served {
 
 #[async_trait]
 impl Reconfigure for Client {
-    async fn can_reconfigure(
+    async fn plan_change(
         &self,
         subtype: &str,
         from: &InstanceSpec,
         to: &InstanceSpec,
-    ) -> Result<bool, Error> {
+    ) -> Result<ChangeMethod, Error> {
         let params =
             Params { r#type: subtype.to_owned(), from: from.into(), to: to.into(), ..Params::default() };
         let reply: Result<Reply, _> = self.call("Reconfigure.Plan", &params, &Call::default()).await;
-        Ok(reply.map_err(|fault| fault.into_error(Class::Internal))?.in_place)
+        Ok(reply.map_err(|fault| fault.into_error(Class::Internal))?.method.unwrap_or_default())
     }
 
     async fn reconfigure(
@@ -136,7 +152,8 @@ struct Params {
 #[derive(Serialize, Deserialize, Default)]
 #[serde(default, rename_all = "PascalCase")]
 struct Reply {
-    in_place: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    method: Option<ChangeMethod>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     differences: Vec<String>,
 }

@@ -127,6 +127,13 @@ impl Plugin {
         self
     }
 
+    /// The instances of this type hold data, so the managers never destroy one as a side effect (`Data/0.1.0`).
+    #[must_use]
+    pub fn holding_data_in(mut self, subtype: &str) -> Self {
+        self.powers.data_types.push(if subtype.is_empty() { "." } else { subtype }.to_owned());
+        self
+    }
+
     /// The managers leave at least this time between two listings of one type (`Listing/0.1.0`).
     #[must_use]
     pub fn listing_at_most_every(mut self, interval: Millis) -> Self {

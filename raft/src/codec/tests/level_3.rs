@@ -153,6 +153,7 @@ pub(super) fn changes_of_level_3() -> Vec<Change> {
 fn changes_of_objects() -> Vec<Change> {
     let key = |name: &str| model::objects::key(name).expect("a key");
     let object = |name: &str, relations| ObjectDeclaration {
+        imports: Vec::new(),
         spec: ObjectSpec { key: key(name), document: Opaque::from_json(r#"{"properties":{}}"#), relations },
         if_revision: Some(Revision(0)),
         allow_data_loss: true,
@@ -164,6 +165,8 @@ fn changes_of_objects() -> Vec<Change> {
         Relations { uses: uses.into(), claims: ["port 80".to_owned()].into(), ..Relations::default() };
     let changes = ReportedChanges {
         holds_data: Vec::new(),
+        rename: Vec::new(),
+        follows_renames: false,
         amend: Vec::new(),
         missing: Vec::new(),
         declare: vec![spec("own", "v1", Allocation::Size(1)), spec("old", "v1", Allocation::Size(0))],
@@ -178,6 +181,7 @@ fn changes_of_objects() -> Vec<Change> {
     };
     vec![
         Change::DeclareObjects {
+            renames: Default::default(),
             prune: None,
             objects: vec![
                 object("resource/base", base),

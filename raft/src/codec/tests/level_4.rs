@@ -1,8 +1,9 @@
 //! What feature level 4 can write.
 
-use model::command::{Machine, MemberOrder, MemberRole, Order, Origin, Verb};
-use model::objects::ObjectSpec;
+use model::command::{GroupVersion, Machine, MemberOrder, MemberRole, Order, Origin, Verb};
 use model::objects::change::{ObjectDeclaration, ObjectReport, PruneRequest, ReportedChanges};
+use model::objects::takeover::{Import, Renames};
+use model::objects::{ObjectSpec, Relations};
 use model::report::Adoption;
 use model::{Answer, NodeId, Refusal};
 
@@ -46,6 +47,7 @@ pub(super) fn changes() -> Vec<Change> {
     ]
     .into_iter()
     .chain(changes_of_objects())
+    .chain(takeovers())
     .collect()
 }
 
@@ -59,6 +61,7 @@ fn changes_of_objects() -> Vec<Change> {
         };
         let origin = Origin { note: "why".into(), apply_set: "prod".into() };
         Change::DeclareObjects {
+            renames: Default::default(),
             objects: vec![ObjectDeclaration { repair, ..spec.into() }],
             groups: Vec::new(),
             origin,
@@ -96,6 +99,61 @@ fn changes_of_objects() -> Vec<Change> {
     ]
 }
 
+fn takeovers() -> Vec<Change> {
+    let key = |name: &str| model::objects::key(name).expect("a key");
+    let declare = |group: &str, imports, renames| {
+        let relations =
+            Relations { uses: [ObjectKey::group(&group.into()).into()].into(), ..Default::default() };
+        let user = ObjectSpec { key: key("ingress/db"), document: model::Opaque::from_json("{}"), relations };
+        let names = Allocation::LogicalIds(vec!["a".into()]);
+        Change::DeclareObjects {
+            objects: vec![ObjectDeclaration {
+                imports: vec![("part".into(), of_compute("i-6"))],
+                ..user.into()
+            }],
+            groups: vec![Declaration {
+                imports,
+                allow_data_loss: true,
+                ..Declaration::of(spec(group, "v1", names))
+            }],
+            origin: Origin::default(),
+            prune: None,
+            renames,
+        }
+    };
+    let resize = |size| Change::IfVersion {
+        group: "web".into(),
+        version: GroupVersion { revision: Revision(2), size: 1, is_paused: false },
+        changes: vec![Change::Resize { group: "web".into(), size, if_revision: None }],
+    };
+    let changes = ReportedChanges {
+        rename: vec![("a".into(), "b".into())],
+        follows_renames: true,
+        ..Default::default()
+    };
+    vec![
+        Change::SetDataType { plugin: "store".into(), holds_data: true },
+        declare(
+            "db",
+            vec![Import { instance: "i-5".into(), logical_id: Some("a".into()) }],
+            Renames::default(),
+        ),
+        declare(
+            "main",
+            Vec::new(),
+            Renames { objects: [(key("group/db"), key("group/main"))].into(), ..Default::default() },
+        ),
+        Change::ReportObject(ObjectReport {
+            key: key("ingress/db"),
+            revision: Revision(1),
+            term: Term(1),
+            changes,
+        }),
+        resize(2),
+        resize(3),
+    ]
+}
+
 #[test]
 fn the_changes_set_the_new_fields() {
     let state = replay(State::default(), &entries(changes()));
@@ -106,4 +164,13 @@ fn the_changes_set_the_new_fields() {
     assert!(state.answers.iter().any(|(_, it)| matches!(it, Answer::Refused(Refusal::LastManagers { .. }))));
     assert_eq!((state.prunes.len(), state.protected.len(), state.missing_data.len()), (1, 1, 1));
     assert!(state.objects.values().any(|it| it.repairs && it.paused.is_some() && it.history.len() == 1));
+
+    assert!(state.objects.values().any(|it| it.imports.len() == 1 && it.renamed_groups.len() == 1));
+    assert!(state.groups.values().any(|it| it.inherited.len() == 1 && it.allows_data_loss));
+    assert_eq!((state.data_types.len(), state.tombstones[0].reserved_generations.0), (1, 1));
+    assert_eq!(
+        state.groups[&model::GroupId::new("web")].desired(),
+        2,
+        "the second resize had an outdated version"
+    );
 }

@@ -6,13 +6,10 @@ use std::time::Duration;
 use model::objects::{self, owned};
 use tokio::time::Instant;
 
+use super::files::{Files, NETWORKS};
 use super::shape::FIRST;
-use crate::provider::{Instance, NODES, Provider};
+use crate::provider::{Instance, NODES, Provider, VOLUMES};
 
-/// How the groups refer to the resource.
-pub(super) const REFERENCE: &str = "@depend('base/net/ID')@";
-
-const RESOURCES: &str = "ours/a";
 const ENTRIES: &str = "ours/e";
 
 /// By then, `gc` has seen a machine together with its node, however slow the listings are.
@@ -21,10 +18,10 @@ const SEEN_AFTER: Duration = Duration::from_secs(900);
 const MAX_MISSING: usize = 2;
 
 /// `machines` is the instance plugin of the first group.
-pub(super) fn specs(machines: &str) -> String {
+pub(super) fn specs(files: &Files, machines: &str) -> String {
+    let (resources, group) = (files.resources(), &files.group);
     format!(
-        "---\n{{kind: resource, metadata: {{name: base}}, properties: {{net: {{plugin: {RESOURCES}}}}}}}\n\
-         ---\n{{kind: enrollment, metadata: {{name: shares}}, properties: {{List: {FIRST},
+        "{resources}---\n{{kind: enrollment, metadata: {{name: shares}}, properties: {{List: {group},
              Instance: {{Plugin: {ENTRIES}, Properties: {{rack: '{{{{ .Properties.Rack }}}}'}}}}}}}}\n\
          ---\n{{kind: gc, metadata: {{name: reaper}}, properties: {{Model: swarm,
              InstanceObserver: {{plugin: {machines}, KeySelector: '{{{{ .ID }}}}'}},
@@ -46,11 +43,23 @@ fn created_by<'a>(provider: &'a Provider, plugin: &'a str) -> impl Iterator<Item
 
 /// The machines that no longer exist, and still have a node.
 fn orphans(provider: &Provider) -> impl Iterator<Item = &Instance> {
-    provider.nodes().filter(|it| it.group() == FIRST && !it.exists(Instant::now()))
+    provider.nodes().filter(|it| it.group().starts_with(FIRST) && !it.exists(Instant::now()))
 }
 
 /// What keeps these objects from being at rest.
-pub(super) fn unfinished(provider: &Provider) -> Option<String> {
+pub(super) fn unfinished(provider: &Provider, files: &Files) -> Option<String> {
+    let volumes = created_by(provider, VOLUMES)
+        .filter(|it| it.exists(Instant::now()) && !provider.foreign.contains(&it.at));
+    let volumes = Vec::from_iter(
+        volumes
+            .filter(|it| Some(&it.at) != files.imported.as_ref())
+            .map(|it| (it.group().to_owned(), it.properties.clone())),
+    );
+    let name = format!("resource.{}.{}", files.base, files.volume);
+    let wanted = files.volume_spec.map(|(kind, size)| (name, format!("[{kind},{size}]")));
+    if volumes != wanted.as_slice() {
+        return Some(format!("the volumes are {volumes:?} where {wanted:?} is wanted"));
+    }
     let entries = created_by(provider, ENTRIES).filter(|it| it.exists(Instant::now()));
     let mut entries = Vec::from_iter(entries.map(|it| (it.group().to_owned(), it.properties.clone())));
     entries.sort();
@@ -73,7 +82,7 @@ pub(super) fn remove_many_orphans(provider: &mut Provider) {
 
 /// The resource exists once and stays, and the entry of a serving member is destroyed only once for each move of the member.
 pub(super) fn violations(provider: &Provider) -> Vec<String> {
-    let resources = Vec::from_iter(created_by(provider, RESOURCES).map(|it| it.gone_at.is_none()));
+    let resources = Vec::from_iter(created_by(provider, NETWORKS).map(|it| it.gone_at.is_none()));
     let mut violations =
         Vec::from_iter((resources != [true]).then(|| format!("the resource was replaced: {resources:?}")));
     for machine in provider.instances.iter().filter(|it| it.zone.is_some() && !it.was_stopped) {

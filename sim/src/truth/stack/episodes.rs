@@ -6,14 +6,11 @@ use model::command::{Declaration, Steer, Verb};
 use model::{Change, InstanceId, ObjectKey, tags};
 use tokio::time::Instant;
 
-use super::Stack;
-use super::shape::FIRST;
 use super::specs::closed_windows;
+use super::{QUIET_TIME, Stack};
 use crate::provider::Behaviour;
 use crate::truth::one_of;
 
-/// Longer than an autoscaler's delays, and than an election with a slow first listing.
-const QUIET_TIME: Duration = Duration::from_secs(90);
 /// A provider takes an interrupted machine away after the first time. Its drain must begin after the second.
 const NOTICE: (Duration, Duration) = (Duration::from_secs(120), Duration::from_secs(55));
 
@@ -21,7 +18,7 @@ const NOTICE: (Duration, Duration) = (Duration::from_secs(120), Duration::from_s
 const LATEST_EFFECT: Duration = Duration::from_secs(30);
 
 /// `Plan::only_faults` has positions in this list.
-const EPISODES: [Episode; 15] = [
+const EPISODES: [Episode; 19] = [
     Episode::Failover,
     Episode::BrokenCheck,
     Episode::ZoneOutage,
@@ -37,6 +34,10 @@ const EPISODES: [Episode; 15] = [
     Episode::Handover,
     Episode::UnreliableApi,
     Episode::MovedMember,
+    Episode::Rename,
+    Episode::Prune,
+    Episode::Volume,
+    Episode::Restore,
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +57,10 @@ enum Episode {
     Handover,
     UnreliableApi,
     MovedMember,
+    Rename,
+    Prune,
+    Volume,
+    Restore,
 }
 
 impl Episode {
@@ -76,14 +81,19 @@ impl Episode {
             Episode::Handover => "a handover of the route",
             Episode::UnreliableApi => "lost and late calls",
             Episode::MovedMember => "a member with other values",
+            Episode::Rename => "a rename",
+            Episode::Prune => "a prune",
+            Episode::Volume => "a threat or a change to a volume",
+            Episode::Restore => "a restore",
         }
     }
 }
 
 impl Stack {
-    /// Returns the episode's name. Its fault has ended by then.
-    pub(super) async fn run_episode(&mut self) -> &'static str {
+    /// Returns the episode's name, unless it ends the run. Its fault has ended by then.
+    pub(super) async fn run_episode(&mut self) -> Option<&'static str> {
         let episode = match self.story.plan.only_faults {
+            [] if self.shape.has_dependents && raft::between(0, 3) == 0 => Episode::Volume,
             [] => one_of(&EPISODES),
             only => EPISODES[one_of(only) as usize],
         };
@@ -107,7 +117,7 @@ impl Stack {
             }
             Episode::PendingResource => {
                 let version = self.new_version(Behaviour::Works);
-                let spec = self.group(FIRST, version);
+                let spec = self.group(&self.files.group, version);
                 self.site(|it| it.pending = Some(spec.template.clone()));
                 self.commit(Declaration { unvalidated: true, ..Declaration::of(spec) }).await;
                 self.act_and_expect_demand(name).await;
@@ -131,6 +141,16 @@ impl Stack {
                 self.act(true).await;
                 self.cluster.provider().is_api_down = false;
             }
+            Episode::Rename => {
+                self.rename().await;
+                self.act(true).await;
+            }
+            Episode::Prune => {
+                self.prune().await;
+                self.act(true).await;
+            }
+            Episode::Volume => self.endanger_volume().await,
+            Episode::Restore => self.restore().await,
             Episode::Handover => self.hand_route_over().await,
             Episode::MovedMember => self.move_member().await,
             Episode::UnreliableApi => {
@@ -145,7 +165,7 @@ impl Stack {
                     .await;
             }
         }
-        name
+        (episode != Episode::Restore).then_some(name)
     }
 
     /// A few random actions and small faults.
@@ -180,7 +200,11 @@ impl Stack {
         self.story.tell(format!("the demand is {demand}"));
         self.site(|it| it.set_demand(demand));
         if !self.shape.is_autoscaled {
-            let resize = Change::Resize { group: FIRST.into(), size: demand as u32, if_revision: None };
+            let resize = Change::Resize {
+                group: self.files.group.as_str().into(),
+                size: demand as u32,
+                if_revision: None,
+            };
             self.story.propose(&mut self.cluster, resize).await;
         }
     }
@@ -252,14 +276,9 @@ impl Stack {
     }
 
     async fn change_leader_at_rest(&mut self) {
-        let is_quiet = |it: &Self| it.is_at_rest() && it.last_change.0.elapsed() > QUIET_TIME;
-        self.expect("the stack does not stay at rest", is_quiet).await;
-        let before = self.last_change.clone();
+        let before = self.await_quiet().await;
         self.kill_leader();
-        self.pass(QUIET_TIME).await;
-        if self.last_change != before {
-            self.violate(format!("a leader change alone has changed something: {}", self.last_change.1));
-        }
+        self.expect_no_change(before, "a leader change").await;
     }
 
     async fn break_check(&mut self, name: &str) {
@@ -310,8 +329,10 @@ impl Stack {
 
     /// Afterwards the group grows, so that it uses its warm pool.
     async fn restart(&mut self) {
-        let change =
-            Change::Object { key: ObjectKey::group(&FIRST.into()), verb: Verb::Rollout(Steer::Restart) };
+        let change = Change::Object {
+            key: ObjectKey::group(&self.files.group.as_str().into()),
+            verb: Verb::Rollout(Steer::Restart),
+        };
         self.restarted_at = Some(Instant::now());
         self.story.propose(&mut self.cluster, change).await;
         // A failed member would roll the restart back.
@@ -324,7 +345,7 @@ impl Stack {
     async fn wait_for_window(&mut self, name: &str) {
         let version = self.new_version(Behaviour::Works);
         let spec = |it: &Self| {
-            let mut spec = it.group(FIRST, version);
+            let mut spec = it.group(&it.files.group, version);
             spec.updating.windows = closed_windows();
             Declaration::of(spec)
         };
@@ -334,6 +355,6 @@ impl Stack {
         self.expect(&format!("the surplus stays during {name}"), has_no_surplus).await;
         self.commit(Declaration { ignores_windows: true, ..spec(self) }).await;
         self.come_to_rest("a rollout that ignores the windows").await;
-        self.commit(Declaration::of(self.group(FIRST, version))).await;
+        self.commit(Declaration::of(self.group(&self.files.group, version))).await;
     }
 }

@@ -2,14 +2,26 @@
 
 use model::command::{Declaration, Origin};
 use model::draft::{self, Yaml};
+use model::objects::change::{ObjectDeclaration, PruneRequest};
+use model::objects::takeover::Renames;
+use model::objects::{ObjectSpec, owned};
 use model::spec::{Healing, SizeLimits, Window, Windows};
 use model::{Allocation, Change, GroupSpec, Millis};
 
-use super::shape::{FIRST, MAX_SIZE};
+use super::files::key;
+use super::shape::MAX_SIZE;
 use super::{Stack, dependents};
 use crate::provider::{Behaviour, SELECTOR, template, zone_name};
 
 const SECOND: &str = "second";
+
+/// What an apply does besides storing the specs.
+#[derive(Default)]
+pub(super) struct Options {
+    pub(super) renames: Renames,
+    pub(super) prune: Option<PruneRequest>,
+    pub(super) allow_data_loss: bool,
+}
 
 /// A window of one minute in the week.
 pub(super) fn closed_windows() -> Windows {
@@ -33,8 +45,9 @@ impl Stack {
     }
 
     pub(super) fn group(&self, name: &str, version: usize) -> GroupSpec {
-        let reference = if self.shape.has_dependents { dependents::REFERENCE } else { "" };
-        let template = template(&self.plugin_of(name), version, reference);
+        let reference =
+            if self.shape.has_dependents { self.files.reference(&self.files.network) } else { String::new() };
+        let template = template(&self.plugin_of(name), version, &reference);
         let size = if self.shape.is_autoscaled { 0 } else { self.site(|it| it.demand()) as u32 };
         GroupSpec {
             id: name.into(),
@@ -59,7 +72,7 @@ impl Stack {
     /// Applies the whole stack as one file, with new versions. Only that of the first group may be broken.
     pub(super) async fn apply(&mut self, behaviour: Behaviour) {
         let version = self.new_version(behaviour);
-        let mut groups = vec![Declaration::of(self.group(FIRST, version))];
+        let mut groups = vec![Declaration::of(self.group(&self.files.group, version))];
         if self.shape.has_fallback {
             let version = self.new_version(Behaviour::Works);
             groups.push(Declaration::of(self.group(SECOND, version)));
@@ -67,9 +80,19 @@ impl Stack {
         self.apply_objects(groups).await;
     }
 
-    /// Applies all objects together with these groups. Of the two ingresses, only `route_owner` has routes.
     pub(super) async fn apply_objects(&mut self, groups: Vec<Declaration>) {
-        let names = if self.shape.has_fallback { format!("{FIRST}, {SECOND}") } else { FIRST.to_owned() };
+        self.apply_with(groups, Options::default()).await;
+    }
+
+    pub(super) async fn apply_with(&mut self, groups: Vec<Declaration>, options: Options) {
+        let change = self.change(groups, options);
+        self.story.propose(&mut self.cluster, change).await;
+    }
+
+    /// Declares all objects together with these groups. Of the two ingresses, only `route_owner` has routes.
+    pub(super) fn change(&self, mut groups: Vec<Declaration>, options: Options) -> Change {
+        let (first, Options { renames, prune, allow_data_loss }) = (&self.files.group, options);
+        let names = if self.shape.has_fallback { format!("{first}, {SECOND}") } else { first.clone() };
         let entry = |at: usize| {
             format!(
                 "{{L4Plugin: lb-{at}, Backends: {{Groups: [{names}]}},
@@ -84,7 +107,7 @@ impl Stack {
         let mut text =
             ingress(self.route_owner, &entries) + &ingress(1 - self.route_owner, "{L4Plugin: lb-0}");
         if self.shape.has_dependents {
-            text += &dependents::specs(&self.plugin_of(FIRST));
+            text += &dependents::specs(&self.files, &self.plugin_of(first));
         }
         if self.shape.is_autoscaled {
             text += &format!(
@@ -96,9 +119,21 @@ impl Stack {
         }
         let draft = draft::read("stack", text.as_bytes(), Yaml::Unsaid)
             .unwrap_or_else(|problems| panic!("{problems}"));
-        let objects = draft.objects.into_iter().map(Into::into).collect();
-        let change = Change::DeclareObjects { prune: None, objects, groups, origin: Origin::default() };
-        self.story.propose(&mut self.cluster, change).await;
+        let declare = |spec: ObjectSpec| {
+            let imported =
+                self.files.imported.clone().filter(|_| spec.key == key("resource", &self.files.base));
+            let imports = Vec::from_iter(imported.map(|it| (owned::group_id(&spec.key, "imported"), it)));
+            ObjectDeclaration { allow_data_loss, imports, ..spec.into() }
+        };
+        let origin = Origin { apply_set: "site".to_owned(), ..Origin::default() };
+        groups.iter_mut().for_each(|it| it.origin = origin.clone());
+        Change::DeclareObjects {
+            objects: draft.objects.into_iter().map(declare).collect(),
+            groups,
+            origin,
+            prune,
+            renames,
+        }
     }
 
     pub(super) async fn commit(&mut self, item: Declaration) {

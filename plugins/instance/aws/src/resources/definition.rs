@@ -21,7 +21,7 @@ pub(crate) struct Definition {
     pub(super) uniqueness: Uniqueness,
     pub(crate) steps: &'static [Step],
     /// Replacing such a resource would lose what it stores.
-    pub(super) holds_data: bool,
+    pub(crate) holds_data: bool,
     pub(super) service: &'static dyn Service,
 }
 

@@ -8,10 +8,10 @@ use ipnet::IpNet;
 use model::InstanceId;
 use model::tags::Tags;
 use serde_json::{Value, json};
-use spi::{Call, Error, InstanceSpec, Instances, Reconfigure};
+use spi::{Call, ChangeMethod, Error, InstanceSpec, Instances, Reconfigure};
 
 use super::Resources;
-use super::definition::Requests;
+use super::definition::{Definition, Requests, Uniqueness};
 use super::rules::{self, INCOMING, OUTGOING, Rules};
 use crate::tags;
 use crate::wire::{items, text};
@@ -25,18 +25,25 @@ type Correction = (String, &'static str, Value);
 
 #[async_trait]
 impl Reconfigure for Changes {
-    async fn can_reconfigure(
+    async fn plan_change(
         &self,
         subtype: &str,
         from: &InstanceSpec,
         to: &InstanceSpec,
-    ) -> Result<bool, Error> {
-        let Some(resources) = self.0.get(subtype) else { return Ok(false) };
-        let (Ok(from), to) = (resources.requests(from), resources.requests(to)?) else { return Ok(false) };
+    ) -> Result<ChangeMethod, Error> {
+        let Some(resources) = self.0.get(subtype) else { return Ok(ChangeMethod::DestroyFirst) };
+        let (Ok(from), to) = (resources.requests(from), resources.requests(to)?) else {
+            return Ok(ChangeMethod::DestroyFirst);
+        };
         if subtype == "ec2-subnet" && from.create != to.create {
             resources.check_range(&to.create).await?;
         }
-        Ok(can_change(subtype, from, &to))
+        let coexist = can_coexist(resources.shared.definition, &from, &to);
+        Ok(match can_change(subtype, from, &to) {
+            true => ChangeMethod::InPlace,
+            false if coexist => ChangeMethod::CreateFirst,
+            false => ChangeMethod::DestroyFirst,
+        })
     }
 
     async fn reconfigure(
@@ -90,6 +97,26 @@ fn can_change(subtype: &str, mut from: Requests, to: &Requests) -> bool {
         && [INCOMING, OUTGOING].iter().flat_map(|it| to.rules(it)).all(|it| rules::are_comparable(&it));
     let can_tag = subtype.starts_with("ec2-") || from.tags.keys().all(|it| to.tags.contains_key(it));
     from.create == to.create && (has_same_steps || has_rules) && can_tag
+}
+
+fn can_coexist(definition: &Definition, from: &Requests, to: &Requests) -> bool {
+    let differ = |field: &str| from.create[field] != to.create[field];
+    let range = |it: &Requests| it.create["CidrBlock"].as_str()?.parse::<IpNet>().ok();
+    let is_in_other_vpc = differ("VpcId") && [from, to].iter().all(|it| it.create["VpcId"].is_string());
+    match definition.uniqueness {
+        _ if is_in_other_vpc => true,
+        Uniqueness::Name(field, _) => to.create[field].is_null() || differ(field),
+        Uniqueness::Range(_) => {
+            to.create["Ipv6CidrBlock"].is_null()
+                && range(from)
+                    .zip(range(to))
+                    .is_some_and(|(old, new)| !old.contains(&new) && !new.contains(&old))
+        }
+        // A VPC has one gateway, and a subnet has one route table.
+        Uniqueness::Token | Uniqueness::None => {
+            !["ec2-internetgateway", "ec2-routetable"].contains(&definition.subtype)
+        }
+    }
 }
 
 /// Missing rules come first, so that traffic which both specs allow is never blocked.
@@ -201,6 +228,25 @@ mod tests {
             let rules = [rule("10.0.0.0/8"), rule("0.0.0.0/0")];
             let actual = json!({"IpPermissionsEgress": rules, "TagSet": [{"Key": tag, "Value": "true"}]});
             assert_eq!(correct_rules("sg-1", &actual, &spec, &spec).len(), corrections);
+        }
+    }
+
+    #[test]
+    fn a_successor_is_created_first_unless_it_needs_the_name_or_the_addresses() {
+        let subnet = |vpc, range| json!({"CreateSubnetInput": {"VpcId": vpc, "CidrBlock": range}});
+        let group = |name| json!({"CreateSecurityGroupInput": {"Description": "d", "GroupName": name}});
+        for (subtype, from, to, expected) in [
+            ("ec2-subnet", subnet("a", "10.0.0.0/24"), subnet("a", "10.0.1.0/24"), true),
+            ("ec2-subnet", subnet("a", "10.0.0.0/24"), subnet("a", "10.0.0.0/23"), false),
+            ("ec2-subnet", subnet("a", "10.0.0.0/24"), subnet("b", "10.0.0.0/24"), true),
+            ("ec2-securitygroup", group("a"), group("a"), false),
+            ("ec2-securitygroup", group("a"), group("b"), true),
+        ] {
+            let definition = super::super::all().find(|it| it.subtype == subtype).expect("the type");
+            let read = |it: &Value| {
+                definition.read(&model::Opaque::from_json(it.to_string())).expect("valid properties")
+            };
+            assert_eq!(can_coexist(definition, &read(&from), &read(&to)), expected, "{from} to {to}");
         }
     }
 }

@@ -1,0 +1,110 @@
+//! Renames and imports.
+
+use model::tags;
+
+use super::*;
+
+async fn create_by_hand(cluster: &Cluster, subtype: &str) -> model::InstanceId {
+    let spec = spi::InstanceSpec {
+        properties: model::Opaque::from_json("{}"),
+        tags: Default::default(),
+        init: String::new(),
+        logical_id: None,
+        attachments: Vec::new(),
+    };
+    simulator(cluster).instances(subtype).provision(&spec, &Default::default()).await.expect("an instance")
+}
+
+async fn until_tagged(cluster: &Cluster, subtype: &str, group: &str) {
+    let is_tagged = |it: &Description| it.tags.get(tags::GROUP).is_some_and(|it| it == group);
+    until("the provider has the new tags", async || {
+        instances(cluster, subtype).await.iter().all(is_tagged).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stack_is_renamed_by_a_saved_plan_without_a_new_instance() {
+    let cluster = Cluster::of(1).await;
+    let old = [
+        object("resource", "base", "{net: {plugin: simulator/net}, disk: {plugin: simulator/disk}}"),
+        group("web", 2, r#""@depend('base/net/ID')@ @depend('base/disk/ID')@""#),
+        ingress::spec("web", "lb1", 80),
+    ];
+    run(&cluster, 0, "apply - --applyset prod --wait", &old.join("---\n"));
+    run(&cluster, 0, "protect group/web", "");
+    let new = [
+        object("resource", "core, renamedFrom: base", "{lan: {plugin: simulator/net, RenamedFrom: net}}"),
+        object("resource", "data", "{main: {plugin: simulator/disk, RenamedFrom: base/disk}}"),
+        group("shop, renamedFrom: web", 2, r#""@depend('core/lan/ID')@ @depend('data/main/ID')@""#),
+        ingress::spec("web", "lb1", 80).replace("web", "shop"),
+    ];
+    let (before, text) = (ids(&cluster).await, new.join("---\n"));
+    for (incomplete, reason) in [
+        (new[..2].join("---\n"), "group/web uses a name that is being renamed"),
+        (new[..3].join("---\n"), "ingress/web uses a name that is being renamed"),
+        (new[1].clone(), "which is still declared"),
+    ] {
+        assert_refused(&cluster, 65, "apply -", &incomplete, reason);
+    }
+    let plan = run(&cluster, 2, "plan - --applyset prod --prune --detailed-exitcode", &text);
+    assert!(plan.contains("resource/data/main: rename from resource/core/disk"), "{plan}");
+    assert!(["create ", "replace", "destroy"].iter().all(|it| !plan.contains(it)), "{plan}");
+    run(
+        &cluster,
+        0,
+        "apply --plan - --wait",
+        &run(&cluster, 0, "plan - --applyset prod --prune --out -", &text),
+    );
+    until_tagged(&cluster, "compute", "shop").await;
+    until_tagged(&cluster, "disk", "resource.data.main").await;
+    run(&cluster, 0, "plan - --applyset prod --prune --detailed-exitcode", &text);
+    assert_refused(&cluster, 6, "group destroy shop --yes", "", "deletion protection");
+    assert_eq!(ids(&cluster).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_old_name_can_be_used_again_before_the_tags_have_changed() {
+    let cluster = Cluster::of(1).await;
+    apply(&cluster, &group("web", 1, "v1"));
+    // A paused group changes no tags.
+    run(&cluster, 0, "pause group/web", "");
+    run(&cluster, 0, "apply -", &group("shop, renamedFrom: web", 1, "v1"));
+    apply(&cluster, &group("web", 1, "v2"));
+    let all = instances(&cluster, "compute").await;
+    assert!(all.len() == 2 && all[0].tags[tags::GENERATION] != all[1].tags[tags::GENERATION], "{all:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn imported_instances_are_kept_and_then_managed() {
+    let cluster = Cluster::of(1).await;
+    let (machine, disk) = (create_by_hand(&cluster, "compute").await, create_by_hand(&cluster, "disk").await);
+    let web = |name: &str, size, image| group(&format!("{name}, import: ['{machine}']"), size, image);
+    let volume = |name, id: &str| {
+        object("resource", name, &format!("{{v: {{plugin: simulator/disk, Import: '{id}'}}}}"))
+    };
+    assert_refused(&cluster, 4, "apply -", &volume("base", "typo"), "does not list it");
+    assert_refused(&cluster, 5, "apply -", &web("web", 0, "v1"), "raise Allocation.Size");
+    let (text, before) =
+        (format!("{}---\n{}", web("web", 1, "v1"), volume("base", disk.as_str())), ids(&cluster).await);
+    let plan = run(&cluster, 0, "plan -", &text);
+    assert!(plan.contains(&format!("group/web: import {machine}")) && !plan.contains("create"), "{plan}");
+    apply(&cluster, &text);
+    until_tagged(&cluster, "compute", "web").await;
+    run(&cluster, 0, "plan - --detailed-exitcode", &text);
+    assert_eq!(ids(&cluster).await, before);
+    assert_refused(&cluster, 5, "apply -", &web("other", 1, "v1"), "it belongs to group/web");
+    assert_refused(&cluster, 5, "apply -", &volume("other", disk.as_str()), "it belongs to resource/base");
+    assert_refused(
+        &cluster,
+        6,
+        "apply -",
+        &object("resource", "base", "{n: {plugin: simulator/net}}"),
+        "destroys the data",
+    );
+
+    apply(&cluster, &web("web", 1, "v2"));
+    run(&cluster, 0, "plan - --detailed-exitcode", &web("web", 1, "v2"));
+    run(&cluster, 0, "delete group/web resource/base --yes --wait", "");
+    assert_eq!(ids(&cluster).await, []);
+}

@@ -1,0 +1,72 @@
+//! Selects the renames of a change. A rename takes effect when the old name exists and the new one does not, so it can stay in a file.
+
+use std::collections::BTreeSet;
+
+use api::{Code, Error, proto as pb};
+use model::State;
+use model::objects::resource::Resources;
+use model::objects::takeover::Renames;
+use model::objects::{self, Target};
+use model::problem::excerpt;
+
+use super::set::ChangeSet;
+
+fn invalid(what: String) -> Error {
+    Error::new(Code::Invalid, excerpt(&what)).remedy("fix the specs; nothing was changed")
+}
+
+pub(super) fn select(state: &State, set: &ChangeSet) -> Result<Renames, Error> {
+    let (mut renames, declared) = (Renames::default(), set.keys());
+    for it in &set.takeovers {
+        let to = objects::key(&it.name).map_err(invalid)?;
+        if !declared.contains(&to) || !it.instance.is_empty() && to.as_group().is_none() {
+            return Err(invalid(format!("the request has no spec for its rename or import of {}", it.name)));
+        }
+        if it.renamed_from.is_empty() {
+            continue;
+        }
+        let from = objects::key(&it.renamed_from).map_err(invalid)?;
+        if state.declared(&from).is_some()
+            && state.declared(&to).is_none()
+            && renames.objects.insert(from, to).is_some()
+        {
+            return Err(invalid(format!("two specs are renamed from {}", it.renamed_from)));
+        }
+    }
+    let (mut existing, mut wanted) = (BTreeSet::new(), Vec::new());
+    for spec in set.objects.iter().map(|it| &it.spec).filter(|it| it.key.kind.as_str() == "resource") {
+        for (name, resource) in spec.read(Resources::read).0 {
+            let Some(former) = resource.renamed_from else { continue };
+            let (object, part) = former.split_once('/').unwrap_or((&spec.key.name, &former));
+            let key = objects::key(&format!("resource/{object}")).ok().filter(|_| !part.contains('/'));
+            let key = key.ok_or_else(|| {
+                invalid(format!("{}: {name}: RenamedFrom must be NAME or OBJECT/NAME", spec.key.path()))
+            })?;
+            wanted.push((
+                Target { key: renames.key(&key), part: Some(part.to_owned()) },
+                Target { key: spec.key.clone(), part: Some(name) },
+            ));
+        }
+    }
+    for (key, object) in state.objects.iter().filter(|it| !wanted.is_empty() && !it.1.deleting) {
+        // A resource that has left its spec, but was not destroyed, can still be renamed.
+        let parts = object.spec.relations.provides.iter().chain(object.records.keys());
+        existing.extend(parts.map(|it| Target { key: renames.key(key), part: Some(it.clone()) }));
+    }
+    for (from, to) in wanted {
+        if existing.contains(&from)
+            && !existing.contains(&to)
+            && renames.parts.insert(from.clone(), to).is_some()
+        {
+            return Err(invalid(format!("two resources are renamed from {from}")));
+        }
+    }
+    Ok(renames)
+}
+
+pub(super) fn describe(renames: &Renames) -> Vec<pb::Takeover> {
+    let path = |it: &Target| format!("{}/{}", it.key.path(), it.part.as_deref().unwrap_or_default());
+    let objects = renames.objects.iter().map(|(from, to)| (from.path(), to.path()));
+    let all = objects.chain(renames.parts.iter().map(|(from, to)| (path(from), path(to))));
+    all.map(|(renamed_from, name)| pb::Takeover { name, renamed_from, ..Default::default() }).collect()
+}
