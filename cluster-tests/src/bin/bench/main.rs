@@ -13,6 +13,7 @@ use model::tags::{self, Tags};
 use spi::{Call, Instances};
 
 mod autoscale;
+mod changes;
 mod cloud;
 mod growth;
 mod health;
@@ -105,6 +106,9 @@ async fn main() {
     }
     if !all && (wants("objects") || wants("objects-routes")) {
         rows.extend(serving::routes().await);
+    }
+    if !all && wants("changes") {
+        rows.extend(changes::run().await);
     }
     if !all && wants("objects-site") {
         rows.push(serving::site().await);
