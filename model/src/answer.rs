@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use crate::access::secret::SecretName;
 use crate::access::{BadToken, TokenId};
+use crate::group::rollout::NoSteer;
+use crate::group::spec::SizeLimits;
 use crate::ids::{GroupId, InstanceId, IntentId, LogIndex, NodeId, Revision};
-use crate::rollout::NoSteer;
-use crate::secret::SecretName;
-use crate::spec::SizeLimits;
 use crate::terraform::StateName;
 
 /// What is answered when a command is applied.

@@ -3,15 +3,15 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::access::secret::SecretName;
 use crate::access::{Authority, LoginRules, Newcomer, Role, Seat, Secret, TokenId};
+use crate::group::report::Report;
 use crate::ids::{
     ClusterId, GroupId, InstanceId, InstanceRef, IntentId, LogIndex, NodeId, PluginName, RequestId, Revision,
     Slot,
 };
 use crate::objects::change::{ObjectDeclaration, ObjectReport, PruneRequest};
 use crate::objects::takeover::{Import, Renames};
-use crate::report::Report;
-use crate::secret::SecretName;
 use crate::terraform::{StateName, Step};
 use crate::time::{Millis, Timestamp};
 use crate::{ObjectKey, Spec};

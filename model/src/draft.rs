@@ -25,10 +25,10 @@ use std::ops::ControlFlow;
 use self::diagnose::Refusal;
 use self::tree::{Tree, Value};
 use self::yaml::Limits;
+use crate::group::spec::GroupSpec;
 use crate::objects::ObjectSpec;
 use crate::objects::takeover::Takeover;
 use crate::problem::{MAX_PROBLEMS, Problem, Problems, bounded};
-use crate::spec::GroupSpec;
 
 pub use crate::problem::nearest;
 pub use encoding::decode_text;

@@ -28,9 +28,14 @@ pub mod time;
 pub use access::Role;
 pub use access::{redaction, secret};
 pub use answer::{Answer, Refusal};
+pub use cluster::lineage::Lineages;
 pub use cluster::{joining, lineage, membership, quorum};
 pub use command::{Actor, Change, Command};
-use group::awake;
+pub use group::intent::{Intent, Outcome, Task};
+pub use group::observed::{Description, Health, InstanceState, Listing, Observed, RunStatus};
+pub use group::plan::{Action, Plan, Wait, plan};
+pub use group::rollout::Phase;
+pub use group::spec::{Allocation, GroupSpec, Spec, Template, Updating};
 pub use group::{
     bounds, fingerprint, forecast, intent, next, observed, plan, remediation, report, rollout, spec, status,
     took,
@@ -39,13 +44,7 @@ pub use ids::{
     ClusterId, Generation, GroupId, InstanceId, InstanceRef, IntentId, LogId, LogIndex, LogicalId, NodeId,
     ObjectKey, PluginName, RequestId, Revision, Slot, Term,
 };
-pub use intent::{Intent, Outcome, Task};
-pub use lineage::Lineages;
-pub use observed::{Description, Health, InstanceState, Listing, Observed, RunStatus};
 pub use part::{Opaque, Part};
-pub use plan::{Action, Plan, Wait, plan};
 pub use problem::{Problem, Problems};
-pub use rollout::Phase;
-pub use spec::{Allocation, GroupSpec, Spec, Template, Updating};
 pub use state::{GroupState, State};
 pub use time::{Millis, Timestamp};

@@ -22,10 +22,10 @@ mod tests;
 
 use serde_json::Value;
 
+use crate::group::spec::GroupSpec;
 use crate::ids::{GroupId, ObjectKey, ObjectKind, PluginName};
 use crate::part::Opaque;
 use crate::problem::{Problem, bounded};
-use crate::spec::GroupSpec;
 
 pub use field::Field;
 pub use source::{GroupSource, Observer};

@@ -48,14 +48,14 @@ use context::Context;
 use imbl::{OrdMap, OrdSet, Vector};
 
 use crate::ObjectKey;
+use crate::access::secret::SecretName;
 use crate::access::{Authorities, Token, TokenId};
 use crate::answer::{Answer, Refusal};
+use crate::cluster::lineage::Lineages;
 use crate::command::{Actor, Change, Command, Manager, Verb};
 use crate::event::Event;
 use crate::ids::{ClusterId, GroupId, LogId, LogIndex, NodeId, PluginName, RequestId, Revision};
-use crate::lineage::Lineages;
 use crate::objects::Target;
-use crate::secret::SecretName;
 use crate::terraform::{StateName, StoredState};
 use crate::time::Timestamp;
 

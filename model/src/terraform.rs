@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use crate::access::Secret;
+use crate::access::secret::SecretName;
 use crate::ids::LogIndex;
-use crate::secret::SecretName;
 use crate::time::Timestamp;
 
 /// The largest state in bytes, as it is kept: compressed, that of some thousand machines. A larger entry of the log would hold the

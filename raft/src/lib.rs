@@ -24,24 +24,21 @@ mod proto {
     tonic::include_proto!("infrakit.raft.v1");
 }
 
-pub use backup::{Backup, BadBackup, Head};
-pub use disk::Disk;
 pub use error::Error;
 pub use identity::Identity;
-pub use joining::{Application, JoinHandler, Joined, PeerIdentity};
-pub use line::{Broken, Dial, Line, line};
-pub use log_store::Sync;
 pub use membership::MemberStatus;
-use network::{addresses, clocks, detector, joining, line, peers, wire};
-pub use peers::join;
+pub use network::joining::{Application, JoinHandler, Joined, PeerIdentity};
+pub use network::line::{Broken, Dial, Line, line};
+pub use network::peers::join;
+pub use network::wire::SERVICE;
 pub use profile::Profile;
 pub use proto::peers_server::PeersServer;
 pub use published::Published;
-pub use recovery::Holding;
 pub use replica::{Replica, ReplicaMetrics, Role};
 pub use rng::{between, seed, unique};
-use safety::{acks, agreed, divergence, processes, reason};
-pub use seal::Key;
-use storage::{backup, disk, log_store, meta, recovery, seal, snapshot, store};
-pub use store::MemoryDisk;
-pub use wire::SERVICE;
+pub use storage::backup::{Backup, BadBackup, Head};
+pub use storage::disk::Disk;
+pub use storage::log_store::Sync;
+pub use storage::recovery::Holding;
+pub use storage::seal::Key;
+pub use storage::store::MemoryDisk;

@@ -13,11 +13,12 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::{broadcast, watch};
 
-use crate::divergence::Digests;
+use crate::codec;
 use crate::published::Published;
-use crate::store::{Blocking, Db};
+use crate::safety::divergence::Digests;
+use crate::storage::snapshot;
+use crate::storage::store::{Blocking, Db};
 use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
-use crate::{codec, snapshot};
 
 /// How many events are retained: some history for hundreds of groups.
 const EVENTS_KEPT: usize = 4096;

@@ -24,17 +24,17 @@ use tokio::sync::{broadcast, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::agreed::Agreed;
-use crate::disk::Disk;
-use crate::divergence::{self, Digests, Verdict};
 use crate::error::Error;
-use crate::line::Dial;
-use crate::log_store::{LogStore, Sync, SyncTimer};
 use crate::machine::{History, Machine, Raft, Readers};
-use crate::peers::{self, Heard, Peers};
-use crate::store::Blocking;
+use crate::network::line::Dial;
+use crate::network::peers::{self, Heard, Peers};
+use crate::network::wire::LARGEST_ENTRY;
+use crate::safety::agreed::Agreed;
+use crate::safety::divergence::{self, Digests, Verdict};
+use crate::storage::disk::Disk;
+use crate::storage::log_store::{LogStore, Sync, SyncTimer};
+use crate::storage::store::Blocking;
 use crate::types::Types;
-use crate::wire::LARGEST_ENTRY;
 use crate::{Identity, Profile, Published, codec};
 
 /// How long a read waits for an acknowledgement that openraft believed to have.

@@ -6,8 +6,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::access::Secret;
+use crate::access::redaction;
 use crate::part::{Opaque, Part};
-use crate::redaction;
 
 /// The prefix of a reference.
 pub const SCHEME: &str = "secret://";

@@ -9,8 +9,8 @@
 
 use std::borrow::Cow;
 
+use crate::group::spec::Template;
 use crate::part::Part;
-use crate::spec::Template;
 
 /// Stands for a token, anywhere in the properties of a group or in a boot script: with it the manager on the instance that
 /// is being made may join, once.

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::cluster::quorum::{Unsafe, Votes, fault_tolerance};
 use crate::ids::NodeId;
-use crate::quorum::{Unsafe, Votes, fault_tolerance};
 use crate::state::State;
 
 /// The members at one moment, as the leader sees them.

@@ -6,11 +6,11 @@ use super::notes::{Notes, join};
 use super::reader::{Fields, Reader};
 use super::spot::Spot;
 use super::tree::{Key, Node, Tree, Value};
+use crate::group::spec::{Allocation, GroupSpec, Healing, Majors, SizeLimits, SpecError, Template, Updating};
 use crate::ids::{GroupId, LogicalId, ObjectKey, ObjectKind, PluginName};
 use crate::objects;
 use crate::part::{Opaque, Part};
 use crate::problem::Place;
-use crate::spec::{Allocation, GroupSpec, Healing, Majors, SizeLimits, SpecError, Template, Updating};
 
 /// Adds the groups of one document to `specs`.
 pub(super) fn decode(tree: &Tree, notes: &mut Notes, specs: &mut Vec<GroupSpec>) {

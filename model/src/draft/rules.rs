@@ -3,7 +3,9 @@
 use super::notes::join;
 use super::reader::{Fields, Reader};
 use super::tree::{Node, Value};
-use crate::spec::{Allocation, Amount, Canary, Healing, HealthGate, OnFailure, Updating, Window, Windows};
+use crate::group::spec::{
+    Allocation, Amount, Canary, Healing, HealthGate, OnFailure, Updating, Window, Windows,
+};
 
 impl<'a> Reader<'a> {
     pub(super) fn updating(

@@ -4,7 +4,7 @@ mod schema;
 mod yaml;
 
 use super::*;
-use crate::spec::{Allocation, Amount, Canary, Healing, HealthGate, OnFailure, Updating, Windows};
+use crate::group::spec::{Allocation, Amount, Canary, Healing, HealthGate, OnFailure, Updating, Windows};
 use crate::time::Millis;
 
 const WEB: &str = "\

@@ -3,10 +3,10 @@
 //! A slot *rests* when one ready instance holds it, nothing else is recorded about either, and it is not next in line to be
 //! replaced. Resting slots of one template are alike, so they are only counted. Every other slot that is taken is *awake*.
 
+use crate::group::observed::Observed;
+use crate::group::spec::HealthGate;
 use crate::ids::{OF_CHOICE, Slot};
 use crate::limits::LARGEST_BATCH;
-use crate::observed::Observed;
-use crate::spec::HealthGate;
 use crate::state::{GroupState, Member};
 
 /// The slots of a group that are not free.

@@ -6,8 +6,8 @@ use data_encoding::BASE32_NOPAD;
 use serde_json::Value;
 use sha1::{Digest, Sha1};
 
+use crate::group::spec::Template;
 use crate::part::Part;
-use crate::spec::Template;
 
 impl Template {
     /// The value of the tag `infrakit.config.hash`, as in Docker's InfraKit.

@@ -11,8 +11,8 @@ mod rehearsal;
 mod step;
 mod timeline;
 
+use crate::group::observed::Observed;
 use crate::ids::{GroupId, LogIndex};
-use crate::observed::Observed;
 use crate::state::State;
 use crate::time::Timestamp;
 use rehearsal::Rehearsal;

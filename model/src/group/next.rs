@@ -1,9 +1,9 @@
 //! Maps each wait reason to who must act, and to the command that an operator should run.
 
+use crate::group::plan::Wait;
+use crate::group::rollout::{Cause, Phase};
+use crate::group::status::Reason;
 use crate::ids::{GroupId, PluginName};
-use crate::plan::Wait;
-use crate::rollout::{Cause, Phase};
-use crate::status::Reason;
 use crate::tags;
 
 /// Who has to act so that a wait ends.

@@ -11,7 +11,7 @@ mod view;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::bounds::Bounds;
+use crate::group::bounds::Bounds;
 use crate::ids::{InstanceRef, IntentId, LogIndex, PluginName, Revision, Slot};
 use crate::time::Timestamp;
 

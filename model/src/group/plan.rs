@@ -22,9 +22,9 @@ mod waiting;
 
 use planner::Planner;
 
+use crate::group::observed::Observed;
+use crate::group::spec::Allocation;
 use crate::limits::{HEALTH_EVERY, LARGEST_BATCH};
-use crate::observed::Observed;
-use crate::spec::Allocation;
 use crate::state::{GroupState, Lifecycle};
 use crate::time::Timestamp;
 

@@ -1,7 +1,7 @@
 //! One turn of the reconciler for one object: what it found out, and what it wants to do.
 
+use crate::group::intent::{Outcome, Reason};
 use crate::ids::{Generation, InstanceId, InstanceRef, IntentId, ObjectKey, Revision, Slot, Term};
-use crate::intent::{Outcome, Reason};
 use crate::time::Timestamp;
 
 /// What the reconciler found out and wants to do, in one entry: facts first, so that the claims that follow from
@@ -126,7 +126,7 @@ pub enum Claim {
 pub struct Creation {
     /// From the stable template, not the target.
     pub stable: bool,
-    /// See [`Placement::detour`](crate::intent::Placement::detour).
+    /// See [`Placement::detour`](crate::group::intent::Placement::detour).
     pub detour: u32,
 }
 

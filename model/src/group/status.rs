@@ -5,12 +5,12 @@ mod slots;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::awake::Awake;
+use crate::group::awake::Awake;
+use crate::group::observed::{Backoff, Observed};
+use crate::group::plan::{Anomaly, Plan, Wait, is_own_stray};
+use crate::group::rollout::{Cause, Phase};
 use crate::ids::{GroupId, InstanceId, Revision};
 use crate::limits::STALLED_AFTER;
-use crate::observed::{Backoff, Observed};
-use crate::plan::{Anomaly, Plan, Wait, is_own_stray};
-use crate::rollout::{Cause, Phase};
 use crate::state::{GroupState, Lifecycle, Paused};
 use crate::time::Timestamp;
 use slots::{of_member, unfilled};

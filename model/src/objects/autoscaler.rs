@@ -5,10 +5,10 @@ use serde_json::json;
 use super::change::GroupResize;
 use super::field::Field;
 use super::spec::{Kind, Relations};
+use crate::group::spec::GroupSpec;
 use crate::ids::{GroupId, ObjectKey};
 use crate::limits::MOST_PRESERVED;
 use crate::part::Opaque;
-use crate::spec::GroupSpec;
 use crate::time::Millis;
 
 pub(super) const KIND: Kind = Kind {

@@ -1,8 +1,8 @@
 //! The log entries about objects. Since feature level 3.
 
 use super::spec::ObjectSpec;
+use crate::group::spec::GroupSpec;
 use crate::ids::{GroupId, InstanceRef, ObjectKey, Revision, Term};
-use crate::spec::GroupSpec;
 
 /// A spec to accept.
 #[derive(Debug, Clone, PartialEq, Eq)]

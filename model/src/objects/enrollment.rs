@@ -5,8 +5,8 @@ use serde_json::Value;
 use super::field::Field;
 use super::source::GroupSource;
 use super::spec::{Kind, Relations};
+use crate::group::observed::Description;
 use crate::ids::PluginName;
-use crate::observed::Description;
 use crate::part::Opaque;
 use crate::tags::Tags;
 

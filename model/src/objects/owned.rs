@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use sha1::{Digest, Sha1};
 
 use super::field::Field;
+use crate::group::spec::{Allocation, GroupSpec, Healing, Template, Updating};
 use crate::ids::{GroupId, ObjectKey, PluginName};
 use crate::part::{Opaque, Part};
-use crate::spec::{Allocation, GroupSpec, Healing, Template, Updating};
 use crate::tags::Tags;
 
 /// The flavor of an owned group, which the managers implement themselves. No plugin can have this name.

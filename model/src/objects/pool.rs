@@ -7,8 +7,8 @@ use super::owned;
 use super::resource::is_data_type;
 use super::source::Observer;
 use super::spec::{Kind, Relations};
+use crate::group::spec::GroupSpec;
 use crate::ids::PluginName;
-use crate::spec::GroupSpec;
 
 pub(super) const KIND: Kind = Kind {
     name: "pool",

@@ -8,10 +8,10 @@ use serde_json::Value;
 
 use super::field::Field;
 use super::spec::{Relations, Target};
+use crate::access::secret;
+use crate::group::spec::Template;
 use crate::ids::{ObjectKey, ObjectKind};
 use crate::problem::excerpt;
-use crate::secret;
-use crate::spec::Template;
 
 /// How every reference begins.
 pub const START: &str = "@depend('";

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::reference;
 use super::spec::Target;
+use crate::group::spec::Template;
 use crate::ids::{InstanceId, LogicalId, ObjectKey};
 use crate::part::{Opaque, Part};
-use crate::spec::Template;
 
 /// `metadata.renamedFrom` and `metadata.import` of one spec. They are instructions for an apply, and are not stored.
 #[derive(Debug, Clone, PartialEq, Eq)]

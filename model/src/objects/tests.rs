@@ -77,7 +77,7 @@ fn a_whole_reference_keeps_its_type_and_others_become_text() {
         serde_json::from_str::<Value>(&filled).expect(&filled),
         json!({"whole": [7, 8], "quoted": "\"8", "c": "a\"secret://x7"})
     );
-    assert!(crate::secret::named_in(&Opaque::from_json(filled)).is_empty());
+    assert!(crate::access::secret::named_in(&Opaque::from_json(filled)).is_empty());
 }
 
 #[test]

@@ -11,8 +11,8 @@ use crate::access::{
 use crate::answer::{Answer, Refusal};
 use crate::command::NewToken;
 use crate::event::Kind;
+use crate::group::intent::Task;
 use crate::ids::{InstanceRef, IntentId, LogIndex};
-use crate::intent::Task;
 use crate::limits::{MAX_LOGINS, MAX_SESSIONS, MOST_TOKENS};
 
 /// A token, for events.

@@ -22,14 +22,14 @@ use super::context::Context;
 use super::group::{GroupState, Lifecycle, TemplateRecord};
 use super::slot::{Incarnation, Member, Occupied};
 use crate::answer::Denial;
-use crate::bounds::Bounds;
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::bounds::Bounds;
+use crate::group::intent::{Intent, Placement, Reason, Task};
+use crate::group::remediation::Asked;
+use crate::group::report::{Claim, Creation};
+use crate::group::spec::Allocation;
 use crate::ids::{Generation, InstanceId, InstanceRef, IntentId, Revision, Slot};
-use crate::intent::{Intent, Placement, Reason, Task};
 use crate::limits::MOST_OPEN;
-use crate::remediation::Asked;
-use crate::report::{Claim, Creation};
-use crate::spec::Allocation;
 
 /// The end of an instance, as it is claimed.
 struct End<'a> {

@@ -12,13 +12,13 @@ use super::group::{GroupState, Lifecycle};
 use super::object_state::ObjectState;
 use super::slot::Occupied;
 use crate::answer::{Answer, ObjectRefusal, Refusal};
-use crate::bounds::Bounds;
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::bounds::Bounds;
+use crate::group::remediation::Asked;
+use crate::group::spec::GroupSpec;
 use crate::ids::{GroupId, InstanceRef, ObjectKey, PluginName};
 use crate::objects::change::ReportedChanges;
 use crate::objects::{Target, owned, reference};
-use crate::remediation::Asked;
-use crate::spec::GroupSpec;
 
 impl GroupState {
     /// Whether the member's data is guarded. One that has never been ready may be replaced, or a failed creation would stay for ever.

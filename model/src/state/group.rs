@@ -6,20 +6,20 @@ use imbl::{OrdMap, OrdSet};
 
 use super::context::Context;
 use super::destroyed::Destroyed;
-use crate::bounds::Bounds;
 use crate::command::Actor;
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::bounds::Bounds;
+use crate::group::intent::{Intent, Task};
+use crate::group::remediation::{Breaker, Care};
+use crate::group::rollout::{Cause, Phase, Rollout};
+use crate::group::spec::{Allocation, Disruption, GroupSpec, Template, Windows};
+use crate::group::took::Took;
 use crate::ids::{Generation, InstanceId, InstanceRef, IntentId, LogIndex, PluginName, Revision, Slot};
-use crate::intent::{Intent, Task};
 use crate::limits::{
     HEAVIEST_HISTORY, MOST_REPEATED, MOST_REVISIONS, RATE_BASE, RATE_PER_MEMBER, RATE_WINDOW,
 };
-use crate::remediation::{Breaker, Care};
-use crate::rollout::{Cause, Phase, Rollout};
-use crate::spec::{Allocation, Disruption, GroupSpec, Template, Windows};
 use crate::state::{Member, Occupied, Roster, Verdict};
 use crate::time::{Millis, Timestamp};
-use crate::took::Took;
 
 /// A group: its spec, the progress of its rollout, its slots with their instances, and its open intents.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,10 +10,10 @@ use super::context::Context;
 use super::slot::Verdict;
 use crate::answer::{ObjectRefusal, Refusal};
 use crate::event::{Kind, Sentence};
+use crate::group::spec::Allocation;
 use crate::ids::{GroupId, InstanceRef, Slot};
 use crate::objects::takeover::Import;
 use crate::problem::excerpt;
-use crate::spec::Allocation;
 
 impl State {
     /// The caller undoes the change if it is refused.

@@ -8,8 +8,8 @@ use super::context::Context;
 use super::group::{GroupState, Lifecycle};
 use super::slot::Member;
 use crate::event::{Kind, Sentence};
+use crate::group::remediation::InPlace;
 use crate::ids::{GroupId, InstanceRef, Revision, Slot};
-use crate::remediation::InPlace;
 
 impl GroupState {
     /// Whether nothing but the flavor's own properties tells this template from the target's: only then may its flavor

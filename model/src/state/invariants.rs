@@ -8,10 +8,10 @@ use super::State;
 use super::group::GroupState;
 use super::roster::Roster;
 use super::slot::Incarnation;
+use crate::group::intent::Task;
+use crate::group::spec::Allocation;
 use crate::ids::{GroupId, IntentId, Slot};
-use crate::intent::Task;
 use crate::limits::{HEAVIEST_HISTORY, MOST_OPEN, MOST_REVISIONS};
-use crate::spec::Allocation;
 
 /// Something that cannot be, in words.
 #[derive(Debug, Clone, PartialEq, Eq)]

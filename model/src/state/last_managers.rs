@@ -4,8 +4,8 @@ use super::group::{GroupState, Lifecycle};
 use super::{Occupied, State};
 use crate::answer::Refusal;
 use crate::command::{Change, Order, Steer, Verb};
+use crate::group::spec::{GroupSpec, Spec};
 use crate::ids::{GroupId, InstanceRef, NodeId, ObjectKey, Slot};
-use crate::spec::{GroupSpec, Spec};
 
 impl State {
     pub(super) fn check_keeps_a_manager(&self, change: &Change) -> Result<(), Refusal> {

@@ -9,8 +9,8 @@ use crate::answer::{Answer, Committed, ObjectRefusal, Refusal};
 use crate::command::{Declaration, Steer, Verb};
 use crate::event::Kind;
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::spec::{Allocation, GroupSpec, Spec};
 use crate::ids::{GroupId, ObjectKey, Revision};
-use crate::spec::{Allocation, GroupSpec, Spec};
 
 impl State {
     pub(super) fn declare(&mut self, context: &mut Context<'_>, items: &[Declaration]) -> Answer {

@@ -8,12 +8,12 @@ use super::group::GroupState;
 use super::objects::accepted;
 use crate::answer::{ObjectRefusal, Refusal};
 use crate::command::{MemberOrder, Order};
+use crate::group::remediation::Asked;
+use crate::group::report::Adoption;
+use crate::group::spec::Allocation;
 use crate::ids::{GroupId, InstanceRef, ObjectKey};
 use crate::limits::MOST_PRESERVED;
 use crate::objects::change::GroupResize;
-use crate::remediation::Asked;
-use crate::report::Adoption;
-use crate::spec::Allocation;
 
 impl State {
     /// The object that controls the size of a group, if any.

@@ -6,6 +6,7 @@ use super::State;
 use super::context::Context;
 use super::group::{Lifecycle, TemplateRecord};
 use super::object_state::ObjectState;
+use crate::access::secret;
 use crate::answer::{Answer, ObjectRefusal, Refusal};
 use crate::command::{Declaration, Origin, Verb};
 use crate::event::Kind;
@@ -13,7 +14,6 @@ use crate::ids::{GroupId, ObjectKey, Revision};
 use crate::limits::MAX_OBJECTS;
 use crate::objects::change::{GroupResize, ObjectDeclaration, ObjectReport, PruneRequest};
 use crate::objects::takeover::{Import, Renames};
-use crate::secret;
 
 impl State {
     /// Runs `change`, and undoes all of it if it is refused.

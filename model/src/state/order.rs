@@ -7,14 +7,14 @@ use super::context::Context;
 use super::group::{GroupState, Lifecycle, TemplateRecord};
 use super::slot::{Occupied, Verdict};
 use crate::answer::{Answer, ObjectRefusal, Refusal};
-use crate::bounds::Bounds;
 use crate::command::{MemberOrder, Order, Verb};
 use crate::event::{Kind, Sentence};
+use crate::group::bounds::Bounds;
+use crate::group::intent::Reason;
+use crate::group::remediation::{Asked, Breaker, Mark};
+use crate::group::spec::{Allocation, GroupSpec};
 use crate::ids::{GroupId, InstanceRef, LogIndex, ObjectKey, Revision, Slot};
-use crate::intent::Reason;
 use crate::limits::GIVEN_UP_FOR;
-use crate::remediation::{Asked, Breaker, Mark};
-use crate::spec::{Allocation, GroupSpec};
 
 impl State {
     pub(super) fn order(&mut self, context: &mut Context<'_>, it: &MemberOrder) -> Answer {

@@ -9,10 +9,10 @@ use super::group::{GroupState, Lifecycle};
 use super::object_state::ObjectState;
 use crate::answer::{ObjectRefusal, Refusal};
 use crate::command::{Change, Order, Steer, Verb};
+use crate::group::spec::{Spec, Template};
 use crate::ids::{GroupId, InstanceRef, ObjectKey};
 use crate::objects::reference::{self, Reference};
 use crate::objects::{ObjectSpec, Target};
-use crate::spec::{Spec, Template};
 
 impl State {
     /// Why objects forbid a change to groups, if they do.

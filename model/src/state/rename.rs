@@ -14,10 +14,10 @@ use crate::answer::{ObjectRefusal, Refusal};
 use crate::command::{Actor, Declaration};
 use crate::event::Kind;
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::spec::GroupSpec;
 use crate::ids::{GroupId, LogId, LogIndex, ObjectKey, Revision};
 use crate::objects::takeover::Renames;
 use crate::objects::{Target, owned};
-use crate::spec::GroupSpec;
 
 impl State {
     /// The state that the specs of an apply are compared with. `index` is that of the last applied entry.

@@ -11,15 +11,15 @@ use super::context::Context;
 use super::group::{GroupState, Lifecycle};
 use super::slot::{Incarnation, Member, Occupied, Verdict};
 use crate::answer::{Admission, Answer, Denial};
-use crate::bounds::Bounds;
 use crate::command::Verb;
 use crate::event::{Kind, Sentence};
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::bounds::Bounds;
+use crate::group::intent::{Intent, Outcome, Reason, Task};
+use crate::group::report::{Adoption, Fact, Report};
+use crate::group::took::Took;
 use crate::ids::{GroupId, InstanceId, InstanceRef, IntentId, Revision, Slot};
-use crate::intent::{Intent, Outcome, Reason, Task};
-use crate::report::{Adoption, Fact, Report};
 use crate::time::Timestamp;
-use crate::took::Took;
 
 impl State {
     pub(super) fn report(&mut self, context: &mut Context<'_>, report: &Report) -> Answer {

@@ -13,9 +13,9 @@ use super::relations::is_leaving;
 use crate::answer::{Answer, Committed, ObjectRefusal, Refusal};
 use crate::command::GroupVersion;
 use crate::event::Kind;
+use crate::group::rollout::{Cause, Phase};
+use crate::group::spec::Allocation;
 use crate::ids::{GroupId, Revision};
-use crate::rollout::{Cause, Phase};
-use crate::spec::Allocation;
 
 impl State {
     pub fn check_version(&self, id: &GroupId, version: GroupVersion) -> Result<(), Refusal> {

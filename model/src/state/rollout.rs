@@ -10,12 +10,12 @@ use super::slot::{Member, Verdict};
 use crate::command::Steer;
 use crate::event::{Kind, Sentence};
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::intent::{Intent, Task};
+use crate::group::remediation::Asked;
+use crate::group::report::Finding;
+use crate::group::rollout::{Cause, NoSteer, Phase, Rollout};
+use crate::group::spec::{GroupSpec, OnFailure};
 use crate::ids::{Generation, GroupId, InstanceRef, IntentId, Revision, Slot};
-use crate::intent::{Intent, Task};
-use crate::remediation::Asked;
-use crate::report::Finding;
-use crate::rollout::{Cause, NoSteer, Phase, Rollout};
-use crate::spec::{GroupSpec, OnFailure};
 use crate::time::{Millis, Timestamp};
 
 impl GroupState {

@@ -4,11 +4,11 @@ use super::State;
 use super::context::Context;
 use crate::Spec;
 use crate::access::Secret;
+use crate::access::secret::{SecretName, named_in};
 use crate::answer::{Answer, ObjectRefusal, Refusal};
 use crate::command::Declaration;
 use crate::event::Kind;
 use crate::limits::{MAX_CREATION_TIME, MAX_FORMER_VALUES, MOST_SECRETS};
-use crate::secret::{SecretName, named_in};
 use crate::state::{FormerSecret, GroupState, Member, StoredSecret};
 use crate::time::Timestamp;
 

@@ -7,8 +7,8 @@ use super::context::Context;
 use crate::answer::{Answer, Refusal};
 use crate::command::Settle;
 use crate::event::{Kind, Sentence};
+use crate::group::intent::{Intent, Outcome, Task};
 use crate::ids::InstanceRef;
-use crate::intent::{Intent, Outcome, Task};
 
 impl State {
     /// It counts only while nobody else has found out, or tries, again.

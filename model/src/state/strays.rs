@@ -6,12 +6,12 @@ use super::State;
 use super::context::Context;
 use super::group::{GroupState, Lifecycle};
 use crate::answer::{Answer, Refusal};
-use crate::bounds::Bounds;
 use crate::command::{Stray, StrayFate, Strays};
 use crate::event::Kind;
+use crate::group::bounds::Bounds;
+use crate::group::report::Adoption;
 use crate::ids::InstanceRef;
 use crate::limits::{GIVEN_UP_FOR, MOST_GIVEN_UP};
-use crate::report::Adoption;
 use crate::time::Timestamp;
 
 impl State {

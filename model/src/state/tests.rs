@@ -7,12 +7,12 @@ use super::*;
 use crate::access::{Authority, BadToken, Role, Rotation, Secret, TokenId};
 use crate::answer::{Admission, Denial};
 use crate::command::{Declaration, MemberRole, NewToken, Program, Verb};
+use crate::group::intent::{Outcome, Reason};
+use crate::group::report::{Adoption, Claim, Fact, Report};
+use crate::group::spec::{GroupSpec, Template, Updating};
 use crate::ids::{IntentId, LogIndex, RequestId, Slot, Term};
-use crate::intent::{Outcome, Reason};
 use crate::limits::{ANSWERS_KEPT, MOST_OPEN};
 use crate::part::{Opaque, Part};
-use crate::report::{Adoption, Claim, Fact, Report};
-use crate::spec::{GroupSpec, Template, Updating};
 use crate::time::Millis;
 use crate::{Actor, Allocation, Refusal};
 
@@ -533,7 +533,7 @@ fn a_secret_is_there_before_a_spec_refers_to_it_and_stays_as_long_as_one_does() 
     let mut web = spec("web", Allocation::Size(2));
     web.template.flavor.properties = Opaque::from_json(r#"{"Init":["login secret://reg"]}"#);
     let commit = |spec: &GroupSpec| Change::Declare { items: vec![Declaration::of(spec.clone())] };
-    let name = crate::secret::SecretName::new("reg");
+    let name = crate::access::secret::SecretName::new("reg");
     let missing = Answer::Refused(Refusal::NoSecret { name: name.clone() });
     assert_eq!(machine.apply(commit(&web)), missing);
     assert_eq!(machine.apply(Change::RemoveSecret { name: name.clone() }), missing);

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use super::context::Context;
 use super::group::{GroupState, TemplateRecord};
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::intent::Task;
+use crate::group::rollout::{Cause, Phase};
+use crate::group::spec::{Canary, Disruption};
 use crate::ids::{InstanceRef, Revision, Slot};
-use crate::intent::Task;
-use crate::rollout::{Cause, Phase};
-use crate::spec::{Canary, Disruption};
 use crate::state::Occupied;
 
 impl GroupState {

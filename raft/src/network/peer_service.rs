@@ -12,16 +12,17 @@ use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, V
 use tokio::time::Instant;
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
-use crate::clocks::wall;
 use crate::codec::{self, Corrupt};
 use crate::identity::Identity;
 use crate::machine::Raft;
+use crate::network::clocks::wall;
+use crate::network::wire::{DIGESTED_BY, LARGEST_MESSAGE, VERSION};
 use crate::proto::peers_server::{Peers, PeersServer};
 use crate::replica::Replica;
-use crate::snapshot::difference::Pieces;
+use crate::storage::snapshot;
+use crate::storage::snapshot::difference::Pieces;
 use crate::types::{Snapshot, Types, Vote};
-use crate::wire::{DIGESTED_BY, LARGEST_MESSAGE, VERSION};
-use crate::{Application, JoinHandler, PeerIdentity, proto as pb, snapshot};
+use crate::{Application, JoinHandler, PeerIdentity, proto as pb};
 
 /// The service of one replica.
 #[derive(Clone)]

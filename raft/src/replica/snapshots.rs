@@ -20,7 +20,7 @@ mod tests {
     use openraft::raft::AppendEntriesRequest;
 
     use super::*;
-    use crate::log_store::LogStore;
+    use crate::storage::log_store::LogStore;
     use crate::types::{Entry, LogId, SnapshotMeta};
     use crate::{Dial, Disk, Identity, Line, MemoryDisk, Profile, Sync};
 

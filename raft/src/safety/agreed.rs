@@ -15,9 +15,9 @@ use model::NodeId;
 use model::failpoints::{Protection, is_left_out};
 use tokio::time::Instant;
 
-use crate::log_store::LastIndex;
 use crate::proto as pb;
-use crate::reason::Reason;
+use crate::safety::reason::Reason;
+use crate::storage::log_store::LastIndex;
 
 /// The last such entry of each member.
 #[derive(Clone)]

@@ -159,7 +159,7 @@ mod tests {
     use tokio_stream::wrappers::TcpListenerStream;
 
     use super::*;
-    use crate::store::{Batch, LOG, Store};
+    use crate::storage::store::{Batch, LOG, Store};
     use crate::{
         Application, Dial, Disk, Identity, JoinHandler, Joined, Line, MemoryDisk, PeerIdentity, Profile,
         Replica, Role, Sync,

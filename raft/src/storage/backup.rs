@@ -18,9 +18,9 @@ use prost::Message;
 
 use crate::identity::Identity;
 use crate::machine::stored;
+use crate::network::wire::PROGRAM;
 use crate::published::Published;
-use crate::seal::Key;
-use crate::wire::PROGRAM;
+use crate::storage::seal::Key;
 use crate::{codec, proto as pb};
 
 const MAGIC: &[u8] = b"INFRAKIT BACKUP\n";

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use model::{ClusterId, NodeId};
 
 use crate::identity::Identity;
-use crate::seal::{Key, Sealed};
-use crate::store::{Db, MemoryDisk, Rocks};
-use crate::{codec, meta, proto as pb};
+use crate::storage::meta;
+use crate::storage::seal::{Key, Sealed};
+use crate::storage::store::{Db, MemoryDisk, Rocks};
+use crate::{codec, proto as pb};
 
 pub(crate) const IDENTITY: &[u8] = b"identity";
 const STORAGE: &[u8] = b"storage";

@@ -17,8 +17,8 @@ use openraft::{OptionalSend, RaftLogReader};
 use prost::Message;
 use tokio::sync::oneshot;
 
-use crate::meta::{COMMITTED, PURGED, VOTE};
-use crate::store::{Batch, Db, LOG, META};
+use crate::storage::meta::{COMMITTED, PURGED, VOTE};
+use crate::storage::store::{Batch, Db, LOG, META};
 use crate::types::{Entry, LogId, Types, Vote};
 use crate::{codec, proto as pb, rng};
 pub(crate) use sync_timer::SyncTimer;

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::store::{Batch, Db, META};
+use crate::storage::store::{Batch, Db, META};
 
 pub(crate) const VOTE: &[u8] = b"vote";
 pub(crate) const COMMITTED: &[u8] = b"committed";

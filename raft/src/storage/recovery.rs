@@ -16,13 +16,15 @@ use openraft::impls::BasicNode;
 use prost::Message;
 
 use crate::codec::{self, Corrupt};
-use crate::disk::{CREDENTIALS, Disk, IDENTITY};
 use crate::identity::Identity;
 use crate::machine::stored;
-use crate::meta::{self, COMMITTED, PURGED, VOTE};
-use crate::store::{Batch, LOG, META, SNAPSHOT};
+use crate::proto as pb;
+use crate::safety::divergence;
+use crate::storage::disk::{CREDENTIALS, Disk, IDENTITY};
+use crate::storage::meta::{self, COMMITTED, PURGED, VOTE};
+use crate::storage::snapshot;
+use crate::storage::store::{Batch, LOG, META, SNAPSHOT};
 use crate::types::{self, Membership, Snapshot, SnapshotMeta, StoredMembership, Vote};
-use crate::{divergence, proto as pb, snapshot};
 
 /// The gap of log indexes between two lineages, so that ids are never used twice.
 const GAP: u64 = 1000;

@@ -9,7 +9,7 @@ use std::sync::Weak;
 use chacha20poly1305::aead::{Aead, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
 
-use crate::store::{Batch, Db, Op, Store, Visit};
+use crate::storage::store::{Batch, Db, Op, Store, Visit};
 
 /// The first byte of an encrypted value.
 const VERSION: u8 = 1;
@@ -166,7 +166,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::store::{LOG, META, MemoryDisk};
+    use crate::storage::store::{LOG, META, MemoryDisk};
 
     fn put(store: &Sealed, column: &'static str, key: &[u8], value: &[u8]) {
         let mut batch = Batch::default();

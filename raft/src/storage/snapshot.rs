@@ -8,9 +8,10 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::codec::{self, Corrupt};
-use crate::store::{Db, SNAPSHOT};
+use crate::proto as pb;
+use crate::storage::meta;
+use crate::storage::store::{Db, SNAPSHOT};
 use crate::types::{Snapshot, SnapshotMeta};
-use crate::{meta, proto as pb};
 
 pub(crate) const CURRENT: &[u8] = b"current";
 
@@ -79,7 +80,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::store::{Batch, MemoryDisk};
+    use crate::storage::store::{Batch, MemoryDisk};
 
     #[test]
     fn a_damaged_snapshot_is_an_error_and_never_an_empty_state() {

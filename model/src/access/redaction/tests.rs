@@ -1,5 +1,5 @@
 use super::*;
-use crate::secret::SecretName;
+use crate::access::secret::SecretName;
 
 const PASSWORD: &str = "it's \"p@ss w\u{f6}rd\" <${1}>";
 

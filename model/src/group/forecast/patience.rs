@@ -3,11 +3,11 @@
 use super::rehearsal::Rehearsal;
 use crate::answer::Answer;
 use crate::command::{Change, Steer, Verb};
+use crate::group::observed::Health;
+use crate::group::plan::{Plan, Wait};
+use crate::group::spec::HealthGate;
 use crate::ids::ObjectKey;
 use crate::limits::HEALTH_EVERY;
-use crate::observed::Health;
-use crate::plan::{Plan, Wait};
-use crate::spec::HealthGate;
 use crate::state::GroupState;
 use crate::time::{Millis, Timestamp};
 

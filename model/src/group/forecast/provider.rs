@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::group::intent::{Intent, Task};
+use crate::group::observed::{Description, Health, HealthSample, Observed, Seen, View};
 use crate::ids::{ClusterId, Generation, GroupId, InstanceId, InstanceRef, IntentId, Slot};
-use crate::intent::{Intent, Task};
-use crate::observed::{Description, Health, HealthSample, Observed, Seen, View};
 use crate::state::{Occupied, TemplateRecord};
 use crate::tags::{self, Tags};
 use crate::time::Timestamp;

@@ -1,8 +1,8 @@
 //! Why a step is done, as the group and what was observed of it show.
 
 use super::step::Why;
+use crate::group::observed::Observed;
 use crate::ids::{InstanceRef, Slot};
-use crate::observed::Observed;
 use crate::state::{GroupState, Lifecycle, Verdict};
 
 /// Why a member makes room for another one.

@@ -8,16 +8,16 @@ use super::step::{Forecast, Verb, Why};
 use super::timeline::Timeline;
 use crate::answer::{Admission, Answer};
 use crate::command::{Actor, Change, Command, Manager};
+use crate::group::intent::{Intent, Outcome, Reason, Task};
+use crate::group::observed::Observed;
+use crate::group::plan::{Action, Plan, plan, see};
+use crate::group::report::{Fact, Report};
+use crate::group::spec::HealthGate;
+use crate::group::took::Took;
 use crate::ids::{GroupId, InstanceRef, IntentId, LogId, LogIndex, ObjectKey, RequestId, Slot, Term};
-use crate::intent::{Intent, Outcome, Reason, Task};
 use crate::limits::MOST_FORETOLD;
-use crate::observed::Observed;
-use crate::plan::{Action, Plan, plan, see};
-use crate::report::{Fact, Report};
-use crate::spec::HealthGate;
 use crate::state::{GroupState, Lifecycle, Member, Occupied, State, Verdict};
 use crate::time::{Millis, Timestamp};
-use crate::took::Took;
 
 /// How often in a row nothing may happen before it counts as rest: some evidence takes several listings.
 const IDLE_TURNS: usize = 6;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::step::{Step, Verb, Why};
+use crate::group::took::Took;
 use crate::ids::{InstanceRef, Slot};
 use crate::time::Millis;
-use crate::took::Took;
 
 #[derive(Default)]
 pub(super) struct Timeline {

@@ -1,8 +1,8 @@
 //! Whether a member serves. Ingresses, autoscalers and the handling of interruptions all go by this definition.
 
 use super::{Observed, Trouble};
+use crate::group::remediation::Asked;
 use crate::ids::InstanceRef;
-use crate::remediation::Asked;
 use crate::state::{GroupState, Occupied, Verdict};
 
 /// How far a member is from serving, by the latest evidence. During an [outage](Observed::outage) that evidence may be stale.

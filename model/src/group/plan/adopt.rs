@@ -13,13 +13,13 @@ use super::planner::Planner;
 use super::steps::Action;
 use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::intent::{Intent, Reason, Task};
+use crate::group::observed::{Backoff, Seen, View};
+use crate::group::report::Adoption;
+use crate::group::spec::Allocation;
 use crate::ids::{InstanceId, InstanceRef, IntentId, PluginName, Revision, Slot};
-use crate::intent::{Intent, Reason, Task};
 use crate::limits::{HEALTH_EVERY, LISTINGS_LAG};
 use crate::objects::owned;
-use crate::observed::{Backoff, Seen, View};
-use crate::report::Adoption;
-use crate::spec::Allocation;
 use crate::state::{GroupState, Lifecycle, Member, Occupied, Verdict};
 use crate::tags;
 

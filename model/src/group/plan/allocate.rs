@@ -6,9 +6,9 @@ use super::planner::{Planner, RunningMember};
 use super::steps::Action;
 use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::intent::Reason;
+use crate::group::remediation::Asked;
 use crate::ids::Slot;
-use crate::intent::Reason;
-use crate::remediation::Asked;
 use crate::state::Incarnation;
 
 impl<'a> Planner<'a> {

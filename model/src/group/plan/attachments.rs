@@ -6,7 +6,7 @@
 
 use super::planner::Planner;
 use crate::failpoints::{Protection, is_left_out};
-use crate::observed::View;
+use crate::group::observed::View;
 
 impl Planner<'_> {
     /// Reports a change of the group's `stop_first`. The plan that reports it replaces no member, because the limits change.

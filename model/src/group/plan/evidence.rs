@@ -13,9 +13,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::group::observed::{Absence, FirstLook, Observed, Seen, View};
 use crate::ids::{InstanceId, InstanceRef, OF_CHOICE, PluginName};
 use crate::limits::{LISTINGS_LAG, LONGEST_CALL, MANY, MOST_LOST, TAGS_OUT};
-use crate::observed::{Absence, FirstLook, Observed, Seen, View};
 use crate::plugin::PluginClass;
 use crate::state::{GroupState, Recorded};
 use crate::tags;

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use super::planner::{Planner, RunningMember};
 use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::observed::{Backoff, Health, InstanceState, RunStatus};
 use crate::ids::{InstanceRef, Slot};
 use crate::limits::{
     ASKED_AT_REST, ASKED_WHEN_ILL, HEALTH_AGREES, HEALTH_AT_REST, HEALTH_EVERY, LARGEST_ROUND,
     MAX_HEALTH_AGE, RECOVERY_CHECKS, RESTART_GRACE,
 };
-use crate::observed::{Backoff, Health, InstanceState, RunStatus};
 use crate::plugin::PluginClass;
 use crate::state::{Lifecycle, Verdict};
 use crate::time::{Millis, Timestamp};

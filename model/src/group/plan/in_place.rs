@@ -2,9 +2,9 @@
 
 use super::planner::{Planner, RunningMember};
 use super::waiting::Wait;
+use crate::group::observed::Backoff;
 use crate::ids::Revision;
 use crate::limits::{HEALTH_EVERY, LONGEST_CALL};
-use crate::observed::Backoff;
 
 impl<'a> Planner<'a> {
     /// Whether members of this template get the target's while they run; none until their flavor has said so. Nobody

@@ -6,9 +6,9 @@
 use super::planner::{Planner, RunningMember};
 use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::observed::Health;
+use crate::group::rollout::Phase;
 use crate::limits::{ASKED_WHEN_ILL, HEALTH_EVERY};
-use crate::observed::Health;
-use crate::rollout::Phase;
 use crate::time::{Millis, Timestamp};
 
 impl<'a> Planner<'a> {

@@ -6,9 +6,9 @@ use super::adopt::template_of;
 use super::steps::Plan;
 use super::waiting::Wait;
 use crate::command::{Settle, Stray, StrayFate, Strays};
+use crate::group::observed::Observed;
+use crate::group::spec::Allocation;
 use crate::ids::{GroupId, InstanceId, InstanceRef, PluginName, Revision, Slot};
-use crate::observed::Observed;
-use crate::spec::Allocation;
 use crate::state::{GroupState, Lifecycle, Member};
 use crate::tags;
 

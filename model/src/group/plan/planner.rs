@@ -6,12 +6,12 @@ use super::evidence;
 use super::steps::{Action, Plan};
 use super::taken::Taken;
 use super::waiting::Wait;
+use crate::group::intent::Reason;
+use crate::group::observed::{Backoff, FirstLook, Health, HealthSample, InstanceState, Observed, View};
+use crate::group::remediation::Mark;
+use crate::group::report::Creation;
 use crate::ids::{Generation, InstanceId, InstanceRef, LogIndex, PluginName, Revision, Slot};
-use crate::intent::Reason;
 use crate::limits::{CAPACITY_REFUSALS, HEALTH_EVERY, LARGEST_BATCH, MANY_GONE, MAX_DETOURS, MOST_OPEN};
-use crate::observed::{Backoff, FirstLook, Health, HealthSample, InstanceState, Observed, View};
-use crate::remediation::Mark;
-use crate::report::Creation;
 use crate::state::{GroupState, Lifecycle, Member, Occupied, Verdict};
 use crate::time::Timestamp;
 
@@ -68,7 +68,7 @@ pub(super) struct Planner<'a> {
     pub(super) observed: &'a Observed,
     pub(super) now: Timestamp,
     pub(super) plan: Plan,
-    /// The slots that the planner inspects, in order: see [`crate::awake`].
+    /// The slots that the planner inspects, in order: see [`crate::group::awake`].
     pub(super) awake: Vec<&'a Slot>,
     /// How many other slots have an idle member, and how many of those members are outdated.
     pub(super) resting: usize,

@@ -9,15 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::planner::{Planner, RunningMember};
 use super::waiting::Wait;
-use crate::awake::{Awake, AwakeSlot};
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::awake::{Awake, AwakeSlot};
+use crate::group::intent::Task;
+use crate::group::observed::View;
+use crate::group::remediation::Asked;
+use crate::group::spec::Healing;
 use crate::ids::{InstanceRef, IntentId, PluginName, Revision, Slot};
-use crate::intent::Task;
 use crate::limits::{HEALTH_EVERY, MANY_GONE};
 use crate::objects::owned;
-use crate::observed::View;
-use crate::remediation::Asked;
-use crate::spec::Healing;
 use crate::state::{Incarnation, Lifecycle, Verdict};
 
 /// How many consecutive listings must lack a resource or an entry.

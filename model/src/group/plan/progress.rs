@@ -6,12 +6,12 @@ use super::rollout::Census;
 use super::steps::Action;
 use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
+use crate::group::observed::{Backoff, Health, HealthSample};
+use crate::group::report::Finding;
+use crate::group::rollout::Phase;
+use crate::group::spec::{HealthGate, Windows};
 use crate::ids::{InstanceRef, Slot};
 use crate::limits::HEALTH_EVERY;
-use crate::observed::{Backoff, Health, HealthSample};
-use crate::report::Finding;
-use crate::rollout::Phase;
-use crate::spec::{HealthGate, Windows};
 use crate::state::{Member, Verdict};
 use crate::time::{Millis, Timestamp};
 

@@ -6,15 +6,15 @@ use std::collections::BTreeSet;
 use super::planner::{Planner, RunningMember};
 use super::steps::Action;
 use super::waiting::Wait;
-use crate::awake::in_line;
+use crate::group::awake::in_line;
+use crate::group::intent::{Reason, Task};
+use crate::group::observed::Health;
+use crate::group::remediation::Asked;
+use crate::group::report::Finding;
+use crate::group::rollout::Phase;
+use crate::group::spec::{Disruption, OnFailure};
 use crate::ids::{InstanceRef, Revision, Slot};
-use crate::intent::{Reason, Task};
 use crate::limits::{HEALTH_EVERY, LARGEST_ROUND, MANAGERS_REST, MOST_TRIES};
-use crate::observed::Health;
-use crate::remediation::Asked;
-use crate::report::Finding;
-use crate::rollout::Phase;
-use crate::spec::{Disruption, OnFailure};
 use crate::state::{Member, Occupied, Verdict};
 
 /// The progress of a rollout, counted from its members.

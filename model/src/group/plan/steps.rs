@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use super::anomaly::Anomaly;
 use super::waiting::Wait;
 use crate::ObjectKey;
+use crate::group::intent::{Outcome, Reason};
+use crate::group::report::Finding;
+use crate::group::report::{Adoption, Claim, Creation, Fact, Report};
 use crate::ids::{GroupId, InstanceId, InstanceRef, IntentId, PluginName, Revision, Slot, Term};
-use crate::intent::{Outcome, Reason};
 use crate::limits::{HEAVIEST_PART, LARGEST_BATCH};
-use crate::report::Finding;
-use crate::report::{Adoption, Claim, Creation, Fact, Report};
 use crate::time::Timestamp;
 
 /// The next steps for a group. Advice for one moment, never a program to be resumed.

@@ -25,18 +25,18 @@ use std::sync::Arc;
 
 use super::*;
 use crate::answer::{Admission, Answer, Denial};
-use crate::awake::checked;
 use crate::chance::seeded;
 use crate::command::{Change, Command, Declaration, Verb};
+use crate::group::awake::checked;
+use crate::group::intent::{Intent, Task};
+use crate::group::observed::{Description, HealthSample, InstanceState, Seen, Trouble, View};
+use crate::group::report::{Claim, Fact, Report};
+use crate::group::rollout::Phase;
+use crate::group::spec::{GroupSpec, HealthGate, Template, Updating};
 use crate::ids::{ClusterId, Generation, InstanceRef, LogId, LogIndex, RequestId};
-use crate::intent::{Intent, Task};
 use crate::limits::LONGEST_CALL;
-use crate::observed::{Description, HealthSample, InstanceState, Seen, Trouble, View};
 use crate::part::{Opaque, Part};
 use crate::plugin::{Guarantees, PluginClass};
-use crate::report::{Claim, Fact, Report};
-use crate::rollout::Phase;
-use crate::spec::{GroupSpec, HealthGate, Template, Updating};
 use crate::state::{Member, Occupied, State, Verdict};
 use crate::{
     Actor, GroupId, Health, InstanceId, IntentId, LogicalId, Millis, ObjectKey, Outcome, PluginName,

@@ -5,10 +5,10 @@
 
 use super::planner::Planner;
 use super::steps::Action;
+use crate::group::intent::{Reason, Task};
+use crate::group::observed::Backoff;
 use crate::ids::Slot;
-use crate::intent::{Reason, Task};
 use crate::limits::HEALTH_EVERY;
-use crate::observed::Backoff;
 use crate::state::Member;
 
 impl Planner<'_> {

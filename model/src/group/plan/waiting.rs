@@ -2,10 +2,10 @@
 
 mod message;
 
+use crate::group::observed::{InstanceState, RunStatus, Trouble};
+use crate::group::remediation::Breaker;
+use crate::group::rollout::{Cause, Phase};
 use crate::ids::{InstanceId, IntentId, PluginName, Slot};
-use crate::observed::{InstanceState, RunStatus, Trouble};
-use crate::remediation::Breaker;
-use crate::rollout::{Cause, Phase};
 use crate::time::{Millis, Timestamp};
 
 /// Why a group does not move on.

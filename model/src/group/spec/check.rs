@@ -409,7 +409,7 @@ impl GroupSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::Canary;
+    use crate::group::spec::Canary;
 
     #[test]
     fn an_allocation_is_a_size_or_names_and_says_all_that_is_wrong_with_it() {

@@ -1,10 +1,10 @@
 //! The status of single slots.
 
+use crate::group::observed::{Health, HealthSample, InstanceState, Observed, RunStatus};
+use crate::group::plan::{Plan, Wait};
+use crate::group::remediation::{Asked, Mark};
+use crate::group::spec::Allocation;
 use crate::ids::{Generation, InstanceId, Revision, Slot};
-use crate::observed::{Health, HealthSample, InstanceState, Observed, RunStatus};
-use crate::plan::{Plan, Wait};
-use crate::remediation::{Asked, Mark};
-use crate::spec::Allocation;
 use crate::state::{GroupState, Incarnation, Lifecycle, Member, Occupied, Verdict};
 use crate::time::Timestamp;
 

@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::access::secret::SecretName;
 use crate::answer::ObjectRefusal;
 use crate::objects::change::{ObjectReport, ReportedChanges};
 use crate::objects::{self, ObjectSpec};
-use crate::secret::SecretName;
 
 fn key(name: &str) -> ObjectKey {
     objects::key(name).expect("a key")

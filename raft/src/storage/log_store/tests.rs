@@ -4,10 +4,10 @@ use openraft::type_config::TypeConfigExt;
 use tempfile::TempDir;
 
 use super::*;
-use crate::divergence::Digests;
 use crate::machine::Machine;
-use crate::meta::{SCHEMA, prepare, put};
-use crate::store::Rocks;
+use crate::safety::divergence::Digests;
+use crate::storage::meta::{SCHEMA, prepare, put};
+use crate::storage::store::Rocks;
 use crate::types::Types;
 
 fn open_db(path: &std::path::Path) -> io::Result<Db> {

@@ -209,7 +209,7 @@ mod tests {
     use std::ops::ControlFlow;
 
     use super::*;
-    use crate::store::LOG;
+    use crate::storage::store::LOG;
 
     #[test]
     fn a_memory_disk_loses_a_suffix_of_what_was_not_synced_and_nothing_else() {

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::command::{StrayFate, Strays};
+use crate::group::observed::Backoff;
+use crate::group::report::{Fact, Report};
 use crate::limits::LARGEST_BATCH;
-use crate::observed::Backoff;
-use crate::report::{Fact, Report};
 use crate::state::Member;
 use crate::{Health, InstanceId, InstanceRef, Millis, ObjectKey, Outcome, PluginName, Refusal, Slot};
 

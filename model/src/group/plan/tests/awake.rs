@@ -1,11 +1,11 @@
 //! Plans and statuses that look at the slots that are awake, held against those that look at all, over random histories.
 
 use super::*;
-use crate::awake::Awake;
 use crate::command::{Machine, MemberOrder, Order, Steer};
-use crate::observed::{Backoff, RunStatus};
-use crate::spec::{Amount, Canary};
-use crate::status::{slots, status};
+use crate::group::awake::Awake;
+use crate::group::observed::{Backoff, RunStatus};
+use crate::group::spec::{Amount, Canary};
+use crate::group::status::{slots, status};
 
 type Chance<'a> = &'a mut dyn FnMut(u64) -> u64;
 

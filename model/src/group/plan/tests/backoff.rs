@@ -1,8 +1,8 @@
 //! What failed, when it is tried again, and when that is said.
 
 use super::*;
-use crate::observed::Backoff;
-use crate::status::{ConditionType, status};
+use crate::group::observed::Backoff;
+use crate::group::status::{ConditionType, status};
 
 #[test]
 fn another_template_does_not_wait_for_the_pause_of_the_one_that_it_replaces() {

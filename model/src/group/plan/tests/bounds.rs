@@ -4,10 +4,10 @@ use super::*;
 use crate::LogIndex;
 use crate::answer::{Denial, Refusal};
 use crate::command::{Machine, Manager, Program, Settle};
-use crate::intent::Reason;
+use crate::group::intent::Reason;
+use crate::group::observed::Backoff;
+use crate::group::report::{Claim, Report};
 use crate::limits::LONGEST_CALL;
-use crate::observed::Backoff;
-use crate::report::{Claim, Report};
 use crate::{Health, InstanceId, InstanceRef, IntentId, Millis, ObjectKey, Outcome, Revision, Slot};
 
 fn set(story: &mut Story, key: &str, value: &str) -> Answer {

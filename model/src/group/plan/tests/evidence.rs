@@ -1,8 +1,8 @@
 //! What a look proves about who is there, and what it does not.
 
 use super::*;
+use crate::group::report::{Fact, Report};
 use crate::limits::{MANY_GONE, UNPROMISED_LAG};
-use crate::report::{Fact, Report};
 use crate::{Health, Millis, ObjectKey, Outcome, Slot};
 
 #[test]

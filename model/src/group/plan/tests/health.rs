@@ -93,7 +93,7 @@ fn a_member_that_flapped_is_ready_again_when_it_has_stayed_healthy() {
         instance: instance.clone(),
         since,
     }])));
-    let flaps = crate::observed::Flaps { unhealthy_time: Millis::seconds(3600), episodes: 2 };
+    let flaps = crate::group::observed::Flaps { unhealthy_time: Millis::seconds(3600), episodes: 2 };
     let sample =
         HealthSample { streak: 9, flaps, ..HealthSample::after(None, Health::Healthy, String::new(), since) };
     story.observed.health.insert(instance, sample);
@@ -118,7 +118,7 @@ fn a_recovering_member_is_replaced_only_when_the_group_can_spare_it() {
     let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM);
     story.apply(Change::Report(report.with_facts(unhealthy)));
     let group = story.state.groups.get_mut(&web()).expect("the group exists");
-    Arc::make_mut(group).care.update(&a, |it| it.asked = Some(crate::remediation::Asked::Replace));
+    Arc::make_mut(group).care.update(&a, |it| it.asked = Some(crate::group::remediation::Asked::Replace));
     story.look();
     assert!(story.told().is_empty(), "{:?}", story.told());
     story.provider[0].2 = Health::Unhealthy;
@@ -170,8 +170,12 @@ fn the_status_of_many_stopped_members_has_the_breaker_and_announces_no_replaceme
     };
     story.states.extend(story.provider.iter().map(|it| (it.0.clone(), stopped.clone())));
     (0..3).for_each(|_| _ = story.step());
-    let status =
-        crate::status::status(&web(), story.group(), Some((&story.observed, &story.plan())), story.now);
+    let status = crate::group::status::status(
+        &web(),
+        story.group(),
+        Some((&story.observed, &story.plan())),
+        story.now,
+    );
     assert!(status.waits.iter().any(|it| matches!(it, Wait::Breaker { .. })), "{:?}", status.waits);
     assert!(status.waits.iter().all(|it| it.until().is_none()), "{:?}", status.waits);
 }
@@ -234,7 +238,7 @@ fn a_scarce_member_is_not_destroyed_while_the_provider_has_no_successor() {
         let mut story = Story::of(2).settles();
         story.provider[0].1.insert(tags::SCARCE.into(), is_scarce.to_string());
         make_due(&mut story, 0);
-        let refused = crate::observed::Backoff {
+        let refused = crate::group::observed::Backoff {
             since: story.now,
             failures: 9,
             capacity_refusals: 9,

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::command::{MemberOrder, Order};
-use crate::spec::Amount;
+use crate::group::spec::Amount;
 
 fn probed(image: &str, probe: u64, size: u32) -> GroupSpec {
     let mut spec = spec(image, Allocation::Size(size));

@@ -3,8 +3,8 @@
 
 use super::*;
 use crate::command::Steer;
-use crate::forecast::{Forecast, Step, Verb as Deed, Why, forecast};
-use crate::spec::{Amount, Canary};
+use crate::group::forecast::{Forecast, Step, Verb as Deed, Why, forecast};
+use crate::group::spec::{Amount, Canary};
 
 /// A group on its way from one spec to another.
 struct Trial {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::LogIndex;
-use crate::intent::Reason;
+use crate::group::intent::Reason;
 use crate::state::{Incarnation, Member, Occupied, Verdict};
 use crate::{Health, IntentId, Slot};
 

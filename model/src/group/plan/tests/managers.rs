@@ -1,8 +1,8 @@
 //! Groups whose members managers run on.
 
 use super::*;
+use crate::cluster::joining::JOIN_TOKEN;
 use crate::command::{Machine, Manager, MemberRole, Program};
-use crate::joining::JOIN_TOKEN;
 use crate::limits::{MANAGERS_REST, UNHEALTHY_FOR};
 
 fn managers(version: &str, allocation: Allocation) -> GroupSpec {

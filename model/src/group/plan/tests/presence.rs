@@ -1,8 +1,8 @@
 //! Members that lose their tags, stop, are missing for a while or come back, and instances that are half made.
 
 use super::*;
+use crate::group::observed::Unsure;
 use crate::limits::{NAMED_GONE, UNPROMISED_LAG};
-use crate::observed::Unsure;
 use crate::{InstanceRef, RunStatus};
 
 fn pets() -> Story {
@@ -396,9 +396,10 @@ fn a_member_that_does_not_run_is_not_ready_whatever_its_flavor_says() {
         ));
         let plan = story.plan();
         assert!(matches!(&plan.waits[..], [Wait::NotRunning { state: it, .. }] if *it == state), "{plan:?}");
-        let status = crate::status::status(&web(), story.group(), Some((&story.observed, &plan)), story.now);
+        let status =
+            crate::group::status::status(&web(), story.group(), Some((&story.observed, &plan)), story.now);
         assert!(!status.converged && status.ready == 1, "{status:?}");
-        let page = crate::status::slots(story.group(), Some((&story.observed, &plan)), None, 1);
+        let page = crate::group::status::slots(story.group(), Some((&story.observed, &plan)), None, 1);
         assert!(page.slots[0].message.contains("exit code 7"), "{status:?}");
         // It runs again.
         story.states.clear();
@@ -431,7 +432,7 @@ fn a_group_that_is_freed_settles_its_calls_first_and_makes_nothing_twice_when_it
     let key = ObjectKey::group(&web());
     assert_eq!(story.apply(Change::Object { key: key.clone(), verb: Verb::Release }), Answer::Done);
     assert_eq!(story.group().lifecycle, Lifecycle::Releasing);
-    let status = crate::status::status(&web(), story.group(), None, story.now);
+    let status = crate::group::status::status(&web(), story.group(), None, story.now);
     assert!(status.summary.contains("waiting for 3 plugin calls to finish"), "{}", status.summary);
     let mut declared = story.clone();
     // Whoever declares it again meanwhile has the calls that are under way.

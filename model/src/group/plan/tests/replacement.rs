@@ -1,7 +1,7 @@
 //! Slots that are taken over, in the midst of everything else that may happen.
 
 use super::*;
-use crate::report::Finding;
+use crate::group::report::Finding;
 
 /// What the next plan claims is granted, and nothing of it has come true yet.
 fn grant(story: &mut Story) -> Vec<IntentId> {
@@ -157,7 +157,7 @@ fn an_id_that_is_given_out_again_in_the_same_report_holds_no_second_slot() {
         instance: held.id.clone(),
         slot: Some(Slot::Ordinal(1)),
         template: Revision(1),
-        reason: crate::intent::Reason::Terminate,
+        reason: crate::group::intent::Reason::Terminate,
     };
     let claims = report(&story).with_claims([destroy, Claim::provision(Slot::Ordinal(2))]);
     let Answer::Admitted(answers) = story.apply(Change::Report(claims)) else { panic!("it is answered so") };
@@ -264,7 +264,7 @@ fn a_new_leader_does_not_report_the_instances_of_open_calls_as_not_ready() {
     let mut story = Story::of(5);
     grant(&mut story);
     let summary = |story: &Story| {
-        crate::status::status(&web(), story.group(), Some((&story.observed, &story.plan())), story.now)
+        crate::group::status::status(&web(), story.group(), Some((&story.observed, &story.plan())), story.now)
             .summary
     };
     assert_eq!(summary(&story), "5/5 being confirmed");

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Refusal;
-use crate::spec::SizeLimits;
+use crate::group::spec::SizeLimits;
 
 #[test]
 fn scaling_leaves_the_revisions_alone() {

@@ -12,11 +12,11 @@ mod trial;
 use super::*;
 use crate::answer::Refusal;
 use crate::command::Steer;
-use crate::intent::Reason;
+use crate::group::intent::Reason;
+use crate::group::observed::Backoff;
+use crate::group::rollout::{Cause, NoSteer};
+use crate::group::spec::{Amount, Canary, OnFailure};
 use crate::limits::{HEALTHY_WITHIN, PROGRESS_WITHIN};
-use crate::observed::Backoff;
-use crate::rollout::{Cause, NoSteer};
-use crate::spec::{Amount, Canary, OnFailure};
 
 #[test]
 fn a_new_template_makes_the_next_one_first_and_takes_the_old_when_it_is_healthy() {
@@ -198,7 +198,7 @@ fn a_rollout_keeps_its_limits_at_every_step_and_ends() {
             let group = story.group();
             assert!(story.provider.len() <= size as usize + may.surge, "{told}: too many");
             assert!(group.roster.ready() + may.unavailable >= size as usize, "{told}: too few are ready");
-            let shown = crate::status::status(&web(), group, None, story.now);
+            let shown = crate::group::status::status(&web(), group, None, story.now);
             assert_eq!(shown.ready, group.roster.ready(), "{told}: what is shown is what is so");
             if (group.phase == Phase::Succeeded { at: group.target }) && group.intents.is_empty() {
                 break;

@@ -1,10 +1,10 @@
 //! Groups on a selector, one of whose zones is unreachable or full.
 
 use super::*;
+use crate::group::observed::Backoff;
+use crate::group::spec::Amount;
+use crate::group::status::{SlotState, status};
 use crate::limits::{CAPACITY_REFUSALS, PROGRESS_WITHIN};
-use crate::observed::Backoff;
-use crate::spec::Amount;
-use crate::status::{SlotState, status};
 
 /// Three members in the zones `a`, `b` and `c`, after `a` has become unreachable.
 fn with_zone_a_down() -> Story {

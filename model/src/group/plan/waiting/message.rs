@@ -3,9 +3,9 @@
 use std::fmt;
 
 use super::Wait;
-use crate::observed::RunStatus;
-use crate::rollout::{Cause, Phase};
-use crate::spec::time_of_week;
+use crate::group::observed::RunStatus;
+use crate::group::rollout::{Cause, Phase};
+use crate::group::spec::time_of_week;
 
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

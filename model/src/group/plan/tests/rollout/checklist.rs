@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::command::{Manager, Program};
-use crate::plan::tests::laws::{Held, after_a_crash};
-use crate::report::Finding;
+use crate::group::plan::tests::laws::{Held, after_a_crash};
+use crate::group::report::Finding;
 
 #[test]
 fn nobody_else_is_replaced_while_a_new_member_that_was_proven_is_ill() {

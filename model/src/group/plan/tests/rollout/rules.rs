@@ -1,7 +1,7 @@
 //! Laws of every rollout, over small groups with all that they may ask for, whoever leads.
 
 use super::*;
-use crate::spec::{Window, Windows};
+use crate::group::spec::{Window, Windows};
 
 /// The slots that still have the member of before, alone: nobody has begun to replace it.
 fn untouched(group: &GroupState) -> BTreeSet<Slot> {

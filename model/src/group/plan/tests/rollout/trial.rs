@@ -1,7 +1,7 @@
 //! The stable template serves healing and scaling until the target is proven, and returning to it is a rollback.
 
 use super::*;
-use crate::report::Finding;
+use crate::group::report::Finding;
 
 fn manual_canary() -> Updating {
     Updating { canary: Some(Canary { count: 1, bake: Millis(0), manual: true }), ..Updating::default() }
