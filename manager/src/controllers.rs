@@ -10,6 +10,7 @@ pub(crate) mod controller;
 mod enrollment;
 mod gc;
 mod group;
+pub(crate) mod image_watch;
 mod ingress;
 mod inherited;
 mod inventory;

@@ -10,7 +10,7 @@ mod external_grpc;
 mod flavor;
 mod forward;
 mod group;
-mod image_watch;
+mod image_commits;
 mod instances;
 mod legacy;
 mod logs;

@@ -139,7 +139,7 @@ async fn lead(term: Term, parts: Parts, service: Service, bootstrap: Option<Comm
         members.retire(term, &assessments),
         tell_duplicates(term, &replica, &clock, &me),
         keys::rotate(replica.clone(), clock.clone(), term),
-        service.watch_images(),
+        service.image_watch().run(),
         controllers::run(term, replica.clone(), world, assessments.clone(), clock.clone(), gate),
     );
 }

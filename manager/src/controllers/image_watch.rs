@@ -11,18 +11,20 @@ use std::time::Duration;
 
 use api::Error;
 use futures_util::future::join_all;
-use model::command::Origin;
 use model::plan::Wait;
 use model::state::Lifecycle;
-use model::{Actor, Change, GroupId, GroupSpec, GroupState, RequestId, State};
+use model::{Actor, Change, GroupId, GroupSpec, GroupState, State};
+use raft::Replica;
+use tokio::sync::watch;
 
-use super::Service;
-use super::changes::ChangeSet;
-use super::changes::groups::MAX_CONCURRENT_VALIDATIONS;
+use super::shared::Assessments;
+use crate::plugins::Plugins;
 use decision::{ACTOR, BootImage, Decision, Step};
 
 /// A check of an unchanged image costs the plugin one `stat` or one small request for each file.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Each check takes a connection to its plugin.
+const MAX_CONCURRENT_CHECKS: usize = 128;
 
 /// The variable with this prefix and a group's name lists the digests that were rolled back. The group's history is too short to
 /// remember them.
@@ -37,9 +39,32 @@ struct Watch {
     warning: Option<String>,
 }
 
-impl Service {
+/// How the watch changes the state. A commit passes the same checks as an operator's.
+pub(crate) trait Commits: Sync {
+    fn store(&self, by: Actor, change: Change) -> impl Future<Output = Result<(), Error>> + Send;
+
+    /// Fails with a conflict if the group has changed since `base`.
+    fn commit_spec(
+        &self,
+        by: Actor,
+        base: &GroupState,
+        spec: &GroupSpec,
+        note: String,
+    ) -> impl Future<Output = Result<(), Error>> + Send;
+}
+
+pub(crate) struct ImageWatch<C> {
+    pub(crate) commits: C,
+    pub(crate) replica: Replica,
+    pub(crate) world: Arc<Plugins>,
+    pub(crate) assessments: Assessments,
+    /// Why the watch of each group starts no rollout.
+    pub(crate) warnings: watch::Sender<BTreeMap<GroupId, String>>,
+}
+
+impl<C: Commits> ImageWatch<C> {
     /// Runs until the future is dropped.
-    pub(crate) async fn watch_images(self) {
+    pub(crate) async fn run(self) {
         let (mut watches, mut before) = (BTreeMap::<GroupId, Watch>::new(), Arc::new(State::default()));
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -52,11 +77,11 @@ impl Service {
                 }
             }
             self.remove_unused_variables(&state).await;
-            for batch in Vec::from_iter(&mut watches).chunks_mut(MAX_CONCURRENT_VALIDATIONS) {
+            for batch in Vec::from_iter(&mut watches).chunks_mut(MAX_CONCURRENT_CHECKS) {
                 join_all(batch.iter_mut().map(|(id, watch)| self.check_and_log(id, watch))).await;
             }
             let warnings = watches.iter().filter_map(|(id, it)| Some((id.clone(), it.warning.clone()?)));
-            self.image_warnings.send_replace(warnings.collect());
+            self.warnings.send_replace(warnings.collect());
             before = state;
         }
     }
@@ -135,7 +160,7 @@ impl Service {
             } else {
                 Change::SetVariable { key, value }
             };
-            self.propose(RequestId(raft::unique()), &Actor(ACTOR.to_owned()), change).await?;
+            self.commits.store(Actor(ACTOR.to_owned()), change).await?;
         }
         Ok(digests)
     }
@@ -145,9 +170,7 @@ impl Service {
         let groups: Vec<&str> = keys.map_while(|key| key.strip_prefix(VARIABLE_PREFIX)).collect();
         for group in groups.into_iter().filter(|it| state.group(&(*it).into()).is_none()) {
             let change = Change::RemoveVariable { key: format!("{VARIABLE_PREFIX}{group}") };
-            if let Err(error) =
-                self.propose(RequestId(raft::unique()), &Actor(ACTOR.to_owned()), change).await
-            {
+            if let Err(error) = self.commits.store(Actor(ACTOR.to_owned()), change).await {
                 tracing::debug!(
                     group,
                     error = error.what,
@@ -172,10 +195,11 @@ impl Service {
 
     /// The plugins may take seconds, and a resize or a pause in that time must not be undone. The next check tries again.
     async fn commit_image(&self, group: &GroupState, spec: &GroupSpec, digest: &str) -> Result<bool, Error> {
-        let origin = Origin { note: format!("the boot image changed to {digest}"), apply_set: String::new() };
-        let if_version = Some((spec.id.clone(), group.version()));
-        let set = ChangeSet { origin, if_version, ..ChangeSet::of_group(spec, group.revision, Vec::new()) };
-        match self.apply_changes(set, &Actor(ACTOR.to_owned())).await {
+        match self
+            .commits
+            .commit_spec(Actor(ACTOR.to_owned()), group, spec, format!("the boot image changed to {digest}"))
+            .await
+        {
             Err(error) if error.code == api::Code::Conflict => return Ok(false),
             other => other?,
         };
