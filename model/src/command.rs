@@ -174,10 +174,9 @@ pub enum Change {
     FinishPrune {
         id: LogIndex,
     },
-    /// Record whether a plugin declares that the instances of one of its types hold data.
-    SetDataType {
+    /// Record that a type holds data. That is never taken back, because another manager may run an older version of the plugin.
+    AddDataType {
         plugin: PluginName,
-        holds_data: bool,
     },
     /// Make all of these changes, or none if the group has another version.
     IfVersion {
@@ -299,7 +298,7 @@ impl Change {
             Change::Object { key, verb: Verb::Pause | Verb::Resume } if key.as_group().is_none() => 4,
             Change::SetProtection { .. } | Change::DecideRollout { .. } => 4,
             Change::Object { key, verb } => key.as_group().map_or(3, |_| verb.level()),
-            Change::SetDataType { .. } | Change::IfVersion { .. } => 4,
+            Change::AddDataType { .. } | Change::IfVersion { .. } => 4,
             Change::ReportObject(it) if it.changes.needs_level_4() => 4,
             Change::Member(it) if it.order == Order::ConfirmLoss => 4,
             Change::DeclareObjects { objects, groups, renames, .. }

@@ -44,7 +44,7 @@ mod trial;
 
 use std::sync::Arc;
 
-use context::Context;
+use context::{Context, accepted};
 use imbl::{OrdMap, OrdSet, Vector};
 
 use crate::ObjectKey;
@@ -178,7 +178,7 @@ impl State {
             Change::Join { manager, token } => self.join(context, manager, token.as_ref()),
             // An import can be refused after its group was stored.
             Change::Declare { items } if items.iter().any(|it| !it.imports.is_empty()) => {
-                self.atomically(context, |it, context| objects::accepted(it.declare(context, items)))
+                self.atomically(context, |it, context| accepted(it.declare(context, items)))
             }
             Change::Declare { items } => self.declare(context, items),
             Change::Object { key, verb: verb @ (Verb::Destroy | Verb::Release) }
@@ -193,12 +193,10 @@ impl State {
             {
                 self.set_paused(context, key, *verb)
             }
-            Change::SetDataType { plugin, holds_data } => self.set_data_type(plugin, *holds_data),
+            Change::AddDataType { plugin } => self.add_data_type(plugin),
             Change::IfVersion { group, version, changes } => self.atomically(context, |it, context| {
                 it.check_version(group, *version)?;
-                changes
-                    .iter()
-                    .try_fold(Answer::Done, |_, change| objects::accepted(it.change(context, change)))
+                changes.iter().try_fold(Answer::Done, |_, change| accepted(it.change(context, change)))
             }),
             Change::SetProtection { key, protected } => {
                 self.set_protected(context, key, *protected).unwrap_or_else(Answer::Refused)

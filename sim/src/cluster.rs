@@ -191,6 +191,8 @@ impl Cluster {
                 it.begin_anew(&backup.state, Vec::new(), last, backup.state.lineages.now + 1, None, me)
             })
             .expect("a disk in memory can be written");
+        // This releases the disk, as the end of `infrakit restore` does.
+        disk.cut_power(|_| 0);
         self.net = Net::of(vec![disk.clone()]);
         self.nodes = vec![Node { disk, lifecycle: 0, running: None, copy: None, is_out: false }];
         self.start(0).await;

@@ -109,10 +109,20 @@ impl EnrollmentController {
         };
         let mut tags = self.spec.labels.clone();
         tags.insert("infrakit.enrollment.sourceID".to_owned(), key.to_owned());
-        tags.insert("infrakit.enrollment.name".to_owned(), owner.name.to_string());
+        tags.insert(owned::ENROLLMENT_TAG.to_owned(), owner.name.to_string());
         let extras = Opaque::from_json(reference::inert(&json!({"Tags": tags}).to_string()));
         Ok(owned::group(owned::group_id(owner, key), 1, &self.spec.plugin, properties, extras))
     }
+}
+
+/// The entry's spec with the current name of its enrollment, if it has a former one.
+fn with_name_of(owner: &ObjectKey, entry: &GroupState) -> Option<GroupSpec> {
+    let template =
+        Some(&entry.spec.template).filter(|_| !entry.inherited.is_empty() && entry.intents.is_empty())?;
+    let (mut extras, mut spec) = (owned::extras_of(template), (*entry.spec).clone());
+    extras["Tags"][owned::ENROLLMENT_TAG] = (*owner.name).into();
+    spec.template.flavor.properties = Opaque::from_json(reference::inert(&extras.to_string()));
+    Some(spec).filter(|it| it.template != *template)
 }
 
 /// The groups that are being pruned, and whose members still have entries. They serve until their successors do.
@@ -219,6 +229,9 @@ impl<W: World> Controller<W> for EnrollmentController {
                     Err(why) => item = Progress::Stalled.of(key, why),
                 },
                 (Some(member), Some(view)) => {
+                    changes.amend.extend(
+                        with_name_of(&owner, &view.state).filter(|_| changes.amend.len() < MAX_CHANGES),
+                    );
                     let mut current = self.record(member, context.state.level);
                     let follows = !is_left_out(Protection::EntryFollows);
                     match recorded.as_ref().filter(|it| follows && it.is_outdated_by(&current)) {

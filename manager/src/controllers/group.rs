@@ -317,6 +317,14 @@ impl<W: World> Reconciler<W> {
                     let mut view =
                         known.map_or_else(|| View::of(&listing, scope), |it| it.next(&listing, scope));
                     view.guarantees = published.state.guarantees(&plugin, view.guarantees);
+                    if plugin == *group.plugin_of(group.target) {
+                        let is_gone = group.is_restored
+                            && view.seen.is_empty()
+                            && group.members().any(|it| it.plugin == plugin);
+                        self.observed.newer_group = is_gone
+                            .then(|| listing.instance_of_newer_group(&published.state.groups, scope))
+                            .flatten();
+                    }
                     let before = known.cloned();
                     model::plan::see(&mut self.observed, &plugin, Arc::new(view), group);
                     before.into_iter().for_each(|it| self.remember_missing(&plugin, &it, group));

@@ -47,7 +47,10 @@ impl Retagger {
                 let Some(item) = items.get(&instance.id).filter(|it| !it.is_unreadable()) else { continue };
                 let tags = tags_of(group, instance);
                 // A restored group must see a rename that its backup lacks.
-                let is_unknown = |name: &str| state.group(&name.into()).is_none();
+                let is_unknown = |name: &str| {
+                    state.group(&name.into()).is_none()
+                        && state.tombstones.iter().all(|it| it.group.as_str() != name)
+                };
                 if group.is_restored && item.tags.get(tags::GROUP).is_some_and(is_unknown)
                     || tags.iter().all(|(key, it)| item.tags.get(key) == Some(it))
                 {

@@ -74,10 +74,10 @@ impl<W> ObserverDeps<W> {
     /// This precedes the listing's publication, so that no member becomes ready before its data is guarded.
     async fn record_data_type(&self, plugin: &PluginName, holds_data: bool) {
         let state = self.replica.published().state;
-        if state.level < 4 || state.data_types.contains(plugin) == holds_data {
+        if state.level < 4 || !holds_data || state.data_types.contains(plugin) {
             return;
         }
-        let change = Change::SetDataType { plugin: plugin.clone(), holds_data };
+        let change = Change::AddDataType { plugin: plugin.clone() };
         let command = Command {
             id: RequestId(raft::unique()),
             by: Actor("leader".into()),
@@ -85,7 +85,7 @@ impl<W> ObserverDeps<W> {
             change,
         };
         if let Err(error) = self.lease.propose(&command).await {
-            tracing::debug!(%plugin, %error, "cannot record whether the type holds data until the next listing");
+            tracing::debug!(%plugin, %error, "cannot record that the type holds data until the next listing");
         }
     }
 }

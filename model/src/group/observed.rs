@@ -40,6 +40,9 @@ pub struct Observed {
     pub troubles: BTreeMap<PluginName, Trouble>,
     /// A plugin with members whose first listing by this leader has not ended yet.
     pub awaited_listing: Option<PluginName>,
+    /// Set for a restored group of which nothing is listed: an instance of a group that is newer than the backup, and may have taken
+    /// this group's place.
+    pub newer_group: Option<crate::ids::InstanceId>,
     /// When a zone was last listed again after an outage.
     pub outage_ended_at: Timestamp,
     /// Members that count only after a health check: their zone is back from an outage, or this leader has taken them over

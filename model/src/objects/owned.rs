@@ -16,6 +16,7 @@ pub const NO_FLAVOR: &str = "no flavor";
 /// The tags with which Docker's InfraKit named the object and the entry of an instance.
 pub const COLLECTION_TAG: &str = "infrakit_collection";
 pub const ENTRY_TAG: &str = "infrakit_instance";
+pub const ENROLLMENT_TAG: &str = "infrakit.enrollment.name";
 
 /// `KIND.NAME.PART`, or `KIND.NAME` without a part. A name that is too long, invalid or ambiguous ends in a digest.
 pub fn group_id(owner: &ObjectKey, part: &str) -> GroupId {
@@ -82,14 +83,17 @@ pub fn name_tags(template: &Template) -> Tags {
     }
     let extras = extras_of(template);
     let tag = |key: &str| Some((key.to_owned(), extras["Tags"][key].as_str()?.to_owned()));
-    [COLLECTION_TAG, ENTRY_TAG].into_iter().filter_map(tag).collect()
+    [COLLECTION_TAG, ENTRY_TAG, ENROLLMENT_TAG].into_iter().filter_map(tag).collect()
 }
 
 /// Whether two owned templates are equal apart from the names of their objects and entries.
 pub fn differ_only_in_names(one: &Template, other: &Template) -> bool {
     let nameless = |it: &Template| {
         let mut extras = extras_of(it);
-        extras["Pool"].take();
+        // `.Key` has the pool's name.
+        if [&it.instance, &it.flavor].iter().all(|it| !it.properties.as_json().contains(".Key")) {
+            extras["Pool"].take();
+        }
         extras["Tags"][COLLECTION_TAG].take();
         extras["Tags"][ENTRY_TAG].take();
         extras

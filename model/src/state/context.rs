@@ -1,5 +1,6 @@
 //! Where a command stands, for the functions that apply it.
 
+use crate::answer::{Answer, Refusal};
 use crate::command::Actor;
 use crate::event::{Event, Kind, Sentence};
 use crate::ids::{GroupId, LogId};
@@ -29,5 +30,12 @@ impl Context<'_> {
             message: text,
             about,
         });
+    }
+}
+
+pub(super) fn accepted(answer: Answer) -> Result<Answer, Refusal> {
+    match answer {
+        Answer::Refused(refusal) => Err(refusal),
+        other => Ok(other),
     }
 }

@@ -98,11 +98,8 @@ impl State {
         }
     }
 
-    pub(super) fn set_data_type(&mut self, plugin: &PluginName, holds_data: bool) -> Answer {
-        match holds_data {
-            true => self.data_types.insert(plugin.clone()),
-            false => self.data_types.remove(plugin),
-        };
+    pub(super) fn add_data_type(&mut self, plugin: &PluginName) -> Answer {
+        self.data_types.insert(plugin.clone());
         for id in Vec::from_iter(self.groups.keys().cloned()) {
             self.guard_data(&id, false, true);
         }

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::State;
-use super::context::Context;
+use super::context::{Context, accepted};
 use super::group::Lifecycle;
 use super::object_state::ObjectState;
-use super::objects::{accepted, not_found};
+use super::objects::not_found;
 use super::records::Prune;
 use crate::answer::{Answer, Refusal};
 use crate::command::{Change, Verb};

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use super::State;
-use super::context::Context;
+use super::context::{Context, accepted};
 use super::group::GroupState;
-use super::objects::accepted;
 use crate::answer::{ObjectRefusal, Refusal};
 use crate::command::{MemberOrder, Order};
 use crate::group::remediation::Asked;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::State;
-use super::context::Context;
+use super::context::{Context, accepted};
 use super::group::{Lifecycle, TemplateRecord};
 use super::object_state::ObjectState;
 use crate::access::secret;
@@ -13,6 +13,7 @@ use crate::event::Kind;
 use crate::ids::{GroupId, ObjectKey, Revision};
 use crate::limits::MAX_OBJECTS;
 use crate::objects::change::{GroupResize, ObjectDeclaration, ObjectReport, PruneRequest};
+use crate::objects::owned;
 use crate::objects::takeover::{Import, Renames};
 
 impl State {
@@ -204,8 +205,13 @@ impl State {
             // The template keeps its key, so no member becomes outdated.
             let record =
                 TemplateRecord { template: spec.template.clone(), hash: spec.template.fingerprint() };
+            let hashes = [(group.template().hash.clone(), record.hash.clone())];
             group.templates.insert(group.target, Arc::new(record));
             Arc::make_mut(&mut group.spec).template = spec.template.clone();
+            // Only the instances of a pool can be backends.
+            if spec.id == owned::group_id(key, "") {
+                self.update_users(&Renames::default(), &[(spec.id.clone(), hashes.into())].into());
+            }
         }
         for group in changes.destroy.iter().filter(|it| object.owned.contains(*it)) {
             self.check_may_destroy(&object, group)?;
@@ -252,13 +258,6 @@ impl State {
             self.remove_object(context, key, "deleted");
         }
         Ok(Answer::Done)
-    }
-}
-
-pub(super) fn accepted(answer: Answer) -> Result<Answer, Refusal> {
-    match answer {
-        Answer::Refused(refusal) => Err(refusal),
-        other => Ok(other),
     }
 }
 

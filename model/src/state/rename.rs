@@ -10,14 +10,18 @@ use super::State;
 use super::context::Context;
 use super::group::{GroupState, TemplateRecord};
 use super::objects::not_found;
+use super::relations::is_leaving;
 use crate::answer::{ObjectRefusal, Refusal};
 use crate::command::{Actor, Declaration};
 use crate::event::Kind;
 use crate::failpoints::{Protection, is_left_out};
 use crate::group::spec::GroupSpec;
-use crate::ids::{GroupId, LogId, LogIndex, ObjectKey, Revision};
+use crate::ids::{Generation, GroupId, LogId, LogIndex, ObjectKey, Revision};
 use crate::objects::takeover::Renames;
 use crate::objects::{Target, owned};
+
+/// How many generations a new group with the old name skips. The Swarm flavor removes the nodes of a slot's recent generations.
+const GENERATION_GAP: u32 = 100;
 
 impl State {
     /// The state that the specs of an apply are compared with. `index` is that of the last applied entry.
@@ -73,7 +77,7 @@ impl State {
 
     /// Keeps the records of ingresses and autoscalers valid. Only their controllers can find the name of a group in a record, but a
     /// fingerprint is unambiguous in any format.
-    fn update_users(&mut self, renames: &Renames, fingerprints: &BTreeMap<GroupId, Fingerprints>) {
+    pub(super) fn update_users(&mut self, renames: &Renames, fingerprints: &BTreeMap<GroupId, Fingerprints>) {
         let group_of = |key: &ObjectKey| key.as_group().unwrap_or_else(|| owned::group_id(key, ""));
         for (key, stored) in self.objects.clone() {
             let mut object = (*stored).clone();
@@ -116,6 +120,10 @@ impl State {
             }
         }
         owned.iter().for_each(|it| drop(self.owners.remove(it)));
+        let import = |part: &String| {
+            Some((owned::group_id(to, part), object.imports.get(&owned::group_id(from, part))?.clone()))
+        };
+        object.imports = object.spec.relations.provides.iter().filter_map(import).collect();
         Arc::make_mut(&mut object.spec).key = to.clone();
         for revision in Vec::from_iter(object.history.keys().copied()) {
             Arc::make_mut(&mut object.history[&revision].spec).key = to.clone();
@@ -150,9 +158,15 @@ impl State {
         let Some(record) = source.records.get(&old).filter(|_| self.groups.contains_key(&old_group)) else {
             return Ok(());
         };
+        if is_leaving(&self.groups[&old_group])
+            || source.records.keys().any(|it| it.starts_with(&format!("{old}/")))
+        {
+            return Err(ObjectRefusal::Conflict
+                .because(format!("{from} cannot be renamed while it is being replaced or destroyed")));
+        }
         self.rename_group(context, &old_group, &new_group, Some(&to.key))?;
         if let Some(group) = self.groups.get_mut(&new_group).map(Arc::make_mut) {
-            (group.paused, group.is_restored) = (heir.paused.clone(), false);
+            (group.paused, group.is_restored) = (group.paused.take().or(heir.paused.clone()), false);
         }
         let source = Arc::make_mut(&mut self.objects[&from.key]);
         source.records.remove(&old);
@@ -184,7 +198,13 @@ impl State {
         }
         group.inherit_instances()?;
         let used = group.roster.values().map(|it| it.generation).fold(group.reserved_generations, Ord::max);
-        self.add_tombstone(context, &GroupState { reserved_generations: used, ..group.clone() });
+        self.add_tombstone(
+            context,
+            &GroupState {
+                reserved_generations: Generation(used.0.saturating_add(GENERATION_GAP)),
+                ..group.clone()
+            },
+        );
         if let Some(earlier) = self.take_tombstone(to) {
             group.reserved_generations = group.reserved_generations.max(earlier.reserved_generations);
         }
@@ -237,7 +257,7 @@ impl State {
 }
 
 /// The new fingerprints by the old ones.
-type Fingerprints = BTreeMap<String, String>;
+pub(super) type Fingerprints = BTreeMap<String, String>;
 
 impl GroupState {
     /// The group with the new names in all its templates. `None` if they have no old name.
@@ -274,9 +294,9 @@ impl GroupState {
 
     /// An open call still has the old names, and the instance that it creates would not be found under the new ones.
     fn inherit_instances(&mut self) -> Result<(), Refusal> {
-        if !self.intents.is_empty() {
+        if !self.intents.is_empty() || self.declared_again.is_some() && self.present() < self.desired() {
             return Err(ObjectRefusal::Conflict.because(format!(
-                "a rename affects group/{}, which is creating or destroying instances; try again when that has ended, or pause it first",
+                "a rename affects group/{}, which is creating, adopting or destroying instances; try again when that has ended, or pause it first",
                 self.spec.id
             )));
         }

@@ -94,9 +94,7 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
         Change::DeleteObjects { keys, orphan } => {
             Wire::DeleteObjects(pb::DeleteObjects { keys: keys.iter().map(key).collect(), orphan: *orphan })
         }
-        Change::SetDataType { plugin, holds_data } => {
-            Wire::SetDataType(pb::SetDataType { plugin: plugin.to_string(), holds_data: *holds_data })
-        }
+        Change::AddDataType { plugin } => Wire::AddDataType(plugin.to_string()),
         Change::IfVersion { group, version, changes } => Wire::IfVersion(pb::IfVersion {
             group: group.to_string(),
             revision: version.revision.0,
@@ -256,7 +254,7 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
             keys: it.keys.into_iter().map(|it| from_key(Some(it))).collect::<Result<_, _>>()?,
             orphan: it.orphan,
         },
-        Wire::SetDataType(it) => Change::SetDataType { plugin: it.plugin.into(), holds_data: it.holds_data },
+        Wire::AddDataType(plugin) => Change::AddDataType { plugin: plugin.into() },
         Wire::IfVersion(it) => Change::IfVersion {
             group: it.group.into(),
             version: GroupVersion { revision: Revision(it.revision), size: it.size, is_paused: it.is_paused },

@@ -15,7 +15,9 @@ properties:
 "#;
 
 fn changes(cluster: &Cluster, call: &str) -> Vec<String> {
-    cluster.history().0.into_iter().filter(|it| it.call == call).map(|it| it.group).collect()
+    // A predecessor may have got the tag of its own group before it was destroyed.
+    let resource = |group: String| group.split("1-").next().unwrap_or_default().to_owned();
+    cluster.history().0.into_iter().filter(|it| it.call == call).map(|it| resource(it.group)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]

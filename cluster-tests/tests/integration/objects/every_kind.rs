@@ -65,7 +65,7 @@ async fn each_kind_works_with_each_generic_command() {
             (0, "protect NAME", "is on"),
             (6, "delete NAME --yes", "deletion protection"),
             (0, "unprotect NAME", "is off"),
-            (0, "get NAME -o json", r#""type": "Converged""#),
+            (0, "get NAME -o json", r#""type":"Converged""#),
         ] {
             check(code, line, "", expected);
         }

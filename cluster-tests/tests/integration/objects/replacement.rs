@@ -22,6 +22,8 @@ async fn a_predecessor_stays_until_its_dependents_have_moved_and_returns_with_an
     assert!(run(&cluster, 0, "apply -", &spec(2)).contains("creating the new one first"));
     until_shown(&cluster, "resource/base", "waiting for `subnet` to be replaced first").await;
     assert_eq!(ids(&cluster).await.len(), 3);
+    let renamed = spec(2).replace("vpc", "lan").replace("lan: {", "lan: {RenamedFrom: vpc, ");
+    assert_refused(&cluster, 5, "apply -", &renamed, "while it is being replaced");
     run(&cluster, 0, "rollout undo resource/base --wait --timeout 120s", "");
     assert_eq!(ids(&cluster).await, before);
 

@@ -108,3 +108,49 @@ async fn imported_instances_are_kept_and_then_managed() {
     run(&cluster, 0, "delete group/web resource/base --yes --wait", "");
     assert_eq!(ids(&cluster).await, []);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_that_still_waits_survives_renames() {
+    let cluster = Cluster::of(1).await;
+    let disk = create_by_hand(&cluster, "disk").await;
+    let spec = |name, part, more| {
+        object("resource", name, &format!("{{{part}: {{plugin: simulator/disk, Import: '{disk}'{more}}}}}"))
+    };
+    apply(&cluster, &object("resource", "base", "{n: {plugin: simulator/net}}"));
+    run(&cluster, 0, "pause resource/base", "");
+    for text in [
+        spec("base", "v", ""),
+        spec("core, renamedFrom: base", "v", ""),
+        spec("core", "w", ", RenamedFrom: v"),
+    ] {
+        assert!(run(&cluster, 0, "apply -", &text).contains(&format!("import {disk}")), "{text}");
+    }
+    run(&cluster, 0, "resume resource/core", "");
+    run(&cluster, 0, "rollout status resource/core --wait", "");
+    assert_eq!(ids(&cluster).await, [disk]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pool_whose_instances_depend_on_its_name_is_replaced_by_a_rename() {
+    let cluster = Cluster::of(1).await;
+    let pool =
+        |name| object("pool", name, "{plugin: simulator/disk, count: 1, properties: {name: '{{ .Key }}'}}");
+    apply(&cluster, &pool("a"));
+    assert_refused(&cluster, 6, "apply -", &pool("b, renamedFrom: a"), "destroys the data");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renamed_enrollment_takes_its_entries_back_after_a_deletion() {
+    let cluster = Cluster::of(1).await;
+    let spec = |name| object("enrollment", name, "{List: [{ID: a}], Instance: {Plugin: simulator/net}}");
+    apply(&cluster, &spec("old"));
+    let before = ids(&cluster).await;
+    apply(&cluster, &spec("new, renamedFrom: old"));
+    let is_tagged = async || {
+        (instances(&cluster, "net").await[0].tags["infrakit.enrollment.name"] == "new").then_some(())
+    };
+    until("the entry has the new name", is_tagged).await;
+    run(&cluster, 0, "delete enrollment/new --yes --wait", "");
+    apply(&cluster, &spec("new"));
+    assert_eq!(ids(&cluster).await, before);
+}

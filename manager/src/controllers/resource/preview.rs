@@ -57,7 +57,8 @@ pub(super) async fn of<W: World>(new: &Resources, proposal: &Proposal<'_, W>) ->
                 preview
                     .actions
                     .push(format!("return {name} to its previous instance, and destroy the new one"));
-                preview.data_loss.extend(held_data.then(|| name.to_owned()));
+                renewed.insert(name);
+                check_replacement(name, resource, held_data, proposal, &mut preview);
             }
             Some(current) => {
                 let method = match (proposal.world, &group) {

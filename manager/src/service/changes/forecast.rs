@@ -8,14 +8,17 @@ use model::command::Declaration;
 use model::forecast::{Step, Verb, Why, forecast};
 use model::observed::{ListingHistory, Scope, View};
 use model::{
-    Allocation, Change, GroupId, GroupSpec, InstanceRef, LogIndex, Observed, Revision, Slot, Spec, State,
-    Timestamp,
+    Allocation, Change, GroupId, GroupSpec, InstanceRef, Listing, LogIndex, Observed, PluginName, Revision,
+    Slot, Spec, State, Timestamp,
 };
 use raft::{Published, Role};
 
 use crate::lease::Lease;
 use crate::service::Service;
 use crate::world::World;
+
+/// The listings of one plan, so that its new groups share them. `None` is one that has failed.
+pub(super) type Listings = BTreeMap<PluginName, Option<Listing>>;
 
 impl Service {
     /// The plans of groups that `check_groups` has accepted. `written` has their specs as they were sent.
@@ -26,9 +29,9 @@ impl Service {
         written: Vec<Option<pb::Spec>>,
         asks_plugins: bool,
     ) -> Result<pb::PlanReply, Error> {
-        let mut planned = Vec::new();
+        let (mut planned, mut listings) = (Vec::new(), Listings::new());
         for ((item, why), written) in items.iter().zip(not_validated).zip(written) {
-            let observed = self.seen(published, item).await?;
+            let observed = self.seen(published, item, &mut listings).await?;
             let warnings = match why {
                 None => self.changed_scripts(&published.state, item, &observed).await,
                 Some(_) => Vec::new(),
@@ -51,7 +54,12 @@ impl Service {
     /// reconciler for the group yet. So instances of an earlier cluster are shown before anything is done with them.
     ///
     /// `Unavailable` in the first moment of a cluster or of a leader: a plan would make again what is there.
-    pub(crate) async fn seen(&self, published: &Published, item: &Declaration) -> Result<Observed, Error> {
+    pub(super) async fn seen(
+        &self,
+        published: &Published,
+        item: &Declaration,
+        listings: &mut Listings,
+    ) -> Result<Observed, Error> {
         let Spec::Group(spec) = &item.spec;
         let id = &spec.id;
         let state = &published.state;
@@ -65,15 +73,21 @@ impl Service {
         let lease = Lease::new(self.replica.clone(), term);
         let plugin = &spec.template.instance.plugin;
         let began = self.clock.now();
+        if !listings.contains_key(plugin) {
+            let listing = self.world.list_now(plugin, &lease).await.ok().map(|look| {
+                let guarantees = state.guarantees(plugin, look.guarantees);
+                let mut listing =
+                    ListingHistory::default().showed(look.items, guarantees, began, published.index);
+                listing.set_unreachable(look.unreachable, None);
+                listing
+            });
+            listings.insert(plugin.clone(), listing);
+        }
         // Without a reply, the plan is made without observations.
-        if let Ok(look) = self.world.list_now(plugin, &lease).await {
-            let guarantees = state.guarantees(plugin, look.guarantees);
-            let mut listing =
-                ListingHistory::default().showed(look.items, guarantees, began, published.index);
-            listing.set_unreachable(look.unreachable, None);
+        if let Some(listing) = &listings[plugin] {
             let roster = state.group(id).map(|it| it.roster.clone()).unwrap_or_default();
             let view = View::of(
-                &listing,
+                listing,
                 Scope { cluster, lineages: &state.lineages, group: id, plugin, roster: &roster },
             );
             // Whoever is there is adopted when it has been for a moment: the plan is about what comes of it.

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{Code, Error, proto as pb};
 use model::command::Declaration;
 use model::objects::change::ObjectDeclaration;
-use model::objects::owned;
 use model::objects::resource::Resources;
 use model::objects::takeover::{Import, Renames};
+use model::objects::{Target, owned};
 use model::problem::excerpt;
 use model::tags::{self, Tags};
 use model::{
@@ -99,9 +99,12 @@ impl<'a> Importer<'a> {
         objects: &mut [ObjectDeclaration],
         renames: &Renames,
     ) -> Result<(), Error> {
-        let renamed = BTreeSet::from_iter(
-            renames.parts.values().filter_map(|it| Some(owned::group_id(&it.key, it.part.as_ref()?))),
-        );
+        let group_of = |it: &Target| owned::group_id(&it.key, it.part.as_deref().unwrap_or_default());
+        let existing = renames
+            .parts
+            .iter()
+            .filter(|(from, _)| self.state.group(&group_of(from)).is_some_and(|it| it.running() > 0));
+        let renamed = BTreeSet::from_iter(existing.map(|(_, to)| group_of(to)));
         for ObjectDeclaration { spec, imports, .. } in objects {
             if spec.key.kind.as_str() != "resource" {
                 continue;

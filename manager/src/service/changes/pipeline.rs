@@ -93,6 +93,7 @@ impl Service {
         let (state, allow_missing) = (&*stored, set.commit.allow_missing_plugins);
         let keys = prune::select(state, &set);
         let (mut groups, waits) = self.check_groups(state, set.commit, asks_plugins).await?;
+        self.check_renames(state, &renames, &groups)?;
         for item in &mut groups {
             let Spec::Group(spec) = &item.spec;
             item.allow_data_loss = state.group(&spec.id).is_some_and(|it| it.data_lost_by(spec) > 0);

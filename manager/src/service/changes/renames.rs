@@ -1,15 +1,19 @@
 //! Selects the renames of a change. A rename takes effect when the old name exists and the new one does not, so it can stay in a file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Code, Error, proto as pb};
-use model::State;
+use model::command::Declaration;
 use model::objects::resource::Resources;
 use model::objects::takeover::Renames;
 use model::objects::{self, Target};
 use model::problem::excerpt;
+use model::{State, Wait};
 
 use super::set::ChangeSet;
+use crate::controllers::Assessment;
+use crate::service::Service;
+use crate::world::World;
 
 fn invalid(what: String) -> Error {
     Error::new(Code::Invalid, excerpt(&what)).remedy("fix the specs; nothing was changed")
@@ -62,6 +66,41 @@ pub(super) fn select(state: &State, set: &ChangeSet) -> Result<Renames, Error> {
         }
     }
     Ok(renames)
+}
+
+impl Service {
+    /// Checks what the state machine cannot know about the renamed groups. `stored` has their new names.
+    pub(super) fn check_renames(
+        &self,
+        stored: &State,
+        renames: &Renames,
+        groups: &[Declaration],
+    ) -> Result<(), Error> {
+        let former = BTreeMap::from_iter(
+            renames.objects.iter().filter_map(|(from, to)| to.as_group().zip(from.as_group())),
+        );
+        for spec in groups.iter().filter_map(|it| it.spec.as_group()) {
+            let Some((old, group)) = former.get(&spec.id).zip(stored.group(&spec.id)) else { continue };
+            let refusal = |cause: &str| {
+                Err(Error::new(Code::Conflict, format!("group/{old} cannot be renamed in this apply"))
+                    .cause(cause)
+                    .remedy("apply the spec under the old name first; nothing was changed"))
+            };
+            let flavor = &group.spec.template.flavor;
+            if *flavor != spec.template.flavor && self.world.may_serve(flavor, spi::interface::SCOPES) {
+                return refusal("its flavor must compare the changed properties with the running members");
+            }
+            let is_newer = |it: &Wait| matches!(it, Wait::NewerThanBackup { instance } if group.roster.with_id(instance).next().is_none());
+            let has_own =
+                |it: &Assessment| it.observed.newer_group.is_none() && it.plan.waits.iter().any(is_newer);
+            if self.assessments.of(old).is_some_and(|it| has_own(&it)) {
+                return refusal(
+                    "it has not yet adopted the instances that are newer than the restored backup",
+                );
+            }
+        }
+        Ok(())
+    }
 }
 
 pub(super) fn describe(renames: &Renames) -> Vec<pb::Takeover> {

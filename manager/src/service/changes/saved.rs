@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use api::{Code, Error, proto as pb};
 use model::{GroupId, Revision, State};
 
+use super::forecast::Listings;
 use super::set::Checked;
 use crate::service::Service;
 
@@ -66,9 +67,10 @@ impl Service {
                 return Err(outdated(&now.name, format!("its actions are now: {}", now.actions.join("; "))));
             }
         }
+        let mut listings = Listings::new();
         for (item, planned) in change.groups.iter_mut().zip(groups) {
             item.if_revision = Some(Revision(planned.stored_revision));
-            let observed = self.seen(&change.base, item).await?;
+            let observed = self.seen(&change.base, item, &mut listings).await?;
             let now = self.forecast(&change.base, item, observed, true).await;
             if let Some(cause) =
                 if now.refused { Some(now.summary) } else { difference(&planned.actions, &now.actions) }

@@ -13,7 +13,7 @@ use crate::failpoints::{Protection, is_left_out};
 use crate::group::spec::Allocation;
 use crate::ids::{ClusterId, GroupId, InstanceId, IntentId, LogIndex, LogicalId, OF_CHOICE, PluginName};
 use crate::plugin::Guarantees;
-use crate::state::{GroupState, Roster};
+use crate::state::{GroupState, Groups, Roster};
 use crate::tags;
 use crate::time::Timestamp;
 
@@ -237,6 +237,15 @@ impl View {
             self.duplicates.remove(&next);
             self.by_intent.insert(intent, next.1);
         }
+    }
+}
+
+impl Listing {
+    /// An instance that this cluster created after its restored backup, for a group that the backup lacks.
+    pub fn instance_of_newer_group(&self, groups: &Groups, scope: Scope<'_>) -> Option<InstanceId> {
+        self.by_group.keys().filter(|it| !groups.contains_key(*it)).find_map(|group| {
+            View::of(self, Scope { group, ..scope }).seen.into_iter().find(|it| it.1.lost).map(|it| it.0)
+        })
     }
 }
 

@@ -81,6 +81,9 @@ impl<'a> Planner<'a> {
         if !group.is_restored || group.lifecycle != Lifecycle::Managed {
             return None;
         }
+        if self.observed.newer_group.is_some() {
+            return self.observed.newer_group.clone();
+        }
         let is_unknown = |hash: &str| group.templates.values().all(|it| it.hash != hash);
         self.observed.views.iter().find_map(|(plugin, view)| {
             let is_newer = |id: &&InstanceId| {

@@ -132,7 +132,7 @@ fn takeovers() -> Vec<Change> {
         ..Default::default()
     };
     vec![
-        Change::SetDataType { plugin: "store".into(), holds_data: true },
+        Change::AddDataType { plugin: "store".into() },
         declare(
             "db",
             vec![Import { instance: "i-5".into(), logical_id: Some("a".into()) }],
@@ -167,7 +167,7 @@ fn the_changes_set_the_new_fields() {
 
     assert!(state.objects.values().any(|it| it.imports.len() == 1 && it.renamed_groups.len() == 1));
     assert!(state.groups.values().any(|it| it.inherited.len() == 1 && it.allows_data_loss));
-    assert_eq!((state.data_types.len(), state.tombstones[0].reserved_generations.0), (1, 1));
+    assert_eq!((state.data_types.len(), state.tombstones[0].reserved_generations.0), (1, 101));
     assert_eq!(
         state.groups[&model::GroupId::new("web")].desired(),
         2,
