@@ -1,6 +1,6 @@
 //! `infrakit watch` and `infrakit top`: groups as they change, on a whole screen, or as lines for a log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::time::Duration;
 
@@ -97,6 +97,12 @@ pub(crate) async fn top(global: &Global) -> Result<u8, Failure> {
                     for group in &groups {
                         print_change(group, lines.entry(group.id.clone()).or_default())?;
                     }
+                    let names = BTreeSet::from_iter(
+                        groups.iter().map(|it| &it.id).chain(others.iter().map(|it| &it.name)),
+                    );
+                    for (name, _) in lines.extract_if(.., |name, _| !names.contains(name)) {
+                        print_stamped(&format!("{name}: no longer exists"))?;
+                    }
                     for it in &others {
                         let text = format!("{} ({}): {}", it.name, it.state, it.summary);
                         if lines.insert(it.name.clone(), text.clone()).as_ref() != Some(&text) {
@@ -114,7 +120,7 @@ pub(crate) async fn top(global: &Global) -> Result<u8, Failure> {
                     shown = (groups, others);
                 }
             }
-            Err(error) if error.code == Code::Unavailable => {}
+            Err(error) if error.code == Code::Unavailable => crate::report::warn(&error.what),
             Err(error) => return Err(error.into()),
         }
         tokio::time::sleep(LIST_EVERY).await;

@@ -91,6 +91,7 @@ impl GroupView {
         let status = model::status::status(id, &self.state, seen, self.now);
         let is_rejected = seen.is_some_and(|(observed, _)| observed.unaccepted.contains("rejects"));
         let progress = match status.state {
+            _ if matches!(status.waits.first(), Some(Wait::NewerThanBackup { .. })) => Progress::Stalled,
             GroupProgress::Converged => Progress::Converged,
             GroupProgress::Stalled | GroupProgress::Paused => Progress::Stalled,
             _ if is_rejected => Progress::Stalled,

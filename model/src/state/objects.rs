@@ -217,6 +217,9 @@ impl State {
             self.check_may_destroy(&object, group)?;
             accepted(self.steer_group(context, &ObjectKey::group(group), Verb::Destroy))?;
         }
+        if changes.holds_data.iter().any(|(_, holds_data)| !holds_data) {
+            self.check_unprotected(key)?;
+        }
         self.record_data(&object, changes);
         for resize in &changes.resize {
             if !object.spec.relations.claims.contains(&GroupResize::claim(&resize.group)) {

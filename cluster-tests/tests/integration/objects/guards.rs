@@ -106,6 +106,13 @@ async fn each_guard_holds_at_each_entry_point() {
     assert_refused(&cluster, 6, "group destroy web --yes", "", "deletion protection");
     assert_refused(&cluster, 6, "apply - --allow-data-loss", &volume("vault", 2), "deletion protection");
     assert_refused(&cluster, 6, "group scale stores 1", "", "destroys data");
+    assert_refused(
+        &cluster,
+        65,
+        "apply -",
+        &volume("vault", 1).replace("plugin", "HoldsData: false, plugin"),
+        "deletion protection",
+    );
     for verb in ["promote", "abort"] {
         assert_refused(&cluster, 5, &format!("rollout {verb} web --if-revision 7"), "", "revision 7");
     }

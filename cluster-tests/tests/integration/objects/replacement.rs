@@ -31,3 +31,17 @@ async fn a_predecessor_stays_until_its_dependents_have_moved_and_returns_with_an
     let after = ids(&cluster).await;
     assert!(after.len() == 2 && after.iter().all(|it| !before.contains(it)), "{before:?}, {after:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_creation_keeps_the_old_instance_until_the_spec_asks_to_destroy_it_first() {
+    let cluster = Cluster::of(1).await;
+    let spec = |rest| object("resource", "base", &format!("{{net: {{plugin: simulator/net, {rest}}}}}"));
+    apply(&cluster, &spec("tags: {v: a}"));
+    let before = ids(&cluster).await;
+    cluster.fault("provision", "refuse");
+    run(&cluster, 0, "apply -", &spec("tags: {v: b}"));
+    until_shown(&cluster, "resource/base", "stays until the new `net` is ready").await;
+    assert_eq!(ids(&cluster).await, before);
+    run(&cluster, 0, "apply -", &spec("tags: {v: b}, CreateFirst: false"));
+    until("the old one is gone", async || ids(&cluster).await.is_empty().then_some(())).await;
+}

@@ -99,7 +99,7 @@ async fn imported_instances_are_kept_and_then_managed() {
         &cluster,
         6,
         "apply -",
-        &object("resource", "base", "{n: {plugin: simulator/net}}"),
+        &object("resource", "base", "{net: {plugin: simulator/net}}"),
         "destroys the data",
     );
 
@@ -116,7 +116,7 @@ async fn an_import_that_still_waits_survives_renames() {
     let spec = |name, part, more| {
         object("resource", name, &format!("{{{part}: {{plugin: simulator/disk, Import: '{disk}'{more}}}}}"))
     };
-    apply(&cluster, &object("resource", "base", "{n: {plugin: simulator/net}}"));
+    apply(&cluster, &object("resource", "base", "{net: {plugin: simulator/net}}"));
     run(&cluster, 0, "pause resource/base", "");
     for text in [
         spec("base", "v", ""),
@@ -152,5 +152,16 @@ async fn a_renamed_enrollment_takes_its_entries_back_after_a_deletion() {
     until("the entry has the new name", is_tagged).await;
     run(&cluster, 0, "delete enrollment/new --yes --wait", "");
     apply(&cluster, &spec("new"));
+    assert_eq!(ids(&cluster).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forgotten_resource_is_found_by_its_former_name() {
+    let cluster = Cluster::of(1).await;
+    let spec = |name| object("resource", name, "{v: {plugin: simulator/disk}}");
+    apply(&cluster, &spec("base"));
+    let before = ids(&cluster).await;
+    run(&cluster, 0, "delete resource/base --orphan --yes", "");
+    apply(&cluster, &spec("store, renamedFrom: base"));
     assert_eq!(ids(&cluster).await, before);
 }

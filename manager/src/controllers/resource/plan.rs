@@ -137,7 +137,8 @@ impl<'a> Planner<'a> {
         // Only a new group can start with an imported instance.
         let awaits_import =
             |it: &GroupView| self.object.imports.contains_key(&it.state.spec.id) && it.state.running() == 0;
-        if resource.depends.iter().any(is_replaced) || view.is_some_and(awaits_import) {
+        let has_wrong_order = resource.creates_first == Some(false) && self.is_unfinished_successor(name);
+        if resource.depends.iter().any(is_replaced) || has_wrong_order || view.is_some_and(awaits_import) {
             self.outdated.insert(name);
         }
         if self.outdated.contains(name) && view.is_some() {
@@ -159,7 +160,8 @@ impl<'a> Planner<'a> {
                 self.plan.items.push(progress.of(name, why));
             }
             (Ok(group), None) => {
-                self.plan.items.push(Progress::Converging.of(name, "creating"));
+                let verb = if self.object.imports.contains_key(&group.id) { "importing" } else { "creating" };
+                self.plan.items.push(Progress::Converging.of(name, verb));
                 if has_room {
                     self.create(name, group, record);
                 }

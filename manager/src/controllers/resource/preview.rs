@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use model::GroupState;
 use model::objects::resource::{Resource, Resources};
 use model::objects::{Target, owned};
+use model::{GroupState, InstanceRef, Template};
 use spi::Class;
 
 use super::plan::{creates_first, group_of, is_amendable};
@@ -46,10 +46,20 @@ pub(super) async fn of<W: World>(new: &Resources, proposal: &Proposal<'_, W>) ->
         let is_stored = |it: &Resource| (&it.plugin, &it.instance) == (&resource.plugin, &resource.instance);
         let existing = instances(name);
         let held_data = existing.iter().any(|it| it.1);
+        if held_data && resource.holds_data == Some(false) && state.protected.contains(key) {
+            preview.problems.push(format!(
+                "{name}: `HoldsData: false` would end its deletion protection; run `infrakit unprotect` first"
+            ));
+        }
+        let import = object.imports.get(&owned::group_id(key, name));
+        let wanted = Vec::from_iter(group.iter().map(|it| &it.template));
         match existing.first().map(|it| it.0) {
-            _ if object.imports.contains_key(&owned::group_id(key, name)) => drop(renewed.insert(name)),
+            _ if import.is_some() => {
+                renewed.insert(name);
+                add_drift(name, import, &wanted, proposal, &mut preview).await;
+            }
             Some(current) if !follows && matches(current) => {
-                add_drift(name, current, proposal, &mut preview).await;
+                add_drift(name, current.members().next(), &wanted, proposal, &mut preview).await;
                 continue;
             }
             _ if !follows && old.0.get(name).is_some_and(is_stored) => continue,
@@ -70,7 +80,8 @@ pub(super) async fn of<W: World>(new: &Resources, proposal: &Proposal<'_, W>) ->
                 match method {
                     Ok(ChangeMethod::InPlace) if proposal.before.level >= 4 => {
                         preview.actions.push(format!("update {name} in place ({})", resource.plugin));
-                        add_drift(name, current, proposal, &mut preview).await;
+                        let both = [wanted, vec![&current.spec.template]].concat();
+                        add_drift(name, current.members().next(), &both, proposal, &mut preview).await;
                     }
                     Err(error) if error.class == Class::InvalidSpec => {
                         preview.problems.push(format!(
@@ -128,18 +139,24 @@ fn check_replacement<W: World>(
     }
 }
 
-/// A check that fails finds nothing, so that an unchanged spec can be applied while its provider is down.
+/// Adds where the instance differs from each of the templates. A check that fails finds nothing, so
+/// that an unchanged spec can be applied while its provider is down.
 async fn add_drift<W: World>(
     name: &str,
-    group: &GroupState,
+    member: Option<&InstanceRef>,
+    templates: &[&Template],
     proposal: &Proposal<'_, W>,
     preview: &mut Preview,
 ) {
-    let (Some(world), Some(member), 4..) = (proposal.world, group.members().next(), proposal.before.level)
-    else {
+    let (Some(world), Some(member), 4..) = (proposal.world, member, proposal.before.level) else {
         return;
     };
-    for difference in world.drift(member, &group.spec.template).await.unwrap_or_default() {
+    let mut all = Vec::new();
+    for template in templates {
+        all.push(world.drift(member, template).await.unwrap_or_default());
+    }
+    for difference in all.pop().into_iter().flatten().filter(|it| all.iter().all(|other| other.contains(it)))
+    {
         preview.actions.push(format!("repair {name}, which has drifted: {difference}"));
         preview.has_drift = true;
     }

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{Code, Error, proto as pb};
 use model::command::Declaration;
 use model::objects::change::ObjectDeclaration;
-use model::objects::resource::Resources;
+use model::objects::resource::{Resource, Resources};
 use model::objects::takeover::{Import, Renames};
-use model::objects::{Target, owned};
+use model::objects::{self, Target, owned};
 use model::problem::excerpt;
 use model::tags::{self, Tags};
 use model::{
-    Allocation, Description, GroupId, GroupState, Health, InstanceId, InstanceRef, PluginName, RunStatus,
-    Spec, State,
+    Allocation, Description, GroupId, GroupState, Health, InstanceId, InstanceRef, ObjectKey, PluginName,
+    RunStatus, Spec, State,
 };
 
 use crate::plugins::Plugins;
@@ -98,6 +98,7 @@ impl<'a> Importer<'a> {
         &mut self,
         objects: &mut [ObjectDeclaration],
         renames: &Renames,
+        asked: &[pb::Takeover],
     ) -> Result<(), Error> {
         let group_of = |it: &Target| owned::group_id(&it.key, it.part.as_deref().unwrap_or_default());
         let existing = renames
@@ -105,6 +106,9 @@ impl<'a> Importer<'a> {
             .iter()
             .filter(|(from, _)| self.state.group(&group_of(from)).is_some_and(|it| it.running() > 0));
         let renamed = BTreeSet::from_iter(existing.map(|(_, to)| group_of(to)));
+        let former_keys = BTreeMap::from_iter(
+            asked.iter().filter_map(|it| Some((&it.name, objects::key(&it.renamed_from).ok()?))),
+        );
         for ObjectDeclaration { spec, imports, .. } in objects {
             if spec.key.kind.as_str() != "resource" {
                 continue;
@@ -112,12 +116,25 @@ impl<'a> Importer<'a> {
             let stored = self.state.objects.get(&spec.key);
             let before = stored.map(|it| it.spec.read(Resources::read)).unwrap_or_default();
             for (part, resource) in spec.read(Resources::read).0 {
-                let Some(id) = &resource.import else { continue };
                 let (group, name) =
                     (owned::group_id(&spec.key, &part), format!("{}/{part}", spec.key.path()));
+                let is_new = self.state.group(&group).is_none() && !renamed.contains(&group);
+                let id = match &resource.import {
+                    None if is_new => {
+                        self.left_under_former_name(
+                            &spec.key,
+                            former_keys.get(&spec.key.path()),
+                            &part,
+                            &resource,
+                        )
+                        .await
+                    }
+                    written => written.clone(),
+                };
+                let Some(id) = &id else { continue };
                 let instance = InstanceRef::new(&resource.plugin, id);
                 let current = self.state.group(&group).and_then(|it| it.members().next());
-                let is_done = before.0.get(&part).is_some_and(|it| it.import == resource.import)
+                let is_done = before.0.get(&part).is_some_and(|it| it.import.as_ref() == Some(id))
                     && stored.is_some_and(|it| !it.imports.contains_key(&group));
                 if is_done || current == Some(&instance) || renamed.contains(&group) {
                     continue;
@@ -139,6 +156,41 @@ impl<'a> Importer<'a> {
         Ok(())
     }
 
+    /// Lists each plugin once. False if plugins must not be asked.
+    async fn list(&mut self, plugin: &PluginName) -> bool {
+        let Some(world) = self.world else { return false };
+        if !self.listings.contains_key(plugin) {
+            let all = world.describe(plugin, &Tags::new()).await;
+            self.listings.insert(
+                plugin.clone(),
+                all.map(|all| all.into_iter().map(|it| (it.id.clone(), it)).collect()),
+            );
+        }
+        true
+    }
+
+    /// An instance whose tags could not follow a rename, and that the cluster has since forgotten by a restore or `delete --orphan`.
+    async fn left_under_former_name(
+        &mut self,
+        key: &ObjectKey,
+        former_key: Option<&ObjectKey>,
+        part: &str,
+        resource: &Resource,
+    ) -> Option<InstanceId> {
+        let written = resource.renamed_from.as_deref().or(former_key.map(|_| part))?;
+        let former = match written.split_once('/') {
+            Some((object, part)) => owned::group_id(&ObjectKey { kind: key.kind, name: object.into() }, part),
+            None => owned::group_id(former_key.unwrap_or(key), written),
+        };
+        if self.state.group(&former).is_some() || !self.list(&resource.plugin).await {
+            return None;
+        }
+        let wanted = [(tags::GROUP, former.as_str()), (tags::OWNER, self.state.cluster.as_ref()?.as_str())];
+        let mut all = self.listings[&resource.plugin].as_ref().ok()?.values();
+        all.find(|it| wanted.iter().all(|(key, value)| it.tags.get(*key).is_some_and(|it| it == value)))
+            .map(|it| it.id.clone())
+    }
+
     /// Checks that the instance exists, runs, and belongs to nothing else. Returns its description if the plugin was asked.
     async fn check(
         &mut self,
@@ -148,13 +200,8 @@ impl<'a> Importer<'a> {
     ) -> Result<Option<Description>, Error> {
         let (plugin, state) = (&instance.plugin, self.state);
         let conflict = |cause, remedy| Err(refusal(Code::Conflict, name, instance, cause, remedy));
-        let Some(world) = self.world else { return Ok(None) };
-        if !self.listings.contains_key(plugin) {
-            let all = world.describe(plugin, &Tags::new()).await;
-            self.listings.insert(
-                plugin.clone(),
-                all.map(|all| all.into_iter().map(|it| (it.id.clone(), it)).collect()),
-            );
+        if !self.list(plugin).await {
+            return Ok(None);
         }
         let unavailable = |it: &spi::Error| {
             refusal(Code::PluginUnavailable, name, instance, it.message_from(plugin), "try again")

@@ -102,7 +102,7 @@ impl Service {
         prune::inherit_sizes(state, &keys, &set.objects, &mut groups);
         let mut importer = Importer::new(state, Some(&*self.world).filter(|_| asks_plugins));
         importer.add_to_groups(&mut groups, &set.takeovers).await?;
-        importer.add_to_resources(&mut set.objects, &renames).await?;
+        importer.add_to_resources(&mut set.objects, &renames, &set.takeovers).await?;
         let mut checked = Checked {
             groups,
             waits,
