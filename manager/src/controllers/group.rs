@@ -381,8 +381,13 @@ impl<W: World> Reconciler<W> {
             use Wait::{Listing, Missing, Settling};
             matches!(wait, Listing { .. } | Settling { .. } | Missing { .. })
         });
+        let awaits_tags = self.observed.awaited_listing.is_some() && !group.inherited.is_empty();
         for plugin in self.listings.keys() {
-            self.shared.observers.moving(plugin, &self.id, !plan.is_at_rest() || !group.intents.is_empty());
+            self.shared.observers.moving(
+                plugin,
+                &self.id,
+                !plan.is_at_rest() || !group.intents.is_empty() || awaits_tags,
+            );
             if wants_look || plan.needs_listing.contains(plugin) {
                 self.shared.observers.poke(plugin);
             }

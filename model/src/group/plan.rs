@@ -51,6 +51,10 @@ pub fn plan(group: &GroupState, observed: &Observed, now: Timestamp) -> Plan {
         return planner.into_paused_plan(Wait::Paused { since: paused.since, by: paused.by.to_string() });
     }
     if let Some(instance) = planner.newer_than_backup() {
+        if observed.newer_group.is_some() {
+            // The missing members are the evidence for this hold.
+            planner.plan.gone.clear();
+        }
         planner.plan.bound();
         return planner.into_paused_plan(Wait::NewerThanBackup { instance });
     }

@@ -212,6 +212,8 @@ impl<'a> Planner<'a> {
                 } else if !view.lacks_data() && member.is_some_and(|it| record.output["ID"] == it.id.as_str())
                 {
                     self.ready.insert(name);
+                } else {
+                    item.progress = item.progress.max(Progress::Converging);
                 }
                 self.plan.items.push(item);
             }

@@ -14,7 +14,7 @@ use super::steps::Action;
 use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
 use crate::group::intent::{Intent, Reason, Task};
-use crate::group::observed::{Backoff, Seen, View};
+use crate::group::observed::{Backoff, RunStatus, Seen, View};
 use crate::group::report::Adoption;
 use crate::group::spec::Allocation;
 use crate::ids::{InstanceId, InstanceRef, IntentId, PluginName, Revision, Slot};
@@ -181,6 +181,17 @@ impl<'a> Planner<'a> {
         let template = template_of(self.group, plugin, seen);
         if template != self.group.target && owned::is_irreplaceable(&self.group.spec) {
             // As a member, it would be replaced by a rollout, with its data.
+            self.plan.strays.push(instance.clone());
+            return;
+        }
+        let is_stopped = seen.not_running().is_some_and(|it| it.status == RunStatus::Stopped);
+        if seen.lost
+            && is_stopped
+            && !self.has_names()
+            && !self.group.stop_first
+            && !owned::is_irreplaceable(&self.group.spec)
+        {
+            // It may be in a warm pool that the backup lacks. As a member, it would fail the rollout.
             self.plan.strays.push(instance.clone());
             return;
         }
