@@ -69,10 +69,10 @@ impl Stack {
     }
 
     /// A rename is refused while a call is open, and the operator then tries again.
-    async fn apply_renames(&mut self, groups: Vec<GroupSpec>, renames: Renames) {
+    async fn apply_renames(&mut self, groups: Vec<GroupSpec>, renames: Renames, allow_data_loss: bool) {
         let change = self.change(
             groups.into_iter().map(Declaration::of).collect(),
-            Options { renames, ..Options::default() },
+            Options { renames, allow_data_loss, prune: None },
         );
         let deadline = Instant::now() + super::TIMEOUT;
         while let Some(Answer::Refused(why)) = self.story.submit(&mut self.cluster, change.clone()).await {
@@ -97,7 +97,7 @@ impl Stack {
             it.id = (*renames.key(&key("group", it.id.as_str())).name).into();
             it.template = renames.template(&it.template);
         }
-        self.apply_renames(groups, renames).await;
+        self.apply_renames(groups, renames, false).await;
         self.maybe_kill_leader().await;
     }
 
@@ -229,7 +229,9 @@ impl Stack {
         self.story.restore(&mut self.cluster, &backup).await;
         self.expect_no_change(before, "a restore").await;
         self.story.tell("the current files are applied");
-        self.apply_renames(groups, self.renames_since(&old)).await;
+        // The backup lacks the confirmation for a volume that was replaced since, so the operator repeats it.
+        let was_replaced = old.volume_spec.map(|it| it.0) != self.files.volume_spec.map(|it| it.0);
+        self.apply_renames(groups, self.renames_since(&old), was_replaced).await;
         let has_converged = |it: &Self| {
             it.is_demand_met()
                 && it.cluster.leaders_view().is_some_and(|(state, all)| all.unconverged(&state).is_none())
