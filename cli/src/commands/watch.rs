@@ -100,7 +100,8 @@ pub(crate) async fn top(global: &Global) -> Result<u8, Failure> {
                     let names = BTreeSet::from_iter(
                         groups.iter().map(|it| &it.id).chain(others.iter().map(|it| &it.name)),
                     );
-                    for (name, _) in lines.extract_if(.., |name, _| !names.contains(name)) {
+                    for name in Vec::from_iter(lines.keys().filter(|it| !names.contains(it)).cloned()) {
+                        lines.remove(&name);
                         print_stamped(&format!("{name}: no longer exists"))?;
                     }
                     for it in &others {

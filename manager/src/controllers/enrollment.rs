@@ -265,24 +265,21 @@ impl<W: World> Controller<W> for EnrollmentController {
                             .iter()
                             .any(|group| group.roster.with_id(&InstanceId::new(&it.member)).next().is_some())
                     }) => {}
-                (None, Some(_)) if context.state.check_may_destroy(&object, &id).is_err() => {
-                    if may_remove && recorded.is_none_or(|it| !keyless.contains(&InstanceId::new(&it.member)))
-                    {
-                        let why = "its member is gone, but it holds data; save the data, then apply the spec with --allow-data-loss";
-                        item = Item {
-                            awaits_consent: true,
-                            is_cleanup: true,
-                            group: Some(id),
-                            ..Progress::Stalled.of(key, why)
-                        };
-                    }
-                }
-                (None, Some(view))
-                    if may_remove
-                        && recorded
+                (None, Some(_))
+                    if !may_remove
+                        || recorded
                             .as_ref()
-                            .is_none_or(|it| !keyless.contains(&InstanceId::new(&it.member))) =>
-                {
+                            .is_some_and(|it| keyless.contains(&InstanceId::new(&it.member))) => {}
+                (None, Some(_)) if context.state.check_may_destroy(&object, &id).is_err() => {
+                    let why = "its member is gone, but it holds data; save the data, then apply the spec with --allow-data-loss";
+                    item = Item {
+                        awaits_consent: true,
+                        is_cleanup: true,
+                        group: Some(id),
+                        ..Progress::Stalled.of(key, why)
+                    };
+                }
+                (None, Some(view)) => {
                     item.progress = item.progress.max(Progress::Converging);
                     changes
                         .destroy
