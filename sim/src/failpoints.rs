@@ -48,7 +48,7 @@ const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUT
     ("backend-ports", Stacks, &[4], 501, "routing to port"),
     ("stable-while-unvalidated", Stacks, &[5], 502, "the demand is not met during a pending resource"),
     ("warm-pool-restart", Stacks, &[6], 501, "was created before the restart"),
-    ("inherited-route", Stacks, &[12], 501, "must serve"),
+    ("inherited-route", Stacks, &[12], 502, "must serve"),
     ("enrolled-until-gone", Stacks, &[3], 501, "lost its entry while it served"),
     ("entry-follows", Stacks, &[14], 501, "the entries are"),
     ("confirmed-change", Stacks, &[14], 501, "lost its entry while it served"),

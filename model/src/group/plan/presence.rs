@@ -175,8 +175,8 @@ impl<'a> Planner<'a> {
         if late && !said {
             self.wake(absence.first + lasts);
         }
-        // A missing member with data is only reported.
-        let is_resource = stays && owned::is_irreplaceable(&self.group.spec) && !self.group.holds_data;
+        // A missing member with data is only reported, unless it is to be destroyed. A wrong verdict would then leave it behind.
+        let is_resource = owned::is_irreplaceable(&self.group.spec) && !(stays && self.group.holds_data);
         let is_proven = !is_resource
             || absence.listings_seen >= LISTINGS_FOR_RESOURCE && self.is_surely_gone(instance, view);
         let confirmed = said || confirmed && is_proven && !late;

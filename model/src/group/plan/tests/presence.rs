@@ -469,11 +469,19 @@ fn a_resource_outlives_a_run_of_wrong_listings() {
     let mut resource = spec("v1", Allocation::Size(1));
     (resource.template.flavor.plugin, resource.healing.replace) =
         (crate::objects::owned::NO_FLAVOR.into(), Some(false));
-    let mut story = Story::new(resource).settles();
-    story.provider.clear();
-    for listings in 1..=6 {
-        story.now = story.now + Millis::seconds(4);
-        story.look();
-        assert_eq!(story.plan().gone.is_empty(), listings < 6, "after {listings} listings");
+    for is_deleted in [false, true] {
+        let mut story = Story::new(resource.clone()).settles();
+        if is_deleted {
+            story.apply(Change::Object {
+                key: crate::ObjectKey::group(&web()),
+                verb: crate::command::Verb::Destroy,
+            });
+        }
+        story.provider.clear();
+        for listings in 1..=6 {
+            story.now = story.now + Millis::seconds(4);
+            story.look();
+            assert_eq!(story.plan().gone.is_empty(), listings < 6, "after {listings} listings");
+        }
     }
 }
