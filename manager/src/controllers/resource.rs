@@ -1,5 +1,6 @@
 //! The controller of `resource`: one owned group of one instance for each resource.
 
+mod frontier;
 mod in_place;
 mod plan;
 mod predecessors;
@@ -7,27 +8,85 @@ mod preview;
 mod record;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use model::objects::resource::Resources;
 use model::objects::{ObjectSpec, owned};
+use tokio::time::Instant;
 
-use super::context::Context;
+use super::context::{Context, GroupView};
 use super::controller::{Controller, Preview, Proposal};
-use super::status::{Status, counted};
+use super::status::{Item, Status, counted};
 use crate::world::World;
+use frontier::Frontier;
 use in_place::InPlace;
-use plan::Planner;
+use plan::{Plan, Planner};
 use record::Record;
 
 pub(super) struct ResourceController {
     spec: Resources,
     in_place: InPlace,
+    frontier: Option<Frontier>,
 }
 
 impl ResourceController {
     pub(super) fn new(spec: &ObjectSpec) -> Self {
-        Self { spec: spec.read(Resources::read), in_place: InPlace::default() }
+        Self { spec: spec.read(Resources::read), in_place: InPlace::default(), frontier: None }
+    }
+
+    fn plan<W: World>(
+        &self,
+        context: &mut Context<W>,
+        wanted: &Resources,
+        records: &BTreeMap<String, Record>,
+    ) -> (Plan, BTreeMap<String, GroupView>) {
+        let (object, nothing) = (context.object.clone(), Resources::default());
+        let wanted = if object.deleting { &nothing } else { wanted };
+        let view =
+            |name: &String| Some((name.clone(), context.owned(&owned::group_id(&object.spec.key, name))?));
+        let groups = records.keys().filter_map(view).collect();
+        let plan = Planner::new(&context.state, &object, wanted, records, &groups, &|it| context.user_of(it))
+            .plan(&self.in_place.replaced);
+        (plan, groups)
+    }
+
+    async fn full_pass<W: World>(&mut self, context: &mut Context<W>) -> Result<Vec<Item>, String> {
+        let records = Record::all(&context.object);
+        let (mut plan, groups) = self.plan(context, &self.spec, &records);
+        context.write(std::mem::take(&mut plan.changes)).await?;
+        self.in_place.advance(context, &mut plan, &groups).await?;
+        let creation =
+            self.spec.0.iter().flat_map(|(name, it)| it.depends.iter().map(move |used| (used, name)));
+        let deletion = records.iter().flat_map(|(name, it)| it.depends.iter().map(move |used| (name, used)));
+        self.frontier = plan.unfinished.filter(|it| it.len() > 1).map(|it| match context.object.deleting {
+            true => Frontier::new(it, deletion, &plan.items),
+            false => Frontier::new(it, creation, &plan.items),
+        });
+        Ok(plan.items)
+    }
+
+    /// `None` if a full pass is needed.
+    async fn frontier_pass<W: World>(
+        &mut self,
+        context: &mut Context<W>,
+    ) -> Result<Option<Vec<Item>>, String> {
+        let Some(mut frontier) = self.frontier.take().filter(Frontier::is_usable) else { return Ok(None) };
+        let wanted = frontier.active.iter().filter_map(|it| Some((it.clone(), self.spec.0.get(it)?.clone())));
+        let records = Record::named(&context.object, frontier.active.iter());
+        let (plan, _) = self.plan(context, &Resources(wanted.collect()), &records);
+        let Some(unfinished) = plan.unfinished else { return Ok(None) };
+        context.write(plan.changes).await?;
+        context.wake_in(match frontier.advance(plan.items, unfinished) {
+            true => Duration::ZERO,
+            false => frontier.expires.saturating_duration_since(Instant::now()),
+        });
+        // The summary names the first unfinished item.
+        let (mut items, others): (Vec<_>, Vec<_>) =
+            frontier.items.values().cloned().partition(|it| frontier.active.contains(&it.name));
+        items.extend(others);
+        self.frontier = Some(frontier);
+        Ok(Some(items))
     }
 }
 
@@ -38,16 +97,13 @@ impl<W: World> Controller<W> for ResourceController {
     }
 
     async fn reconcile(&mut self, context: &mut Context<W>) -> Result<Status, String> {
-        let (object, nothing) = (context.object.clone(), Resources::default());
-        let (wanted, records) = (if object.deleting { &nothing } else { &self.spec }, Record::all(&object));
-        let view =
-            |name: &String| Some((name.clone(), context.owned(&owned::group_id(&object.spec.key, name))?));
-        let groups: BTreeMap<_, _> = records.keys().filter_map(view).collect();
-        let mut plan =
-            Planner::new(&context.state, &object, wanted, &records, &groups, &|it| context.user_of(it))
-                .plan(&self.in_place.replaced);
-        context.write(std::mem::take(&mut plan.changes)).await?;
-        self.in_place.advance(context, &mut plan, &groups).await?;
-        Ok(Status::new(counted(wanted.0.len(), "resource"), plan.items))
+        let items = match self.frontier_pass(context).await? {
+            Some(items) => items,
+            None => self.full_pass(context).await?,
+        };
+        Ok(Status::new(
+            counted(if context.object.deleting { 0 } else { self.spec.0.len() }, "resource"),
+            items,
+        ))
     }
 }

@@ -5,16 +5,25 @@ use cluster_tests::{Cluster, group};
 use crate::load::cpu_seconds;
 use crate::table::{Row, row};
 
-/// The document of one object, from its number, the prefix of all names, and more metadata.
+/// The text of one object or resource, from its number, the prefix of all names, and more metadata.
 type Shape = fn(usize, &str, &str) -> String;
 
-const SHAPES: [(&str, Shape); 3] = [
-    ("resources", |n, prefix, more| resource(n, prefix, more, "{}")),
-    ("chained resources", |n, prefix, more| {
+/// Each has the larger of its two counts.
+const SHAPES: [(&str, usize, Shape); 4] = [
+    ("resources", 1000, |n, prefix, more| resource(n, prefix, more, "{}")),
+    ("chained resources", 1000, |n, prefix, more| {
         let before = n.checked_sub(1).map(|it| format!(r#"after: "@depend('{prefix}{it}/a/ID')@""#));
         resource(n, prefix, more, &format!("{{{}}}", before.unwrap_or_default()))
     }),
-    ("groups", |n, prefix, more| group(&format!("{prefix}{n}{more}"), 1, "v1")),
+    ("chained resources of one object", 500, |n, prefix, more| match n.checked_sub(1) {
+        None => format!(
+            "kind: resource\nmetadata: {{name: {prefix}0{more}}}\nproperties:\n  r0: {{plugin: simulator/net}}\n"
+        ),
+        Some(before) => format!(
+            "  r{n}: {{plugin: simulator/net, properties: {{after: \"@depend('r{before}/ID')@\"}}}}\n"
+        ),
+    }),
+    ("groups", 1000, |n, prefix, more| format!("---\n{}", group(&format!("{prefix}{n}{more}"), 1, "v1"))),
 ];
 
 /// Each has a name, a command, whether it reads the first, the renamed or an unrelated file, and how often it runs. The clock of
@@ -31,14 +40,14 @@ const OPERATIONS: [(&str, &str, usize, u32); 7] = [
 
 fn resource(n: usize, prefix: &str, more: &str, properties: &str) -> String {
     format!(
-        "kind: resource\nmetadata: {{name: {prefix}{n}{more}}}\nproperties: {{a: {{plugin: simulator/net, properties: {properties}}}}}\n"
+        "---\nkind: resource\nmetadata: {{name: {prefix}{n}{more}}}\nproperties: {{a: {{plugin: simulator/net, properties: {properties}}}}}\n"
     )
 }
 
 /// The processor seconds of each operation, and the number of elections.
 async fn cost(shape: Shape, count: usize) -> (Vec<f64>, u64) {
     let cluster = Cluster::without_history(3).await;
-    let file = |document: &dyn Fn(usize) -> String| Vec::from_iter((0..count).map(document)).join("---\n");
+    let file = |document: &dyn Fn(usize) -> String| String::from_iter((0..count).map(document));
     let files = [
         file(&|n| shape(n, "a", "")),
         file(&|n| shape(n, "b", &format!(", renamedFrom: a{n}"))),
@@ -59,15 +68,15 @@ async fn cost(shape: Shape, count: usize) -> (Vec<f64>, u64) {
 
 pub(crate) async fn run() -> Vec<Row> {
     let mut rows = Vec::new();
-    for (what, shape) in SHAPES {
-        let ((small, _), (large, elections)) = (cost(shape, 100).await, cost(shape, 1000).await);
+    for (what, count, shape) in SHAPES {
+        let ((small, _), (large, elections)) = (cost(shape, count / 10).await, cost(shape, count).await);
         let ratios = OPERATIONS
             .iter()
             .zip(small.iter().zip(large))
             .map(|(it, (small, large))| format!("{} {:.1} × ({large:.2} s)", it.0, large / small));
         let measured = format!("{}; {elections} elections", Vec::from_iter(ratios).join(", "));
         rows.push(row(
-            &format!("1,000 {what} against 100"),
+            &format!("{count} {what} against {}", count / 10),
             "≤ 13 × the processor time; no election",
             measured,
         ));

@@ -62,6 +62,8 @@ pub(super) struct Plan {
     pub(super) items: Vec<Item>,
     /// The existing resources whose spec has changed, each with its new group. Their plugins must be asked.
     pub(super) changed: Vec<(String, GroupSpec)>,
+    /// The resources that are still to be created, or to be destroyed with their object. `None` if there is other work too.
+    pub(super) unfinished: Option<BTreeSet<String>>,
 }
 
 pub(super) struct Planner<'a> {
@@ -98,7 +100,14 @@ impl<'a> Planner<'a> {
             groups,
             user_of,
             outdated,
-            ready: BTreeSet::new(),
+            // Where only the frontier is planned, the resources that it depends on are ready.
+            ready: wanted
+                .0
+                .values()
+                .flat_map(|it| &it.depends)
+                .filter(|it| !wanted.0.contains_key(*it))
+                .map(String::as_str)
+                .collect(),
             plan: Plan::default(),
         }
     }
@@ -115,8 +124,21 @@ impl<'a> Planner<'a> {
         if self.state.level >= 4 {
             self.report_data();
         }
-        self.plan.changes.deleted = self.object.deleting && self.groups.is_empty();
+        self.plan.changes.deleted =
+            self.object.deleting && self.groups.is_empty() && self.records.len() == self.object.records.len();
+        self.plan.unfinished = self.unfinished();
         self.plan
+    }
+
+    fn unfinished(&self) -> Option<BTreeSet<String>> {
+        if self.object.deleting {
+            let has_predecessors = self.groups.keys().any(|it| resource_of(it) != it);
+            return (!has_predecessors).then(|| self.groups.keys().cloned().collect());
+        }
+        let only_creates =
+            self.outdated.is_empty() && self.plan.changed.is_empty() && self.plan.changes.rename.is_empty();
+        only_creates
+            .then(|| self.wanted.0.keys().filter(|it| !self.ready.contains(it.as_str())).cloned().collect())
     }
 
     fn converge(

@@ -21,15 +21,23 @@ pub(super) struct Record {
 
 impl Record {
     pub(super) fn all(object: &ObjectState) -> BTreeMap<String, Self> {
-        let read = |text: &str| {
-            let mut it: Value = serde_json::from_str(text).unwrap_or_default();
-            Self {
-                depends: serde_json::from_value(it["Depends"].take()).unwrap_or_default(),
-                holds_data: it["HoldsData"] != false,
-                output: it["Output"].take(),
-            }
-        };
-        object.records.iter().map(|(name, it)| (name.clone(), read(it))).collect()
+        Self::named(object, object.records.keys())
+    }
+
+    pub(super) fn named<'a>(
+        object: &ObjectState,
+        names: impl Iterator<Item = &'a String>,
+    ) -> BTreeMap<String, Self> {
+        names.filter_map(|name| Some((name.clone(), Self::decode(object.records.get(name)?)))).collect()
+    }
+
+    fn decode(text: &str) -> Self {
+        let mut it: Value = serde_json::from_str(text).unwrap_or_default();
+        Self {
+            depends: serde_json::from_value(it["Depends"].take()).unwrap_or_default(),
+            holds_data: it["HoldsData"] != false,
+            output: it["Output"].take(),
+        }
     }
 
     pub(super) fn encode(&self) -> String {
