@@ -174,7 +174,8 @@ async fn a_machine_that_is_no_member_makes_a_cluster_and_leaves_it() {
         &["plugin", "start", "vanilla", "--plugins-dir", &at],
         &dir.path().join("vanilla.log"),
     );
-    std::fs::write(&groups, managers(&at, 1)).expect("it can be written");
+    let pool = "kind: pool\nmetadata: {name: spare}\nproperties: {plugin: machines, count: 0}\n";
+    std::fs::write(&groups, format!("{}---\n{pool}", managers(&at, 1))).expect("it can be written");
     let address = format!("127.0.0.1:{}", free_ports(1)[0]);
     let infrakit = |arguments: &[&str]| {
         let mut command = Command::new(program());
@@ -227,6 +228,7 @@ async fn a_machine_that_is_no_member_makes_a_cluster_and_leaves_it() {
     // This user reaches the cluster from now on, and a second call makes nothing.
     let said = ended(infrakit(&["status"])).await;
     assert!(said.contains("managers"), "{said}");
+    ended(infrakit(&["get", "pool/spare"])).await;
     ended(infrakit(&bootstrap)).await;
     // A call that is killed while it deletes the temporary manager's data leaves this directory.
     std::fs::create_dir(dir.path().join("state/manager")).expect("it was deleted");
