@@ -118,7 +118,7 @@ impl PlanFile {
             takeovers: takeovers.iter().filter(|it| model::objects::key(&it.name).is_ok()).cloned().collect(),
             if_plan: groups.if_plan.map(|it| pb::ObjectsPlan {
                 objects: changes,
-                takeovers: Some(pb::TakeoverPlan { items: takeovers }),
+                takeovers: Some(pb::TakeoverPlan { items: takeovers, warnings: Vec::new() }),
                 ..it
             }),
             ..groups

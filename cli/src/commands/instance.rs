@@ -118,8 +118,8 @@ pub(crate) enum InstanceVerb {
     Activate(Members),
     /// Confirm that a missing volume, or another instance with data, is lost for good
     ///
-    /// The managers then create an empty one in its place. Nothing is destroyed: should the instance return,
-    /// it is a stray.
+    /// The managers then create an empty one in its place, unless the spec imports a copy. Nothing is destroyed:
+    /// should the instance return, it is a stray.
     ConfirmLoss {
         /// The ID of the missing instance, or GROUP/SLOT
         member: String,
@@ -307,7 +307,7 @@ async fn order(members: Members, order: Order, what: &str, global: &Global) -> R
 }
 
 async fn confirm_loss(member: String, yes: bool, global: &Global) -> Result<u8, Failure> {
-    confirm(yes, &format!("This replaces {member} by an instance without its data"), &member).await?;
+    confirm(yes, &format!("This replaces {member} by an empty instance, or by a copy that its spec imports"), &member).await?;
     let request = pb::MemberRequest { request_id: request_id(), member, ..Default::default() };
     let it = client(global).await?.call(async |c| c.members().confirm_loss(request.clone()).await).await?;
     output::done(global.output, &format!("{} is lost, and an empty instance takes its place", it.instance))?;

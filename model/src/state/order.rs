@@ -148,6 +148,11 @@ impl State {
                 if it.order == Order::Interrupt { Kind::InstanceInterrupted } else { Kind::MemberOrdered };
             context.emit(Some(id), kind, what);
         }
+        // The owner declares the group again with the imported substitute, so no empty instance must be created.
+        let owner = self.owners.get(id).and_then(|it| self.objects.get(it));
+        if it.order == Order::ConfirmLoss && owner.is_some_and(|it| it.imports.contains_key(id)) {
+            self.steer_group(context, &ObjectKey::group(id), Verb::Destroy);
+        }
         Answer::Done
     }
 
@@ -196,7 +201,7 @@ impl Order {
             Order::Ignore => "health checks are ignored",
             Order::Heed => "health checks are no longer ignored",
             Order::Preserve => "removed from its slot and preserved",
-            Order::ConfirmLoss => "its loss is confirmed, so it is replaced by an instance without its data",
+            Order::ConfirmLoss => "its loss is confirmed, so it is replaced",
             Order::Drain => "drain requested",
             Order::Activate => "activation requested",
             Order::Interrupt => "the provider is about to take it away; draining and replacing it",

@@ -110,6 +110,37 @@ async fn imported_instances_are_kept_and_then_managed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_copy_takes_the_place_of_a_lost_volume() {
+    let cluster = Cluster::of(1).await;
+    let spec = |more: &str| object("resource", "base", &format!("{{v: {{plugin: simulator/disk{more}}}}}"));
+    apply(&cluster, &spec(""));
+    let (lost, copy) = (instances(&cluster, "disk").await.remove(0), create_by_hand(&cluster, "disk").await);
+    let text = spec(&format!(", Import: '{copy}'"));
+    assert_refused(&cluster, 5, "apply -", &text, "it already has");
+    lose(&cluster, "disk", &lost).await;
+    until_shown(&cluster, "resource/base", "no longer lists it").await;
+    run(&cluster, 0, "apply -", &text);
+    run(&cluster, 0, &format!("instance confirm-loss {} --yes", lost.id), "");
+    until_tagged(&cluster, "disk", "resource.base.v").await;
+    assert_eq!(ids(&cluster).await, [copy]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mistyped_former_name_gets_a_warning() {
+    let cluster = Cluster::of(1).await;
+    let disk = "{v: {plugin: simulator/disk}}";
+    apply(&cluster, &format!("{}---\n{}", group("web", 0, "v1"), object("resource", "base", disk)));
+    for (text, former) in [
+        (group("shop, renamedFrom: wbe", 0, "v1"), "group/wbe"),
+        (object("resource", "core, renamedFrom: bsae", disk), "resource/bsae"),
+        (object("resource", "more", "{v: {plugin: simulator/disk, RenamedFrom: base/w}}"), "resource/base/w"),
+    ] {
+        assert!(apply(&cluster, &text).contains(&format!("{former} does not exist")), "{text}");
+        assert!(!apply(&cluster, &text).contains("warning"), "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_import_that_still_waits_survives_renames() {
     let cluster = Cluster::of(1).await;
     let disk = create_by_hand(&cluster, "disk").await;

@@ -139,7 +139,9 @@ impl<'a> Importer<'a> {
                 if is_done || current == Some(&instance) || renamed.contains(&group) {
                     continue;
                 }
-                if let Some(current) = current {
+                let is_missing =
+                    self.state.missing_data.contains(&Target { key: spec.key.clone(), part: Some(part) });
+                if let Some(current) = current.filter(|_| !is_missing) {
                     return Err(refusal(
                         Code::Conflict,
                         &name,

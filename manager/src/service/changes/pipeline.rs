@@ -55,7 +55,7 @@ impl Service {
             (set.if_plan.take(), set.if_pruned.take(), set.allows_data_loss);
         let if_version = set.if_version.take();
         if let Some(plan) = &if_plan {
-            let renamed = with_renames(&before, &renames::select(&before.state, &set)?)?;
+            let renamed = with_renames(&before, &renames::select(&before.state, &set)?.0)?;
             self.check_basis(&renamed, plan)?;
         }
         let mut checked = self.check_changes(&before, set, true).await?;
@@ -88,7 +88,7 @@ impl Service {
         mut set: ChangeSet,
         asks_plugins: bool,
     ) -> Result<Checked, Error> {
-        let renames = renames::select(&before.state, &set)?;
+        let (renames, warnings) = renames::select(&before.state, &set)?;
         let stored = with_renames(before, &renames)?;
         let (state, allow_missing) = (&*stored, set.commit.allow_missing_plugins);
         let keys = prune::select(state, &set);
@@ -112,7 +112,10 @@ impl Service {
             pruned: set.prunes.then(|| prune::describe(state, &keys)),
             prune: (!keys.is_empty()).then_some(PruneRequest { keys, allow_data_loss: true }),
             base: before.clone(),
-            takeovers: pb::TakeoverPlan { items: [renames::describe(&renames), importer.planned].concat() },
+            takeovers: pb::TakeoverPlan {
+                items: [renames::describe(&renames), importer.planned].concat(),
+                warnings,
+            },
             renames,
             stored: stored.clone(),
         };

@@ -19,7 +19,16 @@ fn invalid(what: String) -> Error {
     Error::new(Code::Invalid, excerpt(&what)).remedy("fix the specs; nothing was changed")
 }
 
-pub(super) fn select(state: &State, set: &ChangeSet) -> Result<Renames, Error> {
+fn path(part: &Target) -> String {
+    format!("{}/{}", part.key.path(), part.part.as_deref().unwrap_or_default())
+}
+
+/// Also returns a warning wherever neither name exists. That is no error, because the same file must work in a new cluster.
+pub(super) fn select(state: &State, set: &ChangeSet) -> Result<(Renames, Vec<String>), Error> {
+    let mut warnings = Vec::new();
+    let mut warn = |from: String, to: String| {
+        warnings.push(format!("{to} is new: its former name {from} does not exist"))
+    };
     let (mut renames, declared) = (Renames::default(), set.keys());
     for it in &set.takeovers {
         let to = objects::key(&it.name).map_err(invalid)?;
@@ -30,10 +39,12 @@ pub(super) fn select(state: &State, set: &ChangeSet) -> Result<Renames, Error> {
             continue;
         }
         let from = objects::key(&it.renamed_from).map_err(invalid)?;
-        if state.declared(&from).is_some()
-            && state.declared(&to).is_none()
-            && renames.objects.insert(from, to).is_some()
-        {
+        if state.declared(&to).is_some() {
+            continue;
+        }
+        if state.declared(&from).is_none() {
+            warn(from.path(), to.path());
+        } else if renames.objects.insert(from, to).is_some() {
             return Err(invalid(format!("two specs are renamed from {}", it.renamed_from)));
         }
     }
@@ -57,15 +68,14 @@ pub(super) fn select(state: &State, set: &ChangeSet) -> Result<Renames, Error> {
         let parts = object.spec.relations.provides.iter().chain(object.records.keys());
         existing.extend(parts.map(|it| Target { key: renames.key(key), part: Some(it.clone()) }));
     }
-    for (from, to) in wanted {
-        if existing.contains(&from)
-            && !existing.contains(&to)
-            && renames.parts.insert(from.clone(), to).is_some()
-        {
+    for (from, to) in wanted.into_iter().filter(|(_, to)| !existing.contains(to)) {
+        if !existing.contains(&from) {
+            warn(path(&from), path(&to));
+        } else if renames.parts.insert(from.clone(), to).is_some() {
             return Err(invalid(format!("two resources are renamed from {from}")));
         }
     }
-    Ok(renames)
+    Ok((renames, warnings))
 }
 
 impl Service {
@@ -104,7 +114,6 @@ impl Service {
 }
 
 pub(super) fn describe(renames: &Renames) -> Vec<pb::Takeover> {
-    let path = |it: &Target| format!("{}/{}", it.key.path(), it.part.as_deref().unwrap_or_default());
     let objects = renames.objects.iter().map(|(from, to)| (from.path(), to.path()));
     let all = objects.chain(renames.parts.iter().map(|(from, to)| (path(from), path(to))));
     all.map(|(renamed_from, name)| pb::Takeover { name, renamed_from, ..Default::default() }).collect()
