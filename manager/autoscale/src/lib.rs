@@ -1,6 +1,7 @@
 //! The decisions of an autoscaler, as a pure function of its policy, its signals and its replicated memory.
 
 mod capacity;
+mod cron;
 mod decide;
 mod decision;
 mod demand;
