@@ -15,8 +15,9 @@ pub struct Call {
     pub arguments: Vec<Option<Value>>,
 }
 
-pub(crate) fn pipelines(tree: &Tree) -> Vec<Vec<Call>> {
-    let mut walk = Walk { tree, found: Vec::new() };
+/// Finding the place of each call takes quadratic time.
+pub(crate) fn pipelines(tree: &Tree, with_places: bool) -> Vec<Vec<Call>> {
+    let mut walk = Walk { tree, with_places, found: Vec::new() };
     walk.nodes(&tree.root);
     tree.defined.values().for_each(|body| walk.nodes(body));
     walk.found
@@ -25,6 +26,7 @@ pub(crate) fn pipelines(tree: &Tree) -> Vec<Vec<Call>> {
 /// Recursion goes as deep as that of reading did.
 struct Walk<'t> {
     tree: &'t Tree,
+    with_places: bool,
     found: Vec<Vec<Call>>,
 }
 
@@ -72,7 +74,7 @@ impl Walk<'_> {
     }
 
     fn call(&self, name: &str, expr: &Expr, arguments: &[Expr]) -> Call {
-        let (line, column) = place(&self.tree.text, expr.at);
+        let (line, column) = if self.with_places { place(&self.tree.text, expr.at) } else { (0, 0) };
         let written = |argument: &Expr| match &argument.what {
             What::Literal(value) => Some(value.clone()),
             _ => None,

@@ -95,7 +95,10 @@ impl Walk<'_, '_, '_> {
 
     fn node(&mut self, node: &Node, dot: &Found) -> Outcome<Flow> {
         match node {
-            Node::Text(text) => self.write(0, text)?,
+            Node::Text(text) => match &self.run.scope.text_filter {
+                Some(filter) => self.write(0, &filter(text))?,
+                None => self.write(0, text)?,
+            },
             Node::Action(pipe) => {
                 let value = self.pipe(pipe, dot)?;
                 if pipe.variables.is_empty() {
@@ -117,7 +120,7 @@ impl Walk<'_, '_, '_> {
             None => self.write(at, "<no value>"),
             Some(value) => {
                 let mut text = plain(&value).map_err(halt(at))?;
-                if let Some(filter) = self.run.scope.output_filter {
+                if let Some(filter) = &self.run.scope.output_filter {
                     text = filter(&text);
                 }
                 self.write(at, &text)
@@ -262,7 +265,7 @@ impl Walk<'_, '_, '_> {
         self.run.handle(PART).map_err(halt(expr.at))?;
         match &expr.what {
             What::Dot => Ok(dot.clone()),
-            What::Literal(value) => match (value, self.run.scope.literal_filter) {
+            What::Literal(value) => match (value, &self.run.scope.literal_filter) {
                 (Value::String(text), Some(filter)) => {
                     self.run.handle(text.len()).map_err(halt(expr.at))?;
                     Ok(Some(filter(text).into()))

@@ -18,9 +18,12 @@ const PARSE_COST: usize = 64;
 
 impl Run<'_> {
     pub(crate) fn whole(mut self, tree: &Tree) -> Result<Rendered, Error> {
-        let text = eval::render(tree, &self.context.clone(), &mut self)?;
+        let text = eval::render(tree, &self.context.clone(), &mut self);
+        if let Some(budget) = &self.scope.budget {
+            *budget.lock() = self.used;
+        }
         let Run { read, unknown, variables, said, .. } = self;
-        Ok(Rendered { text, read, unknown, variables, said })
+        Ok(Rendered { text: text?, read, unknown, variables, said })
     }
 
     /// Renders the template at a URL in place of a function. Variables that it sets with `var` stay set, as in Docker's

@@ -15,6 +15,7 @@
 //! What is wrong with the blocks, variables and functions of a template is found when it is read. Files, addresses,
 //! clock and environment are those of a [`Host`]. A rendering that would not end is stopped: see the constants.
 
+mod budget;
 mod call;
 mod error;
 mod eval;
@@ -41,6 +42,7 @@ mod yaml;
 
 use std::collections::BTreeSet;
 
+pub use budget::{Budget, Cost};
 pub use call::Call;
 pub use error::Error;
 pub use format::shell_quote;
@@ -79,7 +81,12 @@ impl Template {
     /// What each of its pipelines calls, in the order of the text, whether it would be reached or not: for those who
     /// must know that before it is rendered. A pipeline in parentheses is one of its own, and comes first.
     pub fn pipelines(&self) -> Vec<Vec<Call>> {
-        call::pipelines(&self.0)
+        call::pipelines(&self.0, true)
+    }
+
+    /// The names of the functions that it calls.
+    pub fn functions(&self) -> BTreeSet<String> {
+        call::pipelines(&self.0, false).into_iter().flatten().map(|it| it.function).collect()
     }
 
     /// Renders the template. Nothing is changed, neither in the template nor in the scope.

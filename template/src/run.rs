@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::budget::Cost;
 use crate::error::Failure;
 use crate::host::Host;
 use crate::scope::{Pass, Scope};
@@ -40,9 +41,8 @@ pub(crate) struct Run<'a> {
     pub(crate) unknown: BTreeSet<String>,
     /// The function that is called now is followed by `default`.
     pub(crate) has_default: bool,
-    steps: usize,
-    written: usize,
-    handled: usize,
+    pub(crate) used: Cost,
+    limit: Cost,
     pub(crate) depth: usize,
 }
 
@@ -54,7 +54,16 @@ impl<'a> Run<'a> {
             weigh(value)?;
             variables.insert(name.clone(), value.apart());
         }
-        weigh(&scope.context)?;
+        let context = weigh(&scope.context)?;
+        let (used, limit) = match &scope.budget {
+            Some(budget) => {
+                budget.charge(Cost { steps: 1, written: 0, handled: context });
+                (budget.used(), budget.limit)
+            }
+            None => {
+                (Cost::default(), Cost { steps: MOST_STEPS, written: LARGEST_TEXT, handled: MOST_HANDLED })
+            }
+        };
         Ok(Run {
             host,
             scope,
@@ -68,36 +77,36 @@ impl<'a> Run<'a> {
             read: BTreeSet::new(),
             unknown: BTreeSet::new(),
             has_default: false,
-            steps: 0,
-            written: 0,
-            handled: 0,
+            used,
+            limit,
             depth: 0,
         })
     }
 
     pub(crate) fn step(&mut self) -> Result<(), Failure> {
-        self.steps += 1;
-        match self.steps > MOST_STEPS {
-            true => Err(endless(format!("it took more than {MOST_STEPS} steps"))),
+        self.used.steps += 1;
+        match self.used.steps > self.limit.steps {
+            true => Err(endless(format!("it took more than {} steps", self.limit.steps))),
             false => Ok(()),
         }
     }
 
     pub(crate) fn wrote(&mut self, bytes: usize) -> Result<(), Failure> {
-        self.written = self.written.saturating_add(bytes);
-        match self.written > LARGEST_TEXT {
-            true => Err(endless(format!("it produced more than {} MiB of output", LARGEST_TEXT >> 20))),
+        self.used.written = self.used.written.saturating_add(bytes);
+        match self.used.written > self.limit.written {
+            true => Err(endless(format!("it produced more than {} MiB of output", self.limit.written >> 20))),
             false => Ok(()),
         }
     }
 
     /// Counts what a function takes, and what it is about to make, before it is made.
     pub(crate) fn handle(&mut self, bytes: usize) -> Result<(), Failure> {
-        self.handled = self.handled.saturating_add(bytes);
-        match self.handled > MOST_HANDLED {
-            true => {
-                Err(endless(format!("its functions processed more than {} MiB of data", MOST_HANDLED >> 20)))
-            }
+        self.used.handled = self.used.handled.saturating_add(bytes);
+        match self.used.handled > self.limit.handled {
+            true => Err(endless(format!(
+                "its functions processed more than {} MiB of data",
+                self.limit.handled >> 20
+            ))),
             false => Ok(()),
         }
     }

@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use crate::budget::Budget;
 use crate::value::Value;
 
 /// A function that a scope gives to templates, with whether its last argument came through a pipeline.
 pub(crate) type Function = Arc<dyn Fn(&[Value], bool) -> Result<Value, String> + Send + Sync>;
+
+type Filter = Arc<dyn Fn(&str) -> String + Send + Sync>;
 
 /// What becomes of a variable that nobody has set.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -31,8 +34,10 @@ pub struct Scope {
     pub(crate) variables: BTreeMap<String, Value>,
     pub(crate) context: Value,
     pub(crate) pass: Pass,
-    pub(crate) literal_filter: Option<fn(&str) -> String>,
-    pub(crate) output_filter: Option<fn(&str) -> String>,
+    pub(crate) literal_filter: Option<Filter>,
+    pub(crate) output_filter: Option<Filter>,
+    pub(crate) text_filter: Option<Filter>,
+    pub(crate) budget: Option<Budget>,
 }
 
 impl Scope {
@@ -86,15 +91,29 @@ impl Scope {
     /// Passes every string literal through `filter` after it has been parsed. A value that the filter inserts is never read as
     /// template syntax.
     #[must_use]
-    pub fn filter_literals(mut self, filter: fn(&str) -> String) -> Self {
-        self.literal_filter = Some(filter);
+    pub fn filter_literals(mut self, filter: impl Fn(&str) -> String + Send + Sync + 'static) -> Self {
+        self.literal_filter = Some(Arc::new(filter));
         self
     }
 
     /// Passes what each action prints through `filter`, for example to escape it.
     #[must_use]
-    pub fn filter_output(mut self, filter: fn(&str) -> String) -> Self {
-        self.output_filter = Some(filter);
+    pub fn filter_output(mut self, filter: impl Fn(&str) -> String + Send + Sync + 'static) -> Self {
+        self.output_filter = Some(Arc::new(filter));
+        self
+    }
+
+    /// Passes the text between actions through `filter`.
+    #[must_use]
+    pub fn filter_text(mut self, filter: impl Fn(&str) -> String + Send + Sync + 'static) -> Self {
+        self.text_filter = Some(Arc::new(filter));
+        self
+    }
+
+    /// Makes all renderings with this scope share one budget, in place of the limits of each.
+    #[must_use]
+    pub fn budget(mut self, budget: Budget) -> Self {
+        self.budget = Some(budget);
         self
     }
 

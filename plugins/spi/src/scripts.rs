@@ -13,8 +13,9 @@ use data_encoding::HEXLOWER;
 use jiff::tz::TimeZone;
 use rand::Rng;
 use sha2::{Digest, Sha256};
-use template::{Host, Rendered, Scope, Template, Value, Wish, Zone};
+use template::{Budget, Cost, Host, Rendered, Scope, Template, Value, Wish, Zone};
 use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::directory::Directory;
 use crate::error::Error;
@@ -33,6 +34,7 @@ const MAX_REDIRECTS: usize = 5;
 
 /// After this time, a plugin's rendering may read nothing more. Its caller has given up long before.
 const RENDER_TIMEOUT: Duration = Duration::from_secs(60);
+const SMALL_RENDERING: Cost = Cost { steps: 20_000, written: 256 << 10, handled: 2 << 20 };
 
 /// Where scripts may come from. By default from nowhere: anybody who commits a group could read the files of the machine
 /// on which a plugin runs, and what its network answers.
@@ -79,10 +81,29 @@ impl Scripts {
         String::from_utf8(bytes).map_err(|_| Error::invalid(format!("{url}: not UTF-8 text")))
     }
 
-    /// Fails unless one of the allowed places `contains` what is at `url`.
-    fn check(&self, url: &str, contains: impl Fn(&str) -> bool) -> Result<(), Error> {
+    /// The text at a URL, and the record of it for [`Source::tags`].
+    pub async fn fetch_with_sources(&self, url: &str) -> Result<(String, Vec<Source>), Error> {
+        let text = self.fetch(url).await?;
+        let sources = Vec::from_iter((!url.starts_with("str://")).then(|| source(url, &text)));
+        Ok((text, sources))
+    }
+
+    /// Whether this URL or path may be read.
+    pub fn allows(&self, url: &str) -> bool {
+        let Scripts::Below(places, _) = self else { return true };
+        if http::is_url(url) {
+            return places.iter().any(|it| place::contains(it, url));
+        }
+        // Resolved first, so that neither `..` nor a link leads out of an allowed directory. A missing file is judged by its
+        // nearest directory, so that the error does not reveal which files exist elsewhere.
+        let path = std::path::absolute(path_of(url)).unwrap_or_default();
+        let nearest = path.ancestors().find_map(|it| it.canonicalize().ok()).unwrap_or_default();
+        places.iter().any(|it| path_of(it).canonicalize().is_ok_and(|place| nearest.starts_with(place)))
+    }
+
+    fn check(&self, url: &str) -> Result<(), Error> {
         match self {
-            Scripts::Below(places, remedy) if !places.iter().any(|it| contains(it)) => {
+            Scripts::Below(_, remedy) if !self.allows(url) => {
                 Err(Error::invalid(format!("{url}: this location is not allowed; {remedy}")))
             }
             _ => Ok(()),
@@ -91,11 +112,8 @@ impl Scripts {
 
     fn read_file(&self, url: &str) -> Result<Vec<u8>, Error> {
         let not_read = |why: &dyn std::fmt::Display| Error::invalid(format!("{url}: {why}"));
-        // Resolved first, so that neither `..` nor a link leads out of an allowed directory. A missing file is judged by its
-        // nearest directory, so that the error does not reveal which files exist elsewhere.
         let path = std::path::absolute(path_of(url)).map_err(|error| not_read(&error))?;
-        let nearest = path.ancestors().find_map(|it| it.canonicalize().ok()).unwrap_or_default();
-        self.check(url, |place| path_of(place).canonicalize().is_ok_and(|place| nearest.starts_with(place)))?;
+        self.check(url)?;
         // Opening a pipe waits for a writer.
         let metadata = std::fs::metadata(&path).map_err(|error| not_read(&error))?;
         if !metadata.is_file() && *self != Scripts::Anywhere {
@@ -109,7 +127,7 @@ impl Scripts {
     async fn download(&self, url: &str, mut headers: &[(String, String)]) -> Result<Vec<u8>, Error> {
         let mut url = url.to_owned();
         for _ in 0..=MAX_REDIRECTS {
-            self.check(&url, |place| place::contains(place, &url))?;
+            self.check(&url)?;
             let failed = |why: String| Error::internal(format!("{url}: {why}"));
             let exchange = http::exchange("GET", &url, headers, Vec::new(), Trust::System, LARGEST_SCRIPT);
             let next = match exchange.await.map_err(failed)? {
@@ -169,15 +187,36 @@ impl Scripts {
         scope: Scope,
         read: Read,
     ) -> Result<Rendered, Error> {
+        // A plan renders many scripts concurrently. The few that need much memory start again, in turn.
+        static LARGE: Semaphore = Semaphore::const_new(1);
+        let small = Budget::new(SMALL_RENDERING);
+        let first = self
+            .render_once(url, text.clone(), scope.clone().budget(small.clone()), read.clone(), None)
+            .await;
+        if small.share_used() < 1.0 {
+            return first;
+        }
+        self.render_once(url, text, scope, read, LARGE.acquire().await.ok()).await
+    }
+
+    async fn render_once(
+        &self,
+        url: &str,
+        text: String,
+        scope: Scope,
+        read: Read,
+        permit: Option<SemaphorePermit<'static>>,
+    ) -> Result<Rendered, Error> {
         let outside = self.noting(read);
         let url = if url.contains("://") { url.to_owned() } else { format!("file://{}", absolute(url)) };
         let rendering = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
             let text = secrets::decode_words(&text);
-            let has_secrets = secrets::is_in(&text);
-            let scope = if has_secrets { scope.filter_literals(secrets::decode) } else { scope };
-            let rendered = Template::parse(&url, &text, &scope.names())?.render(&scope, &outside)?;
-            let text = if has_secrets { secrets::decode(&rendered.text) } else { rendered.text };
-            Ok::<_, template::Error>(Rendered { text, ..rendered })
+            let scope = match secrets::is_in(&text) {
+                true => scope.filter_literals(secrets::decode).filter_text(secrets::decode),
+                false => scope,
+            };
+            Template::parse(&url, &text, &scope.names())?.render(&scope, &outside)
         });
         let rendered =
             rendering.await.map_err(|_| Error::internal("the template renderer crashed; this is a bug"))?;

@@ -5,7 +5,7 @@
 //! `Validate`, `Provision`, `Prepare` and `Sources`. That text means nothing in any template language. The plugin parses its
 //! properties, and then inserts the values, escaped for their destination.
 //!
-//! The client decodes the values for every other plugin.
+//! Other values that must stay text, such as those of `@depend`, are encoded in the same way. The client decodes the values for every other plugin.
 //!
 //! ```
 //! let text = format!("login -p {}", spi::secrets::encode("pw{{ add 1 2 }}"));
@@ -23,7 +23,7 @@ use crate::powers::ENCODED_SECRETS;
 
 /// A value in its encoded form.
 pub fn encode(value: &str) -> String {
-    format!("{ENCODED_PREFIX}{};", BASE64URL_NOPAD.encode(value.as_bytes()))
+    model::text::encode(value)
 }
 
 /// Whether a text may contain an encoded value.
