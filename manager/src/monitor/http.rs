@@ -1,6 +1,5 @@
 //! Health and metrics over plain HTTP, read-only and without secrets: `/metrics`, `/healthz`, `/readyz`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -11,8 +10,8 @@ use axum::routing::get;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use spi::listener::Listener;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 
 use crate::monitor::Probe;
 use crate::task;
@@ -26,18 +25,12 @@ const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset
 
 /// Serves until it is dropped.
 pub(crate) async fn serve(listener: TcpListener, probe: Probe) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    let mut listener = Listener::public(listener, CONNECTIONS);
     let routes = TowerToHyperService::new(routes(probe));
     loop {
-        let Ok(place) = places.clone().acquire_owned().await else { return };
-        let Ok((stream, _)) = listener.accept().await else {
-            // Probably too many open files: some will be closed.
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            continue;
-        };
+        let (stream, _) = listener.accept().await;
         let routes = routes.clone();
         task::spawn(async move {
-            let _place = place;
             // axum's own server knows neither of these limits.
             let mut server = http1::Builder::new();
             let server = server.timer(TokioTimer::new()).header_read_timeout(ASKED_WITHIN);

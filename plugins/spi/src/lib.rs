@@ -106,6 +106,7 @@ pub mod interface;
 mod journal;
 mod json;
 mod kind;
+pub mod listener;
 pub mod mux;
 mod object;
 mod powers;

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::{self, ErrorKind, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::Args;
 use futures_util::stream;
@@ -58,14 +57,14 @@ async fn listen(address: &str) -> io::Result<TcpListener> {
     }
 }
 
+/// Further clients wait in the listen queue.
+const MAX_CONNECTIONS: usize = 1024;
+
 async fn serve(listener: TcpListener, folder: Folder) {
     let folder = std::sync::Arc::new(folder);
+    let mut listener = spi::listener::Listener::public(listener, MAX_CONNECTIONS);
     loop {
-        let Ok((stream, peer)) = listener.accept().await else {
-            // Probably too many open files: wait for some to close.
-            tokio::time::sleep(Duration::from_millis(10)).await;
-            continue;
-        };
+        let (stream, peer) = listener.accept().await;
         let folder = folder.clone();
         tokio::spawn(async move {
             let service = service_fn(|request: Request<Incoming>| {
@@ -176,6 +175,8 @@ fn contents(file: File, bytes: u64) -> Body {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use std::os::unix::fs::symlink;
 
     use spi::http::{self, Trust};
