@@ -37,6 +37,7 @@ const OPTIONS: &[KindOption] = cloud::options![
     option("compute-endpoint", None, "URL of EC2 or Compute Engine [default: the cloud's]"),
     images::IMAGE_DIR,
     images::IMAGE_RETENTION,
+    images::IMAGE_SOURCES,
 ];
 
 /// The kind of this plugin.

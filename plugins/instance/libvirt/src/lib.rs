@@ -24,6 +24,7 @@ pub const KIND: Kind = Kind {
         },
         images::IMAGE_DIR,
         images::IMAGE_RETENTION,
+        images::IMAGE_SOURCES,
     ],
     schema: Schema::of::<Written>("1.1.0"),
     #[cfg(feature = "library")]

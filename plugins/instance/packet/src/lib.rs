@@ -22,6 +22,7 @@ const OPTIONS: &[KindOption] = cloud::options![
     netboot::URL,
     images::IMAGE_DIR,
     images::IMAGE_RETENTION,
+    images::IMAGE_SOURCES,
 ];
 
 /// The kind of this plugin.

@@ -48,6 +48,7 @@ pub const KIND: Kind = Kind {
         },
         images::IMAGE_DIR,
         images::IMAGE_RETENTION,
+        images::IMAGE_SOURCES,
         images::netboot::LISTEN,
         images::netboot::URL,
         images::netboot::ROUTED,
@@ -172,12 +173,20 @@ impl Machines {
         machine.start(&self.home, &self.qemu, &properties, &source).await
     }
 
+    /// The properties of a new machine, whose files must all be in `image-sources`.
+    fn read_allowed(&self, properties: &Opaque) -> Result<properties::Properties, Error> {
+        let read = properties::read(properties)?;
+        let files = [&read.image, &read.kernel, &read.initrd, &read.iso, &read.firmware];
+        files.into_iter().flatten().try_for_each(|it| self.sources.images.check_allowed(it))?;
+        Ok(read)
+    }
+
     /// Creates and starts a machine. The caller has the turn.
     async fn create(&self, id: &InstanceId, spec: &InstanceSpec) -> Result<(), Error> {
         // A spec that no manager has resolved has no digest yet, and the machine must start with the same image every time.
         let spec =
             InstanceSpec { properties: self.sources.images.pin(&spec.properties).await?, ..spec.clone() };
-        let properties = properties::read(&spec.properties)?;
+        let properties = self.read_allowed(&spec.properties)?;
         let source = self.sources.acquire(id, &spec, &properties).await?;
         let others = self.all()?.into_iter().filter_map(|(_, it)| it.ok());
         let taken = others.flat_map(|it| it.ports.into_values()).collect();
@@ -199,7 +208,7 @@ impl Machines {
 #[async_trait]
 impl Instances for Machines {
     async fn validate(&self, properties: &Opaque) -> Result<(), Error> {
-        self.sources.check(&properties::read(properties)?).await
+        self.sources.check(&self.read_allowed(properties)?).await
     }
 
     async fn provision(&self, spec: &InstanceSpec, call: &Call) -> Result<InstanceId, Error> {

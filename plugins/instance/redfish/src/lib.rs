@@ -24,6 +24,7 @@ const OPTIONS: &[KindOption] = cloud::options![
     netboot::ROUTED,
     images::IMAGE_DIR,
     images::IMAGE_RETENTION,
+    images::IMAGE_SOURCES,
 ];
 
 /// The kind of this plugin.

@@ -7,6 +7,7 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy;
 use kit::http::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, LAST_MODIFIED, LOCATION, RANGE, USER_AGENT};
 use kit::http::{Bytes, Config, Connector, Request, Response, StatusCode, Tls, Uri};
+use spi::Scripts;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
@@ -19,11 +20,17 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 /// A download may take any time as long as data keeps arriving.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The client is created on first use, because that reads the system's certificates.
-#[derive(Default)]
-pub(crate) struct Downloader(OnceCell<legacy::Client<Connector, Empty<Bytes>>>);
+pub(crate) struct Downloader {
+    /// Created on first use, because that reads the system's certificates.
+    client: OnceCell<legacy::Client<Connector, Empty<Bytes>>>,
+    pub(crate) allowed: Scripts,
+}
 
 impl Downloader {
+    pub(crate) fn new(allowed: Scripts) -> Self {
+        Self { client: OnceCell::new(), allowed }
+    }
+
     /// Requests one byte, because a pre-signed URL does not allow `HEAD`.
     pub(crate) async fn stamp(&self, url: &Uri) -> Result<Stamp, Defect> {
         let response = self.get(url, Some("bytes=0-0")).await?;
@@ -54,8 +61,11 @@ impl Downloader {
 
     async fn follow(&self, mut url: Uri, range: Option<&str>) -> Result<Response<Incoming>, Defect> {
         let create = async || Config { pools: false, ..Config::for_api(Tls::default()) }.streaming();
-        let client = self.0.get_or_try_init(create).await.map_err(|error| unreachable(&error))?;
+        let client = self.client.get_or_try_init(create).await.map_err(|error| unreachable(&error))?;
         for _ in 0..=MAX_REDIRECTS {
+            if !self.allowed.allows(&url.to_string()) {
+                return Err(Defect::NotAllowed);
+            }
             let mut request =
                 Request::get(url.clone()).header(USER_AGENT, concat!("infrakit/", env!("CARGO_PKG_VERSION")));
             if let Some(range) = range {

@@ -1,5 +1,6 @@
 //! What the header of an image file says about its format and its size.
 
+use crate::backing::little_endian;
 use crate::source::{Defect, Role};
 
 /// All headers that are read here lie within this many bytes.
@@ -24,21 +25,11 @@ pub(crate) fn check(role: Role, header: &[u8], size: u64) -> Result<(), Defect> 
         }
         Role::Cmdline => return Err(Defect::NotACommandLine),
         _ if size == 0 => return Err(Defect::Empty),
-        Role::Disk if has_backing_file(header) => return Err(Defect::HasBackingFile),
         Role::Kernel => size_of_bzimage(header),
         Role::Iso => size_of_iso(header),
         Role::Initrd | Role::Disk => None,
     };
     expected.filter(|it| size < *it).map_or(Ok(()), |expected| Err(Defect::Truncated { size, expected }))
-}
-
-fn little_endian(header: &[u8], offset: usize, length: usize) -> Option<u64> {
-    Some(header.get(offset..offset + length)?.iter().rev().fold(0, |sum, byte| sum << 8 | u64::from(*byte)))
-}
-
-fn has_backing_file(header: &[u8]) -> bool {
-    let is_overlay = of_disk(header) == "qcow2" && little_endian(header, 8, 8).is_some_and(|it| it != 0);
-    is_overlay || header.starts_with(b"# Disk DescriptorFile")
 }
 
 /// The least size of an x86 kernel. Its header counts sectors of setup code, and 16-byte units of the rest, rounded up.

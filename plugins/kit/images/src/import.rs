@@ -16,8 +16,8 @@ use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 
 use crate::digest::Digest;
 use crate::download::{self, Downloader};
-use crate::source::{Defect, Location, Source, Stamp};
-use crate::{format, local};
+use crate::source::{Defect, Location, Role, Source, Stamp};
+use crate::{backing, format, local};
 
 /// No file of an image may have changed for this long. A build writes its files one after the other, so an image that is read too
 /// early could combine the new kernel with the old initrd. It also exceeds the resolution of `Last-Modified`.
@@ -60,6 +60,9 @@ impl Importer {
 
     async fn stamp(&self, source: &Source) -> Result<Stamp, Error> {
         let stamp = match &source.location {
+            Location::Path(path) if !self.downloader.allowed.allows(&path.to_string_lossy()) => {
+                Err(Defect::NotAllowed)
+            }
             Location::Path(path) => local::stamp(path).await,
             Location::Url(url) => self.downloader.stamp(url).await,
         };
@@ -141,6 +144,15 @@ impl Importer {
         file.flush().await.map_err(unwritable)?;
         file.set_len(size).await.map_err(unwritable)?;
         file.sync_all().await.map_err(unwritable)?;
-        Ok((HEXLOWER.encode(hash.finish().as_ref()), format::check(source.role, &header, size)))
+        let is_dependent = source.role == Role::Disk
+            && std::fs::File::open(path)
+                .and_then(backing::depends_on_other_file)
+                .map_err(|it| failed(path, it))?;
+        let content = if is_dependent {
+            Err(Defect::HasBackingFile)
+        } else {
+            format::check(source.role, &header, size)
+        };
+        Ok((HEXLOWER.encode(hash.finish().as_ref()), content))
     }
 }

@@ -6,6 +6,7 @@
 
 #![warn(missing_docs)]
 
+mod backing;
 mod boot;
 mod digest;
 mod download;
@@ -21,8 +22,17 @@ mod store;
 
 pub use boot::Boot;
 pub use digest::Digest;
-pub use library::{IMAGE_DIR, IMAGE_RETENTION, Images};
+pub use library::{IMAGE_DIR, IMAGE_RETENTION, IMAGE_SOURCES, Images};
 pub use store::{Disk, Image};
+
+/// Reads the headers of a file in every role, for the fuzzer.
+#[doc(hidden)]
+pub fn read_headers(file: &[u8]) -> std::io::Result<bool> {
+    for role in [source::Role::Kernel, source::Role::Cmdline, source::Role::Iso] {
+        let _ = format::check(role, file, file.len() as u64);
+    }
+    backing::depends_on_other_file(std::io::Cursor::new(file))
+}
 
 #[cfg(test)]
 mod tests;

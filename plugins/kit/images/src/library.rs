@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kit::operations::{CALL_TIMEOUT, Operations};
 use model::Opaque;
-use spi::{Error, Finding, InstanceSpec, KindOption, NotMade, Preflight, Setup};
+use spi::{Error, Finding, InstanceSpec, KindOption, NotMade, Preflight, Scripts, Setup};
 use tokio::time::Instant;
 
 use crate::boot::Boot;
@@ -30,6 +30,13 @@ pub const IMAGE_DIR: KindOption = KindOption {
 pub const IMAGE_RETENTION: KindOption = KindOption {
     key: "image-retention",
     summary: "how long to keep a boot image that no machine uses, or `never` for no time limit [default: 720h]",
+    variable: None,
+};
+
+/// The option that restricts where images come from.
+pub const IMAGE_SOURCES: KindOption = KindOption {
+    key: "image-sources",
+    summary: "directories and URL prefixes, separated by commas, that boot images may come from [default: any]",
     variable: None,
 };
 
@@ -77,7 +84,7 @@ fn cache_key(sources: &[Source]) -> String {
 }
 
 impl Images {
-    /// Reads the options [`IMAGE_DIR`] and [`IMAGE_RETENTION`]. The directory is created on first use. Without a directory, every
+    /// Reads the options [`IMAGE_DIR`], [`IMAGE_SOURCES`] and [`IMAGE_RETENTION`]. The directory is created on first use. Without a directory, every
     /// `boot` property is refused.
     pub fn open(setup: &Setup, default_dir: Option<PathBuf>) -> Result<Self, NotMade> {
         let retention = setup.period(IMAGE_RETENTION.key, DEFAULT_RETENTION)?;
@@ -85,12 +92,30 @@ impl Images {
         let dir = dir.map(std::path::absolute).transpose();
         let dir =
             dir.map_err(|error| NotMade::Options(format!("{}: {error}; name a directory", IMAGE_DIR.key)))?;
+        let allowed = setup.options.get(IMAGE_SOURCES.key).map_or(Scripts::Anywhere, |it| Scripts::below(it));
         Ok(Self(Arc::new(Shared {
             store: dir.map(|dir| Store { dir, retention }),
-            importer: Arc::new(Importer { plugin: setup.name.clone(), downloader: Downloader::default() }),
+            importer: Arc::new(Importer { plugin: setup.name.clone(), downloader: Downloader::new(allowed) }),
             imports: Operations::default(),
             cache: Arc::default(),
         })))
+    }
+
+    /// Applies [`IMAGE_SOURCES`] to a file that another property than `boot` names.
+    pub fn check_allowed(&self, path: &std::path::Path) -> Result<(), Error> {
+        let allowed = &self.0.importer.downloader.allowed;
+        let is_dependent = || {
+            path.is_file()
+                && std::fs::File::open(path).and_then(crate::backing::depends_on_other_file).unwrap_or(false)
+        };
+        let problem = if !allowed.allows(&path.to_string_lossy()) {
+            "is not an allowed location; add it to the plugin's option image-sources"
+        } else if *allowed != Scripts::Anywhere && is_dependent() {
+            "depends on another file, which image-sources may not allow; flatten it with `qemu-img convert`"
+        } else {
+            return Ok(());
+        };
+        Err(Error::invalid(format!("{}: {} {problem}", self.plugin(), path.display())))
     }
 
     pub(crate) fn plugin(&self) -> &str {

@@ -96,6 +96,7 @@ pub(crate) enum Defect {
     Missing(String),
     Unreadable(String),
     NotAFile,
+    NotAllowed,
     Empty,
     /// With the evidence.
     BeingWritten(String),
@@ -124,6 +125,10 @@ impl Source {
             Defect::Unreadable(why) => {
                 (format!("cannot be read: {why}"), "give the plugin access to the file")
             }
+            Defect::NotAllowed => (
+                "is not an allowed location, or leads out of one".to_owned(),
+                "add the location to the plugin's option image-sources",
+            ),
             Defect::NotAFile => ("is not a regular file".to_owned(), "name the image's file"),
             Defect::Empty => {
                 ("is empty".to_owned(), "wait until the build has finished, or build the image again")

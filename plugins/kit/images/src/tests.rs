@@ -340,3 +340,26 @@ async fn a_failed_download_is_refused_without_showing_the_query() {
     }
     assert_eq!(lab.stored(), 0);
 }
+
+#[tokio::test]
+async fn images_come_only_from_the_allowed_locations() {
+    let (lab, other) = (Lab::with_build("1"), Lab::with_build("2"));
+    let images =
+        Images::open(&lab.setup(&[("image-sources", &lab.path(""))]), Some(lab.path("store").into()))
+            .unwrap();
+    std::os::unix::fs::symlink(other.path("os-kernel"), lab.path("link")).unwrap();
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    for disk in [
+        other.path("os-kernel"),
+        other.path("missing"),
+        lab.path("link"),
+        format!("http://{}/a", server.local_addr().unwrap()),
+    ] {
+        let error = images.get(&Boot { disk: Some(disk), ..Boot::default() }).await.unwrap_err();
+        assert!(error.message.contains("image-sources"), "{error}");
+    }
+    assert!(images.get(&lab.boot()).await.is_ok());
+
+    assert!(images.check_allowed(&lab.write("flat", b"QFI\xfb")).is_ok());
+    assert!(images.check_allowed(&lab.write("overlay", b"QFI\xfb\0\0\0\x0312345678")).is_err());
+}

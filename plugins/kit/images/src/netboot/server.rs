@@ -15,18 +15,17 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use spi::Error;
+use spi::listener::{Listener, Stream};
 use tokio::io::AsyncReadExt;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use super::routes::{Reply, Routes};
 
 /// Each connection needs up to two of the usual 1024 file descriptors. Further clients wait in the listen queue.
 const MAX_CONNECTIONS: usize = 256;
-/// Ends a connection whose client has stopped reading. It suffices for 1 GiB at 5 Mbit/s.
+/// Ends a connection whose client reads very slowly. It suffices for 1 GiB at 5 Mbit/s.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(1800);
-/// The pause after a failed `accept`, which usually means that there are no free file descriptors.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 const CHUNK_SIZE: usize = 256 << 10;
 
 type Body = UnsyncBoxBody<Bytes, io::Error>;
@@ -34,21 +33,15 @@ type Body = UnsyncBoxBody<Bytes, io::Error>;
 /// Serves until the future is dropped, which also closes the connections.
 pub(super) async fn serve(listener: TcpListener, routes: Routes) {
     let (routes, mut connections) = (Arc::new(routes), JoinSet::new());
+    let mut listener = Listener::public(listener, MAX_CONNECTIONS);
     loop {
+        let (stream, peer) = listener.accept().await;
         while connections.try_join_next().is_some() {}
-        if connections.len() >= MAX_CONNECTIONS {
-            connections.join_next().await;
-        }
-        match listener.accept().await {
-            Ok((stream, peer)) => {
-                drop(connections.spawn(connection(stream, peer.ip().to_canonical(), routes.clone())))
-            }
-            Err(_) => tokio::time::sleep(ACCEPT_BACKOFF).await,
-        }
+        connections.spawn(connection(stream, peer.ip().to_canonical(), routes.clone()));
     }
 }
 
-async fn connection(stream: TcpStream, client: IpAddr, routes: Arc<Routes>) {
+async fn connection(stream: Stream, client: IpAddr, routes: Arc<Routes>) {
     let service = service_fn(move |request| respond(request, client, routes.clone()));
     let mut server = hyper::server::conn::http1::Builder::new();
     // With a timer, hyper closes a connection that sends no request for 30 s.
