@@ -25,7 +25,7 @@ pub const KIND: Kind = Kind {
     options: &[
         KindOption {
             key: "scripts",
-            summary: "directories and URL prefixes, separated by commas, that InitScriptTemplateURL may \
+            summary: "directories and URL prefixes, separated by commas, that InitScriptURL and InitScriptTemplateURL may \
                       refer to [default: none]",
             variable: None,
         },
@@ -72,6 +72,10 @@ struct Properties {
     /// `scripts` option. Cannot be combined with `Init`.
     #[serde(rename = "InitScriptTemplateURL")]
     script: Option<String>,
+    /// The URL of a boot script that is not a template, so `{{ … }}` in it stays unchanged. The URL must be allowed
+    /// by the plugin's `scripts` option. Cannot be combined with `Init` or `InitScriptTemplateURL`.
+    #[serde(rename = "InitScriptURL")]
+    file: Option<String>,
     /// Tags to add to every instance.
     #[serde(rename = "Tags")]
     tags: Option<BTreeMap<String, String>>,
@@ -147,6 +151,11 @@ fn read(properties: &Opaque) -> Result<Properties, Error> {
     if read.init.is_some() && read.script.is_some() {
         return Err(Error::invalid("vanilla: Init and InitScriptTemplateURL cannot both be set"));
     }
+    if read.file.is_some() && (read.init.is_some() || read.script.is_some()) {
+        return Err(Error::invalid(
+            "vanilla: InitScriptURL cannot be combined with Init or InitScriptTemplateURL",
+        ));
+    }
     for it in read.attachments.iter().flatten() {
         if it.id.is_empty() || it.kind.is_empty() {
             return Err(Error::invalid("vanilla: an attachment needs an ID and a Type"));
@@ -203,12 +212,17 @@ impl Vanilla {
         Ok((probe, timeout, span(health.grace.as_deref(), "Grace")?.unwrap_or_default()))
     }
 
-    /// The script of the group, as its template gives it.
-    async fn script(&self, url: &str) -> Result<(String, Vec<Source>), Error> {
-        let rendered = self.config.scripts.render_with_sources(url, scope()).await;
-        rendered
-            .map(|(rendered, sources)| (rendered.text, sources))
-            .map_err(|error| Error { message: format!("vanilla: {}", error.message), ..error })
+    /// The boot script, and the files that it comes from.
+    async fn script(&self, read: &Properties) -> Result<(String, Vec<Source>), Error> {
+        let scripts = &self.config.scripts;
+        let script = match (&read.script, &read.file) {
+            (Some(url), _) => {
+                scripts.render_with_sources(url, scope()).await.map(|(it, sources)| (it.text, sources))
+            }
+            (None, Some(url)) => scripts.fetch_with_sources(url).await,
+            (None, None) => Ok((read.init.as_deref().unwrap_or_default().join("\n"), Vec::new())),
+        };
+        script.map_err(|error| Error { message: format!("vanilla: {}", error.message), ..error })
     }
 }
 
@@ -219,10 +233,7 @@ impl Flavors for Vanilla {
         if let Some(health) = &read.health {
             self.probe(health)?;
         }
-        if let Some(url) = &read.script {
-            self.script(url).await?;
-        }
-        Ok(())
+        self.script(&read).await.map(drop)
     }
 
     async fn prepare(
@@ -233,15 +244,8 @@ impl Flavors for Vanilla {
         _: &Index,
     ) -> Result<InstanceSpec, Error> {
         let read = read(properties)?;
-        let script = match (&read.init, &read.script) {
-            (Some(lines), _) => lines.join("\n"),
-            (None, Some(url)) => {
-                let (script, sources) = self.script(url).await?;
-                spec.tags.extend(Source::tags(&sources));
-                script
-            }
-            (None, None) => String::new(),
-        };
+        let (script, sources) = self.script(&read).await?;
+        spec.tags.extend(Source::tags(&sources));
         // A `#!` must stay the first two bytes, so nothing ever comes before it.
         let script = without_blanks_before(script);
         let joined = kit::boot::join(&[("the instance spec", &spec.init), ("Init", &script)]);
@@ -271,10 +275,7 @@ impl Flavors for Vanilla {
     }
 
     async fn sources(&self, properties: &Opaque, _: &Allocation) -> Result<Vec<Source>, Error> {
-        match &read(properties)?.script {
-            Some(url) => self.config.scripts.sources(url, scope()).await,
-            None => Ok(Vec::new()),
-        }
+        Ok(self.script(&read(properties)?).await?.1)
     }
 
     /// How an instance is probed is nothing of its own.
