@@ -104,21 +104,31 @@ impl Client {
 
     /// A client that connects on first use. Without credentials it can only reach managers on this machine.
     pub fn new(addresses: &Addresses, credentials: Option<&Credentials>) -> Result<Self, Error> {
-        let unusable = |error| {
-            Error::new(Code::Forbidden, "the saved credentials are invalid").cause(format!("{error}"))
-        };
-        let config: Option<Arc<ClientConfig>> = credentials.map(tls::client).transpose().map_err(unusable)?;
-        Self::with_tls(addresses, config)
+        Self::with_tls(addresses, credentials.map(tls_of).transpose()?)
+    }
+
+    /// As [`Client::new`], but a manager on this machine gets the credentials too, instead of taking the caller for its admin.
+    pub fn as_user(addresses: &Addresses, credentials: &Credentials) -> Result<Self, Error> {
+        Self::connecting(addresses, Some(tls_of(credentials)?), false)
     }
 
     /// As [`Client::new`], with this TLS configuration.
     pub fn with_tls(addresses: &Addresses, tls: Option<Arc<ClientConfig>>) -> Result<Self, Error> {
+        Self::connecting(addresses, tls, true)
+    }
+
+    fn connecting(
+        addresses: &Addresses,
+        tls: Option<Arc<ClientConfig>>,
+        prefers_socket: bool,
+    ) -> Result<Self, Error> {
         let managers = addresses
             .0
             .iter()
             .map(|address| {
                 let is_connected = Arc::new(AtomicBool::new(false));
-                let services = Services::over(channel(address, tls.clone(), is_connected.clone())?);
+                let services =
+                    Services::over(channel(address, tls.clone(), prefers_socket, is_connected.clone())?);
                 Ok(Manager { address: address.clone(), services, is_connected })
             })
             .collect::<Result<_, Error>>()?;
@@ -284,9 +294,16 @@ pub async fn reach(address: &str, tls: Option<Arc<ClientConfig>>) -> io::Result<
     }
 }
 
+fn tls_of(credentials: &Credentials) -> Result<Arc<ClientConfig>, Error> {
+    tls::client(credentials).map_err(|error| {
+        Error::new(Code::Forbidden, "the saved credentials are invalid").cause(error.to_string())
+    })
+}
+
 fn channel(
     address: &str,
     tls: Option<Arc<ClientConfig>>,
+    prefers_socket: bool,
     is_connected: Arc<AtomicBool>,
 ) -> Result<Channel, Error> {
     let wrong = |error: tonic::transport::Error| {
@@ -307,7 +324,12 @@ fn channel(
         let (address, tls, is_connected) = (address.clone(), tls.clone(), is_connected.clone());
         async move {
             is_connected.store(false, Ordering::Relaxed);
-            let stream = reach(&address, tls).await?;
+            let stream: Box<dyn Stream> = match tls {
+                Some(tls) if !prefers_socket && !address.contains('/') => {
+                    Box::new(tls::connect(&address, tls).await?)
+                }
+                tls => reach(&address, tls).await?,
+            };
             is_connected.store(true, Ordering::Relaxed);
             Ok::<_, io::Error>(TokioIo::new(stream))
         }

@@ -134,17 +134,31 @@ pub(crate) fn named_host(global: &Global) -> Option<&str> {
 /// A client of the managers that the user named, with the saved credentials for them, or else those of `INFRAKIT_TOKEN`.
 pub(crate) async fn client(global: &Global) -> Result<Client, Failure> {
     let (addresses, context) = managers(global)?;
-    let credentials = match context {
-        Some(context) => Some(context.credentials()?),
-        None => token_login::from_environment(&addresses).await?,
-    };
-    Ok(Client::new(&addresses, credentials.as_ref())?)
+    match context {
+        Some(_) => saved_client(global),
+        None => Ok(Client::new(&addresses, token_login::from_environment(&addresses).await?.as_ref())?),
+    }
 }
 
 /// Like [`client`], without `INFRAKIT_TOKEN`: where a manager is started, that variable holds its join token.
 pub(crate) fn saved_client(global: &Global) -> Result<Client, Failure> {
     let (addresses, context) = managers(global)?;
-    Ok(Client::new(&addresses, context.map(|it| it.credentials()).transpose()?.as_ref())?)
+    match context.map(|it| it.credentials()).transpose()? {
+        Some(credentials) if named_host(global).is_some_and(|it| !is_address(it)) => {
+            if addresses.iter().any(|it| it.contains('/')) {
+                report::warn(
+                    "the context names a local socket, which ignores the context's role; log in at HOST:PORT instead",
+                );
+            }
+            Ok(Client::as_user(&addresses, &credentials)?)
+        }
+        credentials => Ok(Client::new(&addresses, credentials.as_ref())?),
+    }
+}
+
+/// As opposed to the name of a context.
+fn is_address(host: &str) -> bool {
+    host.contains([':', ',', '/'])
 }
 
 /// Whether a command about plugins means those of the managers, and not those in this machine's plugin directory.
@@ -171,7 +185,7 @@ fn has_local_plugins(global: &Global) -> bool {
 fn managers(global: &Global) -> Result<(Addresses, Option<contexts::Context>), Failure> {
     let named = named_host(global);
     let context = match named {
-        Some(host) if host.contains([':', ',', '/']) => None,
+        Some(host) if is_address(host) => None,
         Some(host) => Some(contexts::load(host)?.ok_or_else(|| {
             Failure::usage(format!("`{host}` is neither an address nor a saved context")).remedy(
                 "set --host or INFRAKIT_HOST to HOST:PORT[,HOST:PORT...], or to a name from `infrakit \

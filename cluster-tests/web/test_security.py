@@ -4,6 +4,7 @@ import http.client
 import re
 import ssl
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -104,6 +105,12 @@ def test_a_session_has_no_more_than_its_creator(shared):
     assert (identity["name"], identity["role"]) == ("user:olga", "viewer")
     assert identity["expiresMs"] <= operator.ok("GET", "/v1/session")["expiresMs"] + 1000
     assert browser.post("/v1/rpc/Sessions.CreateLink").status_code == 403
+
+
+def test_a_session_ends_with_the_login_limit_of_its_token(shared):
+    token = shared.token("viewer", "--login-expires", "10m")
+    for secret in (token["token"], link(shared, token)["secret"]):
+        assert session(shared, secret).ok("GET", "/v1/session")["expiresMs"] <= (time.time() + 601) * 1000
 
 
 def test_revoking_a_token_ends_its_sessions_their_streams_and_their_unused_links(shared):

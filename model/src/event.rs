@@ -259,7 +259,17 @@ impl Kind {
     }
 }
 
+/// Ends the message of an event about the token of a session.
+pub(crate) const SESSION_SUFFIX: &str = " (a dashboard session)";
+
 impl Event {
+    /// Whether it is about a login or a logout, which even a viewer can cause at will.
+    pub fn is_login(&self) -> bool {
+        self.kind == Kind::PersonLoggedIn
+            || matches!(self.kind, Kind::TokenCreated | Kind::TokenRevoked)
+                && self.message.ends_with(SESSION_SUFFIX)
+    }
+
     /// Whether the event is about the object with this `KIND/NAME`. Such an event's message starts with that name.
     pub fn is_about_object(&self, name: &str) -> bool {
         self.kind.as_str().starts_with("Object")

@@ -26,6 +26,9 @@ const EVENTS_KEPT: usize = 4096;
 /// How many of them are stored with a snapshot, and outlive a restart from it.
 const EVENTS_STORED: usize = 1000;
 
+/// Logins displace only each other beyond this number, so that they cannot flush the other events.
+const MAX_LOGIN_EVENTS: usize = 300;
+
 /// The latest of these, as they are stored.
 pub(crate) fn stored<E: std::ops::Deref<Target = Event>>(events: &[E]) -> impl Iterator<Item = &Event> {
     events[events.len().saturating_sub(EVENTS_STORED)..].iter().map(|event| &**event)
@@ -71,6 +74,11 @@ impl History {
         let mut kept = self.kept.lock().expect("the lock is not poisoned");
         for event in events {
             let event = Arc::new(event);
+            if event.is_login() {
+                let oldest =
+                    (0..kept.len()).rev().filter(|at| kept[*at].is_login()).nth(MAX_LOGIN_EVENTS - 1);
+                oldest.and_then(|at| kept.remove(at));
+            }
             if kept.len() == EVENTS_KEPT {
                 self.drop_until(kept.pop_front().expect("it is full").index);
             }
@@ -291,5 +299,14 @@ mod tests {
             LogIndex(9_001),
             "what came before the events of the snapshot is unknown"
         );
+    }
+
+    #[test]
+    fn logins_do_not_displace_other_events() {
+        let (history, mut all) = (History::new(), events(1..=2 * EVENTS_KEPT));
+        all[1..].iter_mut().for_each(|it| it.kind = model::event::Kind::PersonLoggedIn);
+        history.add(all.clone());
+        let kept = history.follow().0;
+        assert_eq!((stored(&kept).next(), stored(&kept).last()), (all.first(), all.last()));
     }
 }

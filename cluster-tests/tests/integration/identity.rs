@@ -276,6 +276,9 @@ async fn certificates_change_under_load_and_no_request_fails() {
         until("nor over a connection that is open", async || open.variables().set(set("k")).await.err())
             .await;
     assert_eq!(api::Error::from(refused).code, Code::Forbidden);
+    let tokens =
+        cluster.client().call(async |c| c.access().list_tokens(pb::ListTokensRequest::default()).await).await;
+    assert_eq!(tokens.expect("a list").tokens, [], "a token would still work as a bearer token");
     let again = cluster.log_in(Role::Operator, "olga").await;
     assert_eq!(ask_to_set(&cluster, &again, "k").await, Ok(()));
     cluster.until_voters(3).await;
@@ -290,4 +293,24 @@ async fn a_token_tells_which_cluster_is_meant() {
     assert!(remote_by(&cluster.address(0), meant.clone()).await.is_ok());
     let why = remote_by(&other.address(0), meant).await.expect_err("it is another");
     assert!(why.contains("the token is for another cluster"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_named_context_has_its_own_role_on_a_managers_host() {
+    let cluster = Cluster::of(1).await;
+    let (config, file) = (cluster.path().join("config").display().to_string(), cluster.path().join("token"));
+    std::fs::write(&file, cluster.token(Role::Viewer, false, None).await.expect("a token").expose())
+        .expect("it is written");
+    let works = |line: &str| {
+        cluster
+            .run_in(&[("XDG_CONFIG_HOME", &config)], &Vec::from_iter(line.split(' ')), b"")
+            .status
+            .success()
+    };
+    assert!(works(&format!(
+        "login {} --token-file {} --as reader --name ann",
+        cluster.address(0),
+        file.display()
+    )));
+    assert_eq!(["-H reader var ls", "-H reader var set a b", "var set a b"].map(works), [true, false, true]);
 }

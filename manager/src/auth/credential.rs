@@ -88,7 +88,9 @@ impl Credential {
 
 pub(crate) fn live_session<'a>(state: &'a State, id: &'a TokenId, now: Timestamp) -> Option<Verified<'a>> {
     let token = state.tokens.get(id)?;
-    Some(Verified { id, token, until: Some(token.session_end().filter(|end| now < *end)?) })
+    let parent = token.login_rules.session.as_ref()?.parent.as_ref().and_then(|it| state.tokens.get(it));
+    let end = token.session_end()?.min(token.created + parent.unwrap_or(token).login_lifetime());
+    (now < end).then_some(Verified { id, token, until: Some(end) })
 }
 
 /// How events name the holder of a token. A session has the name of the user who created it.

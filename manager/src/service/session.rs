@@ -44,6 +44,9 @@ impl Sessions for Service {
         if let Some(until) = caller.login.as_ref().and_then(|it| it.until) {
             lifetime = lifetime.min(until.since(now));
         }
+        if let Some(token) = caller.login.as_ref().and_then(|it| state.tokens.get(&it.token)) {
+            lifetime = lifetime.min(token.login_lifetime());
+        }
         let (secret, parent) = (random_secret(), caller.login.as_ref().map(|it| it.token.clone()));
         parent.iter().try_for_each(|it| self.session_rate.count(it))?;
         self.create_session(&secret, &caller.name, role, lifetime, parent).await?;

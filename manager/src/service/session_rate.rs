@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use api::{Code, Error};
 use model::access::TokenId;
 
-/// Each new session is written to the log and is an event, so without a limit a viewer could displace all retained events.
+/// Each new session is written to the Raft log.
 const MAX_NEW_SESSIONS: usize = 10;
 const RATE_WINDOW: Duration = Duration::from_secs(60);
 

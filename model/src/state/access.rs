@@ -10,7 +10,7 @@ use crate::access::{
 };
 use crate::answer::{Answer, Refusal};
 use crate::command::NewToken;
-use crate::event::Kind;
+use crate::event::{Kind, SESSION_SUFFIX};
 use crate::group::intent::Task;
 use crate::ids::{InstanceRef, IntentId, LogIndex};
 use crate::limits::{MAX_LOGINS, MAX_SESSIONS, MOST_TOKENS};
@@ -19,7 +19,7 @@ use crate::limits::{MAX_LOGINS, MAX_SESSIONS, MOST_TOKENS};
 fn describe(id: &TokenId, token: &Token) -> String {
     let rules = &token.login_rules;
     let role = if rules.only_resizes { "resizer" } else { token.role.as_str() };
-    let purpose = if rules.session.is_some() { " (a dashboard session)" } else { "" };
+    let purpose = if rules.session.is_some() { SESSION_SUFFIX } else { "" };
     format!("token {} for the role {role}{purpose}", id.short())
 }
 
@@ -227,6 +227,12 @@ impl State {
             }
         };
         *known = Authorities { signing, rotation, changed: context.log.index };
+        if context.level >= 4 {
+            // A booting machine's token is derived from the signing key, so it ends when that key stops signing. Any other token may
+            // have been created with a certificate of the previous authority, for as long as that was trusted.
+            let stays = |token: &Token| token.seat.is_some() == (kind == Kind::AuthorityRetired);
+            self.tokens = std::mem::take(&mut self.tokens).into_iter().filter(|(_, it)| stays(it)).collect();
+        }
         context.emit(None, kind, message);
         Answer::Done
     }
