@@ -2,6 +2,9 @@
 
 use serde_json::Value;
 
+/// Deeper values are written on one line, or their indentation could take a hundred times their size.
+const MAX_INDENT: usize = 32;
+
 /// The value as a YAML document of lines. Texts that a reader could take for anything else are quoted.
 pub fn write(value: &Value) -> String {
     let mut out = String::new();
@@ -12,6 +15,10 @@ pub fn write(value: &Value) -> String {
 /// What follows a key, a dash, or nothing.
 fn node(out: &mut String, value: &Value, indent: usize) {
     match value {
+        _ if indent > MAX_INDENT => {
+            out.push(' ');
+            out.push_str(&flow(value));
+        }
         Value::Object(map) if !map.is_empty() => {
             for (key, value) in map {
                 line(out, indent);
@@ -59,6 +66,16 @@ fn node(out: &mut String, value: &Value, indent: usize) {
             out.push(' ');
             out.push_str(&other.to_string());
         }
+    }
+}
+
+fn flow(value: &Value) -> String {
+    let field = |(key, it): (&String, _)| format!("{}: {}", quoted(key), flow(it));
+    match value {
+        Value::Object(map) => format!("{{{}}}", Vec::from_iter(map.iter().map(field)).join(", ")),
+        Value::Array(items) => format!("[{}]", Vec::from_iter(items.iter().map(flow)).join(", ")),
+        Value::String(text) => quoted(text),
+        other => other.to_string(),
     }
 }
 
@@ -265,5 +282,20 @@ mod tests {
                 assert_eq!(read, value, "{version:?}\n{yaml}");
             }
         }
+    }
+
+    #[test]
+    fn deep_values_stay_short() {
+        let value = (0..100).fold(json!(vec!["a\n\u{85}"; 1000]), |it, _| json!({"a": it}));
+        let yaml = write(&value);
+        assert!(yaml.len() < 2 * value.to_string().len());
+        assert_eq!(
+            serde_json::from_str::<Value>(
+                yaml.split_once(" {").map(|it| format!("{{{}", it.1)).unwrap().as_str()
+            )
+            .ok()
+            .as_ref(),
+            value.pointer(&"/a".repeat(17))
+        );
     }
 }
