@@ -43,6 +43,9 @@ advertise: m1.example:7701
 # Do not restart the stopped machines of other managers while the cluster has no leader.
 # no-restart-managers: true
 
+# For repairs: reconcile nothing while this manager is the leader.
+# pause-controllers: true
+
 # The directory that contains the plugin sockets, and the timeout for each plugin call.
 plugins-dir: /run/infrakit/plugins
 # plugin-timeout: 15s

@@ -101,6 +101,24 @@ pub async fn start_with(
     https: Https,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> Result<Running, Error> {
+    launch(config, https, false, stop).await
+}
+
+/// Like [`start_with`], but no group or other object is reconciled while this manager leads.
+pub async fn start_paused(
+    config: Config,
+    https: Https,
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> Result<Running, Error> {
+    launch(config, https, true, stop).await
+}
+
+async fn launch(
+    config: Config,
+    https: Https,
+    is_paused: bool,
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> Result<Running, Error> {
     let (mut names, certificates) = (https.server_names()?, Certificates::load(&https)?);
     let thread = ReplicaThread::start().await?;
     let Listeners { network, monitor, mux } = Listeners::bind(&config).await?;
@@ -108,7 +126,8 @@ pub async fn start_with(
         replica::start(&config, network, &thread).await?;
     let address = network.address.clone();
     names.extend(network.loopback_names());
-    let parts = Parts::new(&config, replica.clone(), tls, dial, me);
+    let mut parts = Parts::new(&config, replica.clone(), tls, dial, me);
+    parts.assessments.is_paused = is_paused;
     let (probe, service) = (parts.probe(), parts.service());
     let bootstrap = new_authority
         .map(|authority| bootstrap::command(replica.identity(), &parts.me, authority, parts.clock.now()));

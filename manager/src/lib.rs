@@ -4,6 +4,7 @@ mod about;
 #[cfg(test)]
 mod alone;
 mod auth;
+mod budget;
 mod call_gate;
 mod clock;
 mod cluster;
@@ -33,7 +34,7 @@ use raft::Replica;
 pub use clock::Clock;
 pub use cluster::config::{Adopt, Config, Start};
 pub use cluster::{backup, recovery};
-pub use daemon::{Running, start, start_with};
+pub use daemon::{Running, start, start_paused, start_with};
 pub use error::Error;
 pub use lease::Lease;
 pub use monitor::Probe;

@@ -39,7 +39,7 @@ use model::state::TemplateRecord;
 use model::{ClusterId, Description, GroupSpec, Health, InstanceId, Outcome, Part, PluginName, Template};
 use raft::Published;
 use spi::{Call, Class, Client, Directory, Flavors, Hello, Instances, interface};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use crate::lease::Lease;
 use crate::observability::metrics::{self, Metrics};
@@ -49,6 +49,12 @@ use listing::Lister;
 use pace::Pace;
 use redacted_listing::RedactedListing;
 use scope_types::{KnownScopes, Purpose};
+
+/// Thousands of creations may wait for their provider. A plugin's large specs share this much memory, and the others are prepared again
+/// when there is room.
+const MAX_PREPARED_BYTES: usize = 32 << 20;
+/// Each redaction of a log occupies a thread.
+const MAX_CONCURRENT_REDACTIONS: usize = 2;
 
 /// Plugins found in a directory.
 pub(crate) struct Plugins {
@@ -62,6 +68,7 @@ pub(crate) struct Plugins {
     redaction: Mutex<(OrdMap<SecretName, StoredSecret>, Arc<Redactor>)>,
     scopes: KnownScopes,
     boot_logs: boot_log::BootLogs,
+    redacting: Arc<Semaphore>,
     metrics: Metrics,
 }
 
@@ -76,6 +83,7 @@ struct PluginSession {
     pace: Arc<Pace>,
     /// Health checks have their own: they neither wait behind a group that grows, nor hold it up.
     checks: Arc<Pace>,
+    prepared_bytes: Arc<Semaphore>,
 }
 
 impl Plugins {
@@ -90,6 +98,7 @@ impl Plugins {
             redaction: Mutex::default(),
             scopes: KnownScopes::default(),
             boot_logs: Default::default(),
+            redacting: Arc::new(Semaphore::new(MAX_CONCURRENT_REDACTIONS)),
             metrics,
         }
     }
@@ -116,7 +125,8 @@ impl Plugins {
             None => (found.client(), Arc::default(), Arc::default()),
         };
         let hello = Arc::new(client.hello_as(call).await.map_err(|it| self.redact_error(it))?);
-        let known = PluginSession { found, client, hello, pace, checks };
+        let prepared_bytes = Arc::new(Semaphore::new(MAX_PREPARED_BYTES));
+        let known = PluginSession { found, client, hello, pace, checks, prepared_bytes };
         self.known().insert(name.lookup().to_owned(), known.clone());
         Ok(known)
     }
@@ -385,6 +395,10 @@ impl World for Plugins {
     async fn boot_log(&self, member: &model::InstanceRef) -> Option<String> {
         let read = async { Some(self.redact_log(self.logs(member, "").await.ok()?.text).await) };
         self.boot_logs.excerpt(member, read).await
+    }
+
+    fn redacted(&self, text: &str) -> String {
+        self.redact(text)
     }
 
     fn may_serve(&self, flavor: &Part, extension: &str) -> bool {

@@ -93,7 +93,7 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let small = request.uri().path().starts_with(SMALL);
+        let small = request.uri().path().strip_prefix(SMALL).is_some_and(|it| it != "List" && it != "Change");
         let answer = self.service.call(request);
         if small {
             return Box::pin(answer);

@@ -20,6 +20,7 @@ mod node;
 mod object;
 mod overview;
 mod pages;
+mod queue;
 mod rollout;
 mod scale;
 mod secret;
@@ -80,8 +81,6 @@ pub(crate) use mux::{Mux, in_the_api};
 const WAITING: usize = 2048;
 /// How long a proposal waits for a majority before the call fails.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The largest request: a commit of several of the largest specs.
-const LARGEST_REQUEST: usize = 16 << 20;
 
 /// Each `why`, `doctor` or inventory occupies a thread. Further calls wait.
 const MAX_CONCURRENT_DIAGNOSES: usize = 16;
@@ -111,6 +110,7 @@ pub(crate) struct ServiceParts {
     clock: Clock,
     members: Arc<Members>,
     forward: Forward,
+    queue: queue::Queue,
     outages: watch::Receiver<Option<Outage>>,
     about: About,
     waiting: Arc<Semaphore>,
@@ -146,6 +146,7 @@ impl Service {
             clock,
             members,
             forward,
+            queue: queue::Queue::new(),
             outages,
             about,
             waiting: Arc::new(Semaphore::new(WAITING)),
@@ -164,9 +165,11 @@ impl Service {
             ($server:ident) => {
                 Away::from_here(
                     self.forward.before(
-                        $server::new(self.clone())
-                            .max_decoding_message_size(LARGEST_REQUEST)
-                            .max_encoding_message_size(api::LARGEST_MESSAGE),
+                        self.queue.before(
+                            $server::new(self.clone())
+                                .max_decoding_message_size(queue::MAX_REQUEST)
+                                .max_encoding_message_size(api::LARGEST_MESSAGE),
+                        ),
                     ),
                 )
             };

@@ -225,6 +225,12 @@ pub trait World: Send + Sync + 'static {
         async { None }
     }
 
+    /// A plugin's text without the secrets in it. Text that a caller chose must not pass through this, because the result would show
+    /// whether it matches a secret.
+    fn redacted(&self, text: &str) -> String {
+        text.to_owned()
+    }
+
     /// Whether the flavor has this extension, or might have it. This makes no call.
     fn may_serve(&self, _flavor: &Part, _extension: &str) -> bool {
         false

@@ -23,6 +23,7 @@ pub mod problem;
 pub mod state;
 pub mod tags;
 pub mod terraform;
+pub mod text;
 pub mod time;
 
 pub use access::Role;

@@ -87,9 +87,17 @@ pub fn check(
             format!("the spec has {} bytes, and the limit is {}", text.len(), GroupSpec::LARGEST),
             "split it into several objects",
         ),
+        Some(_) if serde_json::from_str::<Value>(&text).is_err() => {
+            root.wrong("the spec is nested more deeply than the limit of 127 levels", "use fewer levels");
+        }
         Some(kind) => {
             relations = (kind.check)(&root);
             reference::check(&root, &key, &mut relations);
+            root.each_text(&mut |field, text| {
+                crate::text::near_miss(text, true)
+                    .into_iter()
+                    .for_each(|(what, remedy)| field.warn(what, remedy));
+            });
         }
     }
     let (problems, warnings) = notes.into_lists();

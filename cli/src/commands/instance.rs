@@ -307,7 +307,12 @@ async fn order(members: Members, order: Order, what: &str, global: &Global) -> R
 }
 
 async fn confirm_loss(member: String, yes: bool, global: &Global) -> Result<u8, Failure> {
-    confirm(yes, &format!("This replaces {member} by an empty instance, or by a copy that its spec imports"), &member).await?;
+    confirm(
+        yes,
+        &format!("This replaces {member} by an empty instance, or by a copy that its spec imports"),
+        &member,
+    )
+    .await?;
     let request = pb::MemberRequest { request_id: request_id(), member, ..Default::default() };
     let it = client(global).await?.call(async |c| c.members().confirm_loss(request.clone()).await).await?;
     output::done(global.output, &format!("{} is lost, and an empty instance takes its place", it.instance))?;

@@ -132,6 +132,12 @@ pub(crate) struct ManagerStart {
     /// you deliberately stop a majority of the managers.
     #[arg(long, alias = "no-rescue")]
     pub(crate) no_restart_managers: bool,
+    /// Reconcile nothing while this manager is the leader
+    ///
+    /// The API still works, so you can pause, correct or remove an object that keeps the leader from running.
+    /// Nothing is created, healed or deleted until a manager without this flag leads.
+    #[arg(long)]
+    pause_controllers: bool,
     /// Do not create the `group` socket in the plugin directory
     ///
     /// The tools of Docker's InfraKit use this socket to reach the manager. Any process that can open the
@@ -232,7 +238,7 @@ pub(crate) async fn run(verb: ManagerVerb, global: &Global) -> Result<u8, Failur
     let (plugins, options) = (start.plugin.clone(), start.set.clone());
     served::fit_a_manager(&plugins)?;
     served::choose_pages(&plugins);
-    let only_checks = start.check;
+    let (only_checks, is_paused) = (start.check, start.pause_controllers);
     let files = start.tls_cert.clone().zip(start.tls_key.clone());
     let https = Https {
         names: start.tls_name.clone(),
@@ -250,7 +256,7 @@ pub(crate) async fn run(verb: ManagerVerb, global: &Global) -> Result<u8, Failur
         served = Served::start(&plugins, &options, &config.plugins_dir) => served?,
         () = &mut stopped => return Ok(0),
     };
-    let ended = manage(config, https, stopped).await;
+    let ended = manage(config, https, is_paused, stopped).await;
     served.stop().await;
     ended.map(|()| 0)
 }
@@ -282,12 +288,23 @@ fn check_files(config: &Config) -> Result<(), Failure> {
 }
 
 /// Runs a manager until it is told to stop. One that joins may wait for a minute: `before` ends that.
-async fn manage(config: Config, https: Https, before: impl Future<Output = ()>) -> Result<(), Failure> {
+async fn manage(
+    config: Config,
+    https: Https,
+    is_paused: bool,
+    before: impl Future<Output = ()>,
+) -> Result<(), Failure> {
     let telemetry = Telemetry::start();
     let probe = Arc::new(OnceLock::new());
     let notifying = tokio::spawn(systemd::report(Arc::clone(&probe)));
+    let start = async {
+        match is_paused {
+            true => manager::start_paused(config, https, stop()).await,
+            false => manager::start_with(config, https, stop()).await,
+        }
+    };
     let running = tokio::select! {
-        running = manager::start_with(config, https, stop()) => running.map_err(Failure::from)?,
+        running = start => running.map_err(Failure::from)?,
         () = before => {
             tracing::info!("stopped before joining the cluster");
             return Ok(());

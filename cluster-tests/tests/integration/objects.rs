@@ -1,6 +1,7 @@
 //! Objects other than groups, through the command line.
 
 mod autoscaler;
+mod budgets;
 mod creators;
 mod data;
 mod every_kind;
@@ -12,6 +13,7 @@ mod prune;
 mod replacement;
 mod routes;
 mod takeover;
+mod values;
 
 use cluster_tests::{Cluster, group, until};
 use model::Description;

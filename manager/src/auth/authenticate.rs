@@ -14,10 +14,11 @@ use futures_util::Stream;
 use model::{ClusterId, NodeId};
 use rustls::pki_types::CertificateDer;
 use rustls::server::Acceptor;
+use spi::listener::{self, Listener, Standing};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpSocket, UnixListener, UnixStream};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 use tokio_stream::wrappers::ReceiverStream;
@@ -29,8 +30,8 @@ use crate::task;
 
 /// How long a handshake may take.
 const HANDSHAKE: Duration = Duration::from_secs(2);
-/// Limit of concurrent handshakes; more wait in the queue of the listener.
-const HANDSHAKES: usize = 1024;
+/// For anonymous clients, and again for users.
+const MAX_CONNECTIONS: usize = 1024;
 /// Length of the queue of the listener.
 const BACKLOG: u32 = 1024;
 /// Pause after a failed accept, such as for lack of file descriptors.
@@ -60,17 +61,25 @@ pub(crate) struct PeerCertificate {
     pub(crate) until: i64,
 }
 
+/// What each request knows about its connection.
+#[derive(Clone)]
+pub(crate) struct Peer {
+    pub(crate) caller: Caller,
+    /// `None` for a connection that has no limits.
+    pub(crate) handle: Option<listener::Handle>,
+}
+
 /// A connection and its peer.
 pub(crate) struct Connection<S> {
     stream: S,
-    caller: Caller,
+    peer: Peer,
 }
 
 impl<S> Connected for Connection<S> {
-    type ConnectInfo = Caller;
+    type ConnectInfo = Peer;
 
-    fn connect_info(&self) -> Caller {
-        self.caller.clone()
+    fn connect_info(&self) -> Peer {
+        self.peer.clone()
     }
 }
 
@@ -162,37 +171,30 @@ pub(crate) fn remote(
     callers: ForeignCallers,
     work: Handle,
     web: Option<(web::Web, Certificates)>,
-) -> io::Result<impl Stream<Item = io::Result<Connection<TlsStream<TcpStream>>>>> {
-    let listener = socket.listen()?;
+) -> io::Result<impl Stream<Item = io::Result<Connection<TlsStream<listener::Stream>>>>> {
+    let mut listener = Listener::authenticating(socket.listen()?, MAX_CONNECTIONS);
     let (ready, connections) = mpsc::channel(16);
     task::spawn(async move {
-        let places = Arc::new(Semaphore::new(HANDSHAKES));
         loop {
-            let Ok(place) = places.clone().acquire_owned().await else { return };
-            let stream = tokio::select! {
+            let (stream, from) = tokio::select! {
                 accepted = listener.accept() => accepted,
                 () = ready.closed() => return,
-            };
-            let (stream, from) = match stream {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    tracing::debug!(%error, "a connection could not be accepted");
-                    tokio::time::sleep(PAUSE).await;
-                    continue;
-                }
             };
             let (tls, callers, ready) = (tls.clone(), callers.clone(), ready.clone());
             let (web, certificates) = web.clone().unzip();
             work.spawn(async move {
                 let handshake = handshake(stream, &tls, &callers, certificates.as_ref());
                 let handshake = tokio::time::timeout(HANDSHAKE, handshake).await;
-                drop(place);
                 match handshake {
                     Ok(Ok((connection, is_http))) => match web.filter(|_| is_http) {
-                        Some(web) => tokio::select! {
-                            () = web.serve(connection.stream, from.ip(), connection.caller) => {}
-                            () = ready.closed() => {}
-                        },
+                        Some(web) => {
+                            // That server has idle timeouts of its own, which also cover the dashboard's files.
+                            let _busy = connection.peer.handle.as_ref().map(listener::Handle::busy);
+                            tokio::select! {
+                                () = web.serve(connection.stream, from.ip(), connection.peer) => {}
+                                () = ready.closed() => {}
+                            }
+                        }
                         // If the server has stopped, the connection is dropped.
                         None => drop(ready.send(Ok(connection)).await),
                     },
@@ -206,9 +208,9 @@ pub(crate) fn remote(
 }
 
 /// As which member of which cluster a manager says that it calls, and the handshake that it has begun.
-pub(crate) async fn hello(
-    stream: TcpStream,
-) -> io::Result<(Option<(ClusterId, NodeId)>, StartHandshake<TcpStream>)> {
+pub(crate) async fn hello<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
+) -> io::Result<(Option<(ClusterId, NodeId)>, StartHandshake<S>)> {
     let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
     let protocols = start.client_hello().alpn().map(tls::calls_as);
     Ok((protocols.flatten(), start))
@@ -216,16 +218,17 @@ pub(crate) async fn hello(
 
 /// The connection, and whether it is that of an HTTP client.
 async fn handshake(
-    mut stream: TcpStream,
+    mut stream: listener::Stream,
     tls: &Tls,
     callers: &ForeignCallers,
     certificates: Option<&Certificates>,
-) -> io::Result<(Connection<TlsStream<TcpStream>>, bool)> {
+) -> io::Result<(Connection<TlsStream<listener::Stream>>, bool)> {
     // Without it, a response of several frames waits up to 40 ms for a delayed acknowledgement.
-    stream.set_nodelay(true)?;
-    let from = stream.peer_addr()?;
+    stream.tcp().set_nodelay(true)?;
+    let (from, handle) = (stream.tcp().peer_addr()?, stream.handle());
     if certificates.is_some() {
-        https::refuse_plain_http(&mut stream).await?;
+        stream.readable().await?;
+        https::refuse_plain_http(stream.tcp()).await?;
     }
     let (calls_as, start) = hello(stream).await?;
     if let Some((cluster, node)) = calls_as {
@@ -240,7 +243,13 @@ async fn handshake(
         Some(certificate) => Caller::Certified(read(certificate).map_err(io::Error::other)?),
         None => Caller::Unknown,
     };
-    Ok((Connection { stream, caller }, is_http))
+    // A user is promoted by an authorized request, because a certificate may have been revoked.
+    let is_manager =
+        matches!(caller, Caller::Certified(PeerCertificate { subject: Subject::Manager { .. }, .. }));
+    if is_manager {
+        handle.promote(Standing::Peer);
+    }
+    Ok((Connection { stream, peer: Peer { caller, handle: (!is_manager).then_some(handle) } }, is_http))
 }
 
 /// Managers of other clusters that take this one for a member of theirs, each of whom is told once.
@@ -296,7 +305,7 @@ pub(crate) fn local(listener: UnixListener) -> impl Stream<Item = io::Result<Con
             }
             _ => Caller::Unknown,
         };
-        Some(Ok(Connection { stream, caller }))
+        Some(Ok(Connection { stream, peer: Peer { caller, handle: None } }))
     })
 }
 

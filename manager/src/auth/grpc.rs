@@ -13,12 +13,13 @@ use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use model::{LogIndex, State};
 use raft::Published;
 use rustls::pki_types::CertificateDer;
+use spi::listener::{Busy, Handle, Standing};
 use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 
-use super::authenticate::{Caller, PeerCertificate};
+use super::authenticate::{Caller, Peer, PeerCertificate};
 use super::authorize::{Admitted, ForwardedIdentity, admit, can_judge, is_known};
 use super::credential::{self, Credential};
 
@@ -150,8 +151,10 @@ where
 /// The `Authorization` header counts only for a call that needs a user. It takes precedence over a user's certificate, unless it is
 /// not one of ours, such as a proxy's. A manager's forwarded call may still have its client's header.
 fn caller_of(request: &http::Request<Body>) -> Caller {
-    let (path, connection) =
-        (request.uri().path(), request.extensions().get().cloned().unwrap_or(Caller::Unknown));
+    let (path, connection) = (
+        request.uri().path(),
+        request.extensions().get::<Peer>().map_or(Caller::Unknown, |it| it.caller.clone()),
+    );
     let needs_user = |_: &Credential| api::required_role(path).is_some() && !path.contains(raft::SERVICE);
     match (Credential::in_headers(request.headers()).filter(needs_user), connection) {
         (Some(credential), Caller::Unknown) => Caller::Holder(credential),
@@ -189,6 +192,10 @@ where
                 return Box::pin(async move { Ok(refusal) });
             }
         }
+        let handle = request.extensions().get::<Peer>().and_then(|it| it.handle.as_ref());
+        // An anonymous request postpones the idle timeout, but cannot suspend it.
+        let busy = handle.map(Handle::busy);
+        handle.filter(|_| caller != Caller::Unknown).inspect(|it| it.promote(Standing::User));
         let answering = self.service.call(request);
         let over: BoxFuture<'static, Status> = match caller {
             Caller::Certified(shown @ PeerCertificate { subject: Subject::Person { .. }, .. }) => {
@@ -199,7 +206,7 @@ where
         };
         // A stream may last long, but not longer than the credentials of its caller.
         Box::pin(async move {
-            Ok(answering.await?.map(|body| Body::new(WhileTrusted { body, over: Some(over) })))
+            Ok(answering.await?.map(|body| Body::new(WhileTrusted { body, over: Some(over), _busy: busy })))
         })
     }
 }
@@ -209,6 +216,7 @@ struct WhileTrusted {
     body: Body,
     /// Why it ends; none when it has.
     over: Option<BoxFuture<'static, Status>>,
+    _busy: Option<Busy>,
 }
 
 impl HttpBody for WhileTrusted {

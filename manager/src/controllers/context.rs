@@ -229,7 +229,9 @@ impl<W: World> Context<W> {
     }
 
     /// Writes to the Raft log, unless nothing changes.
-    pub(super) async fn write(&mut self, changes: ReportedChanges) -> Result<(), String> {
+    pub(super) async fn write(&mut self, mut changes: ReportedChanges) -> Result<(), String> {
+        crate::budget::check()?;
+        changes.events.iter_mut().for_each(|it| *it = self.world().redacted(it));
         if changes == ReportedChanges::default() {
             return Ok(());
         }

@@ -4,9 +4,11 @@ use async_trait::async_trait;
 use model::objects::ObjectSpec;
 use model::state::ObjectState;
 use model::{GroupSpec, Opaque, State};
+use serde_json::Value;
 
 use super::context::Context;
 use super::status::Status;
+use crate::spec_template::{self, Renderer};
 use crate::world::World;
 
 /// The behavior of one revision of an object. A new revision or a new leader gets a new controller, so whatever must survive
@@ -47,8 +49,31 @@ pub(crate) struct Preview {
     pub(crate) claims: Vec<String>,
     /// Reasons to refuse the spec.
     pub(crate) problems: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     /// The plugins that did not answer, each with its error.
     pub(crate) absent: Vec<String>,
+}
+
+impl Preview {
+    /// Renders the templates of an instance, and notes what is wrong with them. False if the spec is refused.
+    pub(super) fn check_templates(&mut self, name: &str, instance: &Value, context: &Value) -> bool {
+        let renderer = Renderer::new(context, None);
+        match spec_template::check_all(instance).and_then(|()| renderer.render(&instance.to_string())) {
+            Ok(rendered) => {
+                let missing = serde_json::from_str(rendered.as_json())
+                    .ok()
+                    .and_then(|it| spec_template::missing_value(&it, name));
+                self.warnings.extend(missing.map(|it| format!("{name}: {it}")));
+            }
+            // The validation renders it with the values.
+            Err(_) if renderer.needs_values() => {}
+            Err(why) => {
+                self.problems.push(format!("{name}: {why}"));
+                return false;
+            }
+        }
+        true
+    }
 }
 
 impl<W: World> Proposal<'_, W> {

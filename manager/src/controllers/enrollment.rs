@@ -1,5 +1,6 @@
 //! The controller of `enrollment`: one owned group for each entry.
 
+mod entry;
 mod record;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,17 +11,17 @@ use model::failpoints::{Protection, is_left_out};
 use model::objects::change::ReportedChanges;
 use model::objects::enrollment::{Enrollment, List};
 use model::objects::resource::is_data_type;
-use model::objects::{ObjectSpec, owned, reference};
+use model::objects::{ObjectSpec, owned};
 use model::observed::Item as Instance;
 use model::state::Lifecycle;
-use model::{GroupSpec, GroupState, InstanceId, InstanceRef, Millis, ObjectKey, Opaque, Timestamp};
-use serde_json::json;
+use model::{GroupState, InstanceId, InstanceRef, Millis, ObjectKey, Timestamp};
 
 use super::context::Context;
 use super::controller::{Controller, Preview, Proposal};
 use super::selector::{KeySelector, PerInstance};
 use super::status::{Item, Progress, Status, counted};
-use crate::spec_template::{self, describe};
+use crate::budget;
+use crate::spec_template::{self, Renderer, describe};
 use crate::world::World;
 use record::{Record, Rendered};
 
@@ -32,7 +33,10 @@ const CHANGE_DELAY: Millis = Millis::seconds(30);
 pub(super) struct EnrollmentController {
     spec: Enrollment,
     selector: KeySelector,
+    /// The members of a fixed list. What is derived from a member is cached by its address.
+    fixed: Vec<Arc<Instance>>,
     rendered: PerInstance<Option<Rendered>>,
+    problems: PerInstance<Option<String>>,
     /// Since when each entry has been outdated, by its key.
     outdated: BTreeMap<String, Timestamp>,
 }
@@ -42,8 +46,13 @@ impl EnrollmentController {
         let spec = spec.read(Enrollment::read);
         Self {
             selector: KeySelector::new(spec.key_selector.clone()),
+            fixed: match &spec.list {
+                List::Fixed(list) => list.iter().map(|it| it.pack()).collect(),
+                List::Group(_) => Vec::new(),
+            },
             spec,
             rendered: PerInstance::default(),
+            problems: PerInstance::default(),
             outdated: BTreeMap::new(),
         }
     }
@@ -53,7 +62,7 @@ impl EnrollmentController {
     fn members<W: World>(&self, context: &mut Context<W>) -> Vec<(InstanceId, Option<Arc<Instance>>)> {
         match &self.spec.list {
             _ if context.object.deleting => Vec::new(),
-            List::Fixed(list) => list.iter().map(|it| (it.id.clone(), Some(it.pack()))).collect(),
+            List::Fixed(_) => self.fixed.iter().map(|it| (it.id.clone(), Some(it.clone()))).collect(),
             List::Group(source) => {
                 let Some(view) = context.group(&source.group) else { return Vec::new() };
                 let has_entry = |it: &InstanceRef| {
@@ -94,35 +103,14 @@ impl EnrollmentController {
         let template = Some(&self.spec.properties).filter(|it| !it.is_null() && level >= 4);
         let rendered = template.and_then(|template| {
             self.rendered.get(member, || {
-                let values = spec_template::render_all(template, &describe(&member.unpack())).ok()?;
+                budget::check().ok()?;
+                let values =
+                    Renderer::new(&describe(&member.unpack()), None).render(&template.to_string()).ok()?;
                 Some(Rendered::new(&template.to_string(), values.as_json()))
             })
         });
         Record { member: member.id.to_string(), rendered }
     }
-
-    fn entry(&self, owner: &ObjectKey, key: &str, member: &Instance) -> Result<GroupSpec, String> {
-        let member = describe(&member.unpack());
-        let properties = match &self.spec.properties {
-            serde_json::Value::Null => Opaque::from_json(reference::inert(&member.to_string())),
-            template => spec_template::render_all(template, &member)?,
-        };
-        let mut tags = self.spec.labels.clone();
-        tags.insert("infrakit.enrollment.sourceID".to_owned(), key.to_owned());
-        tags.insert(owned::ENROLLMENT_TAG.to_owned(), owner.name.to_string());
-        let extras = Opaque::from_json(reference::inert(&json!({"Tags": tags}).to_string()));
-        Ok(owned::group(owned::group_id(owner, key), 1, &self.spec.plugin, properties, extras))
-    }
-}
-
-/// The entry's spec with the current name of its enrollment, if it has a former one.
-fn with_name_of(owner: &ObjectKey, entry: &GroupState) -> Option<GroupSpec> {
-    let template =
-        Some(&entry.spec.template).filter(|_| !entry.inherited.is_empty() && entry.intents.is_empty())?;
-    let (mut extras, mut spec) = (owned::extras_of(template), (*entry.spec).clone());
-    extras["Tags"][owned::ENROLLMENT_TAG] = (*owner.name).into();
-    spec.template.flavor.properties = Opaque::from_json(reference::inert(&extras.to_string()));
-    Some(spec).filter(|it| it.template != *template)
 }
 
 /// The groups that are being pruned, and whose members still have entries. They serve until their successors do.
@@ -153,6 +141,9 @@ impl<W: World> Controller<W> for EnrollmentController {
         preview.problems.extend(
             self.selector.problem().into_iter().chain(spec_template::check_all(&self.spec.properties).err()),
         );
+        if let Some(first) = self.fixed.first().filter(|_| preview.problems.is_empty()) {
+            preview.check_templates("Properties", &self.spec.properties, &describe(&first.unpack()));
+        }
         let list = match &self.spec.list {
             List::Group(source) => source.key.path(),
             List::Fixed(list) => format!("a list of {}", list.len()),
@@ -170,7 +161,9 @@ impl<W: World> Controller<W> for EnrollmentController {
         let (mut wanted, mut keyless, mut may_remove) = (BTreeMap::new(), BTreeSet::new(), true);
         let (mut changes, mut items) = (ReportedChanges::default(), Vec::new());
         for (id, listed) in self.members(context) {
-            match listed.map(|it| (self.selector.key(&it), it)) {
+            match listed
+                .map(|it| (self.selector.key(&it).and_then(|key| entry::name(&key, &it, context)), it))
+            {
                 Some((Ok(key), member)) => {
                     // A member keeps its entry while a successor with the same key exists beside it.
                     let owns =
@@ -199,7 +192,7 @@ impl<W: World> Controller<W> for EnrollmentController {
             context,
             &Vec::from_iter(unwanted.map(|(_, it)| Record::decode(it).member.into())),
         );
-        let outdated = std::mem::take(&mut self.outdated);
+        let (outdated, mut builder) = (std::mem::take(&mut self.outdated), entry::Builder::new(context));
         for key in BTreeSet::from_iter(wanted.keys().chain(object.records.keys())) {
             let (id, recorded) =
                 (owned::group_id(&owner, key), object.records.get(key).map(|it| Record::decode(it)));
@@ -219,18 +212,25 @@ impl<W: World> Controller<W> for EnrollmentController {
                 continue;
             }
             match (wanted.get(key), view) {
-                (Some(member), None) if has_room => match self.entry(&owner, key, member) {
-                    Ok(group) => {
-                        changes.declare.push(group);
-                        changes
-                            .records
-                            .push((key.clone(), Some(self.record(member, context.state.level).encode())));
+                (Some(_), _) if !budget::has_room() => context.wake_in(std::time::Duration::ZERO),
+                (Some(member), None) if has_room => {
+                    // A template that fails for some members must not use up the budget of the others.
+                    let problem = self.problems.get(member, || entry::problem(&self.spec, member));
+                    let own_key = problem.map_or_else(|| self.selector.key(member), Err);
+                    match own_key.and_then(|it| builder.group(&self.spec, key, &it, member)) {
+                        Ok(group) => {
+                            changes.declare.push(group);
+                            changes
+                                .records
+                                .push((key.clone(), Some(self.record(member, context.state.level).encode())));
+                        }
+                        Err(why) => item = Progress::Stalled.of(key, why),
                     }
-                    Err(why) => item = Progress::Stalled.of(key, why),
-                },
+                }
                 (Some(member), Some(view)) => {
                     changes.amend.extend(
-                        with_name_of(&owner, &view.state).filter(|_| changes.amend.len() < MAX_CHANGES),
+                        entry::with_name_of(&owner, &view.state)
+                            .filter(|_| changes.amend.len() < MAX_CHANGES),
                     );
                     let mut current = self.record(member, context.state.level);
                     let follows = !is_left_out(Protection::EntryFollows);

@@ -16,14 +16,20 @@ use model::{InstanceId, Millis, PluginName};
 use super::absence::Absences;
 use super::context::Context;
 use super::controller::{Controller, Preview, Proposal};
-use super::selector::KeySelector;
+use super::selector::{KeySelector, PerInstance};
 use super::status::{Item, Progress, Status, counted};
+use crate::budget;
 use crate::world::World;
 
 /// How many lost instances stay in the view.
 const MAX_LOST: usize = 100;
 /// More changes at a time share one event.
 const MAX_EVENTS: usize = 20;
+/// The view has the name of each item, and about `ITEM_OVERHEAD` bytes more.
+const MAX_VIEW_BYTES: usize = 32 << 20;
+const ITEM_OVERHEAD: usize = 200;
+/// What testing one instance against one observer is charged as.
+const MATCH_COST: usize = 8;
 
 pub(super) struct InventoryController {
     /// By the start of their records' names.
@@ -35,6 +41,7 @@ struct Section {
     plugin: PluginName,
     observers: Vec<(Observer, KeySelector)>,
     absences: Absences,
+    redacted_keys: PerInstance<String>,
     /// The last listing, and the instances that were selected from it, with their keys.
     selected: (Items, Vec<(String, Arc<Instance>)>),
 }
@@ -47,6 +54,7 @@ impl InventoryController {
                 plugin: observer.plugin.clone(),
                 observers: Vec::new(),
                 absences: Absences::default(),
+                redacted_keys: PerInstance::default(),
                 selected: Default::default(),
             };
             let selector = KeySelector::new(observer.key_selector.clone());
@@ -61,11 +69,19 @@ impl InventoryController {
 }
 
 impl Section {
-    fn select(&mut self, items: &Items) {
+    fn select(&mut self, items: &Items, world: &impl World) -> Result<(), budget::Exceeded> {
         if self.selected.0 != *items {
-            let found = items.values().filter_map(|it| Some((self.key(it)?, it.clone()))).collect();
+            let mut found = Vec::new();
+            for instance in items.values() {
+                budget::charge_processed(self.observers.len() * MATCH_COST)?;
+                let Some(key) = self.key(instance) else { continue };
+                budget::check()?;
+                let shown = || if key == instance.id.as_str() { key } else { world.redacted(&key) };
+                found.push((self.redacted_keys.get(instance, shown), instance.clone()));
+            }
             self.selected = (items.clone(), found);
         }
+        Ok(())
     }
 
     /// `None` if no observer selects the instance.
@@ -107,9 +123,9 @@ impl<W: World> Controller<W> for InventoryController {
             return context.finish_deletion().await.map(|()| Status::default());
         }
         // One plugin's name can be the start of another's.
-        let prefixes: Vec<String> = self.sections.keys().rev().cloned().collect();
-        let section_of = |name: &str| prefixes.iter().find(|it| name.starts_with(it.as_str()));
-        let (mut items, mut updates, mut count) = (Vec::new(), Vec::new(), 0);
+        let prefixes = BTreeSet::from_iter(self.sections.keys().cloned());
+        let section_of = |name: &str| name.rmatch_indices('/').find_map(|(at, _)| prefixes.get(&name[..=at]));
+        let (mut items, mut updates, mut count, mut bytes) = (Vec::new(), Vec::new(), 0, 0);
         for (prefix, section) in &mut self.sections {
             let listing = match context.listing(&section.plugin) {
                 Ok(listing) => listing,
@@ -119,9 +135,16 @@ impl<W: World> Controller<W> for InventoryController {
                 }
             };
             let mut found = BTreeSet::new();
-            section.select(&listing.items);
+            section.select(&listing.items, context.world())?;
             for (key, instance) in &section.selected.1 {
                 let mut name = format!("{prefix}{key}");
+                bytes += name.len() + ITEM_OVERHEAD;
+                if bytes > MAX_VIEW_BYTES {
+                    return Err(format!(
+                        "the items exceed the limit of {} MiB; select fewer instances",
+                        MAX_VIEW_BYTES >> 20
+                    ));
+                }
                 if found.contains(&name) {
                     name = format!("{name}/{}", instance.id);
                 }
@@ -137,7 +160,8 @@ impl<W: World> Controller<W> for InventoryController {
             count += found.len();
             let others: Vec<_> = object
                 .records
-                .iter()
+                .range(prefix.clone()..)
+                .take_while(|(name, _)| name.starts_with(prefix))
                 .filter(|(name, _)| section_of(name) == Some(prefix) && !found.contains(*name))
                 .collect();
             section.absences.observe(

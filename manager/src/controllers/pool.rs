@@ -10,7 +10,6 @@ use model::{GroupSpec, ObjectKey, Opaque, State};
 use super::context::Context;
 use super::controller::{Controller, Preview, Proposal};
 use super::status::{Progress, Status, counted};
-use crate::spec_template;
 use crate::world::World;
 
 pub(super) struct PoolController(Pool);
@@ -69,12 +68,10 @@ impl<W: World> Controller<W> for PoolController {
                 counted(count.min(pool.count) as usize, "instance")
             ));
         }
-        match spec_template::check_all(&pool.instance) {
-            Ok(()) => {
-                let is_complete = proposal.spec.relations.uses.is_empty();
-                proposal.validate("properties", wanted, is_complete, &mut preview).await;
-            }
-            Err(why) => preview.problems.push(why),
+        let first = serde_json::json!({"Key": format!("{}_0000", proposal.spec.key.name), "Ordinal": 0});
+        if preview.check_templates("properties", &pool.instance, &first) {
+            let is_complete = proposal.spec.relations.uses.is_empty();
+            proposal.validate("properties", wanted, is_complete, &mut preview).await;
         }
         preview
     }

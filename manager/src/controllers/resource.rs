@@ -1,6 +1,7 @@
 //! The controller of `resource`: one owned group of one instance for each resource.
 
 mod frontier;
+mod group;
 mod in_place;
 mod plan;
 mod predecessors;

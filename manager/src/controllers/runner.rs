@@ -8,38 +8,31 @@ use model::objects::owned;
 use model::{ObjectKey, Wait};
 use tokio::sync::Notify;
 
+use super::caught::{DEFECT, caught};
 use super::context::Context;
+use super::controller::Controller;
 use super::registry;
 use super::shared::Shared;
 use super::status::{Item, Progress, Status};
+use crate::budget;
 use crate::world::World;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// An object may use one budget in this time, which leaves most of the processor to the others.
+const BUDGET_INTERVAL: Duration = Duration::from_secs(5);
+const NEGLIGIBLE_SHARE: f64 = 0.01;
 
 /// Ends when the object is gone or has another revision. `changed` fires when the object or one that it uses changes.
 pub(super) async fn run<W: World>(key: ObjectKey, shared: Arc<Shared<W>>, changed: Arc<Notify>) {
     let Some(mut context) = Context::new(&key, shared.clone()) else { return };
-    let mut controller = registry::controller::<W>(&context.object.spec);
+    let mut controller = None;
     while context.begin() {
         if context.object.paused.is_some() {
             changed.notified().await;
             continue;
         }
-        if !context.object.renamed_groups.is_empty() {
-            let records = controller.renamed_records(&context.object);
-            if context
-                .write(ReportedChanges { records, follows_renames: true, ..Default::default() })
-                .await
-                .is_err()
-            {
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            }
-            continue;
-        }
-        let result = match restore_hold(&mut context) {
-            Some(item) => Ok(Status::new(String::new(), vec![item])),
-            None => controller.reconcile(&mut context).await,
-        };
+        let (result, share) = budget::within(caught(pass(&mut controller, &mut context))).await;
+        let result = result.map_err(String::from).and_then(|it| it.unwrap_or_else(|| Err(DEFECT.to_owned())));
         let status = result.unwrap_or_else(|message| {
             context.wake_in(RETRY_INTERVAL);
             Status::new(String::new(), vec![Progress::Stalled.of("controller", message)])
@@ -51,8 +44,38 @@ pub(super) async fn run<W: World>(key: ObjectKey, shared: Arc<Shared<W>>, change
             }
         }
         shared.assessments.put_status(&key, context.object.revision, status);
+        if share > NEGLIGIBLE_SHARE {
+            tokio::time::sleep(BUDGET_INTERVAL.mul_f64(share)).await;
+        }
         context.wait(&changed).await;
     }
+}
+
+/// A controller that panics is not put back, so the next pass gets a new one.
+async fn pass<W: World>(
+    stored: &mut Option<Box<dyn Controller<W>>>,
+    context: &mut Context<W>,
+) -> Result<Status, String> {
+    let object = context.object.clone();
+    if stored.is_none() && !object.deleting {
+        // The controller would take it for an empty spec, and destroy everything.
+        serde_json::from_str::<serde_json::Value>(object.spec.document.as_json())
+            .map_err(|why| format!("the stored spec cannot be read: {why}; apply a corrected one"))?;
+    }
+    let mut controller = stored.take().unwrap_or_else(|| registry::controller(&object.spec));
+    let result = async {
+        while !context.object.renamed_groups.is_empty() {
+            let records = controller.renamed_records(&context.object);
+            context.write(ReportedChanges { records, follows_renames: true, ..Default::default() }).await?;
+        }
+        match restore_hold(context) {
+            Some(item) => Ok(Status::new(String::new(), vec![item])),
+            None => controller.reconcile(context).await,
+        }
+    };
+    let result = result.await;
+    *stored = Some(controller);
+    result
 }
 
 /// If a group is newer than the backup from which the cluster was restored, the specs of its users may be too. An ingress could

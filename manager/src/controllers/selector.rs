@@ -7,6 +7,7 @@ use model::InstanceId;
 use model::observed::Item as Instance;
 use serde_json::Value;
 
+use crate::budget;
 use crate::spec_template::{self, describe};
 
 /// Remembers a value for each instance until the instance's description changes.
@@ -26,8 +27,10 @@ impl<T: Clone> PerInstance<T> {
         if self.0.len().is_power_of_two() {
             self.0.retain(|_, (known, _)| Arc::strong_count(known) > 1);
         }
-        let value = derive();
-        self.0.insert(instance.id.clone(), (instance.clone(), value.clone()));
+        let (is_cacheable, value) = (budget::check().is_ok(), derive());
+        if is_cacheable {
+            self.0.insert(instance.id.clone(), (instance.clone(), value.clone()));
+        }
         value
     }
 }
@@ -59,12 +62,13 @@ impl KeySelector {
     pub(super) fn key(&mut self, instance: &Arc<Instance>) -> Result<String, String> {
         let Some(template) = &self.template else { return Ok(instance.id.to_string()) };
         self.known.get(instance, || {
+            budget::check()?;
             let mut context = describe(&instance.unpack());
             if self.raw_properties {
                 context["Properties"] = Value::String(context["Properties"].to_string());
             }
             match spec_template::render(template, &context)?.trim() {
-                "" | "<no value>" => Err("the key selector has no value for it".to_owned()),
+                "" | spec_template::NO_VALUE => Err("the key selector has no value for it".to_owned()),
                 key if key.len() > spi::LONGEST_ID || key.contains(char::is_control) => {
                     Err("the key selector's value is too long or has control characters".to_owned())
                 }

@@ -25,6 +25,8 @@ const UNKNOWN_HOST_TIMEOUT: Millis = Millis::seconds(60);
 pub(crate) struct Assessments {
     latest: Arc<Mutex<Latest>>,
     changed: Arc<watch::Sender<()>>,
+    /// This manager runs no controllers.
+    pub(crate) is_paused: bool,
 }
 
 #[derive(Default)]
@@ -84,6 +86,9 @@ impl Assessment {
 }
 
 impl Assessments {
+    pub(crate) const PAUSED: &str =
+        "the leader was started with --pause-controllers, so nothing is created, healed or deleted";
+
     pub(crate) fn of(&self, group: &GroupId) -> Option<Arc<Assessment>> {
         self.all().by_group.get(group).cloned()
     }

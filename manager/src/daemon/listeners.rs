@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustls::pki_types::ServerName;
 use tokio::net::{TcpListener, UnixListener};
 
@@ -56,6 +57,7 @@ impl NetworkSocket {
 
 impl Listeners {
     pub(super) async fn bind(config: &Config) -> Result<Self, Error> {
+        raise_file_limit();
         let listen = config.listen.clone();
         let socket = authenticate::reserve(&listen).await.map_err(cannot_listen(&listen, "--listen"))?;
         let bound = socket.local_addr().map_err(|error| Error::new("cannot listen", error, ""))?;
@@ -65,6 +67,16 @@ impl Listeners {
             monitor: bind(config.monitor.as_ref(), "--monitor").await?,
             mux: bind(config.mux.as_ref(), "--mux").await?,
         })
+    }
+}
+
+/// The usual soft limit of 1,024 open files would leave clients 256 connections.
+fn raise_file_limit() {
+    const WANTED_FILES: u64 = 65_536;
+    let limit = getrlimit(Resource::Nofile);
+    let current = limit.current.map(|it| it.max(limit.maximum.unwrap_or(u64::MAX).min(WANTED_FILES)));
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current, ..limit }) {
+        tracing::debug!(%error, "cannot raise the limit on open files");
     }
 }
 

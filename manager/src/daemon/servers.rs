@@ -19,6 +19,10 @@ use crate::pki::https::Certificates;
 use crate::replica_thread::ReplicaThread;
 use crate::service::{Mux, Service};
 
+/// Larger than the stream windows of all requests that wait in the queue. A follower forwards everything over one connection, and
+/// their unread bytes would otherwise block the requests whose turn it is.
+const CONNECTION_WINDOW: u32 = 96 << 20;
+
 /// How long open calls may take when the servers are closed; streams have no end of their own.
 const CALLS_END: Duration = Duration::from_secs(2);
 
@@ -67,13 +71,14 @@ impl Servers {
             .http2_keepalive_interval(Some(Duration::from_secs(2)))
             .http2_keepalive_timeout(Some(Duration::from_secs(3)))
             .initial_stream_window_size(4 << 20)
-            .initial_connection_window_size(8 << 20)
+            .initial_connection_window_size(CONNECTION_WINDOW)
             .add_routes(routes.clone().add_service(parts.replica.peer_server(parts.members.clone())))
             .serve_with_incoming_shutdown(remote, async move {
                 let _ = closed.changed().await;
             });
         let unix = Server::builder()
             .layer(front)
+            .initial_connection_window_size(CONNECTION_WINDOW)
             .add_routes(routes.clone().add_service(parts.replica.peer_server(parts.members.clone())))
             .serve_with_incoming_shutdown(authenticate::local(local), async move {
                 let _ = closed_too.changed().await;

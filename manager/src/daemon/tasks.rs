@@ -132,6 +132,15 @@ async fn lead(term: Term, parts: Parts, service: Service, bootstrap: Option<Comm
     if tokio::time::timeout(ANNOUNCED_IN, members.announce(&me)).await.is_err() {
         tracing::warn!("this manager is the leader, but timed out recording which instance it runs on");
     }
+    let reconcile = async {
+        if assessments.is_paused {
+            return tracing::warn!("{}", Assessments::PAUSED);
+        }
+        tokio::join!(
+            service.image_watch().run(),
+            controllers::run(term, replica.clone(), world, assessments.clone(), clock.clone(), gate),
+        );
+    };
     tokio::join!(
         tell(term, &replica, &clock, &me),
         backup::create_key(&replica, &clock, term, Actor(format!("manager:{}", me.name))),
@@ -139,7 +148,6 @@ async fn lead(term: Term, parts: Parts, service: Service, bootstrap: Option<Comm
         members.retire(term, &assessments),
         tell_duplicates(term, &replica, &clock, &me),
         keys::rotate(replica.clone(), clock.clone(), term),
-        service.image_watch().run(),
-        controllers::run(term, replica.clone(), world, assessments.clone(), clock.clone(), gate),
+        reconcile,
     );
 }

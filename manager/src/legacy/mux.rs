@@ -20,7 +20,7 @@ use tonic::codegen::{Service, http};
 use tonic::transport::server::Connected;
 use tower::Layer;
 
-use crate::auth::authenticate::{self, Bound, Caller, ForeignCallers};
+use crate::auth::authenticate::{self, Bound, Caller, ForeignCallers, Peer};
 use crate::auth::{AuthLayer, AuthService};
 use crate::legacy::tools::told;
 use crate::service::{Mux, in_the_api};
@@ -34,7 +34,7 @@ struct Front(AuthService<Mux>);
 pub(crate) async fn serve(listener: TcpListener, replica: Replica, tls: Tls, mux: Mux) {
     let front = Front(AuthLayer::new(replica.watch_state()).layer(mux));
     if listener.local_addr().is_ok_and(|it| it.ip().is_loopback()) {
-        let here = Caller::Local { user: authenticate::own_user() };
+        let here = Peer { caller: Caller::Local { user: authenticate::own_user() }, handle: None };
         return spi::mux::serve(accepted(listener), |_| front.for_caller(here.clone())).await;
     }
     let foreign = ForeignCallers::of(replica.identity().cluster.clone());
@@ -51,13 +51,13 @@ impl Front {
     /// Answers the requests of a connection.
     fn for_caller(
         &self,
-        caller: Caller,
+        caller: Peer,
     ) -> impl Fn(http::Request<Incoming>) -> BoxFuture<'static, Answer> + use<> {
         let front = self.clone();
         move |request| Box::pin(front.clone().answer(caller.clone(), request))
     }
 
-    async fn answer(mut self, caller: Caller, request: http::Request<Incoming>) -> Answer {
+    async fn answer(mut self, caller: Peer, request: http::Request<Incoming>) -> Answer {
         let mut request = request.map(Body::new);
         *request.uri_mut() = in_the_api(request.uri());
         request.extensions_mut().insert(caller);

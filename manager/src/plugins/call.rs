@@ -5,12 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use model::intent::Reason;
+use model::joining::Joining;
 use model::state::Lifecycle;
+use model::text::{Form, Origin};
 use model::{Allocation, Description, InstanceId, Outcome, Part, Slot, tags};
 use opentelemetry::Context;
 use spi::{Call, Class, Flavors, Index, InstanceSpec, Instances, Placement, Shortage, interface};
 
-use super::{PluginSession, Plugins, no_flavor};
+use super::{MAX_PREPARED_BYTES, PluginSession, Plugins, no_flavor};
 use crate::observability::telemetry;
 use crate::world::Work;
 
@@ -21,6 +23,9 @@ const MAX_THROTTLE_RETRIES: u32 = 3;
 const MAX_THROTTLE_DELAY: Duration = Duration::from_secs(10);
 /// After waiting this long for its turn, a creation is checked against the group's current size.
 const LONG_QUEUE: Duration = Duration::from_secs(5);
+
+/// Smaller specs do not count towards `MAX_PREPARED_BYTES`.
+const SMALL_SPEC: u32 = 32 << 10;
 
 /// It is retried, unless the class of the error rules that out.
 fn refused(part: &Part, error: &spi::Error) -> Outcome {
@@ -34,10 +39,29 @@ fn unsure(part: &Part, error: &spi::Error) -> Outcome {
 
 impl Plugins {
     pub(super) async fn provision(&self, work: &Work, slot: &Slot, attempt: &Context) -> Outcome {
-        match self.prepare(work, slot, attempt).await {
-            Ok(spec) => self.create(work, spec, attempt).await,
-            // Until the instance plugin is called, any error means that nothing was created.
-            Err(refused) => refused,
+        let (part, mut permit, mut queued) = (&work.known.template.instance, None, None);
+        loop {
+            let spec = match self.prepare(work, slot, attempt).await {
+                Ok(spec) => spec,
+                // Until the instance plugin is called, any error means that nothing was created.
+                Err(refused) => return refused,
+            };
+            let instances = match self.plugin(&part.plugin, interface::INSTANCE).await {
+                Ok(known) => known,
+                Err(error) => return refused(part, &error),
+            };
+            let queued = *queued.get_or_insert_with(Instant::now);
+            let tags: usize = spec.tags.iter().map(|(key, value)| key.len() + value.len()).sum();
+            let size =
+                (spec.init.len() + spec.properties.as_json().len() + tags).min(MAX_PREPARED_BYTES) as u32;
+            if size > SMALL_SPEC && permit.is_none() {
+                permit = instances.prepared_bytes.clone().try_acquire_many_owned(size).ok();
+            }
+            if size <= SMALL_SPEC || permit.is_some() {
+                return self.create(work, &instances, spec, queued, attempt).await;
+            }
+            drop(spec);
+            permit = instances.prepared_bytes.acquire_many_owned(size).await.ok();
         }
     }
 
@@ -54,16 +78,13 @@ impl Plugins {
             logical_id: slot.logical_id().cloned(),
             attachments: Vec::new(),
         };
+        let stand_ins = self.stand_ins(template).map_err(by_flavor)?;
         let prepared = match no_flavor::is_none(&template.flavor) {
-            true => no_flavor::prepare(|it| self.properties(it), template, slot, base),
-            false => self.prepare_by_flavor(work, slot, base, attempt).await,
+            true => self.prepare_owned(template, slot, base, stand_ins.as_ref()),
+            false => self.prepare_by_flavor(work, slot, base, stand_ins.as_ref(), attempt).await,
         };
         let mut spec = prepared.map_err(by_flavor)?;
-        // A flavor may change the properties of the instance: the references in them are the same.
-        let prepared = Part { properties: spec.properties.clone(), ..template.instance.clone() };
-        let by_instance = |error: spi::Error| refused(&template.instance, &error);
-        spec.properties = self.encoded_properties(&prepared).map_err(by_instance)?;
-        self.let_join(work, &mut spec).await.map_err(by_instance)?;
+        self.complete(work, &mut spec, stand_ins).await.map_err(|it| refused(&template.instance, &it))?;
         // A flavor that drops our tags must not make us lose the instance.
         spec.tags.extend(work.tags.clone());
         // Attachments are exclusive unless the flavor says otherwise. Members with logical IDs are replaced stop-first anyway.
@@ -79,11 +100,11 @@ impl Plugins {
         work: &Work,
         slot: &Slot,
         base: InstanceSpec,
+        stand_ins: Option<&Joining>,
         attempt: &Context,
     ) -> Result<InstanceSpec, spi::Error> {
         let template = &work.known.template;
         let flavor = self.plugin(&template.flavor.plugin, interface::FLAVOR).await?;
-        let for_flavor = self.encoded_properties(&template.flavor)?;
         let index = Index { group: work.group.clone(), sequence: work.spec.allocation.count() as u32 };
         let needs_own_id_only =
             flavor.hello.serves(interface::OWN_LOGICAL_ID, template.flavor.plugin.subtype());
@@ -93,6 +114,8 @@ impl Plugins {
             .map(|id| Allocation::LogicalIds(vec![id.clone()]));
         let allocation = own_id.as_ref().unwrap_or(&work.spec.allocation);
         let _turn = flavor.pace.turn().await;
+        let for_flavor =
+            self.resolve(&template.flavor.properties, Origin::Author, Form::Encoded, stand_ins)?;
         let (client, for_flavor, base, index) = (&flavor.client, &for_flavor, &base, &index);
         let call = |context| async move {
             let flavor = client.clone().with_context(context).flavors(template.flavor.plugin.subtype());
@@ -121,26 +144,28 @@ impl Plugins {
         Ok(())
     }
 
-    async fn create(&self, work: &Work, mut spec: InstanceSpec, attempt: &Context) -> Outcome {
+    async fn create(
+        &self,
+        work: &Work,
+        instances: &PluginSession,
+        mut spec: InstanceSpec,
+        queued: Instant,
+        attempt: &Context,
+    ) -> Outcome {
         let part = &work.known.template.instance;
-        let instances = match self.plugin(&part.plugin, interface::INSTANCE).await {
-            Ok(known) => known,
-            Err(error) => return refused(part, &error),
-        };
         if instances.hello.serves(interface::ZONES, part.plugin.subtype()) {
             let (intent, previous) = (&work.intent, work.previous.as_ref().map(InstanceId::to_string));
             let (detour, position) = (intent.placement.detour, intent.placement.position);
             Placement { repeat: intent.attempt > 1, detour, position, previous }.add_to(&mut spec.tags);
         }
         let (plugin, spec) = (&instances.client.instances(part.plugin.subtype()), &spec);
-        let queued = Instant::now();
         let provision = |call: Call| async move {
             if queued.elapsed() > LONG_QUEUE && self.is_unwanted(work) {
                 return Err(spi::Error::internal("the instance is no longer needed; nothing was created"));
             }
             plugin.provision(spec, &call).await
         };
-        match self.change(work, &instances, attempt, "Instance.Provision", provision).await {
+        match self.change(work, instances, attempt, "Instance.Provision", provision).await {
             Ok(id) => Outcome::Done(id),
             Err(error) if error.class.is_refusal() => {
                 let lacks_capacity =

@@ -46,8 +46,12 @@ impl Plugins {
 
     /// Searching a full chunk in all its encodings takes too long for a thread that also serves requests.
     pub(crate) async fn redact_log(&self, text: String) -> String {
-        let redactor = self.redactor();
-        tokio::task::spawn_blocking(move || redactor.redacted(&text)).await.unwrap_or_default()
+        let (permit, redactor) = (self.redacting.clone().acquire_owned().await, self.redactor());
+        let redact = move || {
+            let _permit = permit;
+            redactor.redacted(&text)
+        };
+        tokio::task::spawn_blocking(redact).await.unwrap_or_default()
     }
 
     /// For each file that a group's boot script is rendered from: its redacted URL, and the tag that a new member would get.

@@ -5,30 +5,67 @@ use model::access::{Role, Seat};
 use model::command::NewToken;
 use model::intent::Task;
 use model::joining::{self, Joining};
-use model::{Actor, Answer, Change, Command, Millis, Opaque, RequestId, State};
+use model::text::{Form, Origin};
+use model::{Actor, Answer, Change, Command, Millis, RequestId, State, Template};
 use rustls::pki_types::CertificateDer;
 use spi::{Class, Error, InstanceSpec};
 
-use super::Plugins;
+use super::{Plugins, no_flavor};
 use crate::world::Work;
 
 /// How long after it was made a manager may join: a machine that takes longer to boot has failed.
 const JOINS_WITHIN: Millis = Millis::seconds(3600);
 
 impl Plugins {
-    /// Fills in the references of [`joining`], with a token for the manager on this instance and nobody else.
-    pub(super) async fn let_join(&self, work: &Work, spec: &mut InstanceSpec) -> Result<(), Error> {
-        if !joining::is_in(&spec.init) && !joining::is_in(spec.properties.as_json()) {
-            return Ok(());
+    /// What stands for the token and the managers while a flavor prepares the boot script. By default these are the placeholders
+    /// themselves, because a script file may have them too. If data could be mistaken for them, the author's get random names.
+    pub(super) fn stand_ins(&self, template: &Template) -> Result<Option<Joining>, Error> {
+        let [token, managers] = [(); 2].map(|()| format!("infrakit-{:032x}", rand::random::<u128>()));
+        let (random, flavor) = (Joining { token, managers }, &template.flavor);
+        if no_flavor::is_none(flavor) {
+            return Ok(Some(random));
         }
-        let state = self.secrets.borrow().state.clone();
+        let resolved = self.resolve(&flavor.properties, Origin::Author, Form::Plain, Some(&random))?;
+        let resolved = resolved.as_json().to_ascii_lowercase();
+        // The whole file that `InitScriptURL` names is data.
+        Ok((joining::is_in(&resolved) || resolved.contains(r#""initscripturl""#)).then_some(random))
+    }
+
+    /// Replaces the placeholders that are left in a prepared spec. A join token is valid only for the manager on this instance.
+    pub(super) async fn complete(
+        &self,
+        work: &Work,
+        spec: &mut InstanceSpec,
+        stand_ins: Option<Joining>,
+    ) -> Result<(), Error> {
+        let written =
+            Joining { token: joining::JOIN_TOKEN.to_owned(), managers: joining::MANAGERS.to_owned() };
+        let (state, stand_ins) = (self.state(), stand_ins.as_ref().unwrap_or(&written));
         let managers: Vec<&str> = state.managers.values().map(|it| it.address.as_str()).collect();
-        let mut joining = Joining { token: String::new(), managers: managers.join(",") };
-        if joining::asks_for_token(&spec.init) || joining::asks_for_token(spec.properties.as_json()) {
+        let mut joining = Joining { token: written.token.clone(), managers: managers.join(",") };
+        // Release 0.4.0 stored a provider's text without marks. A pool's group has no such text.
+        let owner = state
+            .owners
+            .get(&work.group)
+            .filter(|it| it.kind.as_str() != "pool")
+            .and_then(|it| state.objects.get(it));
+        let is_authors = owner.is_none_or(|it| joining::asks_for_token(it.spec.document.as_json()));
+        if is_authors
+            && (spec.init.contains(&stand_ins.token) || joining::asks_for_token(spec.properties.as_json()))
+        {
             joining.token = self.token_for(work, &state).await?.expose();
         }
-        spec.init = joining.fill(&spec.init).into_owned();
-        spec.properties = Opaque::from_json(&*joining.fill(spec.properties.as_json()));
+        let fill = |text: &str, with: &Joining| {
+            text.replace(&stand_ins.token, &with.token).replace(&stand_ins.managers, &with.managers)
+        };
+        spec.init = fill(&spec.init, &joining);
+        spec.tags.values_mut().for_each(|it| *it = fill(it, &written));
+        spec.properties = self.resolve(
+            &spec.properties,
+            no_flavor::origin(&work.known.template),
+            Form::Encoded,
+            Some(&joining),
+        )?;
         Ok(())
     }
 

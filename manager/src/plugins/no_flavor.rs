@@ -1,62 +1,81 @@
 //! Prepares the instances of owned groups, which have no flavor plugin. Their flavor's properties hold what a flavor would add.
 
+use model::joining::Joining;
 use model::objects::owned::{ENTRY_TAG, NO_FLAVOR};
-use model::{Part, Slot, Template};
+use model::text::{Form, Origin};
+use model::{Opaque, Part, Slot, Template};
 use serde_json::{Value, json};
 use spi::{Attachment, Error, InstanceSpec};
 
-use crate::spec_template;
+use super::Plugins;
+use super::resolve::unresolved;
+use crate::spec_template::Renderer;
 
 pub(super) fn is_none(flavor: &Part) -> bool {
     flavor.plugin.as_str() == NO_FLAVOR
 }
 
-fn parsed(json: &model::Opaque) -> Value {
-    serde_json::from_str(json.as_json()).unwrap_or_default()
+pub(super) fn origin(template: &Template) -> Origin {
+    if is_none(&template.flavor) { Origin::Controller } else { Origin::Author }
 }
 
-/// The template for one slot. Only the instances of a pool differ by slot.
-pub(super) fn for_slot(template: &Template, slot: &Slot) -> Result<Template, Error> {
-    let mut extras =
-        if is_none(&template.flavor) { parsed(&template.flavor.properties) } else { Value::Null };
-    let (Some(pool), Slot::Ordinal(ordinal)) = (extras["Pool"].as_str(), slot) else {
-        return Ok(template.clone());
-    };
-    let key = format!("{pool}_{ordinal:04}");
-    extras["Tags"][ENTRY_TAG] = key.clone().into();
-    let rendered = |part: &Part, value: &Value| {
-        let properties = spec_template::render_all(value, &json!({"Key": key, "Ordinal": ordinal}))
-            .map_err(Error::invalid)?;
-        Ok::<_, Error>(Part { plugin: part.plugin.clone(), properties })
-    };
-    Ok(Template {
-        instance: rendered(&template.instance, &parsed(&template.instance.properties))?,
-        flavor: rendered(&template.flavor, &extras)?,
-    })
+fn parsed(json: &Opaque) -> Result<Value, Error> {
+    serde_json::from_str(json.as_json())
+        .map_err(|why| Error::invalid(format!("the spec cannot be read: {why}")))
 }
 
-/// `resolved` gives the properties of a part with the values of their references.
-pub(super) fn prepare(
-    resolved: impl Fn(&Part) -> Result<model::Opaque, Error>,
-    template: &Template,
-    slot: &Slot,
-    base: InstanceSpec,
-) -> Result<InstanceSpec, Error> {
-    let template = for_slot(template, slot)?;
-    let extras = parsed(&resolved(&template.flavor)?);
-    // A reference keeps the type of its value.
-    let text = |it: &Value| match it {
-        Value::String(text) => text.clone(),
-        Value::Null => String::new(),
-        other => other.to_string(),
-    };
-    let tags = extras["Tags"].as_object().into_iter().flatten().map(|(key, it)| (key.clone(), text(it)));
-    let attachment = |it: &Value| Attachment { id: text(&it["ID"]), kind: text(&it["Type"]) };
-    Ok(InstanceSpec {
-        properties: template.instance.properties,
-        tags: tags.collect(),
-        init: text(&extras["Init"]),
-        attachments: extras["Attachments"].as_array().into_iter().flatten().map(attachment).collect(),
-        ..base
-    })
+/// The name of a pool's instance, and its number.
+fn pool_entry(extras: &Value, slot: &Slot) -> Option<(String, u32)> {
+    let Slot::Ordinal(ordinal) = slot else { return None };
+    Some((format!("{}_{ordinal:04}", extras["Pool"].as_str()?), *ordinal))
+}
+
+impl Plugins {
+    /// Renders the templates that were stored: those of a pool, which differ by slot, and those that need secrets.
+    pub(super) fn for_slot(&self, template: &Template, slot: &Slot) -> Result<Template, Error> {
+        let mut rendered = template.clone();
+        let mut extras =
+            if is_none(&template.flavor) { parsed(&template.flavor.properties)? } else { Value::Null };
+        let context = match pool_entry(&extras, slot) {
+            Some((key, ordinal)) => json!({"Key": key, "Ordinal": ordinal}),
+            None if extras["Context"].is_null() => return Ok(rendered),
+            None => extras["Context"].take(),
+        };
+        let mut renderer = Renderer::new(&context, Some(self.state()));
+        // A resource is stored with the values of its references, and words among them have no mark.
+        renderer.has_foreign_text |= extras["Pool"].is_null();
+        for part in [&mut rendered.instance, &mut rendered.flavor] {
+            let result = renderer.render(part.properties.as_json()).map_err(Error::invalid);
+            part.properties = renderer.unresolved().map_or(result, |why| Err(unresolved(why)))?;
+        }
+        Ok(rendered)
+    }
+
+    /// Like a flavor, it leaves the placeholders in the instance's properties.
+    pub(super) fn prepare_owned(
+        &self,
+        template: &Template,
+        slot: &Slot,
+        base: InstanceSpec,
+        joining: Option<&Joining>,
+    ) -> Result<InstanceSpec, Error> {
+        let template = self.for_slot(template, slot)?;
+        let extras =
+            parsed(&self.resolve(&template.flavor.properties, Origin::Controller, Form::Plain, joining)?)?;
+        // A reference keeps the type of its value.
+        let text = |it: &Value| match it {
+            Value::String(text) => text.clone(),
+            Value::Null => String::new(),
+            other => other.to_string(),
+        };
+        let tags = extras["Tags"].as_object().into_iter().flatten().map(|(key, it)| (key.clone(), text(it)));
+        let attachment = |it: &Value| Attachment { id: text(&it["ID"]), kind: text(&it["Type"]) };
+        Ok(InstanceSpec {
+            properties: template.instance.properties,
+            tags: tags.chain(pool_entry(&extras, slot).map(|(key, _)| (ENTRY_TAG.to_owned(), key))).collect(),
+            init: text(&extras["Init"]),
+            attachments: extras["Attachments"].as_array().into_iter().flatten().map(attachment).collect(),
+            ..base
+        })
+    }
 }

@@ -1,13 +1,18 @@
 //! The calls of `Preflight/0.1.0`: before a commit or a plan, and for `infrakit doctor`.
 
+use std::time::Duration;
+
 use api::{Code, proto as pb};
+use model::problem::excerpt;
 use model::tags::{self, Tags};
 use model::{Allocation, Generation, GroupSpec, Slot};
 use spi::{Class, Error, Flavors, Index, InstanceSpec, Preflight, interface};
+use tokio::sync::Semaphore;
 
 use super::scope_types::Purpose;
 use super::validate::rejection;
 use super::{PluginSession, Plugins};
+use crate::spec_template::NO_VALUE;
 use crate::world::Rejection;
 
 impl Plugins {
@@ -34,6 +39,24 @@ impl Plugins {
         let prepared = self.dry_run(spec).await.ok()?;
         let error = instances.client.check(part.plugin.subtype(), &prepared).await.err()?;
         (error.class == Class::InvalidSpec).then(|| rejection(part, false, self.redact_error(error)))
+    }
+
+    /// A warning if the template of the group's boot script prints `<no value>`.
+    pub(crate) async fn check_script(&self, spec: &GroupSpec) -> Option<String> {
+        if !spec.template.flavor.properties.as_json().to_ascii_lowercase().contains("templateurl") {
+            return None;
+        }
+        // A script can have 16 MiB. A warning is not worth a long wait for other requests.
+        static RENDERING: Semaphore = Semaphore::const_new(4);
+        let _permit = tokio::time::timeout(Duration::from_secs(2), RENDERING.acquire()).await.ok()?;
+        let script = self.dry_run(spec).await.ok()?.init;
+        let (at, line) = script.lines().enumerate().find(|(_, it)| it.contains(NO_VALUE))?;
+        Some(format!(
+            "line {} of the boot script renders as `{}`; if the braces there are for another program, write {{{{ \"{{{{\" }}}}, \
+             or pass the file unchanged with InitScriptURL or `fetch`",
+            at + 1,
+            excerpt(&self.redact(line))
+        ))
     }
 
     async fn dry_run(&self, spec: &GroupSpec) -> Result<InstanceSpec, Error> {

@@ -2,10 +2,11 @@
 
 use model::objects::owned;
 use model::problem::excerpt;
+use model::text::{Form, Origin};
 use model::{InstanceRef, Opaque, Slot, Template, tags};
 use spi::{Call, ChangeMethod, Error, InstanceSpec, Reconfigure, interface};
 
-use super::{Plugins, no_flavor};
+use super::Plugins;
 use crate::lease::Lease;
 
 /// Further differences are counted.
@@ -76,11 +77,14 @@ impl Plugins {
             logical_id: None,
             attachments: Vec::new(),
         };
-        let mut spec = no_flavor::prepare(|it| self.properties(it), template, &Slot::Ordinal(0), base)?;
+        let mut spec = self.prepare_owned(template, &Slot::Ordinal(0), base, None)?;
         // At its creation, the managers' own tags took precedence over the spec's.
         spec.tags.retain(|key, _| {
             !key.starts_with("infrakit.") && key != owned::COLLECTION_TAG && key != owned::ENTRY_TAG
         });
-        Ok(InstanceSpec { properties: self.properties(&template.instance)?, ..spec })
+        Ok(InstanceSpec {
+            properties: self.resolve(&spec.properties, Origin::Controller, Form::Plain, None)?,
+            ..spec
+        })
     }
 }

@@ -1,35 +1,49 @@
-//! Fills in the secrets and the resources that the properties of a spec reference.
+//! Replaces the placeholders of a spec for a plugin call.
 
-use model::objects::reference;
-use model::secret::{self, Missing, SecretName};
+use model::joining::Joining;
+use model::text::{self, Form, Origin, Placeholder, Unresolved};
 use model::{Opaque, Part};
-use spi::Class;
+use spi::{Class, Error};
 
 use super::Plugins;
 
+pub(super) fn unresolved(why: Unresolved) -> Error {
+    let class = match why {
+        Unresolved::Resource(_) => Class::Unavailable,
+        // Only a state that lags lacks a secret that a spec references.
+        Unresolved::Secret(_) => Class::Exhausted,
+        Unresolved::TooLarge => Class::InvalidSpec,
+    };
+    Error::new(class, why.to_string())
+}
+
 impl Plugins {
-    /// The properties of a part, with the values of its secrets.
-    pub(super) fn properties(&self, part: &Part) -> Result<Opaque, spi::Error> {
-        self.filled(part, str::to_owned)
+    /// The properties of a part, with the values of its secrets and references.
+    pub(super) fn properties(&self, part: &Part) -> Result<Opaque, Error> {
+        self.resolve(&part.properties, Origin::Author, Form::Plain, None)
     }
 
-    /// The same for a call in which a plugin may parse its properties as a template: see [`spi::secrets`].
-    pub(super) fn encoded_properties(&self, part: &Part) -> Result<Opaque, spi::Error> {
-        self.filled(part, spi::secrets::encode)
+    /// The same for a call in which a flavor may parse its properties as a template: see [`spi::secrets`].
+    pub(super) fn encoded_properties(&self, flavor: &Part) -> Result<Opaque, Error> {
+        self.resolve(&flavor.properties, Origin::Author, Form::Encoded, None)
     }
 
-    fn filled(&self, part: &Part, encode: fn(&str) -> String) -> Result<Opaque, spi::Error> {
-        let state = self.secrets.borrow().state.clone();
-        // Resources first: the value of a secret must not be searched for references.
-        let properties = reference::fill(part.properties.as_json(), |it| state.resolve(it, None));
-        let properties =
-            Opaque::from_json(properties.map_err(|why| spi::Error::new(Class::Unavailable, why))?);
-        let part = &Part { plugin: part.plugin.clone(), properties };
-        let value = |name: &SecretName| state.secrets.get(name).map(|it| &it.value);
-        let (part, _) = secret::filled_as(part, value, encode).map_err(|Missing(name)| {
-            // Only a state that lags lacks a secret that a spec references.
-            spi::Error::new(Class::Exhausted, format!("secret `{name}` not found"))
-        })?;
-        Ok(part.properties)
+    /// Without `joining`, its placeholders stay.
+    pub(super) fn resolve(
+        &self,
+        properties: &Opaque,
+        origin: Origin,
+        form: Form,
+        joining: Option<&Joining>,
+    ) -> Result<Opaque, Error> {
+        let state = self.state();
+        let value = |it: &Placeholder| match it {
+            Placeholder::JoinToken => Ok(joining.map(|it| it.token.as_str().into())),
+            Placeholder::Managers => Ok(joining.map(|it| it.managers.as_str().into())),
+            other => state.value_of(other),
+        };
+        text::resolve(properties.as_json(), origin, form, text::bounded(value))
+            .map(Opaque::from_json)
+            .map_err(unresolved)
     }
 }

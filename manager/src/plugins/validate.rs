@@ -1,5 +1,6 @@
 //! Asks the plugins of a spec whether they accept it.
 
+use model::text::Form;
 use model::{GroupSpec, Part, Slot};
 use spi::{Class, Flavors, Instances, interface};
 
@@ -23,11 +24,16 @@ impl Plugins {
                 self.plugin(&instance.plugin, interface::INSTANCE).await?
             };
             self.has_major(&instance.plugin, spec.majors.instance).await?;
-            let instance = &no_flavor::for_slot(&spec.template, &Slot::Ordinal(0))?.instance;
+            let instance = &self.for_slot(&spec.template, &Slot::Ordinal(0))?.instance;
             known
                 .client
                 .instances(instance.plugin.subtype())
-                .validate(&self.encoded_properties(instance)?)
+                .validate(&self.resolve(
+                    &instance.properties,
+                    no_flavor::origin(&spec.template),
+                    Form::Encoded,
+                    None,
+                )?)
                 .await
         };
         let (by_instance, by_flavor) = tokio::join!(by_instance, self.validate_flavor(spec, submitted));

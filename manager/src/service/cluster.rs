@@ -52,6 +52,7 @@ impl Cluster for Service {
     }
 
     async fn backup(&self, _: Request<pb::BackupRequest>) -> Answered<Self::BackupStream> {
+        super::queue::take_turn_if(true).await?;
         // It contains everything that was acknowledged before.
         self.read().await?;
         let bytes = crate::cluster::backup::take(&self.replica, &self.clock).encode();

@@ -84,7 +84,11 @@ impl Service {
     /// A client of this manager's services, within the process. It skips authorization, so it is only for calls that need no more
     /// than the role viewer.
     fn own_client(&self, caller: Option<Principal>) -> Client {
+        let turn = super::queue::Turn::current();
         let services = self.routes().map_request(move |mut request: http::Request<Incoming>| {
+            if let Some(turn) = turn.clone() {
+                request.extensions_mut().insert(turn);
+            }
             if let Some(caller) = caller.clone() {
                 request.extensions_mut().insert(caller);
             }

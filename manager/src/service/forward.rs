@@ -23,7 +23,7 @@ use tonic::{Request, Status};
 use tower::service_fn;
 
 use crate::auth::Principal;
-use crate::auth::authenticate::Caller;
+use crate::auth::authenticate::{Caller, Peer};
 use crate::cluster::dial::Secure;
 
 /// Header of a forwarded call, which is not forwarded again.
@@ -180,7 +180,7 @@ where
 
 pub(super) async fn passed_on(mut leader: Channel, mut request: http::Request<Body>) -> http::Response<Body> {
     let principal = request.extensions().get::<Principal>().cloned();
-    if request.extensions().get::<Caller>() == Some(&Caller::Unknown) {
+    if request.extensions().get::<Peer>().is_some_and(|it| it.caller == Caller::Unknown) {
         // What is left unfinished by somebody who is not known is left here; it is small.
         let (parts, body) = request.into_parts();
         match body.collect().await {

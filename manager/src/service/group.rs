@@ -1,6 +1,7 @@
 //! The groups of instances.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::ops::Bound;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use model::plan::{Unasked, operators_word};
 use model::state::{Member, Occupied};
 use model::status::{SlotStatus, slots, status};
 use model::{Change, GroupId, GroupState, InstanceId, InstanceRef, ObjectKey, PluginName, Slot, State, tags};
+use prost::Message;
 use raft::Role;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -25,7 +27,7 @@ use super::answers::{is_done, no_group};
 use super::changes::ChangeSet;
 use super::changes::documents::shown_spec;
 use super::pages::{self, Pages};
-use super::{Answered, Service, principal, role};
+use super::{Answered, Service, principal, queue, role};
 use crate::cluster::leadership::leads;
 use crate::controllers::Assessment;
 use crate::task;
@@ -137,6 +139,7 @@ impl Groups for Service {
         let pages = self.pages(format!("Describe {}", request.group));
         let after = pages.after(&request.page_token)?.map(pages::slot_of);
         let most = if request.brief { 0 } else { pages::most(request.page_size) };
+        queue::take_turn_for(most.min(group.roster.len().max(group.spec.allocation.count()))).await?;
         let (group, more_after) = self.group(group, after.as_ref(), most);
         Ok(Response::new(pb::Group { next_page_token: pages.token(more_after.map(pages::key_of)), ..group }))
     }
@@ -145,6 +148,7 @@ impl Groups for Service {
         let request = request.into_inner();
         let state = self.read().await?.state;
         let group = state.group(&request.group.as_str().into()).ok_or_else(|| no_group(&request.group))?;
+        queue::take_turn_for(group.roster.len()).await?;
         let (items, converged) = (self.listed(group).await?, self.group(group, None, 0).0.converged);
         let written = tokio::task::spawn_blocking(move || {
             let instances = items.iter().map(|it| Arc::new(it.unpack())).collect();
@@ -295,6 +299,17 @@ impl Service {
         let (state, key) = (self.replica.published().state, ObjectKey::group(&group.spec.id));
         shown.protected = state.protected.contains(&key);
         shown.conditions.extend(super::conditions::pending_prune(&state, &key));
+        if self.assessments.is_paused {
+            crate::controllers::Assessments::PAUSED.clone_into(&mut shown.summary);
+            shown.conditions.retain(|it| it.r#type != "Stalled");
+            shown.conditions.push(pb::Condition {
+                r#type: "Stalled".to_owned(),
+                status: "True".to_owned(),
+                reason: "ControllersPaused".to_owned(),
+                message: shown.summary.clone(),
+                ..Default::default()
+            });
+        }
         if assessment.is_some()
             && let Some(why) = self.image_warnings.borrow().get(&group.spec.id)
         {
@@ -332,13 +347,15 @@ impl Service {
     /// A group's status now and at every change, as long as this manager leads.
     fn watched(&self, request: pb::GroupRequest) -> ReceiverStream<Result<pb::Group, Status>> {
         let (id, most) = (GroupId::new(&request.group), if request.brief { 0 } else { usize::MAX });
-        let (groups, stream) = mpsc::channel(4);
+        let (groups, stream) = mpsc::channel(1);
         let service = self.clone();
         task::spawn(async move {
             let (mut states, mut assessments) =
                 (service.replica.watch_declared(), service.assessments.watch());
-            let mut last = None;
+            let (mut last, hasher) = (None, RandomState::new());
             loop {
+                // No status is computed for a client that has not read the previous one.
+                let Ok(room) = groups.reserve().await else { return };
                 let state = states.borrow_and_update().state.clone();
                 assessments.mark_unchanged();
                 let began = tokio::time::Instant::now();
@@ -351,10 +368,12 @@ impl Service {
                          reach the leader",
                     ))
                 };
-                let ends = message.is_err();
-                if message.as_ref().ok() != last.as_ref() || ends {
-                    last = message.as_ref().ok().cloned();
-                    if groups.send(message).await.is_err() || ends {
+                let (ends, digest) =
+                    (message.is_err(), message.as_ref().ok().map(|it| hasher.hash_one(it.encode_to_vec())));
+                if digest != last || ends {
+                    last = digest;
+                    room.send(message);
+                    if ends {
                         return;
                     }
                 }

@@ -1,11 +1,14 @@
 //! Instances as the leader's plugins report them.
 
 use api::{Code, Error, proto as pb};
-use futures_util::future::join_all;
+use futures_util::{FutureExt, StreamExt, stream};
 use model::tags::{self, Tags};
 use model::{Description, GroupId, InstanceRef, Opaque, PluginName, Role};
 
-use super::Service;
+use super::{Service, queue};
+
+const MAX_CONCURRENT_LISTINGS: usize = 32;
+const MAX_NAMED_PLUGINS: usize = 1000;
 
 impl Service {
     pub(super) async fn list_instances(
@@ -14,8 +17,15 @@ impl Service {
         role: Role,
     ) -> Result<pb::InstanceList, Error> {
         let state = self.read().await?.state;
+        queue::take_turn_for(state.groups.values().map(|it| it.roster.len()).sum()).await?;
         let mut list = pb::InstanceList::default();
         let mut names = request.plugins;
+        if names.len() > MAX_NAMED_PLUGINS {
+            return Err(Error::new(
+                Code::Invalid,
+                format!("the request exceeds the limit of {MAX_NAMED_PLUGINS} plugins"),
+            ));
+        }
         if names.is_empty() {
             // A plugin that has stopped leaves no entry, and must not look like one without instances.
             names.extend(state.groups.values().map(|it| it.spec.template.instance.plugin.to_string()));
@@ -30,8 +40,10 @@ impl Service {
             |name: &String| PluginName::check(name).map_err(|why| Error::new(Code::Invalid, why.to_string()));
         let plugins = names.iter().map(checked).collect::<Result<std::collections::BTreeSet<_>, _>>()?;
         // The caller's tags are compared here: a viewer's text never reaches a plugin, and cannot probe a redacted value.
-        let listings =
-            join_all(plugins.iter().map(async |it| self.world.describe(it, &Tags::new()).await)).await;
+        let pending = Vec::from_iter(
+            plugins.iter().map(|it| async move { self.world.describe(it, &Tags::new()).await }.boxed()),
+        );
+        let listings = stream::iter(pending).buffered(MAX_CONCURRENT_LISTINGS).collect::<Vec<_>>().await;
         for (plugin, listing) in plugins.iter().zip(listings) {
             match listing {
                 Ok(all) => {
@@ -55,6 +67,8 @@ impl Service {
         member: &InstanceRef,
         role: Role,
     ) -> Result<pb::Instance, Error> {
+        queue::take_turn_for(self.replica.published().state.group(group).map_or(0, |it| it.roster.len()))
+            .await?;
         let plugin = &member.plugin;
         let of_group = Tags::from([(tags::GROUP.to_owned(), group.to_string())]);
         let listed = self.world.describe(plugin, &of_group).await.map_err(|error| {

@@ -8,7 +8,7 @@ use model::{InstanceRef, State};
 use sha2::{Digest, Sha256};
 use spi::Class;
 
-use super::Service;
+use super::{Service, queue};
 
 impl Service {
     pub(super) async fn member_logs(
@@ -30,6 +30,7 @@ impl Service {
                 .cause(error.message)
                 .remedy("check the leader's plugins with `infrakit plugin ls`")
         })?;
+        queue::take_turn_if(chunk.text.len() > queue::SMALL_REQUEST).await?;
         // A line that fills a chunk is passed on, because waiting for its end would stop the log.
         let is_unfinished =
             !chunk.text.is_empty() && !chunk.text.contains('\n') && !chunk.more && !cursor.is_empty();

@@ -12,7 +12,7 @@ use serde_json::Value;
 use tonic::{Request, Response};
 
 use super::changes::ChangeSet;
-use super::{Answered, Service, conditions, pages, principal, role};
+use super::{Answered, Service, conditions, pages, principal, queue, role};
 use crate::controllers::prune;
 use crate::controllers::status::{Item, state_of};
 use crate::spec_template::describe;
@@ -58,6 +58,10 @@ impl Objects for Service {
         let (role, pb::GetObjectRequest { name, brief }) = (role(&request), request.into_inner());
         let (key, state) = (key(&name)?, self.read().await?.state);
         let object = find(&state, &key)?;
+        queue::take_turn_for(
+            self.assessments.status(&key).filter(|_| !brief).map_or(0, |it| it.1.items.len()),
+        )
+        .await?;
         Ok(Response::new(if brief {
             self.brief_object(object)
         } else {
@@ -128,6 +132,7 @@ impl Service {
         let summary = match (&object.paused, &status) {
             (Some(paused), _) => format!("paused by {}; `infrakit resume` continues", paused.by),
             (None, Some(status)) => self.world.redact(&status.summary()),
+            (None, None) if self.assessments.is_paused => crate::controllers::Assessments::PAUSED.to_owned(),
             (None, None) => "waiting for its controller".to_owned(),
         };
         let state = self.replica.published().state;
@@ -167,7 +172,11 @@ impl Service {
             if role < Role::Operator {
                 instance["Properties"] = Value::Null;
             }
-            self.redact_strings(&mut instance);
+            instance
+                .as_object_mut()
+                .into_iter()
+                .flat_map(|it| it.values_mut())
+                .for_each(|it| self.redact_strings(it));
             instance.to_string()
         });
         pb::ObjectItem {
@@ -183,7 +192,13 @@ impl Service {
         match value {
             Value::String(text) => *text = self.world.redact(text),
             Value::Array(items) => items.iter_mut().for_each(|it| self.redact_strings(it)),
-            Value::Object(fields) => fields.values_mut().for_each(|it| self.redact_strings(it)),
+            Value::Object(fields) => {
+                fields.values_mut().for_each(|it| self.redact_strings(it));
+                *fields = std::mem::take(fields)
+                    .into_iter()
+                    .map(|(key, it)| (self.world.redact(&key), it))
+                    .collect();
+            }
             _ => {}
         }
     }

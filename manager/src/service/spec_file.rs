@@ -18,6 +18,8 @@ use super::{Answered, Service, principal, role};
 
 /// An error travels in a header, whose size is limited.
 const MAX_PROBLEMS_IN_ERROR: usize = 10;
+/// A plan has no text diffs for further specs.
+const MAX_DIFF_BYTES: usize = 8 << 20;
 /// After this, a diff is completed coarsely.
 const DIFF_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(100);
 
@@ -111,6 +113,8 @@ impl SpecFiles for Service {
 }
 
 async fn parse(text: String) -> Result<Result<Draft, Problems>, Error> {
+    // YAML aliases can expand a short file to the largest size.
+    super::queue::take_turn_if(text.contains('&') && text.contains('*')).await?;
     let parsed = tokio::task::spawn_blocking(move || draft::read("", text.as_bytes(), Yaml::Unsaid));
     parsed
         .await
@@ -201,9 +205,15 @@ fn diffs(state: &State, request: pb::ApplyObjectsRequest) -> Vec<pb::SpecDiff> {
     let groups = request.commit.into_iter().flat_map(|it| it.items).filter_map(|it| it.spec);
     let groups = groups.map(|it| (format!("group/{}", it.id), api::written_spec(it)));
     let objects = request.objects.iter().map(|it| (it.name.clone(), api::object_document(it)));
+    let mut bytes = 0;
     let compare = |(name, after): (String, Value)| {
         let (from, before) = stored(state, &name).ok().unzip();
-        pb::SpecDiff { name, from: from.unwrap_or_default(), to: 0, diff: diff(before.as_ref(), &after) }
+        let diff = match bytes > MAX_DIFF_BYTES && before.as_ref() != Some(&after) {
+            true => format!("(omitted: the diffs exceed the limit of {} MiB)\n", MAX_DIFF_BYTES >> 20),
+            false => diff(before.as_ref(), &after),
+        };
+        bytes += diff.len();
+        pb::SpecDiff { name, from: from.unwrap_or_default(), to: 0, diff }
     };
     groups.chain(objects).map(compare).filter(|it| !it.diff.is_empty()).collect()
 }

@@ -48,9 +48,13 @@ fn unpacked(kept: &Secret) -> Result<Vec<u8>, Error> {
     Ok(content)
 }
 
+/// A gzip stream ends with the size of its content.
+fn unpacked_size(packed: &Secret) -> u32 {
+    packed.expose().last_chunk().map_or(0, |it| u32::from_le_bytes(*it))
+}
+
 fn version(it: &Version) -> pb::TerraformStateVersion {
-    // Whoever packs it ends with its size.
-    let size = it.content.expose().last_chunk().map_or(0, |it| u32::from_le_bytes(*it).into());
+    let size = unpacked_size(&it.content).into();
     pb::TerraformStateVersion { index: it.index.0, written_ms: it.at.0, size }
 }
 
@@ -83,7 +87,9 @@ impl TerraformStates for Service {
             )
             .remedy("`infrakit tfstate ls` lists the states")
         };
-        let content = unpacked(&found.ok_or_else(missing)?)?;
+        let found = found.ok_or_else(missing)?;
+        super::queue::take_turn_if(unpacked_size(&found) as usize > super::queue::SMALL_REPLY).await?;
+        let content = unpacked(&found)?;
         Ok(Response::new(pb::TerraformStateContent { content }))
     }
 

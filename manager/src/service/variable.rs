@@ -9,7 +9,7 @@ use model::state::{Variable, setting_defaults};
 use model::{Change, LogIndex};
 use tonic::{Request, Response};
 
-use super::{Answered, Service, principal, role};
+use super::{Answered, Service, principal, queue, role};
 
 /// Limit of the key: an error names it, in the headers of an answer.
 const LONGEST_KEY: usize = 1024;
@@ -87,6 +87,13 @@ impl Variables for Service {
 
     async fn list(&self, _: Request<pb::ListVariablesRequest>) -> Answered<pb::VariableList> {
         let state = self.read().await?.state;
+        let bytes: usize = state.variables.iter().map(|(key, it)| key.len() + it.value.len()).sum();
+        if bytes > api::LARGEST_MESSAGE {
+            let what =
+                format!("the variables exceed the limit of {} MiB for a reply", api::LARGEST_MESSAGE >> 20);
+            return Err(Error::new(Code::Invalid, what).remedy("read them by name, or remove some").into());
+        }
+        queue::take_turn_if(bytes > queue::SMALL_REPLY).await?;
         let default = |(key, value): (&str, String)| pb::Variable {
             key: key.to_owned(),
             value,

@@ -48,9 +48,6 @@ impl Web {
         address: IpAddr,
         caller: C,
     ) {
-        let Some(_permit) = self.0.connections.take(&address) else {
-            return tracing::debug!(%address, "closed an HTTPS connection because there are too many");
-        };
         let deadline = Arc::new(Deadline::new(Some(Instant::now() + FIRST_REQUEST_TIMEOUT)));
         let watched = deadline.subscribe();
         let service = hyper::service::service_fn(move |request: Request<Incoming>| {

@@ -41,7 +41,6 @@ pub struct Web(pub(crate) Arc<Shared>);
 
 pub(crate) struct Shared {
     pub(crate) backend: Backend,
-    pub(crate) connections: Quota<IpAddr>,
     site: Site,
     cookie: Cookie,
     streams: Quota<String>,
@@ -53,7 +52,6 @@ impl Web {
     pub fn new(backend: Backend, site: Site) -> Self {
         Self(Arc::new(Shared {
             backend,
-            connections: Quota::new(limits::MAX_CONNECTIONS, limits::MAX_CONNECTIONS_PER_ADDRESS),
             cookie: Cookie::of(&site.cluster),
             site,
             streams: Quota::new(limits::MAX_STREAMS, limits::MAX_STREAMS_PER_USER),

@@ -16,10 +16,6 @@ pub(crate) const MAX_LARGE_BODIES: usize = 16;
 pub(crate) const MAX_LARGE_BODIES_PER_USER: usize = 4;
 pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Half of the usual limit on open files, so that Raft and the plugins keep theirs.
-pub(crate) const MAX_CONNECTIONS: usize = 512;
-pub(crate) const MAX_CONNECTIONS_PER_ADDRESS: usize = 256;
-
 /// A dashboard has up to two streams open.
 pub(crate) const MAX_STREAMS: usize = 1024;
 pub(crate) const MAX_STREAMS_PER_USER: usize = 256;

@@ -22,6 +22,12 @@ const ANCHOR: usize = 8;
 /// The shortest part of a value that is redacted. Any part of this length contains a whole anchor.
 const MIN_FRAGMENT: usize = 2 * ANCHOR;
 
+/// A long text is searched in windows of this size, which bounds the memory.
+const WINDOW: usize = 16 << 10;
+
+/// Windows overlap by more than a fragment or a join token takes in any notation.
+const OVERLAP: usize = 2 << 10;
+
 /// What a value begins with that is encoded for a plugin: see `spi::secrets`.
 pub const ENCODED_PREFIX: &str = "secret+base64://";
 
@@ -33,8 +39,8 @@ const PREFIXES: [(&str, &str, usize); 3] =
 #[derive(Default)]
 pub struct Redactor {
     values: Vec<(String, Vec<u8>)>,
-    /// The values that contain each anchor, with its offset.
-    anchors: BTreeMap<Vec<u8>, Vec<(usize, usize)>>,
+    /// Each anchor with the index of a value that contains it, and its offset there. Sorted.
+    anchors: Vec<(u64, u32, u32)>,
     anchor_lengths: BTreeSet<usize>,
 }
 
@@ -58,6 +64,7 @@ impl Redactor {
                 redactor.add(name.to_string(), part.as_bytes());
             }
         }
+        redactor.anchors.sort_unstable();
         redactor
     }
 
@@ -68,10 +75,10 @@ impl Redactor {
         }
         // A value that repeats itself would have thousands of equal anchors. The first few find every fragment of it.
         const MAX_REPEATS: usize = 4;
-        for (index, anchor) in value.chunks_exact(length).enumerate() {
-            let places = self.anchors.entry(anchor.to_vec()).or_default();
-            if places.iter().rev().take_while(|(of, _)| *of == self.values.len()).count() < MAX_REPEATS {
-                places.push((self.values.len(), index * length));
+        let mut counts = BTreeMap::<u64, usize>::new();
+        for (index, anchor) in value.chunks_exact(length).map(packed).enumerate() {
+            if *counts.entry(anchor).and_modify(|it| *it += 1).or_default() < MAX_REPEATS {
+                self.anchors.push((anchor, self.values.len() as u32, (index * length) as u32));
             }
         }
         self.anchor_lengths.insert(length);
@@ -86,10 +93,10 @@ impl Redactor {
         // A long message is cut where it arrives, perhaps within a secret.
         let (uncut, is_cut) = text.strip_suffix('…').map_or((text, false), |it| (it, true));
         let mut matches: Vec<Match<'_>> = Vec::new();
-        for view in decode::views(uncut) {
-            let cut = self.find_cut(&view.bytes).filter(|_| is_cut && view.is_whole_text);
-            let found = self.find_values(&view).into_iter().chain(find_prefixed(&view.bytes)).chain(cut);
-            matches.extend(found.map(|(range, name)| (view.origin(range), name)));
+        for start in (0..uncut.len()).step_by(WINDOW) {
+            let end = uncut.len().min(start + WINDOW + OVERLAP);
+            let found = self.find_in_window(&uncut.as_bytes()[start..end], is_cut && end == uncut.len());
+            matches.extend(found.map(|(range, name)| (start + range.start..start + range.end, name)));
         }
         let cuts = uncut.match_indices('…').map(|(at, mark)| at + mark.len());
         matches.extend(cuts.filter_map(|at| self.find_rest(uncut.as_bytes(), at)));
@@ -107,21 +114,46 @@ impl Redactor {
         clean + &text[done..]
     }
 
+    /// The longest match at each place, in any view.
+    fn find_in_window(&self, text: &[u8], is_cut: bool) -> impl Iterator<Item = Match<'_>> {
+        let mut longest = BTreeMap::<usize, Match<'_>>::new();
+        decode::each_view(text, &mut |view| {
+            let cut = (is_cut && view.is_whole_text).then(|| self.find_cut(&view.bytes)).flatten();
+            for (range, name) in
+                self.find_values(view).into_iter().chain(find_prefixed(&view.bytes)).chain(cut)
+            {
+                let range = view.origin(range);
+                if longest.get(&range.start).is_none_or(|(known, _)| known.end < range.end) {
+                    longest.insert(range.start, (range, name));
+                }
+            }
+        });
+        longest.into_values()
+    }
+
     /// The whole values in a view, and their long fragments.
     fn find_values(&self, view: &View) -> Vec<Match<'_>> {
         let (text, mut found) = (&view.bytes[..], Vec::new());
         // Random words decode to random bytes, in which a very short value would be found by chance.
         let lengths = self.anchor_lengths.iter().filter(|it| view.is_whole_text || **it >= 4);
         for (at, anchor) in lengths.flat_map(|length| text.windows(*length).enumerate()) {
-            for (index, offset) in self.anchors.get(anchor).into_iter().flatten() {
-                let (name, value) = &self.values[*index];
+            // An anchor well inside a match would find that match again, which takes quadratic time.
+            if found.last().is_some_and(|(it, _): &Match<'_>| {
+                it.start + MIN_FRAGMENT <= at && at + 2 * MIN_FRAGMENT <= it.end
+            }) {
+                continue;
+            }
+            let anchor = packed(anchor);
+            let first = self.anchors.partition_point(|it| it.0 < anchor);
+            for (_, index, offset) in self.anchors[first..].iter().take_while(|it| it.0 == anchor) {
+                let ((name, value), offset) = (&self.values[*index as usize], *offset as usize);
                 let before = text[..at]
                     .iter()
                     .rev()
-                    .zip(value[..*offset].iter().rev())
+                    .zip(value[..offset].iter().rev())
                     .take_while(|(a, b)| a == b)
                     .count();
-                let after = text[at..].iter().zip(&value[*offset..]).take_while(|(a, b)| a == b).count();
+                let after = text[at..].iter().zip(&value[offset..]).take_while(|(a, b)| a == b).count();
                 if before + after >= value.len().min(MIN_FRAGMENT) {
                     found.push((at - before..at + after, name.as_str()));
                 }
@@ -150,6 +182,10 @@ impl Redactor {
             self.values.iter().filter_map(|(name, value)| Some((begun(value)?, name))).max()?;
         Some((text.len() - length..text.len(), name.as_str()))
     }
+}
+
+fn packed(anchor: &[u8]) -> u64 {
+    anchor.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }
 
 fn find_prefixed(text: &[u8]) -> Vec<Match<'static>> {

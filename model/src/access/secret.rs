@@ -63,7 +63,7 @@ fn named(text: &str) -> usize {
 }
 
 /// The references in a text: begin, end and name.
-fn references(text: &str) -> impl Iterator<Item = (usize, usize, SecretName)> {
+pub(crate) fn references(text: &str) -> impl Iterator<Item = (usize, usize, SecretName)> {
     text.match_indices(SCHEME).filter_map(|(at, _)| {
         let from = at + SCHEME.len();
         let to = from + named(&text[from..]);

@@ -352,6 +352,7 @@ impl<'a> Reader<'a> {
             None => Opaque::null(),
             Some(node) => {
                 self.notes.opaque(node, &join(path, "Properties"));
+                self.notes.near_misses(node, &join(path, "Properties"));
                 Opaque::from_json(self.tree.json(node))
             }
         };

@@ -60,6 +60,26 @@ impl Notes {
         self.opaque_within(node, path, &mut reported);
     }
 
+    /// Warns about mistyped references in a group's properties.
+    pub(super) fn near_misses(&mut self, node: &Node, path: &str) {
+        match node.taken() {
+            Value::String(text) => {
+                if let Some((what, remedy)) = crate::text::near_miss(text, false)
+                    && self.warnings.iter().all(|it| it.place != Some(node.place))
+                {
+                    self.warn(node.place, path, what, remedy);
+                }
+            }
+            Value::Sequence(items) => {
+                items.iter().enumerate().for_each(|(i, it)| self.near_misses(it, &format!("{path}[{i}]")))
+            }
+            Value::Mapping(entries) => {
+                entries.iter().for_each(|(key, it)| self.near_misses(it, &join(path, key.taken())))
+            }
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        }
+    }
+
     /// `reported` keeps a value behind several aliases from being reported more than once.
     fn opaque_within(&mut self, node: &Node, path: &str, reported: &mut BTreeSet<(Place, &'static str)>) {
         if let Some(remark) = &node.remark

@@ -93,12 +93,19 @@ pub fn differ_only_in_names(one: &Template, other: &Template) -> bool {
         // `.Key` has the pool's name.
         if [&it.instance, &it.flavor].iter().all(|it| !it.properties.as_json().contains(".Key")) {
             extras["Pool"].take();
+            extras["Context"].take();
         }
         extras["Tags"][COLLECTION_TAG].take();
         extras["Tags"][ENTRY_TAG].take();
         extras
     };
-    one.instance == other.instance && (one.flavor == other.flavor || nameless(one) == nameless(other))
+    // Releases differ in which characters they escape.
+    let values = |it: &Part| {
+        serde_json::from_str::<Value>(it.properties.as_json()).ok().map(|json| (it.plugin.clone(), json))
+    };
+    (one.instance == other.instance
+        || values(&one.instance).is_some_and(|it| Some(it) == values(&other.instance)))
+        && (one.flavor == other.flavor || nameless(one) == nameless(other))
 }
 
 /// What a flavor would add to the instances of an owned template.

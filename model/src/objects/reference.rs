@@ -8,14 +8,13 @@ use serde_json::Value;
 
 use super::field::Field;
 use super::spec::{Relations, Target};
-use crate::access::secret;
 use crate::group::spec::Template;
 use crate::ids::{ObjectKey, ObjectKind};
 use crate::problem::excerpt;
 
 /// How every reference begins.
 pub const START: &str = "@depend('";
-const END: &str = "')@";
+pub(crate) const END: &str = "')@";
 const FIELDS: [&str; 4] = ["ID", "LogicalID", "Tags", "Properties"];
 const MAX_LENGTH: usize = 512;
 
@@ -78,7 +77,7 @@ pub fn is_missing(value: &Value) -> bool {
 }
 
 /// Everything that starts like a reference. `None` is a malformed one.
-fn scan(text: &str) -> impl Iterator<Item = (Range<usize>, Option<Reference>)> {
+pub(crate) fn scan(text: &str) -> impl Iterator<Item = (Range<usize>, Option<Reference>)> {
     text.match_indices(START).map(|(at, _)| {
         let rest = &text[at + START.len()..];
         let length = rest.bytes().take(MAX_LENGTH).position(|it| b"'\"\\".contains(&it));
@@ -99,31 +98,6 @@ pub fn targets_of(template: &Template) -> BTreeSet<Target> {
     parts.iter().flat_map(|it| all_in(it.properties.as_json())).filter_map(|it| it.target()).collect()
 }
 
-/// Replaces the references in a JSON text. A reference that is a whole string keeps the type of its value. Where `value` returns
-/// `None`, the reference stays.
-pub fn fill(
-    json: &str,
-    value: impl Fn(&Reference) -> Result<Option<Value>, String>,
-) -> Result<String, String> {
-    let (mut filled, mut from) = (String::new(), 0);
-    for (range, reference) in scan(json) {
-        let Some(reference) = reference.filter(|_| range.start >= from) else { continue };
-        let Some(value) = value(&reference)? else { continue };
-        let (before, after) = (&json[from..range.start], &json[range.end..]);
-        let opens = before.strip_suffix('"').is_some_and(|it| !it.ends_with('\\'));
-        let is_whole = opens && after.starts_with('"') && !after.starts_with("\":");
-        let text = match &value {
-            _ if is_whole => value.to_string(),
-            Value::String(text) => secret::escaped(text),
-            other => secret::escaped(&other.to_string()),
-        };
-        filled.push_str(&before[..before.len() - usize::from(is_whole)]);
-        filled.push_str(&inert(&text));
-        from = range.end + usize::from(is_whole);
-    }
-    Ok(filled + &json[from..])
-}
-
 /// Points the references to other objects at other resources.
 pub(super) fn redirect(text: &str, to: impl Fn(&Target) -> Target) -> String {
     let (mut changed, mut from) = (String::new(), 0);
@@ -135,11 +109,6 @@ pub(super) fn redirect(text: &str, to: impl Fn(&Target) -> Target) -> String {
         from = range.end;
     }
     changed + &text[from..]
-}
-
-/// The same JSON, written so that a provider's text is not taken for a reference to a secret or a resource.
-pub fn inert(json: &str) -> String {
-    json.replace(secret::SCHEME, r"secret:\/\/").replace(START, r"@depend(\u0027")
 }
 
 /// Checks the references of a document, and adds those to other objects to `relations`.

@@ -2,6 +2,7 @@ use serde_json::json;
 
 use super::*;
 use crate::draft::{self, Yaml};
+use crate::text;
 
 fn problems(text: &str) -> String {
     draft::read("f", text.as_bytes(), Yaml::Unsaid).expect_err(text).to_string()
@@ -71,8 +72,12 @@ fn a_whole_reference_keeps_its_type_and_others_become_text() {
         "quoted": "\"@depend('n/Properties/Sizes/[1]')@",
         "@depend('n/Tags/a/b')@": "@depend('n/ID')@@depend('n/Properties/Sizes/0')@",
     });
-    let filled =
-        reference::fill(&spec.to_string(), |it| it.select(&output).map(Some)).expect("all have values");
+    let value = |it: &text::Placeholder| match it {
+        text::Placeholder::Resource(it) => it.select(&output).map(Some),
+        _ => Ok(None),
+    };
+    let filled = text::resolve(&spec.to_string(), text::Origin::Author, text::Form::Stored, value)
+        .expect("all have values");
     assert_eq!(
         serde_json::from_str::<Value>(&filled).expect(&filled),
         json!({"whole": [7, 8], "quoted": "\"8", "c": "a\"secret://x7"})

@@ -13,6 +13,7 @@ use crate::group::spec::{Spec, Template};
 use crate::ids::{GroupId, InstanceRef, ObjectKey};
 use crate::objects::reference::{self, Reference};
 use crate::objects::{ObjectSpec, Target};
+use crate::text::{self, Form, Lookup, Origin, Placeholder, Unresolved};
 
 impl State {
     /// Why objects forbid a change to groups, if they do.
@@ -190,6 +191,27 @@ impl State {
     /// Whether another object can hold a member whatever its state. While a hold lasts, no call to destroy the member has begun.
     pub fn can_share_hold(&self, member: &InstanceRef) -> bool {
         self.level >= 4 && self.holders(member).next().is_some()
+    }
+
+    /// The value of a secret or a reference. The state does not know the other placeholders.
+    pub fn value_of(&self, placeholder: &Placeholder) -> Lookup {
+        match placeholder {
+            Placeholder::Secret(name) => {
+                let stored = self.secrets.get(name).ok_or_else(|| Unresolved::Secret(name.clone()))?;
+                Ok(Some(String::from_utf8_lossy(stored.value.expose()).into()))
+            }
+            Placeholder::Resource(it) => self.resolve(it, None).map_err(Unresolved::Resource),
+            Placeholder::JoinToken | Placeholder::Managers => Ok(None),
+        }
+    }
+
+    /// A controller's JSON with the values of its references to resources. Secrets are not inserted, so the result can be stored.
+    pub fn with_references(&self, json: &str, within: Option<&ObjectKey>) -> Result<String, Unresolved> {
+        let value = |it: &Placeholder| match it {
+            Placeholder::Resource(it) => self.resolve(it, within).map_err(Unresolved::Resource),
+            _ => Ok(None),
+        };
+        text::resolve(json, Origin::Controller, Form::Stored, text::bounded(value))
     }
 
     /// The value of a reference that stands in a spec of `within`. `None` if the object that it names does not exist.

@@ -96,6 +96,9 @@ async fn send(
 ) -> Result<pb::ObjectsApplied, Failure> {
     let applied = request::apply(client, asked).await.map_err(|it| declared.placed(it))?;
     declared.findings().flat_map(|it| it.warnings).for_each(|it| report::warn(&it));
+    for committed in applied.groups.iter().flat_map(|it| &it.committed) {
+        committed.warnings.iter().for_each(|it| report::warn(&format!("{}: {it}", committed.group)));
+    }
     Ok(applied)
 }
 

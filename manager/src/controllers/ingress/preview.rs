@@ -90,7 +90,7 @@ async fn ask<W: World>(
         }
         Ok::<_, spi::Error>(actual)
     };
-    match asked.await {
+    match asked.await.map_err(|it| spi::Error::new(it.class, world.redacted(&it.to_string()))) {
         Ok(actual) if actual.shared_backends => {
             preview.claims.push(format!("the backends of {}, which all its routes share", entry.balancer));
             let differs = |it: &Entry| {

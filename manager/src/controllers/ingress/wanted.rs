@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::objects::{ingress, reference};
+use model::objects::ingress;
 use model::{GroupId, InstanceRef, PluginName, State};
 use serde_json::{Value, json};
 use spi::{BalancerState, HealthCheck, Route};
@@ -91,7 +91,7 @@ impl WantedEntry {
 
 /// A text with the values of its references.
 pub(super) fn resolved(state: &State, text: &str) -> Result<String, String> {
-    let json = reference::fill(&Value::from(text).to_string(), |it| state.resolve(it, None))?;
+    let json = state.with_references(&Value::from(text).to_string(), None).map_err(|why| why.to_string())?;
     serde_json::from_str(&json).map_err(|_| format!("the value of `{text}` is not a string"))
 }
 

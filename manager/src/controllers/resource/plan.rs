@@ -9,38 +9,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::failpoints::{Protection, is_left_out};
 use model::objects::change::ReportedChanges;
 use model::objects::resource::{Resource, Resources};
-use model::objects::{Target, owned, reference};
+use model::objects::{Target, owned};
 use model::state::{Lifecycle, ObjectState};
-use model::{GroupSpec, GroupState, ObjectKey, Opaque, State, Template};
-use serde_json::{Value, json};
+use model::{GroupSpec, GroupState, ObjectKey, State, Template};
+use serde_json::Value;
 
+use super::group::group_of;
 use super::predecessors::{self, resource_of};
 use super::record::Record;
 use crate::controllers::context::GroupView;
 use crate::controllers::status::{Item, Progress};
-use crate::spec_template::{describe, render_all};
+use crate::spec_template::describe;
 use crate::world::ChangeMethod;
 
 /// How many records one log entry changes. Each may hold a large description.
 const MAX_RECORDS: usize = 20;
-
-/// The group of a resource, with the current values of its references.
-pub(super) fn group_of(
-    state: &State,
-    key: &ObjectKey,
-    name: &str,
-    resource: &Resource,
-) -> Result<GroupSpec, String> {
-    let mut extras = resource.instance.clone();
-    let properties = extras["Properties"].take();
-    extras["Tags"][owned::COLLECTION_TAG] = (*key.name).into();
-    extras["Tags"][owned::ENTRY_TAG] = name.into();
-    let filled = |value: &Value| {
-        let rendered = render_all(value, &json!({"Key": name}))?;
-        reference::fill(rendered.as_json(), |it| state.resolve(it, Some(key))).map(Opaque::from_json)
-    };
-    Ok(owned::group(owned::group_id(key, name), 1, &resource.plugin, filled(&properties)?, filled(&extras)?))
-}
+/// A log entry takes no further group beyond this size.
+const MAX_ENTRY_BYTES: usize = 2 << 20;
 
 /// Whether the group takes this template without a change to its instance: after a rename, or when the plugin has not accepted the spec
 /// with which the instance was imported.
@@ -174,7 +159,9 @@ impl<'a> Planner<'a> {
             self.records.get(name).filter(|_| view.is_some()).map(|it| it.output.clone()).unwrap_or_default();
         let mut record =
             Record { depends: resource.depends.clone(), holds_data: self.holds_data(resource), output };
-        let has_room = self.plan.changes.records.len() < MAX_RECORDS;
+        let ReportedChanges { records, declare, amend, .. } = &self.plan.changes;
+        let fits = declare.iter().chain(amend).map(crate::budget::size).sum::<usize>() < MAX_ENTRY_BYTES;
+        let has_room = fits && records.len() < MAX_RECORDS;
         match (group, view) {
             (Err(why), _) => {
                 let progress =
@@ -198,7 +185,7 @@ impl<'a> Planner<'a> {
                     self.plan
                         .changes
                         .amend
-                        .extend((self.plan.changes.amend.len() < MAX_RECORDS).then_some(group));
+                        .extend((fits && self.plan.changes.amend.len() < MAX_RECORDS).then_some(group));
                 } else if let Some(previous) = previous.filter(|_| exists && is_unused()) {
                     self.rename(name, &predecessors::free_name(name, self.records));
                     self.rename(previous, name);

@@ -7,11 +7,11 @@ use model::objects::{Target, owned};
 use model::{GroupState, InstanceRef, Template};
 use spi::Class;
 
-use super::plan::{creates_first, group_of, is_amendable};
+use super::group::group_of;
+use super::plan::{creates_first, is_amendable};
 use super::predecessors;
 use super::record::Record;
 use crate::controllers::controller::{Preview, Proposal};
-use crate::spec_template;
 use crate::world::{ChangeMethod, World};
 
 pub(super) async fn of<W: World>(new: &Resources, proposal: &Proposal<'_, W>) -> Preview {
@@ -110,10 +110,12 @@ pub(super) async fn of<W: World>(new: &Resources, proposal: &Proposal<'_, W>) ->
                 preview.actions.push(format!("create {name} ({})", resource.plugin));
             }
         }
-        match (spec_template::check_all(&resource.instance), group) {
-            (Err(why), _) => preview.problems.push(format!("{name}: {why}")),
-            (Ok(()), Ok(group)) => proposal.validate(name, group, true, &mut preview).await,
-            (Ok(()), Err(_)) => proposal.find_plugin(name, &resource.plugin, &mut preview).await,
+        if !preview.check_templates(name, &resource.instance, &serde_json::json!({"Key": name})) {
+            continue;
+        }
+        match group {
+            Ok(group) => proposal.validate(name, group, true, &mut preview).await,
+            Err(_) => proposal.find_plugin(name, &resource.plugin, &mut preview).await,
         }
     }
     preview

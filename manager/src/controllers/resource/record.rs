@@ -54,7 +54,11 @@ impl Record {
         }
         let mut merged = self.output.clone();
         add_missing(&mut merged, description);
-        if merged != self.output && merged.to_string().len() <= MAX_OUTPUT {
+        // The record nests it one level deeper.
+        let fits = |json: String| {
+            json.len() <= MAX_OUTPUT && serde_json::from_str::<Value>(&format!("[{json}]")).is_ok()
+        };
+        if merged != self.output && fits(merged.to_string()) {
             self.output = merged;
         }
     }

@@ -1,12 +1,19 @@
 //! Specs in the form of a spec file, and the fields in which a change differs from the stored ones.
 
 use api::fields::{Lists, differences};
-use api::proto as pb;
+use api::{Code, Error, proto as pb};
 use model::objects::ObjectSpec;
 use model::{GroupSpec, ObjectKey, Opaque, Revision, State};
+use prost::Message;
 use serde_json::Value;
 
 use super::set::Checked;
+use crate::service::queue;
+
+/// The old and the new values of the largest request.
+const MAX_CHANGED_BYTES: usize = 32 << 20;
+/// Roughly the memory of a changed field without its text.
+const FIELD_OVERHEAD: usize = 128;
 
 /// The spec of a group for a viewer. That of an owned group can have values from plugins' listings, which may contain secrets.
 pub(crate) fn shown_spec(state: &State, spec: &GroupSpec, revision: Revision) -> pb::Spec {
@@ -32,7 +39,21 @@ pub(crate) fn stored(state: &State, key: &ObjectKey) -> Option<(Revision, Value)
 }
 
 /// A move to another apply set appears as the field `applySet`.
-pub(super) fn changed_fields(state: &State, change: &Checked) -> Vec<pb::FieldChange> {
+pub(super) async fn changed_fields(state: &State, change: &Checked) -> Result<Vec<pb::FieldChange>, Error> {
+    if let Some(fields) = changed_within(queue::SMALL_REPLY, state, change) {
+        return Ok(fields);
+    }
+    queue::take_turn_if(true).await?;
+    changed_within(MAX_CHANGED_BYTES, state, change).ok_or_else(|| {
+        Error::new(
+            Code::Invalid,
+            format!("the plan exceeds the limit of {} MiB of changed fields", MAX_CHANGED_BYTES >> 20),
+        )
+        .remedy("plan fewer specs at a time; nothing was changed")
+    })
+}
+
+fn changed_within(mut bytes: usize, state: &State, change: &Checked) -> Option<Vec<pb::FieldChange>> {
     let groups = change.groups.iter().filter_map(|it| it.spec.as_group());
     let groups = groups.map(|it| (ObjectKey::group(&it.id), api::written_spec(api::spec(it, Revision(0)))));
     let mut fields = Vec::new();
@@ -47,8 +68,10 @@ pub(super) fn changed_fields(state: &State, change: &Checked) -> Vec<pb::FieldCh
         }
         for (path, before, after) in differences(&before, &after, Lists::ByPosition) {
             let [before, after] = [before, after].map(|it| it.map(Value::to_string));
-            fields.push(pb::FieldChange { name: key.path(), path, before, after });
+            let field = pb::FieldChange { name: key.path(), path, before, after };
+            bytes = bytes.checked_sub(field.encoded_len() + FIELD_OVERHEAD)?;
+            fields.push(field);
         }
     }
-    fields
+    Some(fields)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use api::{Code, Error, proto as pb};
 use model::command::Declaration;
@@ -14,8 +15,12 @@ use model::{
 use raft::{Published, Role};
 
 use crate::lease::Lease;
-use crate::service::Service;
+use crate::service::{Service, queue};
 use crate::world::World;
+
+/// A plan takes on no further group beyond these limits.
+const MAX_ACTIONS: usize = 100_000;
+const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The listings of one plan, so that its new groups share them. `None` is one that has failed.
 pub(super) type Listings = BTreeMap<PluginName, Option<Listing>>;
@@ -30,7 +35,19 @@ impl Service {
         asks_plugins: bool,
     ) -> Result<pb::PlanReply, Error> {
         let (mut planned, mut listings) = (Vec::new(), Listings::new());
+        let size = |it: &GroupSpec| {
+            it.allocation.count() + published.state.group(&it.id).map_or(0, |it| it.present())
+        };
+        queue::take_turn_for(items.iter().filter_map(|it| it.spec.as_group()).map(size).sum()).await?;
+        let (began, mut actions) = (Instant::now(), 0);
         for ((item, why), written) in items.iter().zip(not_validated).zip(written) {
+            if actions > MAX_ACTIONS || began.elapsed() > PLAN_TIMEOUT {
+                return Err(Error::new(
+                    Code::Invalid,
+                    format!("the plan exceeds the limit of {MAX_ACTIONS} actions or {PLAN_TIMEOUT:?}"),
+                )
+                .remedy("plan fewer groups at a time; nothing was changed"));
+            }
             let observed = self.seen(published, item, &mut listings).await?;
             let warnings = match why {
                 None => self.changed_scripts(&published.state, item, &observed).await,
@@ -39,6 +56,7 @@ impl Service {
             let forecast = self.forecast(published, item, observed, asks_plugins).await;
             let mut plan = pb::Planned { not_validated: why.unwrap_or_default(), warnings, ..forecast };
             super::resolved::add_to(&mut plan, written.unwrap_or_default(), item, &published.state);
+            actions += plan.actions.len();
             planned.push(plan);
         }
         let of = self.replica.identity();

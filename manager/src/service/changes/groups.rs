@@ -152,10 +152,11 @@ impl Service {
     fn missing_resource(&self, spec: &GroupSpec) -> Option<String> {
         let (state, parts) =
             (self.replica.published().state, [&spec.template.instance, &spec.template.flavor]);
+        let mut seen = BTreeSet::new();
         let mut references = parts
             .iter()
             .flat_map(|it| reference::all_in(it.properties.as_json()))
-            .filter(|_| state.level >= 3);
+            .filter(|it| state.level >= 3 && seen.insert(it.to_string()));
         references.find_map(|it| match state.resolve(&it, None) {
             Ok(None) => it.target().map(|target| format!("waiting for {target}")),
             other => other.err(),
@@ -184,6 +185,7 @@ impl Service {
         let (mut items, mut names) = (Vec::new(), BTreeSet::new());
         for item in asked {
             let spec = api::spec_from(item.spec)?;
+            check_readable(&spec)?;
             let stored = state.group(&spec.id);
             let spec = spec.committed_over(stored.map(|group| &*group.spec));
             if !names.insert(spec.id.clone()) {
@@ -213,9 +215,24 @@ impl Service {
             unchanged: it.unchanged,
             plan,
             waits: String::new(),
+            warnings: Vec::new(),
         });
         pb::CommitReply { committed: committed.collect() }
     }
+}
+
+/// The configuration hash would ignore properties that cannot be parsed, so no change to them would be rolled out.
+fn check_readable(spec: &GroupSpec) -> Result<(), Error> {
+    [&spec.template.instance, &spec.template.flavor].into_iter().try_for_each(|part| {
+        serde_json::from_str::<serde_json::Value>(part.properties.as_json()).map(drop).map_err(|why| {
+            Error::new(
+                Code::Invalid,
+                format!("group `{}`: the properties for `{}` cannot be read", spec.id, part.plugin),
+            )
+            .cause(why.to_string())
+            .remedy("nest at most 127 levels, and quote very large numbers; nothing was changed")
+        })
+    })
 }
 
 /// Checks a spec's `Updating` against its members.

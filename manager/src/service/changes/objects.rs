@@ -2,14 +2,45 @@
 
 use api::{Code, Error, proto as pb};
 use futures_util::future::join_all;
-use model::State;
 use model::objects::change::ObjectDeclaration;
 use model::problem::MAX_PROBLEMS;
+use model::{GroupSpec, State};
+use serde_json::Value;
 
 use super::groups::MAX_CONCURRENT_VALIDATIONS;
 use crate::controllers::controller::{Preview, Proposal};
 use crate::controllers::registry;
 use crate::service::Service;
+
+/// A controller keeps its spec parsed, where a value can take a hundred times the memory of its text.
+const MAX_VALUES: usize = 500_000;
+/// The specs that are previewed together.
+const MAX_BATCH_BYTES: usize = 256 << 10;
+
+fn count_values(value: &Value) -> usize {
+    1 + match value {
+        Value::Array(items) => items.iter().map(count_values).sum(),
+        Value::Object(fields) => fields.values().map(count_values).sum(),
+        _ => 0,
+    }
+}
+
+pub(super) fn check_size(objects: &[pb::ObjectSpec]) -> Result<(), Error> {
+    let mut left = MAX_VALUES;
+    for json in objects.iter().flat_map(|it| [&it.properties, &it.options]) {
+        // Indented JSON may be larger than the stored spec.
+        let is_small = json.bytes().filter(|it| !it.is_ascii_whitespace()).count() <= 2 * GroupSpec::LARGEST;
+        let values = is_small.then(|| serde_json::from_str(json).map_or(0, |it| count_values(&it)));
+        left = values.and_then(|it| left.checked_sub(it)).ok_or_else(|| {
+            let what = format!(
+                "the objects exceed the limit of {} bytes each, or {MAX_VALUES} values together",
+                GroupSpec::LARGEST
+            );
+            Error::new(Code::Invalid, what).remedy("split them; nothing was changed")
+        })?;
+    }
+    Ok(())
+}
 
 impl Service {
     /// Also adds the claims that depend on a plugin's answer to the objects.
@@ -22,7 +53,8 @@ impl Service {
     ) -> Result<Vec<pb::ObjectChange>, Error> {
         let world = Some(&*self.world).filter(|_| asks_plugins);
         let mut previews: Vec<Preview> = Vec::new();
-        for batch in objects.chunks(MAX_CONCURRENT_VALIDATIONS) {
+        let largest = objects.iter().map(|it| it.spec.document.as_json().len()).max().unwrap_or(1);
+        for batch in objects.chunks((MAX_BATCH_BYTES / largest).clamp(1, MAX_CONCURRENT_VALIDATIONS)) {
             let preview = async |it: &ObjectDeclaration| {
                 registry::controller(&it.spec)
                     .preview(&Proposal { spec: &it.spec, before, after, world })
@@ -33,15 +65,15 @@ impl Service {
                 pending.push(preview(it));
             }
             previews.extend(join_all(pending).await);
+            // Previews that call no plugin never wait, and would keep this thread from the reconcilers.
+            tokio::task::yield_now().await;
         }
         let (mut changes, mut problems, mut absent) = (Vec::new(), Vec::new(), Vec::new());
         for (ObjectDeclaration { spec, repair, allow_data_loss, .. }, preview) in
             objects.iter_mut().zip(previews)
         {
             let (name, stored) = (spec.key.path(), before.objects.get(&spec.key));
-            let named = |list: &[String]| {
-                list.iter().map(|it| format!("{name}: {}", self.world.redact(it))).collect::<Vec<_>>()
-            };
+            let named = |list: &[String]| list.iter().map(|it| format!("{name}: {it}")).collect::<Vec<_>>();
             let unchanged = stored.filter(|it| it.spec.document == spec.document);
             // They stay while the plugin that they depend on does not answer.
             spec.relations.claims.extend(
@@ -52,11 +84,14 @@ impl Service {
             let status = stored.and_then(|it| self.assessments.current_status(it));
             let pending = status.iter().flat_map(|it| &it.items).filter(|it| it.awaits_consent);
             let mut warnings = Vec::from_iter(pending.map(|it| {
-                format!("with --allow-data-loss, an earlier change destroys the data of {}", it.name)
+                format!(
+                    "with --allow-data-loss, an earlier change destroys the data of {}",
+                    self.world.redact(&it.name)
+                )
             }));
             // A confirmation covers only the objects whose plan shows a loss.
             *allow_data_loss &= !preview.data_loss.is_empty() || !warnings.is_empty();
-            warnings.extend(preview.absent);
+            warnings.extend(preview.absent.into_iter().chain(preview.warnings));
             if stored.is_some_and(|it| it.paused.is_some()) && unchanged.is_none() {
                 warnings.push("it is paused, so the change takes effect after `infrakit resume`".to_owned());
             }

@@ -14,6 +14,7 @@ use raft::Published;
 use super::imports::Importer;
 use super::set::{ChangeSet, Checked};
 use super::{documents, prune, renames, saved};
+use crate::budget;
 use crate::service::Service;
 use crate::service::answers::{is_done, refused};
 
@@ -27,9 +28,11 @@ impl Service {
         let (before, written) =
             (self.read().await?, set.commit.items.iter().map(|it| it.spec.clone()).collect());
         let checked = self.check_changes(&before, set, asks_plugins).await?;
-        let fields = documents::changed_fields(&checked.stored, &checked);
-        let groups =
+        let fields = documents::changed_fields(&checked.stored, &checked).await?;
+        let warnings = self.script_warnings(&checked).await;
+        let mut groups =
             self.plan_groups(&checked.base, (checked.groups, checked.waits), written, asks_plugins).await?;
+        groups.planned.iter_mut().zip(warnings).for_each(|(it, warning)| it.warnings.extend(warning));
         Ok(pb::ObjectsPlan {
             objects: checked.changes,
             groups: Some(pb::PlanReply { fields, ..groups }),
@@ -127,8 +130,11 @@ impl Service {
             before.state.dry_run(before.index, self.clock.now(), it.change()).map_err(|it| refused(&it))
         };
         let after = dry_run(&checked)?;
-        checked.changes =
-            self.check_objects(&mut checked.objects, (state, &after), allow_missing, asks_plugins).await?;
+        let previews = self.check_objects(&mut checked.objects, (state, &after), allow_missing, asks_plugins);
+        checked.changes = budget::within(previews).await.0.map_err(|why| {
+            Error::new(Code::Invalid, why.to_string())
+                .remedy("simplify the templates, or apply fewer objects at a time; nothing was changed")
+        })??;
         for (object, change) in
             checked.objects.iter().zip(&checked.changes).filter(|it| !it.1.data_loss.is_empty())
         {
@@ -152,7 +158,7 @@ impl Service {
         checked: Checked,
         if_version: Option<(GroupId, GroupVersion)>,
     ) -> Result<pb::ObjectsApplied, Error> {
-        let began = SystemTime::now();
+        let (warnings, began) = (self.script_warnings(&checked).await, SystemTime::now());
         let summaries = Vec::from_iter(checked.groups.iter().map(|it| self.summary(&checked.base, it)));
         let answer = match if_version {
             Some((group, version)) => {
@@ -167,6 +173,7 @@ impl Service {
         let (mut groups, after) =
             (self.commit_reply(by, began, &list, summaries), self.replica.published().state);
         groups.committed.iter_mut().zip(waits).for_each(|(it, waits)| it.waits = waits.unwrap_or_default());
+        groups.committed.iter_mut().zip(warnings).for_each(|(it, warning)| it.warnings.extend(warning));
         for (change, object) in changes.iter_mut().zip(&objects) {
             change.revision = after.revisions.get(&object.spec.key).map_or(0, |it| it.0);
         }

@@ -1,12 +1,27 @@
-//! Finds boot script files that have changed since members were created from them.
+//! Warns about boot scripts.
 
+use futures_util::{FutureExt, StreamExt, stream};
 use model::command::Declaration;
 use model::{Observed, Spec, State};
 
+use super::set::Checked;
 use crate::service::Service;
 
+/// A script can have 16 MiB.
+const MAX_CONCURRENT_SCRIPTS: usize = 4;
+
 impl Service {
-    /// A warning for each such file. The spec has only the file's URL, so the change starts no rollout.
+    /// For each group, the warning about its rendered boot script, if any.
+    pub(super) async fn script_warnings(&self, checked: &Checked) -> Vec<Option<String>> {
+        let mut pending = Vec::new();
+        for (item, waits) in checked.groups.iter().zip(&checked.waits) {
+            pending.push(async move { self.world.check_script(item.spec.as_group().filter(|_| waits.is_none())?).await }.boxed());
+        }
+        stream::iter(pending).buffered(MAX_CONCURRENT_SCRIPTS).collect().await
+    }
+
+    /// A warning for each file that has changed since members booted from it. The spec has only the file's URL,
+    /// so the change starts no rollout.
     pub(crate) async fn changed_scripts(
         &self,
         state: &State,

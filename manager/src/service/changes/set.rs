@@ -36,6 +36,7 @@ impl ChangeSet {
             return Err(Error::new(Code::Invalid, "the request prunes, but names no apply set")
                 .remedy("name the apply set; nothing was changed"));
         }
+        super::objects::check_size(&request.objects)?;
         Ok(Self {
             objects: declarations(&request)?,
             commit: request.commit.unwrap_or_default(),

@@ -1,19 +1,18 @@
 //! Decodes the notations in which programs quote text, and remembers where each decoded byte came from.
 
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
 /// How many notations within each other are decoded.
 const MAX_DEPTH: usize = 3;
 
-/// How many views of one text are searched. Texts are at most a few kilobytes, and a real one has a few dozen.
-const MAX_VIEWS: usize = 1000;
-
 /// A text, or a part of it, after some decoding.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct View {
     pub(super) bytes: Vec<u8>,
     /// The bytes of the original text that each byte was decoded from.
-    origins: Vec<Range<usize>>,
+    origins: Vec<[u16; 2]>,
     /// Whether it covers the whole text, as opposed to one word of base 64 or hexadecimal digits.
     pub(super) is_whole_text: bool,
 }
@@ -21,39 +20,52 @@ pub(super) struct View {
 impl View {
     /// Where a range of this view, which is not empty, is in the original text.
     pub(super) fn origin(&self, range: Range<usize>) -> Range<usize> {
-        self.origins[range.start].start..self.origins[range.end - 1].end
+        self.origins[range.start][0].into()..self.origins[range.end - 1][1].into()
     }
 
     fn push(&mut self, byte: u8, from: &View, range: Range<usize>) {
         self.bytes.push(byte);
-        self.origins.push(from.origin(range));
+        self.origins.push([from.origins[range.start][0], from.origins[range.end - 1][1]]);
     }
 }
 
 /// Reads one escape at the beginning of the input: its length, and the bytes that it stands for.
 type Escape = fn(&[u8]) -> Option<(usize, Vec<u8>)>;
 
-/// The text itself, and every decoding of it that differs.
-pub(super) fn views(text: &str) -> Vec<View> {
-    let origins = (0..text.len()).map(|at| at..at + 1).collect();
-    let mut all = vec![View { bytes: text.as_bytes().to_vec(), origins, is_whole_text: true }];
-    let mut level = 0..1;
-    for _ in 0..MAX_DEPTH {
-        for index in level.clone() {
-            let escapes: [Escape; 6] = [backslash, percent, form, entity, shell, terraform];
-            let mut next: Vec<View> = escapes.into_iter().map(|it| unescaped(&all[index], it)).collect();
-            next.extend(digits_decoded(&all[index], 6, base64_digit));
-            next.extend(digits_decoded(&all[index], 4, |byte| char::from(byte).to_digit(16)));
-            for view in next {
-                let is_known = |it: &View| it.bytes == view.bytes && it.origins == view.origins;
-                if all.len() < MAX_VIEWS && !all.iter().any(is_known) {
-                    all.push(view);
-                }
-            }
-        }
-        level = level.end..all.len();
+/// Visits a text of less than 64 KiB, and every decoding of it that differs. Only a few are in memory at a time.
+pub(super) fn each_view(text: &[u8], visit: &mut impl FnMut(&View)) {
+    let origins = (0..text.len() as u16).map(|at| [at, at + 1]).collect();
+    explore(&View { bytes: text.to_vec(), origins, is_whole_text: true }, 0, &mut BTreeMap::new(), visit);
+}
+
+/// `seen` has the digest of each view, with the least depth at which it was found.
+fn explore(view: &View, depth: usize, seen: &mut BTreeMap<u64, usize>, visit: &mut impl FnMut(&View)) {
+    let mut digest = DefaultHasher::new();
+    (&view.bytes, view.origins.as_flattened()).hash(&mut digest);
+    match seen.get(&digest.finish()) {
+        Some(known) if *known <= depth => return,
+        Some(_) => {}
+        None => visit(view),
     }
-    all
+    seen.insert(digest.finish(), depth);
+    if depth == MAX_DEPTH {
+        return;
+    }
+    // Each with a byte without which it finds nothing new.
+    let escapes: [(u8, Escape); 6] = [
+        (b'\\', backslash),
+        (b'%', percent),
+        (b'+', form),
+        (b'&', entity),
+        (b'\'', shell),
+        (b'{', terraform),
+    ];
+    let present = escapes.into_iter().filter(|(sign, _)| view.bytes.contains(sign));
+    let decoded = present
+        .map(|(_, escape)| unescaped(view, escape))
+        .chain(digits_decoded(view, 6, base64_digit))
+        .chain(digits_decoded(view, 4, |byte| char::from(byte).to_digit(16)));
+    decoded.for_each(|it| explore(&it, depth + 1, seen, visit));
 }
 
 fn unescaped(view: &View, escape: Escape) -> View {

@@ -65,3 +65,13 @@ fn a_secret_is_found_after_a_plugin_has_joined_lines_or_cut_the_beginning() {
     }
     assert_eq!(clean("correct horse", "exec: …horse is wrong"), "exec: …[secret db] is wrong");
 }
+
+#[test]
+fn a_secret_is_found_across_the_windows_of_a_long_text() {
+    let long = String::from_iter((0..2000).map(|it| format!("{it},")));
+    for (value, written) in [(PASSWORD, "aXQncyAicEBzcyB3w7ZyZCIgPCR7MX0%2B"), (&long, &long)] {
+        for before in [WINDOW - 9, WINDOW, WINDOW + OVERLAP - 9].map(|it| " ".repeat(it)) {
+            assert!(clean(value, &format!("{before}{written} é")) == format!("{before}[secret db] é"));
+        }
+    }
+}
