@@ -5,7 +5,8 @@ use model::Opaque;
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
     if let Ok(spec) = spi::instance_spec_from_json(text) {
-        let again = spi::instance_spec_from_json(&spi::instance_spec_to_json(&spec)).expect("it is read again");
+        let again =
+            spi::instance_spec_from_json(&spi::instance_spec_to_json(&spec)).expect("it is read again");
         assert_eq!((again.tags, again.init), (spec.tags, spec.init));
     }
     for description in spi::descriptions_from_json(&[text.to_owned()]).unwrap_or_default() {

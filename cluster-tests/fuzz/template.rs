@@ -8,7 +8,8 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     let decoders = ["jsonDecode", "yamlDecode", "hclDecode", "iniDecode"];
     let decoding = format!("{{{{ var `text` | {} | yamlEncode }}}}", decoders[text.len() % decoders.len()]);
     for source in [text, &decoding] {
-        let rendered = Template::parse("str://", source, &scope.names()).and_then(|it| it.render(&scope, &Nowhere));
+        let rendered =
+            Template::parse("str://", source, &scope.names()).and_then(|it| it.render(&scope, &Nowhere));
         if let Err(error) = rendered {
             assert!(!error.to_string().is_empty());
         }
