@@ -53,3 +53,9 @@ fn the_power_may_go_at_every_moment_of_a_first_start() {
         assert_eq!(violations, Vec::<String>::new(), "at {moment}");
     }
 }
+
+#[test]
+fn a_member_that_cannot_be_destroyed_in_a_zone_outage_is_no_capacity() {
+    let plan = Plan { story: Kind::Stacks, ..Plan::default() };
+    assert_eq!(run(1_798_732_565_037, &plan).violations, Vec::<String>::new());
+}

@@ -100,6 +100,10 @@ pub(super) fn describe(
     }
     let occupied = members.len() + (unreachable + drained) as usize;
     let creating = group.staying().saturating_sub(occupied) as u32;
+    let blocked = replaced_in_turn(group)
+        .filter(|it| outage(it).is_some_and(lasts))
+        .count()
+        .min(group.desired().saturating_sub(group.staying()));
     let provider_outage =
         observed.troubles.get(group.plugin_of(group.fill_template())).filter(|it| lasts(it));
     let provider_outage =
@@ -124,12 +128,12 @@ pub(super) fn describe(
         id: id.clone(),
         size: group.desired() as u32,
         limits: group.spec.size_limits,
-        unreachable,
+        unreachable: unreachable + blocked as u32,
         drained,
         creating,
         retrying,
         leaving: (stopping + group.care.marks.keys().filter(is_leaving).count()) as u32,
-        refusal: refusal.filter(|_| occupied < group.desired()),
+        refusal: refusal.filter(|_| occupied + blocked < group.desired()),
         is_paused: paused.is_some(),
         no_growth: paused
             .clone()
@@ -145,6 +149,17 @@ pub(super) fn describe(
         template: observation.map(|it| template(group, it, &nodes, records)).unwrap_or_default(),
         members,
     }
+}
+
+/// The instances whose slot gets a successor only after they have been destroyed.
+fn replaced_in_turn(group: &GroupState) -> impl Iterator<Item = &Occupied> {
+    group.intents.values().filter_map(|intent| match &intent.task {
+        Task::Destroy { slot: Some(slot), reason, .. } if reason.replaces() => {
+            let first = group.roster.get(slot).filter(|it| !it.counts())?.instances().next();
+            first.filter(|it| it.terminating == Some(intent.id))
+        }
+        _ => None,
+    })
 }
 
 /// How many empty slots have a create call whose outcome is unknown. It stays unknown while a zone cannot be listed.
