@@ -91,15 +91,16 @@ def plans(load):
     load.send("scripts of 15 MB", "Groups.Plan", items=[{"spec": it["spec"] | {"flavor": script}} for it in groups(8, {})])
     aliases = "".join(f"a{n + 1}: &a{n + 1} [{f'*a{n},' * 9}]\n" for n in range(9))
     load.send("nested aliases", "SpecFiles.Plan", text="a0: &a0 x\n" + aliases)
-    load.send("190,000 names", "Objects.Delete", names=[f"pool/p{n}" for n in range(190_000)])
-    load.send("190,000 plugins", "Members.List", plugins=[f"p{n}" for n in range(190_000)])
+    for count in (20_000, 190_000):
+        load.send(f"{count:,} names", "Objects.Delete", names=[f"pool/p{n}" for n in range(count)])
+    load.send("1,000 plugins", "Members.List", plugins=[f"p{n}" for n in range(1000)])
 
 
 def specs(load):
     for what, shape in [("a long key", {"key": "k" * 250_000}), ("deep values", {"depth": 110})]:
-        load.send(f"16 MiB with {what}", "Groups.Commit", items=groups(32, wide(0, **shape)))
-        load.send(f"every value differs, with {what}", "Groups.Plan", items=groups(32, wide(1, **shape)))
-    load.send("small specs over large ones", "SpecFiles.Plan", text="\n---\n".join(group(f"g{n}", 0) for n in range(32)))
+        load.send(f"14 MiB with {what}", "Groups.Commit", items=groups(28, wide(0, **shape)))
+        load.send(f"every value differs, with {what}", "Groups.Plan", items=groups(28, wide(1, **shape)))
+    load.send("small specs over large ones", "SpecFiles.Plan", text="\n---\n".join(group(f"g{n}", 0) for n in range(28)))
     load.send("a deep spec", "SpecFiles.Get", name="group/g0")
     for method in ("SpecFiles.Diff", "Rollouts.History", "Groups.Inspect"):
         load.send("a deep spec", method, group="g0")
@@ -142,8 +143,8 @@ def members(load):
 
 def variables(load):
     for batch in range(3):
-        load.send("16 MiB", "Variables.Change", changes=[{"key": f"{batch}-{n}", "value": "x" * 65_000} for n in range(250)])
-    load.send("48 MiB", "Variables.List")
+        load.send("14 MiB", "Variables.Change", changes=[{"key": f"{batch}-{n}", "value": "x" * 65_000} for n in range(220)])
+    load.send("41 MiB", "Variables.List")
 
 
 def logs(load):

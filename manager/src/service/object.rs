@@ -17,6 +17,9 @@ use crate::controllers::prune;
 use crate::controllers::status::{Item, state_of};
 use crate::spec_template::describe;
 
+/// Every manager reads the names on the thread that also sends its heartbeats.
+const MAX_DELETED: usize = 20_000;
+
 pub(super) fn key(name: &str) -> Result<ObjectKey, Error> {
     objects::key(name).map_err(|why| Error::new(Code::Invalid, why))
 }
@@ -98,6 +101,10 @@ impl Objects for Service {
     async fn delete(&self, request: Request<pb::DeleteObjectsRequest>) -> Answered<pb::ObjectsDeleted> {
         let by = principal(&request);
         let pb::DeleteObjectsRequest { request_id, names, orphan } = request.into_inner();
+        if names.len() > MAX_DELETED {
+            let what = format!("the request exceeds the limit of {MAX_DELETED} names");
+            return Err(Error::new(Code::Invalid, what).remedy("split it; nothing was changed").into());
+        }
         let keys = names.iter().map(|it| key(it)).collect::<Result<_, _>>()?;
         self.propose(api::request_id(&request_id)?, &by, Change::DeleteObjects { keys, orphan }).await?;
         Ok(Response::new(pb::ObjectsDeleted {}))
