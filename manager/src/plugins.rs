@@ -8,6 +8,7 @@ mod joining;
 mod listing;
 mod no_flavor;
 mod objects;
+mod owned;
 mod pace;
 mod preflight;
 mod prometheus;
