@@ -6,6 +6,7 @@
 mod json;
 mod near_miss;
 mod piece;
+mod stand_ins;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,7 @@ use serde_json::Value;
 pub use json::{Form, Origin, data, map_strings};
 pub(crate) use near_miss::near_miss;
 pub use piece::{Piece, Placeholder, Text, encode};
+pub use stand_ins::stand_ins;
 
 use crate::access::secret::SecretName;
 

@@ -184,7 +184,9 @@ pub(crate) async fn init_of(group: &GroupSpec, sequence: u32, global: &Global) -
         })
     });
     let seat = Seat { group, logical_id: logical_id.transpose()? };
-    Ok(LocalFlavors::without_cluster(&seat, sequence, global).await?.prepare(&seat, sequence).await?.init)
+    let prepared =
+        LocalFlavors::without_cluster(&seat, sequence, global).await?.prepare(&seat, sequence).await?;
+    Ok(model::joining::Joining::written().insert_for(&prepared.stand_ins, &prepared.init))
 }
 
 /// The manager of this machine: another cluster may be the default one of this user.

@@ -132,6 +132,23 @@ async fn a_group_that_its_flavor_refuses_is_told_before_the_boot_script_runs() {
     assert!(!state.join("init").exists(), "no script was written");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secret_stays_text_in_the_boot_script_of_the_first_machine() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let [groups, secret] = ["groups.yaml", "secret"].map(|it| dir.path().join(it));
+    let spec = cluster_tests::group("managers", 1, "v1")
+        .replace("Init: [echo hi]", "Init: ['echo own infrakit://join-token, data secret://pw', 'exit 1']");
+    std::fs::write(&groups, spec).expect("it can be written");
+    std::fs::write(&secret, "infrakit://join-token").expect("it can be written");
+    let mut command = Command::new(program());
+    command.arg("bootstrap").arg(&groups).arg("--state-dir").arg(dir.path().join("state"));
+    command.arg("--plugins-dir").arg(dir.path()).arg(format!("--secret=pw={}", secret.display()));
+    let output =
+        command.args(["--host", &format!("127.0.0.1:{}", free_ports(1)[0])]).output().await.expect("it ends");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(printed.contains("own bootstrap, data infrakit://join-token"), "{printed}");
+}
+
 /// One command on one machine: it becomes the first of three managers, which then replace it. Whoever interrupts that and
 /// begins again gets the same.
 #[tokio::test(flavor = "multi_thread")]

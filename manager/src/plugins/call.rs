@@ -80,11 +80,11 @@ impl Plugins {
         };
         let stand_ins = self.stand_ins(template).map_err(by_flavor)?;
         let prepared = match no_flavor::is_none(&template.flavor) {
-            true => self.prepare_owned(template, slot, base, stand_ins.as_ref()),
-            false => self.prepare_by_flavor(work, slot, base, stand_ins.as_ref(), attempt).await,
+            true => self.prepare_owned(template, slot, base, Some(&stand_ins)),
+            false => self.prepare_by_flavor(work, slot, base, &stand_ins, attempt).await,
         };
         let mut spec = prepared.map_err(by_flavor)?;
-        self.complete(work, &mut spec, stand_ins).await.map_err(|it| refused(&template.instance, &it))?;
+        self.complete(work, &mut spec, &stand_ins).await.map_err(|it| refused(&template.instance, &it))?;
         // A flavor that drops our tags must not make us lose the instance.
         spec.tags.extend(work.tags.clone());
         // Attachments are exclusive unless the flavor says otherwise. Members with logical IDs are replaced stop-first anyway.
@@ -100,7 +100,7 @@ impl Plugins {
         work: &Work,
         slot: &Slot,
         base: InstanceSpec,
-        stand_ins: Option<&Joining>,
+        stand_ins: &Joining,
         attempt: &Context,
     ) -> Result<InstanceSpec, spi::Error> {
         let template = &work.known.template;
@@ -115,7 +115,7 @@ impl Plugins {
         let allocation = own_id.as_ref().unwrap_or(&work.spec.allocation);
         let _turn = flavor.pace.turn().await;
         let for_flavor =
-            self.resolve(&template.flavor.properties, Origin::Author, Form::Encoded, stand_ins)?;
+            self.resolve(&template.flavor.properties, Origin::Author, Form::Encoded, Some(stand_ins))?;
         let (client, for_flavor, base, index) = (&flavor.client, &for_flavor, &base, &index);
         let call = |context| async move {
             let flavor = client.clone().with_context(context).flavors(template.flavor.plugin.subtype());

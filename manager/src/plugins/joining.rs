@@ -5,11 +5,12 @@ use model::access::{Role, Seat};
 use model::command::NewToken;
 use model::intent::Task;
 use model::joining::{self, Joining};
-use model::text::{Form, Origin};
+use model::text::{self, Form};
 use model::{Actor, Answer, Change, Command, Millis, RequestId, State, Template};
 use rustls::pki_types::CertificateDer;
 use spi::{Class, Error, InstanceSpec};
 
+use super::resolve::unresolved;
 use super::{Plugins, no_flavor};
 use crate::world::Work;
 
@@ -17,18 +18,13 @@ use crate::world::Work;
 const JOINS_WITHIN: Millis = Millis::seconds(3600);
 
 impl Plugins {
-    /// What stands for the token and the managers while a flavor prepares the boot script. By default these are the placeholders
-    /// themselves, because a script file may have them too. If data could be mistaken for them, the author's get random names.
-    pub(super) fn stand_ins(&self, template: &Template) -> Result<Option<Joining>, Error> {
-        let [token, managers] = [(); 2].map(|()| format!("infrakit-{:032x}", rand::random::<u128>()));
-        let (random, flavor) = (Joining { token, managers }, &template.flavor);
-        if no_flavor::is_none(flavor) {
-            return Ok(Some(random));
+    /// See [`text::stand_ins`].
+    pub(super) fn stand_ins(&self, template: &Template) -> Result<Joining, Error> {
+        let (random, state) = (Joining::unique(rand::random()), self.state());
+        if no_flavor::is_none(&template.flavor) {
+            return Ok(random);
         }
-        let resolved = self.resolve(&flavor.properties, Origin::Author, Form::Plain, Some(&random))?;
-        let resolved = resolved.as_json().to_ascii_lowercase();
-        // The whole file that `InitScriptURL` names is data.
-        Ok((joining::is_in(&resolved) || resolved.contains(r#""initscripturl""#)).then_some(random))
+        text::stand_ins(template, random, |it| state.value_of(it)).map_err(unresolved)
     }
 
     /// Replaces the placeholders that are left in a prepared spec. A join token is valid only for the manager on this instance.
@@ -36,11 +32,9 @@ impl Plugins {
         &self,
         work: &Work,
         spec: &mut InstanceSpec,
-        stand_ins: Option<Joining>,
+        stand_ins: &Joining,
     ) -> Result<(), Error> {
-        let written =
-            Joining { token: joining::JOIN_TOKEN.to_owned(), managers: joining::MANAGERS.to_owned() };
-        let (state, stand_ins) = (self.state(), stand_ins.as_ref().unwrap_or(&written));
+        let (state, written) = (self.state(), Joining::written());
         let managers: Vec<&str> = state.managers.values().map(|it| it.address.as_str()).collect();
         let mut joining = Joining { token: written.token.clone(), managers: managers.join(",") };
         // Release 0.4.0 stored a provider's text without marks. A pool's group has no such text.
@@ -55,11 +49,8 @@ impl Plugins {
         {
             joining.token = self.token_for(work, &state).await?.expose();
         }
-        let fill = |text: &str, with: &Joining| {
-            text.replace(&stand_ins.token, &with.token).replace(&stand_ins.managers, &with.managers)
-        };
-        spec.init = fill(&spec.init, &joining);
-        spec.tags.values_mut().for_each(|it| *it = fill(it, &written));
+        spec.init = joining.insert_for(stand_ins, &spec.init);
+        spec.tags.values_mut().for_each(|it| *it = written.insert_for(stand_ins, it));
         spec.properties = self.resolve(
             &spec.properties,
             no_flavor::origin(&work.known.template),

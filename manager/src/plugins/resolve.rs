@@ -37,10 +37,9 @@ impl Plugins {
         joining: Option<&Joining>,
     ) -> Result<Opaque, Error> {
         let state = self.state();
-        let value = |it: &Placeholder| match it {
-            Placeholder::JoinToken => Ok(joining.map(|it| it.token.as_str().into())),
-            Placeholder::Managers => Ok(joining.map(|it| it.managers.as_str().into())),
-            other => state.value_of(other),
+        let value = |it: &Placeholder| match joining.and_then(|joining| joining.value_of(it)) {
+            None => state.value_of(it),
+            value => Ok(value),
         };
         text::resolve(properties.as_json(), origin, form, text::bounded(value))
             .map(Opaque::from_json)

@@ -76,7 +76,8 @@ pub fn named_in(properties: &Opaque) -> BTreeSet<SecretName> {
     references(properties.as_json()).map(|(_, _, name)| name).collect()
 }
 
-/// The part with every reference replaced by its value, and these secrets.
+/// The part with every reference replaced by its value, and these secrets. It remains for programs of earlier releases; new code
+/// uses [`crate::text::resolve`].
 pub fn filled<'a>(
     part: &Part,
     value: impl Fn(&SecretName) -> Option<&'a Secret>,

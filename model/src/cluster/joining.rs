@@ -22,7 +22,7 @@ pub const MANAGERS: &str = "infrakit://managers";
 /// What every such word begins with.
 const SCHEME: &str = "infrakit://";
 
-/// What is filled in.
+/// What stands for a join token and for the managers' addresses in a text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Joining {
     pub token: String,
@@ -30,12 +30,25 @@ pub struct Joining {
 }
 
 impl Joining {
-    /// The text with everything filled in. Neither has a character that means anything in JSON or in a shell.
+    /// The placeholders as an author writes them.
+    pub fn written() -> Self {
+        Self { token: JOIN_TOKEN.to_owned(), managers: MANAGERS.to_owned() }
+    }
+
+    /// Names that no text has, given two random numbers.
+    pub fn unique(random: [u128; 2]) -> Self {
+        let [token, managers] = random.map(|it| format!("infrakit-{it:032x}"));
+        Self { token, managers }
+    }
+
+    /// The text with these values in place of `stand_ins`. No value has a character that means anything in JSON or in a shell.
+    pub fn insert_for(&self, stand_ins: &Self, text: &str) -> String {
+        text.replace(&stand_ins.token, &self.token).replace(&stand_ins.managers, &self.managers)
+    }
+
+    /// The same for the placeholders as written, even where they are data. It remains for programs of earlier releases.
     pub fn fill<'a>(&self, text: &'a str) -> Cow<'a, str> {
-        if !is_in(text) {
-            return Cow::Borrowed(text);
-        }
-        Cow::Owned(text.replace(JOIN_TOKEN, &self.token).replace(MANAGERS, &self.managers))
+        if is_in(text) { Cow::Owned(self.insert_for(&Self::written(), text)) } else { Cow::Borrowed(text) }
     }
 }
 

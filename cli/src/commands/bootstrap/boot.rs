@@ -28,6 +28,8 @@ pub(super) struct Boot {
 /// What the flavors made for this machine.
 pub(super) struct Prepared {
     pub(super) init: String,
+    /// What stands for the join placeholders in `init`.
+    pub(super) stand_ins: Joining,
     pub(super) tags: Tags,
     /// The secrets that the script depends on, including those that the flavors generated.
     pub(super) secrets: SecretValues,
@@ -103,7 +105,7 @@ impl Boot {
         };
         // A manager that finds this in place of a token is the first of its cluster.
         let joining = Joining { token: api::FIRST.to_owned(), managers: peers.to_owned() };
-        let script = joining.fill(&prepared.init);
+        let script = joining.insert_for(&prepared.stand_ins, &prepared.init);
         let (program, argument) = interpreter(&script)?;
         let path = self.directory.join("init");
         private(&path, script.as_bytes()).map_err(cannot)?;
@@ -180,6 +182,7 @@ mod tests {
     fn prepared(init: &str) -> Prepared {
         Prepared {
             init: init.into(),
+            stand_ins: Joining::written(),
             tags: Tags::from([("a".into(), "b".into())]),
             secrets: SecretValues::new(),
         }

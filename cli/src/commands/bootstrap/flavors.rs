@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::{Generation, GroupSpec, Slot, joining, secret, tags};
+use model::joining::Joining;
+use model::text::Form;
+use model::{Generation, GroupSpec, Slot, secret, tags};
 use spi::{Class, Context, Directory, Flavors, Index, InstanceSpec, Peer, SecretValues};
 
 use super::boot::Prepared;
@@ -64,7 +66,9 @@ impl<'a> LocalFlavors<'a> {
     }
 
     async fn peer(&self, group: &GroupSpec) -> Option<Peer> {
-        let properties = secrets::fill(group, &group.template.flavor, &self.secrets, str::to_owned).ok()?;
+        let properties =
+            secrets::fill(group, &group.template.flavor, &self.secrets, Form::Plain, &Joining::written())
+                .ok()?;
         let scopes = self.flavor(group, None).ok()?.scopes(&properties).await.ok()?;
         Some(Peer::new(group.id.as_str(), group.allocation.clone(), scopes))
     }
@@ -87,7 +91,9 @@ impl<'a> LocalFlavors<'a> {
     pub(super) async fn validate(&self) -> Result<(), Failure> {
         for group in self.groups {
             let part = &group.template.flavor;
-            let Ok(properties) = secrets::fill(group, part, &self.secrets, spi::secrets::encode) else {
+            let Ok(properties) =
+                secrets::fill(group, part, &self.secrets, Form::Encoded, &Joining::written())
+            else {
                 continue;
             };
             let Ok(flavor) = self.flavor(group, self.context(group, true).await) else { continue };
@@ -125,7 +131,8 @@ impl<'a> LocalFlavors<'a> {
                 format!("flavor plugin `{}` failed to prepare this machine: {}", part.plugin, failure.what);
             Failure { what, ..failure }
         };
-        let properties = secrets::fill(group, part, &self.secrets, spi::secrets::encode)?;
+        let stand_ins = secrets::stand_ins(group, &self.secrets)?;
+        let properties = secrets::fill(group, part, &self.secrets, Form::Encoded, &stand_ins)?;
         let context = self.context(group, false).await;
         let flavor = self.flavor(group, context.clone()).map_err(of_flavor)?;
         flavor.validate(&properties, &group.allocation).await.map_err(of_flavor)?;
@@ -141,9 +148,9 @@ impl<'a> LocalFlavors<'a> {
             attachments: Vec::new(),
         };
         let index = Index { group: group.id.clone(), sequence };
-        let prepared =
+        let mut prepared =
             flavor.prepare(&properties, spec, &group.allocation, &index).await.map_err(of_flavor)?;
-        if group.template.makes_managers() && !joining::asks_for_token(&prepared.init) {
+        if group.template.makes_managers() && !prepared.init.contains(&stand_ins.token) {
             return Err(Failure::new(format!(
                 "the boot script of group `{}` does not start a manager",
                 group.id
@@ -154,6 +161,7 @@ impl<'a> LocalFlavors<'a> {
         }
         let mut secrets = self.secrets.clone();
         secrets.extend(context.map(|it| it.to_store()).unwrap_or_default());
-        Ok(Prepared { init: prepared.init, tags: prepared.tags, secrets })
+        prepared.tags.values_mut().for_each(|it| *it = Joining::written().insert_for(&stand_ins, it));
+        Ok(Prepared { init: prepared.init, stand_ins, tags: prepared.tags, secrets })
     }
 }

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 
 use api::{Client, proto as pb};
 use model::Allocation;
+use model::joining::Joining;
+use model::text::Form;
 use serde::{Deserialize, Serialize};
 
 use super::boot::Boot;
@@ -164,7 +166,7 @@ async fn made(
 ) -> Result<(Client, String), Failure> {
     for spec in &declared.specs {
         for part in [&spec.template.instance, &spec.template.flavor] {
-            secrets::fill(spec, part, &of.secrets, str::to_owned)?;
+            secrets::fill(spec, part, &of.secrets, Form::Plain, &Joining::written())?;
         }
     }
     let templates = declared.specs.iter().map(|spec| &spec.template);

@@ -4,8 +4,9 @@
 use std::path::Path;
 
 use api::{Client, proto as pb};
-use model::access::Secret;
-use model::secret::{self, LARGEST, Missing, SecretName};
+use model::joining::Joining;
+use model::secret::{LARGEST, SecretName};
+use model::text::{self, Form, Lookup, Origin, Placeholder, Unresolved};
 use model::{GroupSpec, Opaque, Part};
 use spi::SecretValues;
 
@@ -35,23 +36,41 @@ pub(super) fn read(arguments: &[String]) -> Result<SecretValues, Failure> {
     Ok(values)
 }
 
-/// The properties of a part, with the values of the secrets that it references.
+/// The properties of a part, with the values of the secrets that it references, and with these stand-ins for its join placeholders.
 pub(super) fn fill(
     group: &GroupSpec,
     part: &Part,
     values: &SecretValues,
-    encode: fn(&str) -> String,
+    form: Form,
+    stand_ins: &Joining,
 ) -> Result<Opaque, Failure> {
-    let secrets: Vec<_> = values.iter().map(|(name, value)| (name, Secret::new(value.as_bytes()))).collect();
-    let value =
-        |name: &SecretName| secrets.iter().find(|(it, _)| *it == name.as_str()).map(|(_, value)| value);
-    let (part, _) = secret::filled_as(part, value, encode).map_err(|Missing(name)| {
-        Failure::new(format!("group `{}` needs the secret `{name}`", group.id))
+    let value = |it: &Placeholder| Ok(stand_ins.value_of(it).or(lookup(values, it)?));
+    text::resolve(part.properties.as_json(), Origin::Author, form, text::bounded(value))
+        .map(Opaque::from_json)
+        .map_err(|why| unresolved(group, &why))
+}
+
+/// See [`text::stand_ins`].
+pub(super) fn stand_ins(group: &GroupSpec, values: &SecretValues) -> Result<Joining, Failure> {
+    text::stand_ins(&group.template, Joining::unique(rand::random()), |it| lookup(values, it))
+        .map_err(|why| unresolved(group, &why))
+}
+
+/// References to resources stay, because no resource exists yet.
+fn lookup(values: &SecretValues, placeholder: &Placeholder) -> Lookup {
+    let Placeholder::Secret(name) = placeholder else { return Ok(None) };
+    let value = values.get(name.as_str()).ok_or_else(|| Unresolved::Secret(name.clone()))?;
+    Ok(Some(value.as_str().into()))
+}
+
+fn unresolved(group: &GroupSpec, why: &Unresolved) -> Failure {
+    let failure = match why {
+        Unresolved::Secret(name) => Failure::new(format!("group `{}` needs the secret `{name}`", group.id))
             .cause("secrets are stored in the cluster, which does not exist yet")
-            .remedy(format!("pass --secret {name}=FILE to `infrakit bootstrap`; nothing was changed"))
-            .exit(report::INVALID_FILE)
-    })?;
-    Ok(part.properties)
+            .remedy(format!("pass --secret {name}=FILE to `infrakit bootstrap`; nothing was changed")),
+        other => Failure::new(format!("group `{}`: {other}", group.id)),
+    };
+    failure.exit(report::INVALID_FILE)
 }
 
 /// Stores the secrets that the cluster does not have yet.

@@ -85,6 +85,21 @@ async fn what_an_action_decodes_from_a_reference_stays_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_a_flavors_template_decodes_from_a_reference_gets_no_join_token() {
+    let cluster = Cluster::of(1).await;
+    let resources = json!({"a": {"plugin": "simulator/net", "tags": {"x": "aW5mcmFraXQ6Ly9qb2luLXRva2Vu"}}});
+    apply(&cluster, &object("resource", "it", &resources.to_string()));
+    let url = json!("str://echo {{ b64dec \"@depend('it/a/Tags/x')@\" }} infrakit://managers");
+    apply(
+        &cluster,
+        &group("web", 1, "v1").replace("Init: [echo hi]", &format!("InitScriptTemplateURL: {url}")),
+    );
+    let script = format!("echo infrakit://join-token {}", cluster.address(0));
+    assert!(has(&instances(&cluster, "compute").await[0], &script));
+    assert!(!run(&cluster, 0, "token ls", "").contains("manager"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_script_file_that_is_passed_through_gets_no_join_token() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("boot.sh");
