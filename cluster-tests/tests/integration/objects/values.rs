@@ -123,3 +123,14 @@ async fn a_mistyped_reference_gets_one_warning() {
         assert_eq!(run(&cluster, 0, "plan -", &spec).matches("looks like a reference").count(), 1);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_edit_takes_effect_if_only_the_value_of_a_secret_changes_the_result() {
+    let cluster = cluster_with_secret("on").await;
+    for mode in ["slow", r#"{{ if eq "secret://pw" "on" }}fast{{ else }}slow{{ end }}"#] {
+        let resources = json!({"a": {"plugin": "simulator/net", "properties": {"mode": mode}}});
+        apply(&cluster, &object("resource", "it", &resources.to_string()));
+    }
+    let all = instances(&cluster, "net").await;
+    assert!(all.len() == 1 && has(&all[0], "fast"), "{all:?}");
+}

@@ -2,7 +2,7 @@
 
 use model::objects::owned;
 use model::objects::reference::{self, Reference};
-use model::objects::resource::Resource;
+use model::objects::resource::{Resource, Resources};
 use model::text::{self, Form, Origin};
 use model::{GroupSpec, ObjectKey, Opaque, State, secret};
 use serde_json::{Value, json};
@@ -46,7 +46,8 @@ pub(super) fn group_of(
     match (state.group(&id).map(|it| &*it.spec), &rendered) {
         (Some(stored), Ok(new))
             if owned::differ_only_in_names(&stored.template, &new.template)
-                && secrets(stored) == secrets(new) =>
+                && secrets(stored) == secrets(new)
+                && !(renderer.needs_values() && was_edited(state, key, name, resource)?) =>
         {
             return if state.level < 4 { Ok(stored.clone()) } else { rendered };
         }
@@ -59,6 +60,20 @@ pub(super) fn group_of(
         serde_json::from_str(render(&extras["LogicalID"])?.as_json()).map_err(|why| why.to_string())?;
     extras["Context"] = context.clone();
     Ok(group(filled(&properties.to_string())?, filled(&extras.to_string())?))
+}
+
+/// Whether the latest revision has changed the resource. The history begins at feature level 4.
+fn was_edited(
+    state: &State,
+    key: &ObjectKey,
+    name: &str,
+    resource: &Resource,
+) -> Result<bool, budget::Exceeded> {
+    let Some((_, previous)) = state.objects.get(key).and_then(|it| it.history.get_max()) else {
+        return Ok(false);
+    };
+    budget::charge_processed(previous.spec.document.as_json().len())?;
+    Ok(previous.spec.read(Resources::read).0.get(name).is_some_and(|it| it.instance != resource.instance))
 }
 
 /// The bytes that a leader of release 0.4.0 would write. It replaces a resource that has any others.
