@@ -144,6 +144,15 @@ impl<W: World> Controller<W> for EnrollmentController {
         if let Some(first) = self.fixed.first().filter(|_| preview.problems.is_empty()) {
             preview.check_templates("Properties", &self.spec.properties, &describe(&first.unpack()));
         }
+        let template = self.spec.properties.to_string();
+        if self.fixed.is_empty() && ["secret://{{", r"secret://\\{\\{"].iter().any(|it| template.contains(it))
+        {
+            preview.warnings.push(
+                "Properties: an action gives the whole name of a secret, so whoever can tag a member may choose any secret; \
+                 begin the name with fixed text, as in secret://node-{{ .ID }}"
+                    .to_owned(),
+            );
+        }
         let list = match &self.spec.list {
             List::Group(source) => source.key.path(),
             List::Fixed(list) => format!("a list of {}", list.len()),

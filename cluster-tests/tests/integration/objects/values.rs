@@ -134,3 +134,16 @@ async fn an_edit_takes_effect_if_only_the_value_of_a_secret_changes_the_result()
     let all = instances(&cluster, "net").await;
     assert!(all.len() == 1 && has(&all[0], "fast"), "{all:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_could_choose_any_secret_gets_a_warning() {
+    let cluster = cluster_with_secret(VALUE).await;
+    apply(&cluster, &group("web", 0, "v1"));
+    for (name, warns) in [("{{ .Tags.x }}", true), (r"\{\{ .Tags.x \}\}", true), ("pw-{{ .Tags.x }}", false)]
+    {
+        let instance = json!({"Plugin": "simulator/disk", "Properties": {"pw": format!("secret://{name}")}});
+        let spec =
+            object("enrollment", "it", &json!({"List": "group/web", "Instance": instance}).to_string());
+        assert_eq!(run(&cluster, 0, "plan -", &spec).contains("may choose any secret"), warns, "{name}");
+    }
+}
