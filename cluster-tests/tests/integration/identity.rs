@@ -171,6 +171,26 @@ async fn a_token_that_is_revoked_takes_everybody_with_it_who_came_by_it() {
     assert_eq!(again.expect_err("it was revoked").code, Code::Forbidden);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_streams_of_one_token_are_limited_and_do_not_lock_others_out() {
+    let cluster = Cluster::of(1).await;
+    let viewer =
+        remote(&cluster.address(0), &cluster.log_in(Role::Viewer, "vera").await).await.expect("known");
+    let follow = async || {
+        let request = pb::EventsRequest { group: "none".into(), follow: true, after: 0 };
+        viewer.cluster().events(request).await.map_err(api::Error::from)
+    };
+    let mut streams = Vec::new();
+    for _ in 0..2048 {
+        streams.push(follow().await.expect("it is within the limit"));
+    }
+    let error = follow().await.expect_err("it is beyond the limit");
+    assert!(error.code == Code::Busy && error.to_string().contains("open calls"), "{error}");
+    assert_eq!(ask_to_set(&cluster, &cluster.log_in(Role::Admin, "ada").await, "a").await, Ok(()));
+    streams.pop();
+    until("a closed stream makes room", async || follow().await.ok()).await;
+}
+
 /// Why a stream ends.
 async fn end_of<T>(mut stream: tonic::Streaming<T>) -> Code {
     loop {

@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use api::Subject;
+use api::{Code, Error, Subject};
 use futures_util::future::BoxFuture;
 use http_body_util::Limited;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use model::access::TokenId;
 use model::{LogIndex, State};
 use raft::Published;
 use rustls::pki_types::CertificateDer;
@@ -18,6 +19,7 @@ use tokio::sync::{Semaphore, watch};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
+use web::{Permit, Quota};
 
 use super::authenticate::{Caller, Peer, PeerCertificate};
 use super::authorize::{Admitted, ForwardedIdentity, admit, can_judge, is_known};
@@ -38,12 +40,17 @@ const LOGIN_ARRIVES_IN: Duration = Duration::from_secs(2);
 /// How many calls with an unknown bearer token or session wait for that. Anyone can make such calls, and each write wakes them.
 const MAX_WAITING: usize = 16;
 
+/// A connection can have any number of calls open, and each stream costs memory for as long as it lasts.
+const MAX_OPEN_CALLS: usize = 8192;
+const MAX_OPEN_CALLS_PER_TOKEN: usize = 2048;
+
 /// The layer that authenticates and authorizes calls.
 #[derive(Clone)]
 pub(crate) struct AuthLayer {
     states: watch::Receiver<Published>,
     names: Arc<Mutex<Names>>,
     waiting: Arc<Semaphore>,
+    open_calls: Arc<Quota<TokenId>>,
 }
 
 /// The names of the authorities that are trusted, and the log index that made it so.
@@ -51,7 +58,24 @@ type Names = (LogIndex, Arc<Vec<Vec<u8>>>);
 
 impl AuthLayer {
     pub(crate) fn new(states: watch::Receiver<Published>) -> Self {
-        Self { states, names: Arc::default(), waiting: Arc::new(Semaphore::new(MAX_WAITING)) }
+        let open_calls = Arc::new(Quota::new(MAX_OPEN_CALLS, MAX_OPEN_CALLS_PER_TOKEN));
+        Self { states, names: Arc::default(), waiting: Arc::new(Semaphore::new(MAX_WAITING)), open_calls }
+    }
+
+    /// Counts a user's call at the manager that the user is connected to.
+    fn open_call(&self, caller: &Caller) -> Result<Option<Permit<TokenId>>, Error> {
+        let (Caller::Certified(PeerCertificate { subject: Subject::Person { token, .. }, .. })
+        | Caller::Holder(Credential::Bearer(token) | Credential::Session { id: token, .. })) = caller
+        else {
+            return Ok(None);
+        };
+        self.open_calls.take(token).map(Some).ok_or_else(|| {
+            let limit = format!(
+                "{MAX_OPEN_CALLS_PER_TOKEN} open calls for one token, or {MAX_OPEN_CALLS} for this manager"
+            );
+            Error::new(Code::Busy, format!("the limit of {limit}, is reached"))
+                .remedy("close some streams, or use another manager; nothing was changed")
+        })
     }
 
     /// Waits until the credentials of this user are revoked or expire, and returns the reason.
@@ -178,19 +202,23 @@ where
         let forwarded = ForwardedIdentity::by(request.headers());
         let trusted = self.auth.trusted(&state);
         let admitted = can_judge(&state, index, &caller)
-            .and_then(|()| admit(&state, &trusted, &caller, request.uri().path(), forwarded));
+            .and_then(|()| admit(&state, &trusted, &caller, request.uri().path(), forwarded))
+            .and_then(|it| Ok((it, self.auth.open_call(&caller)?)));
         if caller == Caller::Unknown {
             request = request.map(|body| Body::new(Limited::new(body, UNAUTHENTICATED_BODY)));
         }
-        match admitted {
-            Ok(Admitted::Peer(peer)) => drop(request.extensions_mut().insert(peer)),
-            Ok(Admitted::Principal(principal)) => drop(request.extensions_mut().insert(principal)),
+        let (admitted, permit) = match admitted {
+            Ok(it) => it,
             Err(error) => {
                 let is_external = api::external_grpc::serves(request.uri().path());
                 let status = if is_external { api::external_grpc::status(error) } else { error.into() };
                 let refusal = status.into_http();
                 return Box::pin(async move { Ok(refusal) });
             }
+        };
+        match admitted {
+            Admitted::Peer(peer) => drop(request.extensions_mut().insert(peer)),
+            Admitted::Principal(principal) => drop(request.extensions_mut().insert(principal)),
         }
         let handle = request.extensions().get::<Peer>().and_then(|it| it.handle.as_ref());
         // An anonymous request postpones the idle timeout, but cannot suspend it.
@@ -206,7 +234,9 @@ where
         };
         // A stream may last long, but not longer than the credentials of its caller.
         Box::pin(async move {
-            Ok(answering.await?.map(|body| Body::new(WhileTrusted { body, over: Some(over), _busy: busy })))
+            Ok(answering
+                .await?
+                .map(|body| Body::new(WhileTrusted { body, over: Some(over), _busy: busy, _permit: permit })))
         })
     }
 }
@@ -217,6 +247,7 @@ struct WhileTrusted {
     /// Why it ends; none when it has.
     over: Option<BoxFuture<'static, Status>>,
     _busy: Option<Busy>,
+    _permit: Option<Permit<TokenId>>,
 }
 
 impl HttpBody for WhileTrusted {

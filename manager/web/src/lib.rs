@@ -19,4 +19,5 @@ mod stream;
 pub use backend::Backend;
 pub use connection::Beside;
 pub use gateway::{Site, Web};
+pub use limits::{Permit, Quota};
 pub use openapi::{openapi, route_table};

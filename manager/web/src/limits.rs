@@ -26,24 +26,24 @@ pub(crate) const LOGIN_WINDOW: Duration = Duration::from_secs(60);
 const MAX_TRACKED_ADDRESSES: usize = 10_000;
 
 /// Counts what is in use, in total and for each key.
-pub(crate) struct Quota<K> {
+pub struct Quota<K> {
     used: Arc<Mutex<HashMap<K, usize>>>,
     total: usize,
     each: usize,
 }
 
 /// Returns its share of a quota when it is dropped.
-pub(crate) struct Permit<K: Hash + Eq> {
+pub struct Permit<K: Hash + Eq> {
     used: Arc<Mutex<HashMap<K, usize>>>,
     key: K,
 }
 
 impl<K: Hash + Eq + Clone> Quota<K> {
-    pub(crate) fn new(total: usize, each: usize) -> Self {
+    pub fn new(total: usize, each: usize) -> Self {
         Self { used: Arc::default(), total, each }
     }
 
-    pub(crate) fn take(&self, key: &K) -> Option<Permit<K>> {
+    pub fn take(&self, key: &K) -> Option<Permit<K>> {
         let mut used = self.used.lock().expect("the lock is not poisoned");
         if used.values().sum::<usize>() >= self.total || used.get(key).is_some_and(|it| *it >= self.each) {
             return None;
