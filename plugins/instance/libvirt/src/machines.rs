@@ -452,10 +452,19 @@ fn interfaces(domain: &Domain) -> serde_json::Value {
     found.iter().map(|it| json!({"name": it.name, "mac": it.hwaddr, "addresses": addresses(it)})).collect()
 }
 
+impl Machines {
+    /// The properties of a new machine, whose images must all be in `image-sources`.
+    fn read_allowed(&self, properties: &Opaque) -> Result<Properties, Error> {
+        let read = properties::read(properties)?;
+        read.image_paths().iter().try_for_each(|it| self.images.check_allowed(it.as_ref()))?;
+        Ok(read)
+    }
+}
+
 #[async_trait]
 impl Instances for Machines {
     async fn validate(&self, properties: &Opaque) -> Result<(), Error> {
-        match properties::read(properties)?.boot {
+        match self.read_allowed(properties)?.boot {
             Some(boot) => self.images.get(&boot).await.map(drop),
             None => Ok(()),
         }
@@ -468,21 +477,22 @@ impl Instances for Machines {
             tags.entry(model::tags::INTENT.to_owned()).or_insert_with(|| token.clone());
         }
         let (making, key) = (self.making.clone(), id.clone());
-        let image = match properties::read(&spec.properties).ok().and_then(|it| it.boot) {
-            Some(boot) => match self.images.acquire(id.as_str(), &boot).await {
-                Ok(image) => Some(image),
-                Err(error) => {
-                    // An earlier call may have created the machine, and a refusal would deny that.
-                    let finish = move |host: &Connect| match find(host, &id)? {
-                        Some((domain, _)) => {
-                            make_permanent(host, &domain).map(|()| id).map_err(Error::unsure)
-                        }
-                        None => Err(error),
-                    };
-                    return self.host.ask(finish).await;
-                }
-            },
-            None => None,
+        let acquire = async {
+            match self.read_allowed(&spec.properties)?.boot {
+                Some(boot) => self.images.acquire(id.as_str(), &boot).await.map(Some),
+                None => Ok(None),
+            }
+        };
+        let image = match acquire.await {
+            Ok(image) => image,
+            Err(error) => {
+                // An earlier call may have created the machine, and a refusal would deny that.
+                let finish = move |host: &Connect| match find(host, &id)? {
+                    Some((domain, _)) => make_permanent(host, &domain).map(|()| id).map_err(Error::unsure),
+                    None => Err(error),
+                };
+                return self.host.ask(finish).await;
+            }
         };
         let make = move |host: &Connect| {
             // A repeated call would write the volumes of the first one, which may go on after its caller has left.

@@ -72,6 +72,30 @@ pub(crate) struct Properties {
     pub(crate) console_log: bool,
 }
 
+impl Properties {
+    /// The host's files that the machine boots from or gets as disks, apart from `Boot`.
+    pub(crate) fn image_paths(&self) -> Vec<String> {
+        let mut paths = Vec::from_iter(self.disk.iter().filter_map(|it| it.image.clone()));
+        let mut open =
+            Vec::from_iter(self.domain.children.iter().filter_map(|it| Some((it.as_element()?, false))));
+        while let Some((element, is_in_disk)) = open.pop() {
+            match element.name.as_str() {
+                "metadata" => continue,
+                "kernel" | "initrd" | "dtb" | "loader" => paths.extend(element.get_text().map(Into::into)),
+                "source" if is_in_disk => {
+                    paths.extend(
+                        ["file", "dev", "dir"].iter().filter_map(|it| element.attributes.get(*it).cloned()),
+                    );
+                }
+                _ => {}
+            }
+            let is_in_disk = is_in_disk || element.name == "disk";
+            open.extend(element.children.iter().filter_map(|it| Some((it.as_element()?, is_in_disk))));
+        }
+        paths
+    }
+}
+
 pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
     let written: Written = spi::properties::read_opaque("libvirt", properties)?;
     let refused = |path: &str, what: String, remedy: &str| {

@@ -385,6 +385,32 @@ async fn the_console_log_can_be_read_and_goes_with_its_machine() {
 }
 
 #[tokio::test]
+async fn image_sources_covers_the_disk_and_the_files_of_the_domain() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let options = [("image-sources".to_owned(), dir.path().display().to_string())].into();
+    let setup = Setup { name: "libvirt".to_owned(), directory: "/".into(), options };
+    let images = Images::open(&setup, None).expect("the option is valid");
+    let machines = Machines { images, ..machines("test:///default") };
+    for (path, is_allowed) in
+        [(format!("{}/a", dir.path().display()), true), ("/elsewhere/a".to_owned(), false)]
+    {
+        let disk = format!("<devices><disk><source file='{path}'/></disk></devices></domain>");
+        for properties in [
+            json!({"XML": MACHINE, "Disk": {"Image": path}}),
+            json!({"XML": MACHINE.replace("</os>", &format!("<kernel>{path}</kernel></os>"))}),
+            json!({"XML": MACHINE.replace("</domain>", &disk)}),
+        ] {
+            let properties = Opaque::from_json(properties.to_string());
+            assert_eq!(machines.validate(&properties).await.is_ok(), is_allowed, "{properties:?}");
+            if !is_allowed {
+                let created = machines.provision(&spec(&properties, "t-1", None), &Call::default()).await;
+                assert!(created.expect_err("it is refused").message.contains("image-sources"));
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_boot_image_requires_a_directory_for_images() {
     let properties = Opaque::from_json(json!({"XML": MACHINE, "Boot": {"prefix": "/os"}}).to_string());
     let error = machines("test:///default").validate(&properties).await.expect_err("there is none");
