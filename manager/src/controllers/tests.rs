@@ -5,6 +5,7 @@ mod clouds;
 mod healing;
 mod health;
 mod in_place;
+mod objects;
 mod rollout;
 
 use std::time::Duration;

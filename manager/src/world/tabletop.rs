@@ -545,8 +545,9 @@ impl World for Tabletop {
     async fn validate(&self, spec: &GroupSpec) -> Vec<Rejection> {
         let mut call = question(CallKind::Validate, None);
         call.group = Some(spec.id.clone());
-        let (_, takes) = self.record(call);
+        let (fate, takes) = self.record(call);
         tokio::time::sleep(takes).await;
+        assert!(fate != Fate::Panics, "simulated defect of the caller");
         self.see(|table| table.script.rejections.clone())
     }
 }
