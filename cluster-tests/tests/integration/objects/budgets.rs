@@ -38,6 +38,15 @@ async fn a_manager_with_paused_controllers_takes_changes_and_leaves_them_to_the_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_of_too_many_names_is_refused() {
+    let cluster = Cluster::of(1).await;
+    let names = (0..=20_000).map(|n| format!("pool/p{n}")).collect();
+    let request = api::proto::DeleteObjectsRequest { names, ..Default::default() };
+    let result = cluster.client().call(async |c| c.objects().delete(request.clone()).await).await;
+    assert!(result.expect_err("it is too large").to_string().contains("limit of 20000 names"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_deep_spec_is_refused_or_read_whole() {
     let cluster = Cluster::of(1).await;
     for depth in 120..130 {
