@@ -103,6 +103,8 @@ pub enum Protection {
     RestoreHold,
     /// A replaced resource stays until its successor is ready.
     CreateFirst,
+    /// An adopted member is held for the ingresses of its group, because their load balancers may already serve it.
+    AdoptedHold,
 }
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
@@ -146,7 +148,7 @@ pub const OF_ROLLOUTS: [(&str, &[Protection]); 9] = [
 
 /// The failpoints that only the simulation of whole stacks notices. The breaker also keeps the backends that a new leader
 /// misjudges, so that protection is left out together with `UnlistedIsUnknown`.
-pub const OF_STACKS: [(&str, &[Protection]); 15] = [
+pub const OF_STACKS: [(&str, &[Protection]); 16] = [
     ("unlisted-is-unknown+distrusted-stay", &[Protection::UnlistedIsUnknown, Protection::DistrustedStay]),
     ("distrusted-stay", &[Protection::DistrustedStay]),
     ("reachable-capacity", &[Protection::ReachableCapacity]),
@@ -162,6 +164,7 @@ pub const OF_STACKS: [(&str, &[Protection]); 15] = [
     ("renamed-records", &[Protection::RenamedRecords]),
     ("create-first", &[Protection::CreateFirst]),
     ("restore-hold", &[Protection::RestoreHold]),
+    ("adopted-hold", &[Protection::AdoptedHold]),
 ];
 
 /// Those that real processes can leave out, in the same way.

@@ -50,6 +50,11 @@ pub fn kind(name: &str) -> Option<ObjectKind> {
         .or(name.eq_ignore_ascii_case("group").then_some(ObjectKind::Group))
 }
 
+/// Whether the object sends requests to the members of the groups that it uses, and therefore holds them.
+pub(crate) fn holds_members(key: &ObjectKey) -> bool {
+    key.kind.as_str() == ingress::KIND.name
+}
+
 /// The names of all kinds, for messages.
 pub fn kind_names() -> String {
     KINDS.iter().fold("group".to_owned(), |names, it| format!("{names}, {}", it.name))

@@ -12,6 +12,7 @@ mod deletion;
 mod destroyed;
 mod group;
 mod groups;
+mod holds;
 mod import;
 mod in_place;
 mod invariants;

@@ -56,6 +56,7 @@ const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUT
     ("renamed-records", Stacks, &[15], 501, "must serve"),
     ("create-first", Stacks, &[17], 505, "were destroyed without consent"),
     ("restore-hold", Stacks, &[18], 501, "a restore alone has changed"),
+    ("adopted-hold", Stacks, &[18], 506, "is stopped while it is Serving"),
 ];
 
 /// Checks the failpoint of this name, or `each`, and prints a table.

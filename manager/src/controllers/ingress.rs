@@ -14,6 +14,7 @@ mod reach;
 mod record;
 mod sites;
 mod sources;
+mod unchecked;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +39,7 @@ use plan::{Carrying, Drains, Inputs, Steps};
 use reach::Hanging;
 use record::{Member, Records};
 use sources::Sources;
+use unchecked::Unchecked;
 use wanted::Wanted;
 
 const DEFAULT_SYNC_INTERVAL: Duration = Duration::from_secs(5);
@@ -54,6 +56,7 @@ pub(super) struct IngressController {
     /// Since when each load balancer has not answered.
     failing_since: BTreeMap<PluginName, Instant>,
     hanging: Hanging,
+    unchecked: Unchecked,
     last: Option<LastSync>,
 }
 
@@ -75,6 +78,7 @@ impl IngressController {
             carrying: Carrying::new(),
             failing_since: BTreeMap::new(),
             hanging: Hanging::default(),
+            unchecked: Unchecked::default(),
             last: None,
         }
     }
@@ -92,9 +96,11 @@ impl IngressController {
     ) -> Result<Status, String> {
         let mut status = Status::new(String::new(), wanted.notes.clone());
         let mut names: BTreeSet<PluginName> = wanted.balancers.keys().cloned().collect();
-        names.extend(Records::all(&context.object).into_keys());
+        let (before, records) = (context.object.clone(), Records::all(&context.object));
+        self.unchecked.add(&before, &records);
+        names.extend(records.into_keys());
         let (mut not_serving, mut silent) = (BTreeSet::new(), BTreeSet::new());
-        let mut unconfirmed = BTreeSet::new();
+        let (mut unconfirmed, mut skipped) = (BTreeSet::new(), BTreeSet::new());
         let mut results = BTreeMap::new();
         for of_plugin in Vec::from_iter(&names).chunk_by(|one, next| one.lookup() == next.lookup()) {
             results.extend(self.sync(context, of_plugin, wanted, newer_than).await);
@@ -106,6 +112,7 @@ impl IngressController {
                     status.traffic.unserved.extend(steps.unserved);
                     not_serving.extend(steps.not_serving);
                     unconfirmed.extend(steps.unconfirmed);
+                    skipped.extend(steps.lacks_records.then_some(name));
                     self.failing_since.remove(name);
                     status.traffic.carrying.extend(steps.carrying.iter().map(|port| claim(name, *port)));
                     self.carrying.insert(name.clone(), steps.carrying);
@@ -121,6 +128,7 @@ impl IngressController {
                     } else {
                         not_serving.extend(members.cloned());
                     }
+                    skipped.insert(name);
                     self.carrying.remove(name);
                 }
             }
@@ -133,7 +141,13 @@ impl IngressController {
             .partition(|it| unconfirmed.contains(it));
         let records = Records::all(&context.object);
         let deleted = context.object.deleting && records.is_empty();
-        context.write(ReportedChanges { deleted, ..holds(&context.state, &context.object, &silent) }).await?;
+        let mut changes = ReportedChanges { deleted, ..holds(&context.state, &context.object, &silent) };
+        // A load balancer that does not exist has no records.
+        skipped.retain(|it| records.contains_key(*it));
+        self.unchecked.settle(&context.state, wanted, &skipped, &silent);
+        // A hold can also be newer than `wanted`.
+        changes.release.retain(|it| before.holds.contains(it) && !self.unchecked.contains(it));
+        context.write(changes).await?;
         let backends: BTreeSet<_> =
             records.values().flat_map(|it| it.backends.keys().map(|(_, id)| id)).collect();
         let routes = records.values().map(|it| it.routes.len()).sum();

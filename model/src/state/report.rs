@@ -97,6 +97,11 @@ impl State {
         if adopts && self.level >= 2 {
             self.knows_its_machines();
         }
+        let adopted = report.facts.iter().filter_map(|fact| match fact {
+            Fact::Adopted(it) => Some(&it.instance),
+            _ => None,
+        });
+        self.hold_adopted(context, &id, adopted);
         Answer::Admitted(answers)
     }
 }

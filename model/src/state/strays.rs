@@ -59,6 +59,7 @@ impl State {
             let what = format!("{} stray instances will be destroyed", strays.items.len());
             context.emit(Some(id), Kind::StraysGivenUp, what);
         }
+        self.hold_adopted(context, id, strays.items.iter().map(|it| &it.instance.id));
         Answer::Done
     }
 }

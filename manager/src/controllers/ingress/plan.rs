@@ -70,6 +70,8 @@ pub(super) struct Steps {
     /// The members behind a route of the spec that still has another owner. Nothing shows whether they can serve it.
     pub(super) unconfirmed: BTreeSet<InstanceRef>,
     pub(super) carrying: BTreeSet<u32>,
+    /// Some backends did not fit into the records of this pass.
+    pub(super) lacks_records: bool,
     /// The new port of each route that still leads to another one.
     next_ports: BTreeMap<u32, u32>,
     pub(super) items: Vec<Item>,
@@ -109,6 +111,7 @@ impl<'a> Inputs<'a> {
             if self.actual.shared_backends { [(0, entries.iter().collect())].into() } else { routed.clone() };
         let capacities = self.plan_wanted_backends(&pools, &mut steps);
         steps.carrying = capacities.iter().filter(|(_, it)| it.is_enough()).map(|(pool, _)| *pool).collect();
+        self.plan_adopted_backends(&pools, &mut steps);
         self.plan_unrecorded_backends(&routed, &mut steps);
         let busy = self.plan_leaving_backends(&pools, &capacities, &mut steps);
         for port in self.records.routes.keys().filter(|it| !routed.contains_key(it)) {
@@ -308,6 +311,7 @@ impl<'a> Inputs<'a> {
                 steps.items.push(progress.of(self.backend_name(&key), message));
             }
         }
+        steps.lacks_records = room == 0;
         capacities
     }
 

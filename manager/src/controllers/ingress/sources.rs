@@ -7,6 +7,7 @@ use std::time::Duration;
 use model::failpoints::{Protection, is_left_out};
 use model::objects::ingress::{Entry, Ingress};
 use model::observed::{Item as Instance, Service};
+use model::state::ObjectState;
 use model::{Health, InstanceRef, Observed, PluginName};
 use spi::{HealthCheck, Location, Route};
 use tokio::time::Instant;
@@ -95,6 +96,7 @@ impl Sources {
                 it.groups.insert(source.group.clone());
                 if let Some(view) = context.group(&source.group) {
                     self.add_members(&view, &mut it, &mut wanted);
+                    self.add_held(&view, &context.object, &it, &mut wanted);
                 }
             }
             if is_restored {
@@ -182,6 +184,17 @@ impl Sources {
     fn address_of(&mut self, listed: &Arc<Instance>) -> String {
         self.addresses
             .get(listed, || Location::of(&listed.unpack()).addresses.into_iter().next().unwrap_or_default())
+    }
+
+    fn add_held(&mut self, view: &GroupView, object: &ObjectState, entry: &WantedEntry, wanted: &mut Wanted) {
+        for member in view.state.members().filter(|it| object.holds.contains(*it)) {
+            let id = match view.listed(member).map(|it| self.selector.key(it)) {
+                Some(Ok(id)) if !entry.backends.contains_key(&id) => Some(id),
+                None if view.listed_at(member).is_none() => None,
+                _ => continue,
+            };
+            wanted.held.insert((view.state.spec.id.clone(), member.clone()), id);
+        }
     }
 
     fn add_members(&mut self, view: &GroupView, entry: &mut WantedEntry, wanted: &mut Wanted) {

@@ -17,6 +17,9 @@ pub(super) struct Wanted {
     pub(super) undecided: BTreeSet<InstanceRef>,
     /// These members fail their flavor's check. Each is deregistered as soon as another backend serves.
     pub(super) unhealthy: BTreeSet<InstanceRef>,
+    /// The members that the object holds, but that should get no new registration, each with its ID as a backend. The ID is `None`
+    /// until this leader has a listing.
+    pub(super) held: BTreeMap<Member, Option<String>>,
     /// The members of the entries whose load balancer is a resource that does not exist yet.
     pub(super) unrouted: BTreeSet<InstanceRef>,
     pub(super) notes: Vec<Item>,

@@ -142,3 +142,20 @@ fn a_hold_on_a_leaving_member_can_be_shared_until_it_is_released() {
     }
     assert_eq!(why(machine.apply(hold)), Some(ObjectRefusal::Conflict));
 }
+
+#[test]
+fn an_adopted_member_is_held_for_its_ingress_from_level_4() {
+    for level in [3, 4] {
+        let mut machine = with_web();
+        machine.state.level = level;
+        let adoption = crate::group::report::Adoption {
+            slot: Slot::Ordinal(0),
+            instance: "found".into(),
+            template: Revision(1),
+        };
+        let facts = vec![crate::group::report::Fact::Adopted(adoption)];
+        machine.apply(Change::Report(Report { facts, ..machine.report() }));
+        let member = machine.state.groups[&GroupId::new("web")].members().next().expect("it is adopted");
+        assert_eq!(machine.state.holders(member).count(), usize::from(level == 4));
+    }
+}

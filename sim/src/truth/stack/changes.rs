@@ -232,6 +232,10 @@ impl Stack {
         // The backup lacks the confirmation for a volume that was replaced since, so the operator repeats it.
         let was_replaced = old.volume_spec.map(|it| it.0) != self.files.volume_spec.map(|it| it.0);
         self.apply_renames(groups, self.renames_since(&old), was_replaced).await;
+        // The members that are newer than the backup are then outdated as soon as they are adopted.
+        if one_of(&[true, false]) {
+            self.apply(Behaviour::Works).await;
+        }
         let has_converged = |it: &Self| {
             it.is_demand_met()
                 && it.cluster.leaders_view().is_some_and(|(state, all)| all.unconverged(&state).is_none())
