@@ -58,6 +58,9 @@ struct Args {
     /// Random stacks of groups, an ingress and an autoscaler go through faults and changes, and keep serving
     #[arg(long, conflicts_with_all = ["sweep", "without", "rollouts", "healing", "ground_truth", "objects", "managers"])]
     stacks: bool,
+    /// With --stacks: draw only these episodes, by their positions in `EPISODES` of sim/src/truth/stack/episodes.rs
+    #[arg(long, requires = "stacks", value_name = "N,...", value_delimiter = ',')]
+    episodes: Vec<u64>,
     /// Faults in one run
     #[arg(long, default_value_t = 10)]
     faults: u32,
@@ -88,7 +91,13 @@ fn main() -> ExitCode {
         _ if args.stacks => Kind::Stacks,
         _ => Kind::Everything,
     };
-    let plan = Plan { faults: args.faults, story, size, ..Plan::default() };
+    let plan = Plan {
+        faults: args.faults,
+        story,
+        size,
+        only_faults: args.episodes.clone().leak(),
+        ..Plan::default()
+    };
     if let Some(seed) = args.seed {
         let named = std::env::var("RUST_LOG").unwrap_or_else(|_| "error".to_owned());
         let filter: Targets = named.parse().expect("RUST_LOG names levels, or targets and levels");
@@ -173,9 +182,10 @@ fn tell_violations(seed: u64, plan: &Plan, violations: &[String]) {
         Kind::Healing => " --healing",
         Kind::GroundTruth => " --ground-truth",
     };
+    let episodes = String::from_iter(plan.only_faults.iter().map(|it| format!(" --episodes {it}")));
     for violation in violations {
         println!(
-            "seed {seed}{moment}: {violation}\n   repeat it with: sim --seed {seed}{moment}{faults}{story}"
+            "seed {seed}{moment}: {violation}\n   repeat it with: sim --seed {seed}{moment}{faults}{story}{episodes}"
         );
     }
 }

@@ -95,7 +95,7 @@ impl Stack {
         let episode = match self.story.plan.only_faults {
             [] if self.shape.has_dependents && raft::between(0, 3) == 0 => Episode::Volume,
             [] => one_of(&EPISODES),
-            only => EPISODES[one_of(only) as usize],
+            only => *EPISODES.get(one_of(only) as usize).expect("--episodes names a position in this list"),
         };
         let name = episode.name();
         self.story.count(name);
