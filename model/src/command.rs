@@ -302,7 +302,9 @@ impl Change {
             Change::ReportObject(it) if it.changes.needs_level_4() => 4,
             Change::Member(it) if it.order == Order::ConfirmLoss => 4,
             Change::DeclareObjects { objects, groups, renames, .. }
-                if objects.iter().any(|it| it.repair || !it.imports.is_empty())
+                if objects
+                    .iter()
+                    .any(|it| it.repair || !it.imports.is_empty() || !it.lost_parts.is_empty())
                     || groups.iter().any(|it| it.level() == 4)
                     || !renames.is_empty() =>
             {

@@ -12,6 +12,8 @@ pub struct ObjectDeclaration {
     pub if_revision: Option<Revision>,
     /// The operator confirms that resources with data may be destroyed for this change.
     pub allow_data_loss: bool,
+    /// The resources or entries that the confirmation covers. Since feature level 4.
+    pub lost_parts: Vec<String>,
     /// Its plan has shown drift, which the controller is to repair. Since feature level 4.
     pub repair: bool,
     /// The instance with which each of these owned groups starts when it is declared. Since feature level 4.
@@ -20,7 +22,14 @@ pub struct ObjectDeclaration {
 
 impl From<ObjectSpec> for ObjectDeclaration {
     fn from(spec: ObjectSpec) -> Self {
-        Self { spec, if_revision: None, allow_data_loss: false, repair: false, imports: Vec::new() }
+        Self {
+            spec,
+            if_revision: None,
+            allow_data_loss: false,
+            lost_parts: Vec::new(),
+            repair: false,
+            imports: Vec::new(),
+        }
     }
 }
 

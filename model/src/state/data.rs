@@ -17,7 +17,7 @@ use crate::group::bounds::Bounds;
 use crate::group::remediation::Asked;
 use crate::group::spec::GroupSpec;
 use crate::ids::{GroupId, InstanceRef, ObjectKey, PluginName};
-use crate::objects::change::ReportedChanges;
+use crate::objects::change::{ObjectDeclaration, ReportedChanges};
 use crate::objects::{Target, owned, reference};
 
 impl GroupState {
@@ -89,13 +89,38 @@ impl State {
     pub fn allows_data_loss_in(&self, group: &GroupId) -> bool {
         match self.owners.get(group) {
             Some(key) => {
-                self.objects.get(key).is_some_and(|it| it.allows_data_loss) && !self.protected.contains(key)
+                // A pool's confirmation covers all its instances.
+                let covers = |object: &ObjectState| {
+                    self.level < 4
+                        || *group == owned::group_id(key, "")
+                        || self
+                            .group(group)
+                            .is_some_and(|it| it.members().all(|it| object.expendable.contains(it)))
+                };
+                self.objects.get(key).is_some_and(|it| it.allows_data_loss && covers(it))
+                    && !self.protected.contains(key)
             }
             None => {
                 self.group(group).is_some_and(|it| it.allows_data_loss)
                     && !self.protected.contains(&ObjectKey::group(group))
             }
         }
+    }
+
+    /// Ties a confirmation to the instances that exist now. It lasts until its object converges, and must cover neither another resource
+    /// nor the successor of this one.
+    pub(super) fn confirm_loss_of(&mut self, item: &ObjectDeclaration) {
+        let (key, parts) = (&item.spec.key, BTreeSet::from_iter(item.lost_parts.iter().map(String::as_str)));
+        let Some(object) = self.objects.get_mut(key).filter(|_| !parts.is_empty()).map(Arc::make_mut) else {
+            return;
+        };
+        // The predecessors of a resource are named `NAME/1` and so on.
+        let is_lost = |it: &&String| {
+            parts.contains(it.as_str()) || it.rsplit_once('/').is_some_and(|it| parts.contains(it.0))
+        };
+        let groups =
+            object.records.keys().filter(is_lost).filter_map(|it| self.groups.get(&owned::group_id(key, it)));
+        object.expendable.extend(groups.flat_map(|it| it.members().cloned()));
     }
 
     pub(super) fn add_data_type(&mut self, plugin: &PluginName) -> Answer {

@@ -29,6 +29,8 @@ pub struct ObjectState {
     pub deleting: bool,
     /// An operator has confirmed that this revision may destroy resources with data.
     pub allows_data_loss: bool,
+    /// The instances of resources and entries that the confirmation covers. Since feature level 4.
+    pub expendable: OrdSet<InstanceRef>,
     /// An operator has applied a plan that repairs drift. Since feature level 4.
     pub repairs: bool,
     /// The instance with which each of these groups starts when the controller declares it. Since feature level 4.

@@ -47,6 +47,7 @@ impl State {
             self.declare_object(context, item, origin)?;
         }
         renames.parts.iter().try_for_each(|(from, to)| self.rename_part(context, from, to))?;
+        objects.iter().filter(|it| it.allow_data_loss).for_each(|it| self.confirm_loss_of(it));
         if self.objects.len() > MAX_OBJECTS {
             return Err(ObjectRefusal::Invalid
                 .because(format!("the limit of {MAX_OBJECTS} objects has been reached")));
@@ -101,6 +102,7 @@ impl State {
                 apply_set: String::new(),
                 deleting: false,
                 allows_data_loss: false,
+                expendable: Default::default(),
                 repairs: false,
                 imports: Default::default(),
                 renamed_groups: Default::default(),
@@ -116,6 +118,9 @@ impl State {
         }
         // A pipeline that applies the same spec again must not cancel a confirmation.
         object.allows_data_loss = item.allow_data_loss || is_unchanged && object.allows_data_loss;
+        if !is_unchanged {
+            object.expendable.clear();
+        }
         object.repairs |= item.repair;
         object.imports = item.imports.iter().cloned().collect();
         // A repair is a revision, so that the history shows it and a client can wait for it.
@@ -249,6 +254,7 @@ impl State {
         }
         if changes.settled {
             (object.allows_data_loss, object.repairs) = (false, false);
+            object.expendable.clear();
             object.formerly_used.clear();
             object.imports.clear();
         }

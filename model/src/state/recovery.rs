@@ -42,6 +42,7 @@ impl State {
             for key in self.objects.keys() {
                 let object = Arc::make_mut(&mut state.objects[key]);
                 (object.allows_data_loss, object.repairs) = (false, false);
+                object.expendable.clear();
             }
         }
         state.tokens =

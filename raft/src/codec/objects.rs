@@ -47,6 +47,7 @@ pub(super) fn declaration(it: &ObjectDeclaration) -> pb::declare_objects::Item {
         if_revision: it.if_revision.map(|it| it.0),
         allow_data_loss: it.allow_data_loss,
         repair: it.repair,
+        lost_parts: it.lost_parts.clone(),
         imports: it.imports.iter().map(|(group, it)| member_of((group, it))).collect(),
     }
 }
@@ -56,6 +57,7 @@ pub(super) fn from_declaration(it: pb::declare_objects::Item) -> Result<ObjectDe
         spec: from_object_spec(it.spec)?,
         if_revision: it.if_revision.map(Revision),
         allow_data_loss: it.allow_data_loss,
+        lost_parts: it.lost_parts,
         repair: it.repair,
         imports: it.imports.into_iter().map(from_member_of).collect(),
     })
@@ -201,6 +203,7 @@ pub(super) fn state(it: &ObjectState) -> pb::ObjectState {
         renamed_groups: it.renamed_groups.iter().map(group_rename).collect(),
         formerly_used: it.formerly_used.iter().map(target).collect(),
         owned: it.owned.iter().map(GroupId::to_string).collect(),
+        expendable: it.expendable.iter().map(member).collect(),
         holds: it.holds.iter().map(member).collect(),
         records: it.records.iter().map(record).collect(),
     }
@@ -223,6 +226,7 @@ pub(super) fn from_state(it: pb::ObjectState) -> Result<ObjectState, Corrupt> {
         renamed_groups: it.renamed_groups.into_iter().map(from_group_rename).collect(),
         formerly_used: it.formerly_used.into_iter().map(from_target).collect::<Result<_, _>>()?,
         owned: it.owned.into_iter().map(GroupId::from).collect(),
+        expendable: it.expendable.into_iter().map(from_member).collect(),
         holds: it.holds.into_iter().map(from_member).collect(),
         records: it
             .records

@@ -90,3 +90,26 @@ async fn an_entry_with_data_outlives_its_member_until_its_loss_is_confirmed() {
     run(&cluster, 0, "apply - --allow-data-loss --wait --timeout 120s", &spec);
     assert_eq!(instances(&cluster, "disk").await.len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_confirmation_covers_only_the_volumes_that_its_plan_shows() {
+    let cluster = Cluster::of(1).await;
+    let spec = |version: u32, rest: &str| {
+        let a = format!("a: {{plugin: simulator/disk, properties: {{version: v{version}}}}}");
+        let b = r#"b: {plugin: simulator/disk, properties: {network: "@depend('lan/ID')@"}}"#;
+        object("resource", "base", &format!("{{{a}, {b}, lan: {{plugin: simulator/net}}, {rest}}}"))
+    };
+    let disk_with =
+        async |text| instances(&cluster, "disk").await.into_iter().find(|it| has(it, text)).map(|it| it.id);
+    apply(&cluster, &spec(1, ""));
+    let b = disk_with("network").await;
+    // This resource keeps the object from converging, and so the confirmation from ending.
+    let changed = spec(2, "x: {plugin: simulator/compute, properties: {simulator_cap: 0}}");
+    run(&cluster, 0, "apply - --allow-data-loss", &changed);
+    until("a is replaced", async || disk_with("v2").await).await;
+    lose(&cluster, "net", &instances(&cluster, "net").await[0]).await;
+    until_shown(&cluster, "resource/base", "it holds data, so it is not destroyed").await;
+    assert_eq!(disk_with("network").await, b);
+    run(&cluster, 0, "apply - --allow-data-loss", &changed);
+    until("b is replaced", async || disk_with("network").await.filter(|it| Some(it) != b.as_ref())).await;
+}

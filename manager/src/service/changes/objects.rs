@@ -3,7 +3,9 @@
 use api::{Code, Error, proto as pb};
 use futures_util::future::join_all;
 use model::objects::change::ObjectDeclaration;
+use model::objects::owned;
 use model::problem::MAX_PROBLEMS;
+use model::state::ObjectState;
 use model::{GroupSpec, State};
 use serde_json::Value;
 
@@ -42,6 +44,15 @@ pub(super) fn check_size(objects: &[pb::ObjectSpec]) -> Result<(), Error> {
     Ok(())
 }
 
+/// The parts whose loss an earlier apply has confirmed, and which are not destroyed yet. A plan no longer shows them.
+fn confirmed_parts<'a>(state: &'a State, object: &'a ObjectState) -> impl Iterator<Item = String> + 'a {
+    let is_confirmed = |part: &&String| {
+        let group = state.group(&owned::group_id(&object.spec.key, part));
+        group.is_some_and(|it| it.members().any(|it| object.expendable.contains(it)))
+    };
+    object.records.keys().filter(is_confirmed).cloned()
+}
+
 impl Service {
     /// Also adds the claims that depend on a plugin's answer to the objects.
     pub(super) async fn check_objects(
@@ -69,7 +80,7 @@ impl Service {
             tokio::task::yield_now().await;
         }
         let (mut changes, mut problems, mut absent) = (Vec::new(), Vec::new(), Vec::new());
-        for (ObjectDeclaration { spec, repair, allow_data_loss, .. }, preview) in
+        for (ObjectDeclaration { spec, repair, allow_data_loss, lost_parts, .. }, preview) in
             objects.iter_mut().zip(previews)
         {
             let (name, stored) = (spec.key.path(), before.objects.get(&spec.key));
@@ -83,14 +94,18 @@ impl Service {
             absent.extend(named(&preview.absent));
             let status = stored.and_then(|it| self.assessments.current_status(it));
             let pending = status.iter().flat_map(|it| &it.items).filter(|it| it.awaits_consent);
-            let mut warnings = Vec::from_iter(pending.map(|it| {
+            let mut warnings = Vec::from_iter(pending.clone().map(|it| {
                 format!(
                     "with --allow-data-loss, an earlier change destroys the data of {}",
                     self.world.redact(&it.name)
                 )
             }));
-            // A confirmation covers only the objects whose plan shows a loss.
+            // A confirmation covers only the losses that the plan shows.
             *allow_data_loss &= !preview.data_loss.is_empty() || !warnings.is_empty();
+            if *allow_data_loss && before.level >= 4 {
+                *lost_parts = preview.data_loss.iter().chain(pending.map(|it| &it.name)).cloned().collect();
+                lost_parts.extend(stored.into_iter().flat_map(|it| confirmed_parts(before, it)));
+            }
             warnings.extend(preview.absent.into_iter().chain(preview.warnings));
             if stored.is_some_and(|it| it.paused.is_some()) && unchanged.is_none() {
                 warnings.push("it is paused, so the change takes effect after `infrakit resume`".to_owned());

@@ -134,6 +134,7 @@ fn declarations(request: &pb::ApplyObjectsRequest) -> Result<Vec<ObjectDeclarati
             if_revision: request.if_revisions.get(&it.name).copied().or(request.if_revision).map(Revision),
             spec,
             allow_data_loss: request.allow_data_loss,
+            lost_parts: Vec::new(),
             repair: false,
             imports: Vec::new(),
         })

@@ -157,6 +157,7 @@ fn changes_of_objects() -> Vec<Change> {
         spec: ObjectSpec { key: key(name), document: Opaque::from_json(r#"{"properties":{}}"#), relations },
         if_revision: Some(Revision(0)),
         allow_data_loss: true,
+        lost_parts: Vec::new(),
         repair: false,
     };
     let base = Relations { provides: ["net".to_owned()].into(), ..Relations::default() };

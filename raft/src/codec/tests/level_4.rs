@@ -108,6 +108,7 @@ fn takeovers() -> Vec<Change> {
         let names = Allocation::LogicalIds(vec!["a".into()]);
         Change::DeclareObjects {
             objects: vec![ObjectDeclaration {
+                lost_parts: vec!["part".into()],
                 imports: vec![("part".into(), of_compute("i-6"))],
                 ..user.into()
             }],

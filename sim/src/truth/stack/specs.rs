@@ -123,7 +123,8 @@ impl Stack {
             let imported =
                 self.files.imported.clone().filter(|_| spec.key == key("resource", &self.files.base));
             let imports = Vec::from_iter(imported.map(|it| (owned::group_id(&spec.key, "imported"), it)));
-            ObjectDeclaration { allow_data_loss, imports, ..spec.into() }
+            let lost_parts = Vec::from_iter(allow_data_loss.then(|| self.files.volume.clone()));
+            ObjectDeclaration { allow_data_loss, lost_parts, imports, ..spec.into() }
         };
         let origin = Origin { apply_set: "site".to_owned(), ..Origin::default() };
         groups.iter_mut().for_each(|it| it.origin = origin.clone());
