@@ -584,6 +584,10 @@ impl<W: World> Reconciler<W> {
                 Some(group) if has_waited && group.paused.is_some() => {
                     Some(Outcome::Refused { message: "the group was paused".into(), retryable: true })
                 }
+                // `delete --orphan` also ends the holds.
+                group if has_waited && group.is_none_or(|it| it.lifecycle == Lifecycle::Releasing) => {
+                    Some(Outcome::Refused { message: "the group was released".into(), retryable: false })
+                }
                 _ => caught(world.perform(&work)).await,
             };
             // How far a call came that panicked is unknown.

@@ -96,7 +96,15 @@ impl State {
         }
         let object = self.objects.get(key).cloned().ok_or_else(|| not_found(key))?;
         if orphan {
+            // This also ends a deletion that has begun.
+            let is_destroyed = |it: &&GroupId| {
+                self.level >= 4 && self.group(it).is_some_and(|it| it.lifecycle == Lifecycle::Destroying)
+            };
+            let stopped = Vec::from_iter(object.owned.iter().filter(is_destroyed).map(ObjectKey::group));
             self.remove_object(context, key, "no longer managed; what it created was left in place");
+            for group in stopped {
+                accepted(self.steer_group(context, &group, Verb::Release))?;
+            }
         } else if !object.deleting {
             let mut object = ObjectState { deleting: true, ..Arc::unwrap_or_clone(object) };
             self.revise(context, &mut object);

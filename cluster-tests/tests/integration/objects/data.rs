@@ -113,3 +113,35 @@ async fn a_confirmation_covers_only_the_volumes_that_its_plan_shows() {
     run(&cluster, 0, "apply - --allow-data-loss", &changed);
     until("b is replaced", async || disk_with("network").await.filter(|it| Some(it) != b.as_ref())).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn orphaning_an_object_ends_its_deletion() {
+    let cluster = Cluster::of(1).await;
+    apply(&cluster, VOLUME);
+    cluster.fault("destroy", "refuse");
+    run(&cluster, 0, "delete resource/base --yes", "");
+    let has_events = |text| run(&cluster, 0, "events", "").contains(text).then_some(());
+    until("the deletion has begun", async || has_events("destroying 1 instances")).await;
+    run(&cluster, 0, "delete resource/base --orphan --yes", "");
+    until("its group is released", async || has_events("1 instances were left running")).await;
+    assert_eq!(instances(&cluster, "disk").await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn orphaning_spares_the_members_whose_destruction_waits_for_an_ingress() {
+    let cluster = Cluster::of(1).await;
+    let pool = object("pool", "web", "{plugin: simulator/disk, count: 2}");
+    apply(
+        &cluster,
+        &format!("{pool}---\n{}", ingress::spec("web", "lb1", 80).replace("group/web", "pool/web")),
+    );
+    run(&cluster, 0, "pause ingress/web", "");
+    run(&cluster, 0, "delete pool/web ingress/web --yes", "");
+    until_shown(&cluster, "pool/web", "ingress/web").await;
+    run(&cluster, 0, "delete pool/web ingress/web --orphan --yes", "");
+    until("its group is released", async || {
+        run(&cluster, 0, "events", "").contains("instances were left running").then_some(())
+    })
+    .await;
+    assert_eq!(instances(&cluster, "disk").await.len(), 2);
+}
