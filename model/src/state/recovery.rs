@@ -7,7 +7,8 @@
 use std::sync::Arc;
 
 use super::State;
-use crate::command::Manager;
+use super::group::{Lifecycle, Paused};
+use crate::command::{Actor, Manager};
 use crate::failpoints::{Protection, is_left_out};
 use crate::ids::{GroupId, LogIndex, NodeId};
 
@@ -44,10 +45,31 @@ impl State {
                 (object.allows_data_loss, object.repairs) = (false, false);
                 object.expendable.clear();
             }
+            state.pause_deletions_of_data();
         }
         state.tokens =
             self.tokens.iter().filter(|(_, it)| !it.once).map(|(id, it)| (id.clone(), it.clone())).collect();
         state
+    }
+
+    /// An operator may have cancelled such a deletion since, and no listing would show that.
+    fn pause_deletions_of_data(&mut self) {
+        let paused = Paused { since: self.time, by: Actor("the recovery, because it deletes data".into()) };
+        let mut ids = Vec::new();
+        for (id, group) in self.groups.iter().filter(|(_, it)| it.holds_data && it.members().next().is_some())
+        {
+            let owner = self.owners.get(id).and_then(|it| self.objects.get_mut(it));
+            if group.lifecycle == Lifecycle::Destroying || owner.as_ref().is_some_and(|it| it.deleting) {
+                ids.push(id.clone());
+                owner.into_iter().for_each(|it| _ = Arc::make_mut(it).paused.get_or_insert(paused.clone()));
+            }
+        }
+        for id in &ids {
+            self.groups
+                .get_mut(id)
+                .into_iter()
+                .for_each(|it| _ = Arc::make_mut(it).paused.get_or_insert(paused.clone()));
+        }
     }
 
     pub(super) fn end_restore_hold(&mut self, id: &GroupId) {

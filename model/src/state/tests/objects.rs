@@ -159,3 +159,32 @@ fn an_adopted_member_is_held_for_its_ingress_from_level_4() {
         assert_eq!(machine.state.holders(member).count(), usize::from(level == 4));
     }
 }
+
+#[test]
+fn a_restored_deletion_of_a_volume_is_paused_with_its_object() {
+    let (mut machine, volume) = (with_web(), key("resource/base"));
+    machine.state.level = 4;
+    machine.apply(declare([object("resource/base", json!({"a": {"plugin": "p"}}))]));
+    let found = crate::InstanceRef {
+        plugin: spec("a", Allocation::Size(1)).template.instance.plugin,
+        id: "i".into(),
+    };
+    std::sync::Arc::make_mut(&mut machine.state.objects[&volume]).imports.insert("a".into(), found);
+    let (declare, holds_data) = (vec![spec("a", Allocation::Size(1))], vec![("a".into(), true)]);
+    let created = report("resource/base", 1, ReportedChanges { declare, holds_data, ..Default::default() });
+    assert_eq!(machine.apply(created), Answer::Done);
+    for deletes in [false, true] {
+        if deletes {
+            machine.apply(Change::DeleteObjects { keys: vec![volume.clone()], orphan: false });
+        }
+        let me = crate::command::Manager {
+            name: "m1".into(),
+            address: "m1:1".into(),
+            storage: "d1".into(),
+            instance: None,
+            program: crate::command::Program { version: String::new(), level: 4 },
+        };
+        let restored = machine.state.begun_anew(2, LogIndex(machine.index), crate::NodeId(9), me);
+        assert_eq!(restored.objects[&volume].paused.is_some(), deletes);
+    }
+}

@@ -98,3 +98,21 @@ fn an_instance_of_a_newer_spec_holds_its_group_until_an_operator_decides() {
         assert_eq!(story.settles().provider[0].0.as_str() == "since", applies);
     }
 }
+
+#[test]
+fn a_restored_deletion_waits_for_an_operator_if_it_destroys_data() {
+    for holds_data in [true, false] {
+        let mut story = Story::new(spec("v1", Allocation::Size(2))).settles();
+        let steer = |verb| Change::Object { key: crate::ObjectKey::group(&web()), verb };
+        if holds_data {
+            story.apply(Change::AddDataType { plugin: story.group().spec.template.instance.plugin.clone() });
+        }
+        story.apply(steer(crate::command::Verb::Destroy));
+        begin_anew(&mut story);
+        story.look();
+        assert_eq!(story.plan().actions.is_empty(), holds_data);
+        story.apply(steer(crate::command::Verb::Resume));
+        story.look();
+        assert_eq!(story.plan().actions.len(), 2);
+    }
+}
