@@ -40,6 +40,7 @@ impl State {
         prune: Option<&PruneRequest>,
         renames: &Renames,
     ) -> Result<Answer, Refusal> {
+        self.check_renamed_within(renames, &origin.apply_set)?;
         let referring = self.rename_objects(context, renames)?;
         let mut removed = Vec::new();
         for item in objects {

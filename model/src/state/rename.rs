@@ -32,6 +32,19 @@ impl State {
         copy.rename_objects(&mut context, renames).map(|_| copy)
     }
 
+    /// `renamedFrom` can stay in a file for ever, and another apply set may have reused the old name since.
+    pub(super) fn check_renamed_within(&self, renames: &Renames, apply_set: &str) -> Result<(), Refusal> {
+        let sources = renames.objects.keys().chain(renames.parts.keys().map(|it| &it.key));
+        let mut sets = sources.filter_map(|key| Some((key, self.declared(key)?.1)));
+        match sets.find(|(_, other)| !apply_set.is_empty() && !other.is_empty() && *other != apply_set) {
+            Some((key, other)) => Err(ObjectRefusal::Conflict.because(format!(
+                "a spec is renamed from {}, which belongs to the apply set `{other}`; remove the former name from the spec, or first apply {0} in the set `{apply_set}`",
+                key.path()
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Does all but move single resources, whose new objects may not exist yet. Returns the groups whose specs had an old name.
     pub(super) fn rename_objects(
         &mut self,
@@ -146,7 +159,7 @@ impl State {
         let (source, heir) = (source?, heir?);
         if source.spec.relations.provides.contains(&old) {
             return Err(ObjectRefusal::Invalid
-                .because(format!("{to} is renamed from {from}, which is still declared")));
+                .because(format!("{to} is renamed from {from}, which is still declared; apply {} without it, even if that leaves `properties: {{}}`", from.key.path())));
         }
         if from.key != to.key {
             self.check_unprotected(&from.key)?;

@@ -196,3 +196,37 @@ async fn a_forgotten_resource_is_found_by_its_former_name() {
     apply(&cluster, &spec("store, renamedFrom: base"));
     assert_eq!(ids(&cluster).await, before);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_former_name_takes_nothing_from_another_apply_set() {
+    let cluster = Cluster::of(1).await;
+    let net = |name, rest| object("resource", name, &format!("{{lan: {{plugin: simulator/net, {rest}}}}}"));
+    run(
+        &cluster,
+        0,
+        "apply - --applyset b --wait",
+        &format!("{}---\n{}", group("db", 1, "v1"), net("base", "")),
+    );
+    for text in [
+        group("orders, renamedFrom: db", 1, "v1"),
+        net("core, renamedFrom: base", ""),
+        net("core", "RenamedFrom: base/lan"),
+    ] {
+        assert_refused(&cluster, 5, "apply - --applyset a", &text, "belongs to the apply set `b`");
+    }
+    run(&cluster, 0, "apply - --applyset b", &group("orders, renamedFrom: db", 1, "v1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn swapped_names_get_a_warning() {
+    let cluster = Cluster::of(1).await;
+    let resources =
+        "{p: {plugin: simulator/net, RenamedFrom: q}, q: {plugin: simulator/net, RenamedFrom: p}}";
+    let specs = [
+        object("resource", "it", resources),
+        group("a, renamedFrom: b", 0, "v1"),
+        group("b, renamedFrom: a", 0, "v1"),
+    ];
+    apply(&cluster, &specs.join("---\n"));
+    assert_eq!(run(&cluster, 0, "plan -", &specs.join("---\n")).matches("to swap names").count(), 4);
+}

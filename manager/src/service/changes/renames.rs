@@ -23,12 +23,14 @@ fn path(part: &Target) -> String {
     format!("{}/{}", part.key.path(), part.part.as_deref().unwrap_or_default())
 }
 
-/// Also returns a warning wherever neither name exists. That is no error, because the same file must work in a new cluster.
+/// Also returns a warning wherever neither name exists, or names are swapped. That is no error, because the same file must work in a
+/// new cluster, and after it has been applied.
 pub(super) fn select(state: &State, set: &ChangeSet) -> Result<(Renames, Vec<String>), Error> {
     let mut warnings = Vec::new();
     let mut warn = |from: String, to: String| {
         warnings.push(format!("{to} is new: its former name {from} does not exist"))
     };
+    let mut ignored = BTreeMap::new();
     let (mut renames, declared) = (Renames::default(), set.keys());
     for it in &set.takeovers {
         let to = objects::key(&it.name).map_err(invalid)?;
@@ -40,6 +42,7 @@ pub(super) fn select(state: &State, set: &ChangeSet) -> Result<(Renames, Vec<Str
         }
         let from = objects::key(&it.renamed_from).map_err(invalid)?;
         if state.declared(&to).is_some() {
+            ignored.extend(state.declared(&from).map(|_| (to.path(), from.path())));
             continue;
         }
         if state.declared(&from).is_none() {
@@ -68,12 +71,19 @@ pub(super) fn select(state: &State, set: &ChangeSet) -> Result<(Renames, Vec<Str
         let parts = object.spec.relations.provides.iter().chain(object.records.keys());
         existing.extend(parts.map(|it| Target { key: renames.key(key), part: Some(it.clone()) }));
     }
-    for (from, to) in wanted.into_iter().filter(|(_, to)| !existing.contains(to)) {
-        if !existing.contains(&from) {
+    for (from, to) in wanted {
+        if existing.contains(&to) {
+            ignored.extend(existing.contains(&from).then(|| (path(&to), path(&from))));
+        } else if !existing.contains(&from) {
             warn(path(&from), path(&to));
         } else if renames.parts.insert(from.clone(), to).is_some() {
             return Err(invalid(format!("two resources are renamed from {from}")));
         }
+    }
+    for (to, from) in ignored.iter().filter(|(_, from)| ignored.contains_key(*from)) {
+        warnings.push(format!(
+            "{to} exists, so it is not renamed from {from}; to swap names, rename one to a third name first"
+        ));
     }
     Ok((renames, warnings))
 }
