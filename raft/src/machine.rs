@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use model::event::Event;
+use model::state::Applied;
 use model::{LogIndex, State, Term};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
@@ -18,7 +19,7 @@ use crate::published::Published;
 use crate::safety::divergence::Digests;
 use crate::storage::snapshot;
 use crate::storage::store::{Blocking, Db};
-use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
+use crate::types::{Encoded, LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
 
 /// How many events are retained: some history for hundreds of groups.
 const EVENTS_KEPT: usize = 4096;
@@ -28,6 +29,9 @@ const EVENTS_STORED: usize = 1000;
 
 /// Logins displace only each other beyond this number, so that they cannot flush the other events.
 const MAX_LOGIN_EVENTS: usize = 300;
+
+/// The size of the largest entry that is applied on the replica's own thread.
+const MAX_INLINE_ENTRY: usize = 64 << 10;
 
 /// The latest of these, as they are stored.
 pub(crate) fn stored<E: std::ops::Deref<Target = Event>>(events: &[E]) -> impl Iterator<Item = &Event> {
@@ -131,6 +135,18 @@ impl Machine {
         Ok((machine, readers))
     }
 
+    /// Applying a large entry can take seconds, during which this thread must go on sending and acknowledging heartbeats.
+    async fn apply_command(&mut self, log: model::LogId, encoded: Encoded) -> io::Result<Applied> {
+        if encoded.0.len() <= MAX_INLINE_ENTRY {
+            return Ok(self.state.apply(log, &codec::decode_command(&encoded)?));
+        }
+        let mut state = self.state.clone();
+        let apply = move || Ok((state.apply(log, &codec::decode_command(&encoded)?), state));
+        let (applied, state) = Blocking::beside(&self.db).run(apply).await?;
+        self.state = state;
+        Ok(applied)
+    }
+
     fn publish(&self) {
         let now = Published::of(&self.state, self.applied);
         // First, so that whoever is woken by the other finds it here.
@@ -174,9 +190,8 @@ impl RaftStateMachine<Types> for Machine {
             let answer = match entry.payload {
                 EntryPayload::Blank => None,
                 EntryPayload::Normal(sealed) => {
-                    let command = codec::decode_command(&sealed)?;
                     let log = model::LogId { term: Term(id.leader_id.term), index: LogIndex(id.index) };
-                    let applied = self.state.apply(log, &command);
+                    let applied = self.apply_command(log, sealed).await?;
                     events.extend(applied.events);
                     Some(applied.answer)
                 }
