@@ -12,6 +12,7 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Body as _;
 use prost::Message;
 use sha2::{Digest, Sha256};
+use tokio::sync::Semaphore;
 use tonic::body::Body;
 
 use crate::backend::{Backend, Upstream};
@@ -45,6 +46,7 @@ pub(crate) struct Shared {
     cookie: Cookie,
     streams: Quota<String>,
     large_bodies: Quota<String>,
+    conversions: Arc<Semaphore>,
     logins: LoginAttempts,
 }
 
@@ -56,6 +58,7 @@ impl Web {
             site,
             streams: Quota::new(limits::MAX_STREAMS, limits::MAX_STREAMS_PER_USER),
             large_bodies: Quota::new(limits::MAX_LARGE_BODIES, limits::MAX_LARGE_BODIES_PER_USER),
+            conversions: Arc::new(Semaphore::new(limits::MAX_CONVERSIONS)),
             logins: LoginAttempts::default(),
         }))
     }
@@ -93,7 +96,7 @@ impl Shared {
     async fn call(
         &self,
         route: &'static Route,
-        fixed: &[(&str, String)],
+        fixed: &[(&'static str, String)],
         request: &Parts,
         body: Body,
     ) -> Result<Response, Refusal> {
@@ -118,7 +121,9 @@ impl Shared {
         let is_large = body.size_hint().upper().is_none_or(|it| it > limits::SMALL_BODY as u64);
         let permit = is_large.then(|| self.large_bodies.take(&user).ok_or_else(|| busy("large requests")));
         let _permit = permit.transpose()?;
-        let message = message(route, fixed, request, &user, &read(body, limits::MAX_BODY).await?)?;
+        let body = read(body, limits::MAX_BODY).await?;
+        let (fixed, parts, name) = (fixed.to_vec(), request.clone(), user.clone());
+        let message = self.convert(body, move |it| message(route, &fixed, &parts, &name, &it)).await?;
         if route.method.is_server_streaming() {
             let permit = self.streams.take(&user).ok_or_else(|| busy("open streams"))?;
             return Ok(stream::respond(route, upstream, message, &request.headers, permit).await?);
@@ -133,11 +138,29 @@ impl Shared {
                 reply => break reply?,
             }
         };
-        let mut response = reply::with_json(json::of_reply(route, reply)?);
+        let mut response = reply::with_json(self.convert(reply, move |it| json::of_reply(route, it)).await?);
         if route.name() == "Sessions.Close" {
             response.headers_mut().extend(self.cookie.set("", 0).map(|it| (header::SET_COOKIE, it)));
         }
         Ok(response)
+    }
+
+    /// Converts between JSON and protobuf. A large message takes seconds, and on the runtime's threads that would break the connection
+    /// to the leader, whose pings they answer.
+    async fn convert<T: Send + 'static>(
+        &self,
+        message: Bytes,
+        convert: impl FnOnce(Bytes) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        if message.len() <= limits::SMALL_BODY {
+            return convert(message);
+        }
+        let permit = self.conversions.clone().acquire_owned().await;
+        let converted = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            convert(message)
+        });
+        converted.await.map_err(|it| Error::new(Code::Internal, it.to_string()))?
     }
 
     async fn log_in(

@@ -14,6 +14,8 @@ pub(crate) const SMALL_BODY: usize = 64 << 10;
 pub(crate) const MAX_JSON_VALUES: usize = 200_000;
 pub(crate) const MAX_LARGE_BODIES: usize = 16;
 pub(crate) const MAX_LARGE_BODIES_PER_USER: usize = 4;
+/// How many large messages are converted at a time.
+pub(crate) const MAX_CONVERSIONS: usize = 2;
 pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A dashboard has up to two streams open.
