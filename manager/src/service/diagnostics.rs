@@ -103,6 +103,7 @@ impl Service {
             std::future::ready(Ok::<_, io::Error>(TokioIo::new(client)))
         });
         let channel = Endpoint::from_static("http://local").connect_with_connector_lazy(connect);
-        Client::over("this manager", channel).with_deadline(CALL_TIMEOUT)
+        // A call may wait for its turn first.
+        Client::over("this manager", channel).with_deadline(super::queue::WAIT_TIMEOUT + CALL_TIMEOUT)
     }
 }

@@ -29,7 +29,7 @@ const MANY_MEMBERS: usize = 5000;
 const MAX_RUNNING: usize = 2;
 const MAX_WAITING: usize = 16;
 /// Less than the deadline of a client, so that it learns the cause.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Two bytes of a request can decode to a message of hundreds. The large messages, such as specs, are in the two outer levels.
