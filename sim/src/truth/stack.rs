@@ -154,7 +154,10 @@ impl Stack {
             .find(|it| !is_done(it))
             .map(|it| format!("{} has not converged", it.spec.id));
         busy.or_else(|| statuses.unconverged(&state)).or_else(|| {
-            self.shape.has_dependents.then(|| dependents::unfinished(&provider, &self.files)).flatten()
+            self.shape
+                .has_dependents
+                .then(|| dependents::unfinished(&provider, &self.files, &state))
+                .flatten()
         })
     }
 

@@ -59,3 +59,9 @@ fn a_member_that_cannot_be_destroyed_in_a_zone_outage_is_no_capacity() {
     let plan = Plan { story: Kind::Stacks, ..Plan::default() };
     assert_eq!(run(1_798_732_565_037, &plan).violations, Vec::<String>::new());
 }
+
+#[test]
+fn a_stack_is_not_at_rest_before_gc_has_removed_the_node_of_a_lost_machine() {
+    let plan = Plan { story: Kind::Stacks, ..Plan::default() };
+    assert_eq!(run(1_798_744_418_210, &plan).violations, Vec::<String>::new());
+}

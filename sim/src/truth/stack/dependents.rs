@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use model::State;
 use model::objects::{self, owned};
 use tokio::time::Instant;
 
@@ -47,7 +48,7 @@ fn orphans(provider: &Provider) -> impl Iterator<Item = &Instance> {
 }
 
 /// What keeps these objects from being at rest.
-pub(super) fn unfinished(provider: &Provider, files: &Files) -> Option<String> {
+pub(super) fn unfinished(provider: &Provider, files: &Files, state: &State) -> Option<String> {
     let volumes = created_by(provider, VOLUMES)
         .filter(|it| it.exists(Instant::now()) && !provider.foreign.contains(&it.at));
     let volumes = Vec::from_iter(
@@ -68,7 +69,11 @@ pub(super) fn unfinished(provider: &Provider, files: &Files) -> Option<String> {
     if !entries.iter().eq(&wanted) {
         return Some(format!("the entries are {entries:?} where {wanted:?} are wanted"));
     }
-    let was_seen = |it: &&Instance| it.gone_at.is_some_and(|at| at - it.booted_at > SEEN_AFTER);
+    let gc = state.objects.get(&objects::key("gc/reaper").expect("a key"));
+    let was_seen = |it: &&Instance| {
+        it.gone_at.is_some_and(|at| at - it.booted_at > SEEN_AFTER)
+            || gc.is_some_and(|gc| gc.records.contains_key(it.at.id.as_str()))
+    };
     orphans(provider).find(was_seen).map(|it| format!("the lost machine {} has a node", it.at))
 }
 
