@@ -16,7 +16,7 @@ quote="refused $2: $(cat planted) $(base64 -w0 planted)"
 [ ! -e "fail-$2" ] || { printf '%s\nFORGED\n' "$quote" >&2; [ "$2" != restart ] || exit 75; exit 1; }
 case "$1 $2" in
 "interfaces ") echo instance flavor tokens start restart update maintenance ;;
-"instance provision") echo "$input" >new && mv new "i-$3" && echo "i-$3" ;;
+"instance provision") echo "$input" >"new-$$" && mv "new-$$" "i-$3" && echo "i-$3" ;;
 "instance describe")
     state='{"Status": "running"}'
     [ ! -e fail-start ] || state='{"Status": "stopped"}'
