@@ -50,6 +50,16 @@ def test_a_life_cycle_in_sushy_tools(front):
             process.kill()
 
 
+def test_a_machine_is_not_released_in_the_middle_of_a_restart(front):
+    front.size, front.restart_reads = 1, 3
+    with Plugin(front) as plugin:
+        instance = plugin.provision()
+        plugin.wait_for(instance)
+        plugin.call("Restart", Instance=instance)
+        plugin.destroy(instance)
+        assert front.resets == ["On", "ForceRestart", "ForceOff"]
+
+
 def test_a_dead_bmc_is_skipped_and_does_not_hide_its_member(front):
     front.size, front.dead = 3, {"node0"}
     with Plugin(front) as plugin:

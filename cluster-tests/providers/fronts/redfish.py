@@ -47,6 +47,8 @@ class Redfish(Front):
     def __init__(self, *args):
         super().__init__(*args)
         self.size, self.netboot, self.dead = 24, free_address("127.0.0.1"), set()
+        # If set, the next restart shows the power as off for this many reads.
+        self.restart_reads, self.dark_reads, self.resets = 0, 0, []
 
     def properties(self):
         return {"boot": {"prefix": image(self.directory)}}
@@ -93,7 +95,9 @@ class Redfish(Front):
             return Reply(503, b"")
         machine = self.cloud.named(name)
         actions = {"#ComputerSystem.Reset": {"target": f"{SYSTEMS}{name}/reset"}}
-        return {"@odata.etag": f'W/"{name}"', "PowerState": POWER.get(machine and machine.state, "Off"), "Actions": actions}
+        power = "Off" if self.dark_reads else POWER.get(machine and machine.state, "Off")
+        self.dark_reads = max(0, self.dark_reads - 1)
+        return {"@odata.etag": f'W/"{name}"', "PowerState": power, "Actions": actions}
 
     @route("PATCH", SYSTEMS + r"(node\d+)")
     def set_boot(self, request, name):
@@ -113,6 +117,10 @@ class Redfish(Front):
         check(machine, "the machine would boot from its disk")
         if (kind == "On") != (machine.state == "stopped"):
             raise Refusal("conflict", "the server is already in this power state")
+        self.resets.append(kind)
+        if kind == "ForceRestart" and self.restart_reads:
+            self.dark_reads, self.restart_reads = self.restart_reads, 0
+            return Reply(204)
         self.cloud.change(machine, {"On": "starting", "ForceRestart": "restarting"}.get(kind, "stopping"))
         if machine.state == "starting":
             threading.Thread(target=self.firmware, args=[machine], daemon=True).start()

@@ -4,17 +4,40 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
 
 use kit::state;
 use model::tags::Tags;
 use serde::{Deserialize, Serialize};
 use spi::Error;
 
+/// How long a BMC may take to carry out a change of power.
+const POWER_TIMEOUT: Duration = Duration::from_secs(20);
+
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Claim {
     pub(crate) tags: Tags,
     /// Whether the machine has been off since it was claimed. Until then, it may run the previous tenant's system.
     pub(crate) is_reset: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) requested: Option<PowerRequest>,
+}
+
+/// The latest change of power that the BMC was asked for. A BMC replies before it carries the change out.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) struct PowerRequest {
+    pub(crate) is_on: bool,
+    at: SystemTime,
+}
+
+impl PowerRequest {
+    pub(crate) fn now(is_on: bool) -> Self {
+        Self { is_on, at: SystemTime::now() }
+    }
+
+    pub(crate) fn may_be_pending(&self) -> bool {
+        self.at.elapsed().is_ok_and(|it| it < POWER_TIMEOUT)
+    }
 }
 
 /// By the name of the machine.

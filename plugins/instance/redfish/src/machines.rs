@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use spi::{Class, Error, Shortage};
 
 use crate::bmc::Bmc;
-use crate::claims::{Claim, Claims};
+use crate::claims::{Claim, Claims, PowerRequest};
 
 const MAX_TAGS: usize = 16 << 10;
 const MAX_USER_DATA: usize = 1 << 20;
@@ -154,7 +154,38 @@ impl Machines {
             claim.is_reset = true;
             true
         })?;
-        bmc.reset(&machine.raw, "On").await
+        self.power_on(machine, "On").await
+    }
+
+    fn record_request(&self, machine: &Machine, request: Option<PowerRequest>) -> Result<(), Error> {
+        self.edit(&machine.id, token(&machine.tags), |claim| {
+            claim.requested = request;
+            true
+        })
+    }
+
+    fn pending_request(&self, machine: &Machine) -> Option<PowerRequest> {
+        self.claim(&machine.id)?.requested.filter(PowerRequest::may_be_pending)
+    }
+
+    /// Starts or restarts a machine. The request is recorded first, because it can take effect although its reply is lost.
+    async fn power_on(&self, machine: &Machine, reset_type: &str) -> Result<(), Error> {
+        let (bmc, before) = (self.bmc(&machine.id)?, self.pending_request(machine));
+        self.record_request(machine, Some(PowerRequest::now(true)))?;
+        let result = bmc.reset(&machine.raw, reset_type).await;
+        if result.as_ref().is_err_and(|it| it.class.is_refusal()) {
+            self.record_request(machine, before)?;
+        }
+        result
+    }
+
+    /// A pending request is not repeated, because a BMC may then start its delay again.
+    async fn force_off(&self, machine: &Machine) -> Result<(), Error> {
+        if self.pending_request(machine).is_some_and(|it| !it.is_on) {
+            return Ok(());
+        }
+        self.bmc(&machine.id)?.reset(&machine.raw, "ForceOff").await?;
+        self.record_request(machine, Some(PowerRequest::now(false)))
     }
 }
 
@@ -188,7 +219,10 @@ impl Provider for Machines {
                     .position(|it| !all.contains_key(&it.machine.name))
                     .map(|at| candidates.remove(at));
                 all.extend(free.map(|it| {
-                    (it.machine.name.clone(), Claim { tags: order.tags.clone(), is_reset: false })
+                    (
+                        it.machine.name.clone(),
+                        Claim { tags: order.tags.clone(), is_reset: false, requested: None },
+                    )
                 }));
                 Ok(free)
             });
@@ -216,9 +250,7 @@ impl Provider for Machines {
         let Some(machine) = machine else { return Ok(Progress::Done) };
         match self.claim(&machine.id).is_some_and(|it| it.is_reset) && machine.phase != Phase::Stopped {
             true => Ok(Progress::Done),
-            false if machine.raw["PowerState"] != "Off" => {
-                Progress::after(self.bmc(&machine.id)?.reset(&machine.raw, "ForceOff").await)
-            }
+            false if machine.raw["PowerState"] != "Off" => Progress::after(self.force_off(machine).await),
             false => Progress::after_last(self.boot(order, machine).await),
         }
     }
@@ -266,7 +298,13 @@ impl Provider for Machines {
     async fn delete(&self, machine: &Machine) -> Result<Progress, Error> {
         let bmc = self.bmc(&machine.id)?;
         if machine.raw["PowerState"] != "Off" {
-            return bmc.reset(&machine.raw, "ForceOff").await.map(|()| Progress::Pending);
+            return self.force_off(machine).await.map(|()| Progress::Pending);
+        }
+        // A machine is also off in the middle of a restart. If it were released then, it would come up without a member.
+        if self.pending_request(machine).is_some_and(|it| it.is_on)
+            && !self.netboot.fetched(token(&machine.tags))?
+        {
+            return Ok(Progress::Pending);
         }
         bmc.set_network_boot(&machine.raw, false).await?;
         self.netboot.forget(token(&machine.tags))?;
@@ -274,13 +312,12 @@ impl Provider for Machines {
     }
 
     async fn power(&self, machine: &Machine, change: Power) -> Result<(), Error> {
-        let reset = self
-            .bmc(&machine.id)?
-            .reset(&machine.raw, change.named("On", "GracefulShutdown", "ForceRestart"));
+        let reset_type = change.named("On", "GracefulShutdown", "ForceRestart");
         if change == Power::Stop {
-            reset.await
+            self.bmc(&machine.id)?.reset(&machine.raw, reset_type).await?;
+            self.record_request(machine, None)
         } else {
-            self.netboot.restarting(token(&machine.tags), reset).await
+            self.netboot.restarting(token(&machine.tags), self.power_on(machine, reset_type)).await
         }
     }
 
