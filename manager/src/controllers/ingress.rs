@@ -56,7 +56,6 @@ pub(super) struct IngressController {
     /// Since when each load balancer has not answered.
     failing_since: BTreeMap<PluginName, Instant>,
     hanging: Hanging,
-    unchecked: Unchecked,
     last: Option<LastSync>,
 }
 
@@ -78,7 +77,6 @@ impl IngressController {
             carrying: Carrying::new(),
             failing_since: BTreeMap::new(),
             hanging: Hanging::default(),
-            unchecked: Unchecked::default(),
             last: None,
         }
     }
@@ -97,7 +95,8 @@ impl IngressController {
         let mut status = Status::new(String::new(), wanted.notes.clone());
         let mut names: BTreeSet<PluginName> = wanted.balancers.keys().cloned().collect();
         let (before, records) = (context.object.clone(), Records::all(&context.object));
-        self.unchecked.add(&before, &records);
+        let mut unchecked = Unchecked::of(&before, &records);
+        context.write(unchecked.changes(&context.state, &before)).await?;
         names.extend(records.into_keys());
         let (mut not_serving, mut silent) = (BTreeSet::new(), BTreeSet::new());
         let (mut unconfirmed, mut skipped) = (BTreeSet::new(), BTreeSet::new());
@@ -144,9 +143,10 @@ impl IngressController {
         let mut changes = ReportedChanges { deleted, ..holds(&context.state, &context.object, &silent) };
         // A load balancer that does not exist has no records.
         skipped.retain(|it| records.contains_key(*it));
-        self.unchecked.settle(&context.state, wanted, &skipped, &silent);
+        unchecked.settle(&context.state, wanted, &skipped, &silent);
+        changes.records = unchecked.changes(&context.state, &context.object).records;
         // A hold can also be newer than `wanted`.
-        changes.release.retain(|it| before.holds.contains(it) && !self.unchecked.contains(it));
+        changes.release.retain(|it| before.holds.contains(it) && !unchecked.contains(it));
         context.write(changes).await?;
         let backends: BTreeSet<_> =
             records.values().flat_map(|it| it.backends.keys().map(|(_, id)| id)).collect();
