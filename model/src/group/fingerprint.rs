@@ -9,6 +9,9 @@ use sha1::{Digest, Sha1};
 use crate::group::spec::Template;
 use crate::part::Part;
 
+/// The text is hashed in pieces of this size, because indentation can make it a hundred times as large as the spec.
+const MAX_BUFFERED: usize = 16 << 10;
+
 impl Template {
     /// The value of the tag `infrakit.config.hash`, as in Docker's InfraKit.
     pub fn fingerprint(&self) -> String {
@@ -22,8 +25,8 @@ pub fn of(instance: &Part, flavor: &Part) -> String {
     for part in [instance, flavor] {
         let properties = serde_json::from_str(part.properties.as_json()).unwrap_or(Value::Null);
         let mut text = String::new();
-        let block = serde_json::json!({ "Plugin": part.plugin.as_str(), "Properties": properties });
-        write_value(&mut text, &block, 0);
+        let block = Value::from_iter([("Plugin", part.plugin.as_str().into()), ("Properties", properties)]);
+        write_value(&mut text, &mut sha, &block, 0);
         sha.update(text.as_bytes());
     }
     BASE32_NOPAD.encode(&sha.finalize()).to_ascii_lowercase()
@@ -31,7 +34,11 @@ pub fn of(instance: &Part, flavor: &Part) -> String {
 
 /// Go's `MarshalIndent` with a prefix and an indent of two spaces each: the prefix begins every
 /// line but the first.
-fn write_value(out: &mut String, value: &Value, depth: usize) {
+fn write_value(out: &mut String, sha: &mut Sha1, value: &Value, depth: usize) {
+    if out.len() > MAX_BUFFERED {
+        sha.update(out.as_bytes());
+        out.clear();
+    }
     match value {
         Value::Null => out.push_str("null"),
         Value::Bool(yes) => out.push_str(if *yes { "true" } else { "false" }),
@@ -42,7 +49,7 @@ fn write_value(out: &mut String, value: &Value, depth: usize) {
             out.push('[');
             for (i, item) in items.iter().enumerate() {
                 new_line(out, i, depth + 1);
-                write_value(out, item, depth + 1);
+                write_value(out, sha, item, depth + 1);
             }
             new_line(out, 0, depth);
             out.push(']');
@@ -56,7 +63,7 @@ fn write_value(out: &mut String, value: &Value, depth: usize) {
                 new_line(out, i, depth + 1);
                 write_string(out, key);
                 out.push_str(": ");
-                write_value(out, item, depth + 1);
+                write_value(out, sha, item, depth + 1);
             }
             new_line(out, 0, depth);
             out.push('}');
@@ -69,9 +76,7 @@ fn new_line(out: &mut String, place: usize, depth: usize) {
         out.push(',');
     }
     out.push('\n');
-    for _ in 0..=depth {
-        out.push_str("  ");
-    }
+    out.push_str(&"  ".repeat(depth + 1));
 }
 
 /// The shortest digits that give back the double; plain from 1e-6 up to 1e21.
@@ -140,6 +145,13 @@ mod tests {
         ] {
             assert_eq!(of(&instance, flavor), hash, "{instance:?}");
         }
+    }
+
+    /// The expected hash was computed from the whole indented text, with Python's `json` and `hashlib`.
+    #[test]
+    fn a_text_that_is_hashed_in_pieces_has_the_same_hash() {
+        let large = serde_json::json!({"a": vec![0; 10_000]}).to_string();
+        assert_eq!(of(&part("file", &large), &part("vanilla", "{}")), "vqtnp5pdhm7f5kzy3jsjayw37au7nwcx");
     }
 
     #[test]
