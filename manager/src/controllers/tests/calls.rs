@@ -244,3 +244,18 @@ async fn one_slow_or_hung_listing_does_not_delay_the_next_change_by_minutes() {
         assert!(began.elapsed() < Duration::from_secs(30), "{fate:?}: {:?}", began.elapsed());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_group_destroys_its_unlisted_members_with_one_attempt_each() {
+    for (fate, left) in [(Fate::Done, 0), (Fate::Refused, 2)] {
+        let (world, manager) = at_rest(2).await;
+        world.ends(CallKind::Destroy, fate);
+        world.lists_at_most(0);
+        let listings = calls(&world, CallKind::List).len();
+        world.until("they are missed", |table| table.calls(CallKind::List).count() > listings + 1).await;
+        manager.propose(Change::Object { key: ObjectKey::group(&"web".into()), verb: Verb::Destroy }).await;
+        manager.until("it is deleted", |state| state.groups.is_empty()).await;
+        assert_eq!(calls(&world, CallKind::Destroy).len(), 2, "{fate:?}");
+        assert_eq!(world.see(|table| table.living().count()), left, "{fate:?}");
+    }
+}

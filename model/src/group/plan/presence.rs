@@ -11,7 +11,7 @@ use super::planner::{Planner, RunningMember};
 use super::waiting::Wait;
 use crate::failpoints::{Protection, is_left_out};
 use crate::group::awake::{Awake, AwakeSlot};
-use crate::group::intent::Task;
+use crate::group::intent::{Reason, Task};
 use crate::group::observed::View;
 use crate::group::remediation::Asked;
 use crate::group::spec::Healing;
@@ -74,6 +74,11 @@ impl<'a> Planner<'a> {
                     });
                     continue;
                 }
+                if presence == Presence::Gone && self.needs_last_destroy(slot, &occupied.instance) {
+                    (taken, counts) = (true, true);
+                    self.destroy(&RunningMember::of(slot, occupied), Reason::Terminate);
+                    continue;
+                }
                 if presence == Presence::Gone {
                     self.plan.gone.push((slot.clone(), occupied.instance.clone()));
                     continue;
@@ -108,6 +113,16 @@ impl<'a> Planner<'a> {
         self.running = running;
         self.take_verdicts();
         self.report_troubles();
+    }
+
+    /// Whether a missing member is destroyed by its ID all the same. If the listings are wrong, a deleted group cannot notice its return.
+    /// There is one attempt, because some plugins refuse an ID that they do not know. A member with data is spared, because it can have
+    /// been missing for months, and may belong to another cluster by now.
+    fn needs_last_destroy(&self, slot: &Slot, instance: &InstanceRef) -> bool {
+        self.group.lifecycle == Lifecycle::Destroying
+            && !self.group.holds_data
+            && self.observed.backoff.get(slot).is_none_or(|it| it.failures == 0)
+            && !self.observed.bounds.hosts.has(instance)
     }
 
     /// Whether the member has not been checked since an outage of its zone or a change of leader. If so, a check is requested.

@@ -481,7 +481,14 @@ fn a_resource_outlives_a_run_of_wrong_listings() {
         for listings in 1..=6 {
             story.now = story.now + Millis::seconds(4);
             story.look();
-            assert_eq!(story.plan().gone.is_empty(), listings < 6, "after {listings} listings");
+            let (plan, is_proven) = (story.plan(), listings == 6);
+            assert_eq!(plan.gone.len(), usize::from(is_proven && !is_deleted), "after {listings} listings");
+            if is_deleted {
+                assert_eq!(plan.actions.len(), usize::from(is_proven), "it is destroyed by its ID");
+                let with_data = GroupState { holds_data: true, ..story.group().clone() };
+                let plan = crate::plan(&with_data, &story.observed, story.now);
+                assert_eq!((plan.actions.len(), plan.gone.len()), (0, usize::from(is_proven)));
+            }
         }
     }
 }
