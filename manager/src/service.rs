@@ -81,6 +81,7 @@ pub(crate) use mux::{Mux, in_the_api};
 const WAITING: usize = 2048;
 /// How long a proposal waits for a majority before the call fails.
 const PATIENCE: Duration = Duration::from_secs(10);
+const READ_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Each `why`, `doctor` or inventory occupies a thread. Further calls wait.
 const MAX_CONCURRENT_DIAGNOSES: usize = 16;
@@ -249,7 +250,18 @@ impl Service {
 
     /// The state after everything that was committed before the call.
     async fn read(&self) -> Result<Published, Error> {
-        match tokio::time::timeout(PATIENCE, self.replica.read()).await {
+        let read = async {
+            loop {
+                match self.replica.read().await {
+                    // Followers that are busy with a large entry can miss one round of confirmations.
+                    Err(raft::Error::Unavailable(_)) if self.forward.surely_leads() => {
+                        tokio::time::sleep(READ_RETRY_INTERVAL).await
+                    }
+                    result => return result,
+                }
+            }
+        };
+        match tokio::time::timeout(PATIENCE, read).await {
             Ok(Ok(published)) => Ok(published),
             Ok(Err(error)) => Err(unavailable(&error)),
             Err(_) => Err(Error::new(Code::Unavailable, "could not reach a majority of the managers")),
