@@ -12,6 +12,7 @@ mod forward;
 mod group;
 mod image_commits;
 mod instances;
+mod leftovers;
 mod legacy;
 mod logs;
 mod member;

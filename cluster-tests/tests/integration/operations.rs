@@ -266,3 +266,19 @@ async fn the_doctor_names_what_is_wrong_and_what_to_do() {
     let (code, said) = doctor(&cluster);
     assert!(code == Some(1) && said.contains("FAIL  cannot reach the managers"), "{said}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_doctor_reports_the_instances_of_a_destroyed_group_but_not_of_a_freed_one() {
+    let cluster = Cluster::of(1).await;
+    for name in ["web", "freed"] {
+        cluster.commit(&group(name, 1, "v1")).await.expect("it is accepted");
+        cluster.settles(name, 1).await;
+    }
+    cluster.expect(0, "group free freed --yes");
+    cluster.fault("destroy", "refuse");
+    cluster.fault("describe", "empty");
+    cluster.expect(0, "group destroy web --yes --wait");
+    cluster.fault("describe", "slow 1ms");
+    let findings = String::from_utf8_lossy(&cluster.run(&["doctor"], b"").stdout).into_owned();
+    assert!(findings.contains("of `web`, which was deleted") && !findings.contains("`freed`"), "{findings}");
+}

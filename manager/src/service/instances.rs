@@ -5,6 +5,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use model::tags::{self, Tags};
 use model::{Description, GroupId, InstanceRef, Opaque, PluginName, Role};
 
+use super::leftovers::Leftovers;
 use super::{Service, queue};
 
 const MAX_CONCURRENT_LISTINGS: usize = 32;
@@ -17,6 +18,10 @@ impl Service {
         role: Role,
     ) -> Result<pb::InstanceList, Error> {
         let state = self.read().await?.state;
+        if request.of_destroyed_groups && state.tombstones.is_empty() {
+            return Ok(pb::InstanceList::default());
+        }
+        let leftovers = request.of_destroyed_groups.then(|| Leftovers::new(&state, self.clock.now()));
         queue::take_turn_for(state.groups.values().map(|it| it.roster.len()).sum()).await?;
         let mut list = pb::InstanceList::default();
         let mut names = request.plugins;
@@ -51,6 +56,7 @@ impl Service {
                         |it: &Description| role >= Role::Admin || it.tags.contains_key(tags::GROUP);
                     let matches = |it: &Description| {
                         request.tags.iter().all(|(key, value)| it.tags.get(key) == Some(value))
+                            && leftovers.as_ref().is_none_or(|all| all.contains(it))
                     };
                     let wanted = all.into_iter().filter(|it| is_visible(it) && matches(it));
                     list.instances.extend(wanted.map(|it| self.shown(plugin, it, role)));

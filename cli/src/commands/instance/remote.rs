@@ -13,7 +13,8 @@ pub(super) type Listed = (Vec<(String, Description)>, Vec<Failure>);
 
 pub(super) async fn list(global: &Global, plugins: Vec<String>, tags: Tags) -> Result<Listed, Failure> {
     let names_plugins = !plugins.is_empty();
-    let request = pb::ListInstancesRequest { plugins, tags: tags.into_iter().collect() };
+    let request =
+        pb::ListInstancesRequest { plugins, tags: tags.into_iter().collect(), ..Default::default() };
     let reply = client(global).await?.call(async |c| c.members().list(request.clone()).await).await?;
     let mut errors: Vec<_> = reply.errors.into_iter().collect();
     errors.sort();
