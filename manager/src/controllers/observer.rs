@@ -3,7 +3,7 @@
 //! The interval is about one second while a group is changing, and grows to ten seconds when idle. A plugin
 //! event or a group's request shortens it.
 //!
-//! After a listing, the observer pauses for nine times the listing's duration, which limits listing to a
+//! After a listing, the observer pauses for nine times the shorter of the last two listings, which limits listing to about a
 //! tenth of the time. While a group is changing, that pause is capped at three seconds or the listing's
 //! duration, whichever is longer. A slow plugin is then listed up to half of the time.
 //!
@@ -33,7 +33,7 @@ use crate::world::{InstanceEvent, ListingError, World};
 const MOVING: Duration = Duration::from_millis(900);
 /// The longest time between two listings at rest.
 const RESTING: Duration = Duration::from_secs(10);
-/// While no group waits for one, listings take at most a tenth of the time: a slow plugin is not called
+/// While no group waits for one, listings take about a tenth of the time: a slow plugin is not called
 /// without a pause, and a large listing leaves time for the actions that it is needed for.
 const REST_PER_WORK: u32 = 9;
 /// The longest pause because of that while a group waits for a listing: an engine that is busy answers slowly.
@@ -251,11 +251,11 @@ async fn list_again_and_again<W: World>(
     let mut backoff = MOVING;
     let mut trouble_since = None;
     let mut listings_seen = ListingHistory::default();
+    let mut took_before = Duration::ZERO;
     let mut retagger = Retagger::default();
     loop {
         let began = Instant::now();
         let (after, taken_at) = (deps.replica.published().index, deps.clock.now());
-        let is_first = latest.borrow().listing.is_none();
         let looked = caught(deps.world.list(plugin, &deps.lease)).await;
         let not_before = match looked.unwrap_or_else(|| Err(DEFECT.into())) {
             Ok(mut look) => {
@@ -298,9 +298,11 @@ async fn list_again_and_again<W: World>(
             }
         };
         let moves = || !demand.moving.lock().expect("the lock is not poisoned").is_empty();
-        // All of the first listing is new: it does not tell how long the next ones take.
-        let rest =
-            if is_first && trouble_since.is_none() { GAP } else { GAP.max(began.elapsed() * REST_PER_WORK) };
+        // One slow listing, such as the first or one on a busy host, does not show that the next will be slow, and must not delay healing.
+        let took = began.elapsed();
+        let work =
+            if trouble_since.is_some() { took } else { took.min(std::mem::replace(&mut took_before, took)) };
+        let rest = GAP.max(work * REST_PER_WORK);
         // A long rest is taken in parts, so that it ends when a group needs a listing.
         // A timeout says nothing about the work.
         let (part, until) = (LONGEST_REST.max(began.elapsed()), Instant::now() + rest);

@@ -230,12 +230,14 @@ async fn a_defect_in_a_look_is_a_look_that_failed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_slow_or_hung_listing_does_not_delay_the_next_change_by_minutes() {
+async fn slow_or_hung_listings_do_not_delay_the_next_change_by_minutes() {
     for fate in [Fate::Hangs, Fate::Late(Duration::from_secs(15))] {
         let (world, manager) = at_rest(2).await;
         let listings = calls(&world, CallKind::List).len();
-        world.next_end(CallKind::List, [fate]);
-        world.until("the slow listing begins", |table| table.calls(CallKind::List).count() > listings).await;
+        world.next_end(CallKind::List, [fate; 2]);
+        world
+            .until("the second one begins", |table| table.calls(CallKind::List).count() > listings + 1)
+            .await;
         pass(16).await;
         let began = tokio::time::Instant::now();
         manager.commit(group("web", 3, "v1")).await;
@@ -258,4 +260,16 @@ async fn a_deleted_group_destroys_its_unlisted_members_with_one_attempt_each() {
         assert_eq!(calls(&world, CallKind::Destroy).len(), 2, "{fate:?}");
         assert_eq!(world.see(|table| table.living().count()), left, "{fate:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_slow_listing_does_not_delay_healing() {
+    let (world, manager) = at_rest(2).await;
+    pass(60).await;
+    let (lost, listings) = (holder(&manager, 0), calls(&world, CallKind::List).len());
+    world.next_end(CallKind::List, [Fate::Late(Duration::from_secs(10))]);
+    world.until("the slow listing begins", |table| table.calls(CallKind::List).count() > listings).await;
+    world.kill(&slot(0));
+    pass(40).await;
+    assert_ne!(holder(&manager, 0), lost);
 }
