@@ -107,7 +107,7 @@ impl IngressController {
         for (name, result) in results {
             match result {
                 Ok(steps) => {
-                    status.items.extend(steps.items);
+                    status.items.extend(steps.items.into_iter().map(Into::into));
                     status.traffic.unserved.extend(steps.unserved);
                     not_serving.extend(steps.not_serving);
                     unconfirmed.extend(steps.unconfirmed);
@@ -117,7 +117,7 @@ impl IngressController {
                     self.carrying.insert(name.clone(), steps.carrying);
                 }
                 Err(why) => {
-                    status.items.push(Progress::Stalled.of(name.as_str(), why));
+                    status.items.push(Progress::Stalled.of(name.as_str(), why).into());
                     let members = wanted.balancers.get(name).into_iter().flat_map(|it| it.members());
                     // After one lost reply, a backend may still be draining.
                     let since = self.failing_since.entry(name.clone()).or_insert_with(Instant::now);

@@ -9,6 +9,7 @@ mod preview;
 mod record;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -52,7 +53,7 @@ impl ResourceController {
         (plan, groups)
     }
 
-    async fn full_pass<W: World>(&mut self, context: &mut Context<W>) -> Result<Vec<Item>, String> {
+    async fn full_pass<W: World>(&mut self, context: &mut Context<W>) -> Result<Vec<Arc<Item>>, String> {
         let records = Record::all(&context.object);
         let (mut plan, groups) = self.plan(context, &self.spec, &records);
         context.write(std::mem::take(&mut plan.changes)).await?;
@@ -60,18 +61,19 @@ impl ResourceController {
         let creation =
             self.spec.0.iter().flat_map(|(name, it)| it.depends.iter().map(move |used| (used, name)));
         let deletion = records.iter().flat_map(|(name, it)| it.depends.iter().map(move |used| (name, used)));
+        let items = Vec::from_iter(plan.items.into_iter().map(Arc::new));
         self.frontier = plan.unfinished.filter(|it| it.len() > 1).map(|it| match context.object.deleting {
-            true => Frontier::new(it, deletion, &plan.items),
-            false => Frontier::new(it, creation, &plan.items),
+            true => Frontier::new(it, deletion, &items),
+            false => Frontier::new(it, creation, &items),
         });
-        Ok(plan.items)
+        Ok(items)
     }
 
     /// `None` if a full pass is needed.
     async fn frontier_pass<W: World>(
         &mut self,
         context: &mut Context<W>,
-    ) -> Result<Option<Vec<Item>>, String> {
+    ) -> Result<Option<Vec<Arc<Item>>>, String> {
         let Some(mut frontier) = self.frontier.take().filter(Frontier::is_usable) else { return Ok(None) };
         let wanted = frontier.active.iter().filter_map(|it| Some((it.clone(), self.spec.0.get(it)?.clone())));
         let records = Record::named(&context.object, frontier.active.iter());
@@ -102,9 +104,7 @@ impl<W: World> Controller<W> for ResourceController {
             Some(items) => items,
             None => self.full_pass(context).await?,
         };
-        Ok(Status::new(
-            counted(if context.object.deleting { 0 } else { self.spec.0.len() }, "resource"),
-            items,
-        ))
+        let totals = counted(if context.object.deleting { 0 } else { self.spec.0.len() }, "resource");
+        Ok(Status { totals, items, ..Status::default() })
     }
 }

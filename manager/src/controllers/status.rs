@@ -74,14 +74,15 @@ pub(crate) struct Item {
 pub(crate) struct Status {
     /// The summary while all items have converged.
     pub(crate) totals: String,
-    pub(crate) items: Vec<Item>,
+    /// Shared, so that a pass that changes one of many items does not copy the others.
+    pub(crate) items: Vec<Arc<Item>>,
     /// Empty unless the object is an ingress.
     pub(super) traffic: Traffic,
 }
 
 impl Status {
     pub(super) fn new(totals: String, items: Vec<Item>) -> Self {
-        Self { totals, items, traffic: Traffic::default() }
+        Self { totals, items: items.into_iter().map(Arc::new).collect(), traffic: Traffic::default() }
     }
 
     /// That of the worst item.

@@ -75,11 +75,17 @@ impl<W: World> Reconciler<W> {
             }
         };
         let confirmed_for = if is_one_of_many { CONFIRMED_FOR_MANY } else { CONFIRMED_FOR };
+        // Every changing group causes listings, and every listing wakes every group. This pause keeps the total work linear.
+        let pause = Duration::from_millis(if is_one_of_many {
+            TICK.0.min(self.observed.bounds.groups as u64)
+        } else {
+            0
+        });
         let at_rest = |plugin| self.observed.views.get(plugin).filter(|_| rests).cloned();
         let listings_seen: Vec<_> = self
             .listings
             .iter()
-            .map(|(plugin, it)| Box::pin(next(it.clone(), group, at_rest(plugin), confirmed_for)))
+            .map(|(plugin, it)| Box::pin(next(it.clone(), group, at_rest(plugin), confirmed_for, pause)))
             .collect();
         let looked = async {
             if listings_seen.is_empty() {
@@ -137,27 +143,35 @@ impl<W: World> Reconciler<W> {
     }
 }
 
-/// Waits for the next listing, but for those that confirm the view of a group at rest; for ever when there will be none.
+/// Waits for the next listing that does not just confirm the view of an idle group, or for ever if there will be none.
+///
+/// While listings follow each other quickly, they are read at most once in `pause`.
 async fn next(
     mut listing: watch::Receiver<Latest>,
     group: &GroupState,
     at_rest: Option<Arc<View>>,
     confirmed_for: Millis,
+    pause: Duration,
 ) {
+    let mut read_at = tokio::time::Instant::now();
     while listing.changed().await.is_ok() {
-        let latest = listing.borrow_and_update();
-        let (Some(view), Latest { listing: Some(listing), trouble: None, interrupted }) =
-            (&at_rest, &*latest)
-        else {
-            return;
-        };
-        let is_interrupted = interrupted.keys().any(|id| view.seen.contains_key(id));
-        if is_interrupted
-            || listing.taken_at.since(view.taken_at) >= confirmed_for
-            || !view.is_confirmed_by(listing, group)
+        if !at_rest
+            .as_ref()
+            .is_some_and(|view| confirms(&listing.borrow_and_update(), view, group, confirmed_for))
         {
             return;
         }
+        if read_at.elapsed() < pause {
+            tokio::time::sleep(pause).await;
+        }
+        read_at = tokio::time::Instant::now();
     }
     std::future::pending().await
+}
+
+fn confirms(latest: &Latest, view: &View, group: &GroupState, confirmed_for: Millis) -> bool {
+    let Latest { listing: Some(listing), trouble: None, interrupted } = latest else { return false };
+    !interrupted.keys().any(|id| view.seen.contains_key(id))
+        && listing.taken_at.since(view.taken_at) < confirmed_for
+        && view.is_confirmed_by(listing, group)
 }

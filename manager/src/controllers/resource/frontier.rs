@@ -4,6 +4,7 @@
 //! two full passes only these resources are planned.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -17,7 +18,7 @@ pub(super) struct Frontier {
     pub(super) active: BTreeSet<String>,
     pub(super) expires: Instant,
     /// The latest status of every resource.
-    pub(super) items: BTreeMap<String, Item>,
+    pub(super) items: BTreeMap<String, Arc<Item>>,
     /// For how many others each waiting resource waits.
     awaited: BTreeMap<String, usize>,
     followers: BTreeMap<String, Vec<String>>,
@@ -28,7 +29,7 @@ impl Frontier {
     pub(super) fn new<'a>(
         unfinished: BTreeSet<String>,
         order: impl Iterator<Item = (&'a String, &'a String)>,
-        items: &[Item],
+        items: &[Arc<Item>],
     ) -> Self {
         let (mut awaited, mut followers) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
         for (first, second) in order.filter(|it| unfinished.contains(it.0) && unfinished.contains(it.1)) {
@@ -64,7 +65,7 @@ impl Frontier {
                 }
             }
         }
-        self.items.extend(items.into_iter().map(|it| (it.name.clone(), it)));
+        self.items.extend(items.into_iter().map(|it| (it.name.clone(), Arc::new(it))));
         has_advanced
     }
 }
