@@ -82,7 +82,7 @@ pub(crate) use mux::{Mux, in_the_api};
 const WAITING: usize = 2048;
 /// How long a proposal waits for a majority before the call fails.
 const PATIENCE: Duration = Duration::from_secs(10);
-const READ_RETRY_INTERVAL: Duration = Duration::from_millis(20);
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Each `why`, `doctor` or inventory occupies a thread. Further calls wait.
 const MAX_CONCURRENT_DIAGNOSES: usize = 16;
@@ -217,7 +217,8 @@ impl Service {
         };
         let at = self.clock.now();
         let command = Command { id, by: by.clone(), at, change };
-        let proposed = tokio::time::timeout(PATIENCE, self.replica.propose(&command, None)).await;
+        let proposed =
+            tokio::time::timeout(PATIENCE, self.while_leading(|| self.replica.propose(&command, None))).await;
         match proposed {
             Ok(Ok(Answer::Refused(refusal))) => Err(refused(&refusal)),
             Ok(Ok(answer)) => Ok(answer),
@@ -249,20 +250,33 @@ impl Service {
         Ok(answer)
     }
 
-    /// The state after everything that was committed before the call.
-    async fn read(&self) -> Result<Published, Error> {
-        let read = async {
+    /// Repeats a read or a write that failed in a short lapse of the lease, which followers cause while they store a large entry. A
+    /// leader that no majority has answered for two seconds returns the error, so that the client tries another manager.
+    async fn while_leading<T, F: Future<Output = Result<T, raft::Error>>>(
+        &self,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, raft::Error> {
+        loop {
+            let error = match attempt().await {
+                Err(it @ (raft::Error::NotLeader { leader: None } | raft::Error::Unavailable(_))) => it,
+                result => return result,
+            };
             loop {
-                match self.replica.read().await {
-                    // Followers that are busy with a large entry can miss one round of confirmations.
-                    Err(raft::Error::Unavailable(_)) if self.forward.surely_leads() => {
-                        tokio::time::sleep(READ_RETRY_INTERVAL).await
-                    }
-                    result => return result,
+                let metrics = self.replica.metrics();
+                if metrics.reached * 2 <= metrics.voters && !self.forward.surely_leads() {
+                    return Err(error);
+                }
+                tokio::time::sleep(LEASE_POLL_INTERVAL).await;
+                if self.forward.surely_leads() {
+                    break;
                 }
             }
-        };
-        match tokio::time::timeout(PATIENCE, read).await {
+        }
+    }
+
+    /// The state after everything that was committed before the call.
+    async fn read(&self) -> Result<Published, Error> {
+        match tokio::time::timeout(PATIENCE, self.while_leading(|| self.replica.read())).await {
             Ok(Ok(published)) => Ok(published),
             Ok(Err(error)) => Err(unavailable(&error)),
             Err(_) => Err(Error::new(Code::Unavailable, "could not reach a majority of the managers")),
