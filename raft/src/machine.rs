@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use model::event::Event;
 use model::state::Applied;
-use model::{LogIndex, State, Term};
+use model::{Change, LogIndex, State, Term};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::{broadcast, watch};
@@ -138,7 +138,11 @@ impl Machine {
     /// Applying a large entry can take seconds, during which this thread must go on sending and acknowledging heartbeats.
     async fn apply_command(&mut self, log: model::LogId, encoded: Encoded) -> io::Result<Applied> {
         if encoded.0.len() <= MAX_INLINE_ENTRY {
-            return Ok(self.state.apply(log, &codec::decode_command(&encoded)?));
+            let command = codec::decode_command(&encoded)?;
+            // A rename rewrites stored specs, however small its own entry is.
+            if !matches!(&command.change, Change::DeclareObjects { renames, .. } if !renames.is_empty()) {
+                return Ok(self.state.apply(log, &command));
+            }
         }
         let mut state = self.state.clone();
         let apply = move || Ok((state.apply(log, &codec::decode_command(&encoded)?), state));

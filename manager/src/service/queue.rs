@@ -2,8 +2,11 @@
 //!
 //! A request with a large body takes a turn before the body is read. Any other takes one when its handler finds that it is expensive.
 //! A turn lasts until the reply has been sent, because the reply can be the largest part.
+//!
+//! A request with a turn runs on a thread of its own. It computes for seconds without yielding, which would stop the controllers.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -12,8 +15,10 @@ use api::{Code, Error};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
+use model::GroupState;
 use prost::encoding::decode_varint;
-use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::runtime::Handle;
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
 use tonic::body::Body;
@@ -60,6 +65,31 @@ impl Turn {
         TURN.try_with(Self::clone).ok()
     }
 
+    /// Runs a request, and moves it off the runtime's threads when it takes this turn. Returns `None` if the runtime is stopping.
+    pub(super) async fn run<T: Send + 'static>(
+        self,
+        request: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        let mut request = Box::pin(TURN.scope(self.clone(), request));
+        let cheap = poll_fn(|cx| match self.permit.initialized() {
+            true => Poll::Ready(None),
+            false => request.as_mut().poll(cx).map(Some),
+        });
+        if let Some(reply) = cheap.await {
+            return Some(reply);
+        }
+        let (_awaited, cancelled) = oneshot::channel::<()>();
+        let rest = async move {
+            tokio::select! {
+                biased;
+                _ = cancelled => None,
+                reply = request => Some(reply),
+            }
+        };
+        let ended = tokio::task::spawn_blocking(|| Handle::current().block_on(rest)).await;
+        ended.unwrap_or_else(|it| std::panic::resume_unwind(it.try_into_panic().ok()?))
+    }
+
     /// Keeps the turn until the body and its bytes are dropped, unless the client reads too slowly.
     fn keep_for(self, body: Body) -> Body {
         if !self.permit.initialized() {
@@ -99,7 +129,7 @@ impl Queue {
         Queued { service, queue: self.clone() }
     }
 
-    fn turn(&self) -> Turn {
+    pub(super) fn turn(&self) -> Turn {
         Turn { queue: self.clone(), permit: Arc::default() }
     }
 
@@ -122,15 +152,23 @@ impl Queue {
 
 /// Waits until the current request has its turn, if it is expensive. The leader's own work needs none.
 pub(super) async fn take_turn_if(is_expensive: bool) -> Result<(), Error> {
-    match Turn::current() {
-        Some(turn) if is_expensive => turn.permit.get_or_try_init(|| turn.queue.enter()).await.map(drop),
-        _ => Ok(()),
+    if let Some(turn) = Turn::current().filter(|it| is_expensive && !it.permit.initialized()) {
+        turn.permit.get_or_try_init(|| turn.queue.enter()).await?;
+        // `Turn::run` continues on another thread.
+        tokio::task::yield_now().await;
     }
+    Ok(())
 }
 
 /// [`take_turn_if`] for a request about this many members or other items.
 pub(super) async fn take_turn_for(members: usize) -> Result<(), Error> {
     take_turn_if(members > MANY_MEMBERS).await
+}
+
+/// Whether it is expensive to parse or hash the stored revisions of these groups.
+pub(super) fn have_large_specs<'a>(groups: impl IntoIterator<Item = &'a Arc<GroupState>>) -> bool {
+    let revisions = groups.into_iter().flat_map(|it| it.revisions.values());
+    revisions.map(|it| crate::budget::size(&it.spec)).sum::<usize>() > SMALL_REQUEST
 }
 
 fn too_large(limit: String) -> Status {
@@ -221,7 +259,7 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let ((parts, body), mut service) = (request.into_parts(), self.service.clone());
         let turn = parts.extensions.get().cloned().unwrap_or_else(|| self.queue.turn());
-        Box::pin(TURN.scope(turn.clone(), async move {
+        let reply = turn.clone().run(async move {
             match read(body).await {
                 Ok(body) => Ok(service
                     .call(http::Request::from_parts(parts, body))
@@ -229,7 +267,9 @@ where
                     .map(|it| turn.keep_for(it))),
                 Err(status) => Ok(status.into_http()),
             }
-        }))
+        });
+        let stopping = || Ok(Status::unavailable("the manager is stopping").into_http());
+        Box::pin(async move { reply.await.unwrap_or_else(stopping) })
     }
 }
 
@@ -251,6 +291,18 @@ mod tests {
         let results = futures_util::future::join_all((0..30).map(|_| request())).await;
         assert_eq!(results.iter().flatten().count(), 2 * MAX_RUNNING);
         assert!(results.into_iter().filter_map(Result::err).all(|it| it.code == Code::Busy));
+    }
+
+    #[tokio::test]
+    async fn only_an_expensive_request_leaves_the_thread_of_the_controllers() {
+        for is_expensive in [false, true] {
+            let request = async move {
+                take_turn_if(is_expensive).await.expect("the queue is empty");
+                std::thread::current().id()
+            };
+            let thread = Queue::new().turn().run(request).await.expect("a reply");
+            assert_eq!(thread != std::thread::current().id(), is_expensive);
+        }
     }
 
     #[tokio::test]

@@ -97,6 +97,7 @@ impl Rollouts for Service {
         let request = request.into_inner();
         let state = self.read().await?.state;
         let group = state.group(&request.group.as_str().into()).ok_or_else(|| no_group(&request.group))?;
+        super::queue::take_turn_if(super::queue::have_large_specs([group])).await?;
         let revisions = match request.revision {
             None => group.revisions.iter().map(|(at, it)| accepted(group, *at, it)).collect(),
             Some(revision) => {

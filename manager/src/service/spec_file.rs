@@ -100,6 +100,7 @@ impl SpecFiles for Service {
     async fn diff(&self, request: Request<pb::DiffRequest>) -> Answered<pb::SpecDiff> {
         let (request, state) = (request.into_inner(), self.read().await?.state);
         let group = state.group(&GroupId::new(&request.group)).ok_or_else(|| no_group(&request.group))?;
+        super::queue::take_turn_if(super::queue::have_large_specs([group])).await?;
         let to = request.to.unwrap_or(group.revision.0);
         let from = request.from.or_else(|| group.revisions.keys().map(|it| it.0).filter(|it| *it < to).max());
         let document = |revision| {

@@ -9,6 +9,7 @@ use model::command::Declaration;
 use model::objects::reference;
 use model::problem::MAX_PROBLEMS;
 use model::{Actor, GroupSpec, GroupState, PluginName, Problem, Revision, Spec, State};
+use serde_json::Value;
 
 use crate::observability::telemetry;
 use crate::service::Service;
@@ -16,6 +17,8 @@ use crate::world::Rejection;
 
 /// Each validation under way takes a connection to its plugins, and thousands at a time cost more than linear processor time.
 pub(crate) const MAX_CONCURRENT_VALIDATIONS: usize = 128;
+/// Every manager hashes a spec as indented text, and applies no other change meanwhile. Any one spec file stays below this limit.
+const MAX_TOTAL_DEPTH: usize = 64_000_000;
 
 impl Service {
     /// Validates the specs with their plugins: for each, why it waits for a missing plugin, if that is
@@ -182,10 +185,17 @@ impl Service {
 
     /// The commits of a request, checked without their plugins.
     fn declarations(state: &State, asked: Vec<pb::CommitItem>) -> Result<Vec<Declaration>, Error> {
-        let (mut items, mut names) = (Vec::new(), BTreeSet::new());
+        let (mut items, mut names, mut depth) = (Vec::new(), BTreeSet::new(), 0);
         for item in asked {
             let spec = api::spec_from(item.spec)?;
-            check_readable(&spec)?;
+            depth += check_readable(&spec)?;
+            if depth > MAX_TOTAL_DEPTH {
+                let what = format!(
+                    "the groups exceed the limit of {MAX_TOTAL_DEPTH} levels of nesting, added up over all values"
+                );
+                return Err(Error::new(Code::Invalid, what)
+                    .remedy("apply fewer groups at a time; nothing was changed"));
+            }
             let stored = state.group(&spec.id);
             let spec = spec.committed_over(stored.map(|group| &*group.spec));
             if !names.insert(spec.id.clone()) {
@@ -222,9 +232,10 @@ impl Service {
 }
 
 /// The configuration hash would ignore properties that cannot be parsed, so no change to them would be rolled out.
-fn check_readable(spec: &GroupSpec) -> Result<(), Error> {
-    [&spec.template.instance, &spec.template.flavor].into_iter().try_for_each(|part| {
-        serde_json::from_str::<serde_json::Value>(part.properties.as_json()).map(drop).map_err(|why| {
+/// Returns the [`total_depth`] of the properties.
+pub(super) fn check_readable(spec: &GroupSpec) -> Result<usize, Error> {
+    [&spec.template.instance, &spec.template.flavor].into_iter().try_fold(0, |sum, part| {
+        serde_json::from_str(part.properties.as_json()).map(|it| sum + total_depth(&it, 0)).map_err(|why| {
             Error::new(
                 Code::Invalid,
                 format!("group `{}`: the properties for `{}` cannot be read", spec.id, part.plugin),
@@ -233,6 +244,17 @@ fn check_readable(spec: &GroupSpec) -> Result<(), Error> {
             .remedy("nest at most 127 levels, and quote very large numbers; nothing was changed")
         })
     })
+}
+
+/// The sum of the nesting depths of all values.
+fn total_depth(value: &Value, depth: usize) -> usize {
+    let of_child = |it| total_depth(it, depth + 1);
+    let children = match value {
+        Value::Array(items) => items.iter().map(of_child).sum(),
+        Value::Object(fields) => fields.values().map(of_child).sum(),
+        _ => 0,
+    };
+    depth + children
 }
 
 /// Checks a spec's `Updating` against its members.
@@ -257,4 +279,22 @@ fn check_rules(spec: &GroupSpec, stored: Option<&GroupState>) -> Result<(), Erro
         .remedy("set Updating.MaxUnavailable to at least 1; nothing was changed"));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_with_too_many_deep_values_is_refused() {
+        let json = format!(r#"{{"a":{}{}0{}}}"#, "[".repeat(110), "0,".repeat(250_000), "]".repeat(110));
+        let item = |n: u32| {
+            let mut spec = crate::alone::group(&format!("g{n}"), 0, "v1");
+            spec.template.instance.properties = model::Opaque::from_json(json.as_str());
+            pb::CommitItem { spec: Some(api::spec(&spec, Revision(0))), if_revision: None }
+        };
+        let check = |count| Service::declarations(&State::default(), (0..count).map(item).collect());
+        assert!(check(2).is_ok());
+        assert!(check(3).is_err_and(|it| it.what.contains("levels of nesting")));
+    }
 }

@@ -15,8 +15,8 @@ use super::imports::Importer;
 use super::set::{ChangeSet, Checked};
 use super::{documents, prune, renames, saved};
 use crate::budget;
-use crate::service::Service;
 use crate::service::answers::{is_done, refused};
+use crate::service::{Service, queue};
 
 impl Service {
     /// Unless it `asks_plugins`, the specs reach no plugin. Plugins evaluate what they validate, which a viewer must not cause.
@@ -27,6 +27,7 @@ impl Service {
     ) -> Result<pb::ObjectsPlan, Error> {
         let (before, written) =
             (self.read().await?, set.commit.items.iter().map(|it| it.spec.clone()).collect());
+        queue::take_turn_if(reads_large_specs(&before.state, &set)).await?;
         let checked = self.check_changes(&before, set, asks_plugins).await?;
         let fields = documents::changed_fields(&checked.stored, &checked).await?;
         let warnings = self.script_warnings(&checked).await;
@@ -51,6 +52,7 @@ impl Service {
         let is_plain =
             set.objects.is_empty() && !set.prunes && set.if_plan.is_none() && set.takeovers.is_empty();
         let before = if is_plain { self.replica.published() } else { self.read().await? };
+        queue::take_turn_if(reads_large_specs(&before.state, &set)).await?;
         if !is_plain && is_done(&before.state, id)? {
             set.drop_conditions();
         }
@@ -58,7 +60,7 @@ impl Service {
             (set.if_plan.take(), set.if_pruned.take(), set.allows_data_loss);
         let if_version = set.if_version.take();
         if let Some(plan) = &if_plan {
-            let renamed = with_renames(&before, &renames::select(&before.state, &set)?.0)?;
+            let renamed = with_renames(&before, &renames::select(&before.state, &set)?.0).await?;
             self.check_basis(&renamed, plan)?;
         }
         let mut checked = self.check_changes(&before, set, true).await?;
@@ -92,7 +94,7 @@ impl Service {
         asks_plugins: bool,
     ) -> Result<Checked, Error> {
         let (renames, warnings) = renames::select(&before.state, &set)?;
-        let stored = with_renames(before, &renames)?;
+        let stored = with_renames(before, &renames).await?;
         let (state, allow_missing) = (&*stored, set.commit.allow_missing_plugins);
         let keys = prune::select(state, &set);
         let (mut groups, waits) = self.check_groups(state, set.commit, asks_plugins).await?;
@@ -181,10 +183,20 @@ impl Service {
     }
 }
 
-fn with_renames(before: &Published, renames: &Renames) -> Result<Arc<State>, Error> {
+/// A small request is expensive if it concerns large stored specs. A prune can concern those of any group.
+fn reads_large_specs(state: &State, set: &ChangeSet) -> bool {
+    if set.prunes {
+        return queue::have_large_specs(state.groups.values());
+    }
+    queue::have_large_specs(set.keys().iter().filter_map(|it| state.group(&it.as_group()?)))
+}
+
+async fn with_renames(before: &Published, renames: &Renames) -> Result<Arc<State>, Error> {
     if renames.is_empty() {
         return Ok(before.state.clone());
     }
+    queue::take_turn_if(queue::have_large_specs(before.state.groups.values())).await?;
+    renames::check_size(&before.state, renames)?;
     before.state.renamed(before.index, renames).map(Arc::new).map_err(|it| refused(&it))
 }
 

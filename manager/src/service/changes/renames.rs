@@ -10,10 +10,14 @@ use model::objects::{self, Target};
 use model::problem::excerpt;
 use model::{State, Wait};
 
+use super::groups::check_readable;
 use super::set::ChangeSet;
 use crate::controllers::Assessment;
 use crate::service::Service;
 use crate::world::World;
+
+/// Every manager hashes each rewritten spec several times, and applies no other change meanwhile.
+const MAX_REWRITTEN_DEPTH: usize = 4_000_000;
 
 fn invalid(what: String) -> Error {
     Error::new(Code::Invalid, excerpt(&what)).remedy("fix the specs; nothing was changed")
@@ -86,6 +90,23 @@ pub(super) fn select(state: &State, set: &ChangeSet) -> Result<(Renames, Vec<Str
         ));
     }
     Ok((renames, warnings))
+}
+
+/// Limits the stored revisions of groups in which the renames change a reference.
+pub(super) fn check_size(state: &State, renames: &Renames) -> Result<(), Error> {
+    let (specs, mut depth) =
+        (state.groups.values().flat_map(|it| it.revisions.values()).map(|it| &it.spec), 0);
+    for spec in specs.filter(|it| renames.template(&it.template) != it.template) {
+        depth += check_readable(spec).unwrap_or_default();
+        if depth > MAX_REWRITTEN_DEPTH {
+            let what = format!(
+                "the specs that use the old names exceed the limit of {MAX_REWRITTEN_DEPTH} levels of nesting, added up over all values"
+            );
+            return Err(Error::new(Code::Invalid, what)
+                .remedy("rename fewer resources at a time, or keep the names; nothing was changed"));
+        }
+    }
+    Ok(())
 }
 
 impl Service {
