@@ -9,10 +9,12 @@ import re
 import sys
 import time
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
 from pathlib import Path
 
-from lab import Cluster, group, until
+import requests
+from lab import Cluster, free_address, group, until
 
 CLIENTS, CAP_MIB, MEMBERS = 12, 1024, 100_000
 LOOP = "{{ range until 300 }}{{ range until 300 }}{{ end }}{{ end }}"
@@ -27,8 +29,11 @@ class Load:
     def __init__(self, cluster):
         self.cluster = cluster
         self.clients = [cluster.client(token=cluster.token("admin", "--name", f"u{n}")["token"]) for n in range(CLIENTS)]
-        self.managers = [Path(f"/proc/{cluster.processes[it].pid}") for it in cluster.addresses]
         cluster.apply(group("canary", 1, Instance={"Plugin": "simulator/net"}))
+
+    @property
+    def managers(self):
+        return [Path(f"/proc/{self.cluster.processes[it].pid}") for it in self.cluster.addresses]
 
     def mib(self, field):
         return [int(re.search(rf"{field}:\s*(\d+)", (it / "status").read_text())[1]) / 1024 for it in self.managers]
@@ -40,6 +45,15 @@ class Load:
     def canary(self):
         return self.cluster.json("group", "describe", "canary")["slots"][0].get("instance")
 
+    def seconds_to_heal(self, calls):
+        """Loses a member when the calls are well under way."""
+        lost = until("there is a member", self.canary)
+        wait(calls, timeout=2)
+        self.cluster.run("instance", "destroy", "simulator/net", lost, "--yes")
+        began = time.monotonic()
+        until("the lost member is replaced", lambda: self.canary() not in (lost, None, ""), pause=0.3)
+        return time.monotonic() - began
+
     def send(self, what, method, **body):
         def call(client):
             with client.post(f"/v1/rpc/{method}", data=data, headers={"Content-Type": "application/json"}, stream=True) as reply:
@@ -50,18 +64,22 @@ class Load:
                         break
                 return "200"
 
-        data, term, lost = compact(body), self.cluster.json("status")["term"], self.canary()
+        data = compact(body)
+        self.measure(f"{method}: {what}", call)
+
+    def measure(self, what, call):
+        term = self.cluster.json("status")["term"]
         self.reset_peaks()
-        self.cluster.run("instance", "destroy", "simulator/net", lost, "--yes")
         began = time.monotonic()
-        with ThreadPoolExecutor(CLIENTS) as pool:
-            replies = Counter(pool.map(call, self.clients))
-        seconds = time.monotonic() - began
-        until("the lost member is replaced", lambda: self.canary() not in (lost, None, ""), pause=0.3)
+        with ThreadPoolExecutor(CLIENTS + 1) as pool:
+            calls = [pool.submit(call, it) for it in self.clients]
+            healing = pool.submit(self.seconds_to_heal, calls)
+            replies = Counter(it.result() for it in calls)
+            seconds = time.monotonic() - began
         peak, elections = max(self.mib("VmHWM")), self.cluster.json("status")["term"] - term
         if peak > CAP_MIB or elections or any(it.startswith("5") for it in replies):
-            failed.append(f"{method}: {what}")
-        print(f"| {method}: {what} | {peak:.0f} | {elections} | {seconds:.1f} | {dict(replies)} |", flush=True)
+            failed.append(what)
+        print(f"| {what} | {peak:.0f} | {elections} | {seconds:.1f} | {healing.result():.1f} | {dict(replies)} |", flush=True)
 
 
 def groups(count, properties, size=0):
@@ -97,14 +115,52 @@ def plans(load):
 
 
 def specs(load):
-    for what, shape in [("a long key", {"key": "k" * 250_000}), ("deep values", {"depth": 110})]:
-        load.send(f"14 MiB with {what}", "Groups.Commit", items=groups(28, wide(0, **shape)))
-        load.send(f"every value differs, with {what}", "Groups.Plan", items=groups(28, wide(1, **shape)))
+    load.send("14 MiB with 110 levels", "Groups.Commit", items=groups(28, wide(0, depth=110)))
+    for what, count, shape in [
+        ("14 MiB with a long key", 28, {"key": "k" * 250_000}),
+        ("14 MiB with 7 levels", 28, {"depth": 7}),
+        ("1 MiB with 110 levels", 2, {"depth": 110}),
+    ]:
+        load.send(what, "Groups.Commit", items=groups(count, wide(0, **shape)))
+        load.send(f"every value differs, in {what}", "Groups.Plan", items=groups(count, wide(1, **shape)))
     load.send("small specs over large ones", "SpecFiles.Plan", text="\n---\n".join(group(f"g{n}", 0) for n in range(28)))
     load.send("a deep spec", "SpecFiles.Get", name="group/g0")
     for method in ("SpecFiles.Diff", "Rollouts.History", "Groups.Inspect"):
         load.send("a deep spec", method, group="g0")
     load.send("large specs", "Cluster.Backup")
+
+
+def renames(load):
+    def resource(**metadata):
+        return compact({"kind": "resource", "metadata": metadata, "properties": {"a": {"plugin": "simulator/disk"}}})
+
+    for name, count, depth in [("flat", 7, 0), ("deep", 28, 110)]:
+        load.cluster.apply(resource(name=name))
+        for it in groups(count, wide(0, depth=depth) | {"disk": f"@depend('{name}/a/ID')@"}):
+            load.clients[0].ok("POST", "/v1/rpc/Groups.Commit", json={"items": [it]})
+        text = "\n---\n".join([resource(name=f"new-{name}", renamedFrom=name), *(group(f"g{n}", 0) for n in range(count))])
+        for method in ("SpecFiles.Plan", "SpecFiles.Apply"):
+            load.send(f"a rename in {count} {name} specs", method, text=text)
+
+
+def terraform(load):
+    cluster = load.cluster
+    for name in cluster.addresses:
+        address = free_address(f"127.0.0.{name[1:]}")
+        cluster.kill(name)
+        cluster.options = ("--mux", address)
+        cluster.start_manager(name)
+
+    def call(method, data=None):
+        with requests.Session() as session, suppress(requests.ConnectionError):
+            session.trust_env = False
+            return str(session.request(method, f"http://{address}/state/a", data=data, timeout=60).status_code)
+        return "503 no connection"
+
+    until("the backend answers", lambda: call("GET") == "404")
+    state = compact({"a": [n % 1000 for n in range(4_000_000)]})
+    load.measure("Terraform's backend: writing 15 MiB", lambda _: call("POST", state))
+    load.measure("Terraform's backend: reading 15 MiB", lambda _: call("GET"))
 
 
 def kinds(load):
@@ -157,13 +213,13 @@ def logs(load):
     before = load.mib("VmRSS")
     size = len(load.clients[0].ok("GET", "/v1/groups/web/members/0/logs")["text"])
     growth = max(peak - it for peak, it in zip(load.mib("VmHWM"), before, strict=True))
-    print(f"| one reader of {size >> 10} KiB of log, with 100 secrets | +{growth:.1f} | | | |")
+    print(f"| one reader of {size >> 10} KiB of log, with 100 secrets | +{growth:.1f} | | | | |")
     load.send("100 secrets", "Members.Logs", member="web/0")
 
 
 if __name__ == "__main__":
-    parts = {it.__name__: it for it in (plans, specs, kinds, members, variables, logs)}
-    print("| request | peak MiB | elections | seconds | replies |\n|---|---|---|---|---|")
+    parts = {it.__name__: it for it in (plans, specs, renames, kinds, members, variables, terraform, logs)}
+    print("| request | peak MiB | elections | seconds | seconds to heal | replies |\n|---|---|---|---|---|---|")
     for name in sys.argv[1:] or parts:
         with Cluster() as started:
             parts[name](Load(started))
