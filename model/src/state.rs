@@ -6,7 +6,9 @@
 mod access;
 mod admission;
 mod answers;
+mod breaker;
 mod context;
+mod creation_rate;
 mod data;
 mod deletion;
 mod destroyed;

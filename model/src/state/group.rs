@@ -10,16 +10,14 @@ use crate::command::Actor;
 use crate::failpoints::{Protection, is_left_out};
 use crate::group::bounds::Bounds;
 use crate::group::intent::{Intent, Task};
-use crate::group::remediation::{Breaker, Care};
+use crate::group::remediation::Care;
 use crate::group::rollout::{Cause, Phase, Rollout};
 use crate::group::spec::{Allocation, Disruption, GroupSpec, Template, Windows};
 use crate::group::took::Took;
 use crate::ids::{Generation, InstanceId, InstanceRef, IntentId, LogIndex, PluginName, Revision, Slot};
-use crate::limits::{
-    HEAVIEST_HISTORY, MOST_REPEATED, MOST_REVISIONS, RATE_BASE, RATE_PER_MEMBER, RATE_WINDOW,
-};
+use crate::limits::{HEAVIEST_HISTORY, MOST_REPEATED, MOST_REVISIONS};
 use crate::state::{Member, Occupied, Roster, Verdict};
-use crate::time::{Millis, Timestamp};
+use crate::time::Timestamp;
 
 /// A group: its spec, the progress of its rollout, its slots with their instances, and its open intents.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -502,40 +500,6 @@ impl GroupState {
         may
     }
 
-    /// Why no member is restarted or replaced for its health now; none when members may be.
-    pub fn breaker(&self, bounds: &Bounds) -> Option<Breaker> {
-        self.tripped_by(self.roster.unhealthy(), bounds).or_else(|| {
-            (self.roster.unhealthy() > 0 && bounds.probes_fail && self.has_breaker(bounds))
-                .then(|| Breaker::ProbesFail { flavor: self.template().template.flavor.plugin.clone() })
-        })
-    }
-
-    /// The same when somebody is about to be restarted or replaced: whoever boots serves as little as whoever is ill.
-    pub fn breaker_now(&self, bounds: &Bounds) -> Option<Breaker> {
-        self.tripped_by(self.desired().saturating_sub(self.roster.ready()), bounds)
-            .or_else(|| self.breaker(bounds))
-    }
-
-    /// Whether the breaker would open if this many ready members turned out to be unhealthy.
-    pub(crate) fn would_trip_with(&self, suspects: usize, bounds: &Bounds) -> bool {
-        self.tripped_by(self.desired().saturating_sub(self.roster.ready()) + suspects, bounds).is_some()
-    }
-
-    fn has_breaker(&self, bounds: &Bounds) -> bool {
-        (bounds.level < 3 || self.spec.healing.has_breaker()) && !is_left_out(Protection::Breaker)
-    }
-
-    fn tripped_by(&self, unhealthy: usize, bounds: &Bounds) -> Option<Breaker> {
-        // Of whoever an operator leaves alone it is known that it is ill.
-        let is_out = |instance: &InstanceRef| self.occupied(instance).is_some_and(|it| !it.is_ready());
-        let ignored = self.care.marks.iter().filter(|(it, mark)| mark.is_left_alone() && is_out(it)).count();
-        let unhealthy = unhealthy.saturating_sub(ignored + self.care.unreachable as usize);
-        let most = self.spec.healing.most_ill(self.desired());
-        let nobody_is_well = unhealthy > 1 && self.roster.ready() == 0;
-        (self.has_breaker(bounds) && (unhealthy > most || nobody_is_well))
-            .then(|| Breaker::TooManyUnhealthy { unhealthy, most: most.min(unhealthy - 1) })
-    }
-
     /// Whether no rollout competes with healing: it is complete, the first of the group, or held up by protected members.
     pub fn remedies_now(&self) -> bool {
         let is_first = self.rollout.stable.is_none() && matches!(self.phase, Phase::Running { .. });
@@ -555,41 +519,6 @@ impl GroupState {
     /// The spec in a few words.
     pub fn describe_spec(&self) -> String {
         self.spec.describe()
-    }
-
-    /// The time of the rate window that one created instance uses up.
-    fn price(&self) -> Millis {
-        let most = RATE_BASE + RATE_PER_MEMBER * self.desired() as u64;
-        Millis((RATE_WINDOW.0 / most).max(1))
-    }
-
-    /// Until when the rate is used up, by a clock that may have been set back.
-    fn paid(&self, now: Timestamp) -> Timestamp {
-        self.paid_until.clamp(now, now + RATE_WINDOW)
-    }
-
-    /// How many instances may be created now by the rate limit.
-    pub fn may_make(&self, now: Timestamp) -> usize {
-        ((now + RATE_WINDOW).since(self.paid(now)).0 / self.price().0) as usize
-    }
-
-    /// When at least one instance may be created by the rate limit.
-    pub fn may_make_from(&self, now: Timestamp) -> Timestamp {
-        (self.paid(now) + self.price() - RATE_WINDOW).max(now)
-    }
-
-    /// Counts one created instance; false when the rate is used up.
-    pub(super) fn pay(&mut self, now: Timestamp) -> bool {
-        let may = self.may_make(now) > 0;
-        if may {
-            self.paid_until = self.paid(now) + self.price();
-        }
-        may
-    }
-
-    /// Lets the rate limit allow `instances` more.
-    pub(super) fn refund(&mut self, instances: u32, now: Timestamp) {
-        self.paid_until = self.paid(now) - self.price() * u64::from(instances);
     }
 
     pub(super) fn remember_repeated(&mut self, intent: IntentId, kept: Option<InstanceId>) {
