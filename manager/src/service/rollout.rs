@@ -4,6 +4,7 @@ use api::proto::rollouts_server::Rollouts;
 use api::{Code, Error, proto as pb};
 use model::bounds::Bounds;
 use model::command::{Steer, Verb};
+use model::rollout::Cause;
 use model::state::Accepted;
 use model::{Answer, Change, GroupState, ObjectKey, Revision, Timestamp};
 use tonic::{Request, Response};
@@ -183,7 +184,11 @@ pub(super) fn rollout(group: &GroupState, shown: pb::Group, now: Timestamp) -> p
         desired: shown.desired,
         updated: shown.updated,
         ready: shown.ready,
-        failed: group.rollout.failed.len() as u64,
+        failed: match group.rollout.cause {
+            // This also counts creations that failed before they became members.
+            Some(Cause::Failures(failures)) if !group.rollout.back => failures.into(),
+            _ => group.rollout.failed.len() as u64,
+        },
         failures_allowed: may.failures as u64,
         surge: may.surge as u64,
         unavailable: may.unavailable as u64,

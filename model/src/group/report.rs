@@ -86,6 +86,13 @@ pub enum Finding {
         /// What the rollout was waiting for, such as a provider's refusal.
         message: String,
     },
+    /// Creations that the provider accepted and then failed have reached `MaxFailureRatio`. Since feature level 4.
+    CreationsFailed {
+        /// Includes the new members that failed.
+        failures: u32,
+        /// The provider's latest error.
+        message: String,
+    },
     /// A member of the target template has passed the health gate, in a rollout without canaries.
     TemplateProven,
     /// All canaries are there and healthy.
@@ -182,7 +189,8 @@ impl Report {
     /// The feature level whose programs know all of this.
     pub fn level(&self) -> u32 {
         let fact = |fact: &Fact| match fact {
-            Fact::DrainingForRestart { .. } => 4,
+            Fact::DrainingForRestart { .. }
+            | Fact::Rollout { finding: Finding::CreationsFailed { .. }, .. } => 4,
             Fact::StopFirst(_)
             | Fact::Unreachable(_)
             | Fact::Rollout { finding: Finding::TemplateProven, .. } => 3,

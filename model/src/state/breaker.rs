@@ -15,7 +15,7 @@ impl GroupState {
         })
     }
 
-    /// The same when somebody is about to be restarted or replaced: whoever boots serves as little as whoever is ill.
+    /// Like [`GroupState::breaker`], right before a restart or replacement. Members that still boot count as unhealthy.
     pub fn breaker_now(&self, bounds: &Bounds) -> Option<Breaker> {
         self.tripped_by(self.desired().saturating_sub(self.roster.ready()), bounds)
             .or_else(|| self.breaker(bounds))
@@ -31,7 +31,7 @@ impl GroupState {
     }
 
     fn tripped_by(&self, unhealthy: usize, bounds: &Bounds) -> Option<Breaker> {
-        // Of whoever an operator leaves alone it is known that it is ill.
+        // An operator already knows about the members that are excluded from healing.
         let is_out = |instance: &InstanceRef| self.occupied(instance).is_some_and(|it| !it.is_ready());
         let ignored = self.care.marks.iter().filter(|(it, mark)| mark.is_left_alone() && is_out(it)).count();
         let unhealthy = unhealthy.saturating_sub(ignored + self.care.unreachable as usize);

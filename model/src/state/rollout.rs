@@ -75,6 +75,12 @@ impl GroupState {
                 self.set_detail(context, message);
                 self.fail(context, id);
             }
+            (
+                Finding::CreationsFailed { failures, message },
+                Phase::Running { .. } | Phase::Baking { .. },
+            ) => {
+                self.apply_failure_limit(context, id, *failures as usize, message);
+            }
             (Finding::TemplateProven, Phase::Running { .. }) => self.rollout.proven = true,
             (Finding::CanariesHealthy, Phase::Running { to }) if !self.rollout.promoted => {
                 self.enter(context, Phase::Baking { to }, None);
@@ -274,6 +280,12 @@ impl GroupState {
         let what = Sentence::about(what, Some(slot), Some(&instance));
         let what = if message.is_empty() { what } else { what.because(message) };
         context.emit(Some(id), Kind::RolloutMemberFailed, what);
+        self.apply_failure_limit(context, id, failed, message);
+    }
+
+    /// Takes the action in `OnFailure` if the failures have reached `MaxFailureRatio`.
+    fn apply_failure_limit(&mut self, context: &mut Context<'_>, id: &GroupId, failed: usize, message: &str) {
+        let most = self.spec.updating.disruption(&self.spec.allocation).failures;
         let cause = Cause::Failures(failed as u32);
         if failed < most || self.spec.updating.on_failure == OnFailure::Continue {
             return;

@@ -235,6 +235,7 @@ fn rollout(to: Revision, finding: &Finding) -> pb::RolloutFinding {
     let written = match finding {
         Finding::Failed { slot, generation: of, .. } => Wire::Failed(generation(slot, *of)),
         Finding::NoProgress { .. } => Wire::NoProgress(pb::Blank {}),
+        Finding::CreationsFailed { failures, .. } => Wire::CreationsFailed(*failures),
         Finding::TemplateProven => Wire::TemplateProven(pb::Blank {}),
         Finding::CanariesHealthy => Wire::CanariesHealthy(pb::Blank {}),
         Finding::CanariesProven => Wire::CanariesProven(pb::Blank {}),
@@ -242,7 +243,9 @@ fn rollout(to: Revision, finding: &Finding) -> pb::RolloutFinding {
         Finding::MoreToReplace => Wire::MoreToReplace(pb::Blank {}),
     };
     let message = match finding {
-        Finding::Failed { message, .. } | Finding::NoProgress { message } => message.clone(),
+        Finding::Failed { message, .. }
+        | Finding::NoProgress { message }
+        | Finding::CreationsFailed { message, .. } => message.clone(),
         Finding::TemplateProven
         | Finding::CanariesHealthy
         | Finding::CanariesProven
@@ -260,6 +263,7 @@ fn from_rollout(read: pb::RolloutFinding) -> Result<Fact, Corrupt> {
             Finding::Failed { slot, generation, message: read.message }
         }
         Wire::NoProgress(_) => Finding::NoProgress { message: read.message },
+        Wire::CreationsFailed(failures) => Finding::CreationsFailed { failures, message: read.message },
         Wire::TemplateProven(_) => Finding::TemplateProven,
         Wire::CanariesHealthy(_) => Finding::CanariesHealthy,
         Wire::CanariesProven(_) => Finding::CanariesProven,

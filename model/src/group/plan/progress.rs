@@ -121,11 +121,11 @@ impl<'a> Planner<'a> {
         let since =
             self.group.rollout.progressed.max(self.observed.leading_since).max(self.observed.outage_ended_at);
         let elapsed = windows.open_between(since.max(self.observed.held_at), self.now);
-        if elapsed >= deadline
-            || self.is_voter_refused()
-            || !rolls_back && self.has_too_many_failed_creations()
-        {
-            // `stop_for_failures` adds the cause when all waits are known.
+        let failures = self.failures_with_creations().filter(|_| !rolls_back);
+        // `stop_for_failures` adds the messages when all waits are known.
+        if let Some(failures) = failures.filter(|_| self.observed.bounds.level >= 4) {
+            self.plan.findings.push(Finding::CreationsFailed { failures, message: String::new() });
+        } else if elapsed >= deadline || self.is_voter_refused() || failures.is_some() {
             self.plan.findings.push(Finding::NoProgress { message: String::new() });
         } else {
             self.wake(self.now + Millis(deadline.0 - elapsed.0));
@@ -133,12 +133,15 @@ impl<'a> Planner<'a> {
     }
 
     /// Machines that fail while the provider creates them never become members, but count towards `MaxFailureRatio` too.
-    fn has_too_many_failed_creations(&self) -> bool {
+    /// Returns the number of all failures if that stops the rollout.
+    fn failures_with_creations(&self) -> Option<u32> {
         let (rollout, spec) = (&self.group.rollout, &self.group.spec);
         let failed = self.observed.failed_creations.iter().filter(|at| **at >= rollout.since).count();
-        failed > 0
-            && failed + rollout.failed.len() >= spec.updating.disruption(&spec.allocation).failures
-            && spec.updating.on_failure != OnFailure::Continue
+        let failures = failed + rollout.failed.len();
+        let stops = failed > 0
+            && failures >= spec.updating.disruption(&spec.allocation).failures
+            && spec.updating.on_failure != OnFailure::Continue;
+        stops.then_some(failures as u32)
     }
 
     /// Whether a quorum has had an empty slot for too long, because the plugins refuse to create its member from the unproven target.
@@ -153,7 +156,12 @@ impl<'a> Planner<'a> {
 
     /// A failure may stop the rollout and change the template for new members, so a plan that reports one begins nothing.
     pub(super) fn stop_for_failures(&mut self) {
-        let is_failure = |it: &Finding| matches!(it, Finding::Failed { .. } | Finding::NoProgress { .. });
+        let is_failure = |it: &Finding| {
+            matches!(
+                it,
+                Finding::Failed { .. } | Finding::NoProgress { .. } | Finding::CreationsFailed { .. }
+            )
+        };
         if !self.plan.findings.iter().any(is_failure) {
             return;
         }
@@ -161,12 +169,9 @@ impl<'a> Planner<'a> {
         self.plan.updating.clear();
         self.plan.findings.retain(is_failure);
         self.plan.replaced = None;
-        let mut obstacle = self.obstacle();
-        if self.has_too_many_failed_creations() {
-            obstacle.insert_str(0, "stopped early, because failed creations reached MaxFailureRatio: ");
-        }
+        let obstacle = self.obstacle();
         for finding in &mut self.plan.findings {
-            if let Finding::NoProgress { message } = finding {
+            if let Finding::NoProgress { message } | Finding::CreationsFailed { message, .. } = finding {
                 message.clone_from(&obstacle);
             }
         }

@@ -4,7 +4,7 @@ use model::command::{GroupVersion, Machine, MemberOrder, MemberRole, Order, Orig
 use model::objects::change::{ObjectDeclaration, ObjectReport, PruneRequest, ReportedChanges};
 use model::objects::takeover::{Import, Renames};
 use model::objects::{ObjectSpec, Relations};
-use model::report::Adoption;
+use model::report::{Adoption, Finding};
 use model::{Answer, NodeId, Refusal};
 
 use super::*;
@@ -48,7 +48,14 @@ pub(super) fn changes() -> Vec<Change> {
     .into_iter()
     .chain(changes_of_objects())
     .chain(takeovers())
+    .chain([failed_creations()])
     .collect()
+}
+
+fn failed_creations() -> Change {
+    let finding = Finding::CreationsFailed { failures: 2, message: "the image is damaged".into() };
+    let report = Report::new(ObjectKey::group(&"web".into()), Revision(2), Term(1));
+    Change::Report(report.with_facts([Fact::Rollout { to: Revision(2), finding }]))
 }
 
 fn changes_of_objects() -> Vec<Change> {

@@ -56,7 +56,7 @@ fn failed_creations_stop_a_rollout_before_its_progress_deadline() {
     let spec = &story.group().spec;
     story.observed.failed_creations = vec![story.now; spec.updating.disruption(&spec.allocation).failures];
     story.steps(3);
-    assert!(story.group().is_stopped_by_failure());
+    assert_eq!(story.group().rollout.cause, Some(crate::group::rollout::Cause::Failures(1)));
     assert_eq!((story.made, story.provider.len()), (2, 2));
 }
 
