@@ -215,7 +215,8 @@ impl Plugins {
     /// Lists a plugin without counting the call in the metrics, whose labels would grow with every name that a plan asks for.
     pub(crate) async fn list_now(&self, plugin: &PluginName, lease: &Lease) -> Result<Listed, ListingError> {
         let leads = Call { epoch: Some(lease.epoch()), ..Call::default() };
-        let not_reached = |message| ListingError { message, reached_plugin: false, retry_after: None };
+        let not_reached =
+            |message| ListingError { message, reached_plugin: false, retry_after: None, is_throttled: false };
         let known = self.greet(plugin, &leads).await.map_err(|error| not_reached(error.message))?;
         if !known.hello.serves(interface::INSTANCE, plugin.subtype()) {
             return Err(not_reached(known.hello.lacks(interface::INSTANCE, plugin.subtype())));
@@ -228,6 +229,7 @@ impl Plugins {
             message: self.redact(&error.message),
             reached_plugin: true,
             retry_after: error.retry_after(),
+            is_throttled: error.shortage() == Some(spi::Shortage::Throttled),
         })?;
         unreachable.values_mut().for_each(|why| *why = self.redact(why));
         let guarantees = Guarantees {

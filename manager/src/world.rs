@@ -49,11 +49,13 @@ pub struct ListingError {
     pub reached_plugin: bool,
     /// How long the provider asks callers to wait.
     pub retry_after: Option<Duration>,
+    /// The provider's rate limit is the cause.
+    pub is_throttled: bool,
 }
 
 impl From<&str> for ListingError {
     fn from(message: &str) -> Self {
-        Self { message: message.to_owned(), reached_plugin: true, retry_after: None }
+        Self { message: message.to_owned(), reached_plugin: true, retry_after: None, is_throttled: false }
     }
 }
 

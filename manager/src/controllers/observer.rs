@@ -280,14 +280,14 @@ async fn list_again_and_again<W: World>(
                 });
                 began + look.min_interval.min(MAX_MIN_INTERVAL)
             }
-            Err(ListingError { message, reached_plugin, retry_after }) => {
+            Err(ListingError { message, reached_plugin, retry_after, is_throttled }) => {
                 listings_seen.failed();
                 if trouble_since.is_none() {
                     tracing::warn!(%plugin, %message, "cannot list the plugin's instances; retrying");
                 }
                 let since = *trouble_since.get_or_insert(taken_at);
                 // The last listing stays the latest evidence, with its age.
-                latest.send_modify(|latest| latest.trouble = Some(Trouble { since, message }));
+                latest.send_modify(|latest| latest.trouble = Some(Trouble { since, message, is_throttled }));
                 if reached_plugin {
                     let delay = backoff.max(retry_after.unwrap_or_default());
                     backoff = (backoff * 2).min(MAX_BACKOFF);

@@ -308,7 +308,7 @@ impl<W: World> Reconciler<W> {
                 }
                 if let Some(Task::Provision { .. }) = &task {
                     let since = self.observed.unsettled.get(&id).map_or(now, |it| it.since);
-                    self.observed.unsettled.insert(id, Trouble { since, message: message.clone() });
+                    self.observed.unsettled.insert(id, Trouble::new(since, message.clone()));
                 }
                 let attempt = group.intents.get(&id).map_or(1, |intent| intent.attempt);
                 self.observed.in_flight.remove(&id);

@@ -44,4 +44,12 @@ pub struct Absence {
 pub struct Trouble {
     pub since: Timestamp,
     pub message: String,
+    /// The provider's rate limit is the cause, so waiting helps.
+    pub is_throttled: bool,
+}
+
+impl Trouble {
+    pub fn new(since: Timestamp, message: String) -> Self {
+        Self { since, message, is_throttled: false }
+    }
 }

@@ -180,7 +180,7 @@ impl Listing {
         let since = |zone: &PluginName| before?.unreachable.get(zone).map(|it| it.since);
         let trouble = |(zone, message)| {
             let since = since(&zone).unwrap_or(self.taken_at);
-            (zone, Trouble { since, message })
+            (zone, Trouble::new(since, message))
         };
         self.unreachable = errors.into_iter().map(trouble).collect();
     }

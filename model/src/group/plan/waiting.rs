@@ -20,7 +20,7 @@ pub enum Wait {
     Validation { message: String, was_accepted: bool },
     /// A plugin that the group needs is unreachable. Check it with `infrakit plugin ls`; the managers retry
     /// automatically.
-    Plugin { plugin: PluginName, since: Timestamp, message: String },
+    Plugin { plugin: PluginName, since: Timestamp, message: String, is_throttled: bool },
     /// The leading manager has asked the instance plugin which instances exist, and is waiting for an
     /// up-to-date answer. If the wait persists, check that plugin and its zones.
     Listing { plugin: PluginName },
@@ -189,7 +189,8 @@ pub enum Wait {
 
 impl Wait {
     pub(super) fn for_plugin(plugin: &PluginName, trouble: &Trouble) -> Self {
-        Wait::Plugin { plugin: plugin.clone(), since: trouble.since, message: trouble.message.clone() }
+        let Trouble { since, message, is_throttled } = trouble.clone();
+        Wait::Plugin { plugin: plugin.clone(), since, message, is_throttled }
     }
 
     /// The code of the reason, for scripts: it stays the same whatever the sentence says.
@@ -353,7 +354,7 @@ impl Wait {
             Wait::Operator { .. }
             | Wait::Ceiling
             | Wait::Manager { .. }
-            | Wait::Plugin { .. }
+            | Wait::Plugin { is_throttled: false, .. }
             | Wait::Validation { .. } => true,
             Wait::Overdue { replaced: true, .. } | Wait::Held { .. } => false,
             wait => wait.is_at_rest() && wait.until().is_none(),

@@ -90,3 +90,13 @@ fn a_failed_slot_is_tried_again_after_its_pause_and_says_why() {
     story.now = until;
     assert_eq!(story.told(), ["create slot 0", "create slot 1"]);
 }
+
+#[test]
+fn a_throttled_listing_needs_no_operator() {
+    for is_throttled in [false, true] {
+        let trouble = Trouble { since: Timestamp(0), message: "refused".into(), is_throttled };
+        let wait = Wait::for_plugin(&"cloud".into(), &trouble);
+        assert_eq!(wait.needs_operator(), !is_throttled);
+        assert_eq!(wait.to_string().contains("rate limit"), is_throttled);
+    }
+}

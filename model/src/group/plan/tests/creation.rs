@@ -36,7 +36,7 @@ fn an_unwanted_overdue_or_blocked_creation_becomes_a_member_that_can_be_destroye
         |story| story.now = story.now + crate::limits::BOOTS_WITHIN,
         |story| {
             let intent = *story.group().intents.keys().next().expect("an intent");
-            story.observed.unsettled.insert(intent, Trouble { since: story.now, message: "locked".into() });
+            story.observed.unsettled.insert(intent, Trouble::new(story.now, "locked".into()));
             story.now = story.now + Millis(crate::limits::BOOTS_WITHIN.0 / 2);
             story.apply(Change::Report(story.report()));
             story.now = story.now + Millis(crate::limits::BOOTS_WITHIN.0 / 2);

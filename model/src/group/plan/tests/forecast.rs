@@ -153,7 +153,7 @@ fn a_plugin_that_does_not_answer_proves_nothing_in_a_forecast_either() {
     story.provider.remove(1);
     story.look();
     let plugin = story.group().template().template.instance.plugin.clone();
-    let trouble = crate::group::observed::Trouble { since: story.now, message: "it hangs".into() };
+    let trouble = crate::group::observed::Trouble::new(story.now, "it hangs".into());
     story.observed.troubles.insert(plugin, trouble);
     let foretold = forecast(&story.state, &web(), &story.observed, LogIndex(story.index), story.now);
     assert!(foretold.steps.is_empty(), "{:?}", told(&foretold));

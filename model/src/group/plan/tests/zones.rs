@@ -16,7 +16,7 @@ fn with_zone_a_down() -> Story {
     }
     let mut story = story.settles();
     story.provider.remove(0);
-    story.unreachable.insert("a".into(), Trouble { since: story.now, message: "timed out".into() });
+    story.unreachable.insert("a".into(), Trouble::new(story.now, "timed out".into()));
     story
 }
 

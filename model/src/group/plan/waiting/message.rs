@@ -29,6 +29,9 @@ impl fmt::Display for Wait {
             Wait::Validation { message, was_accepted: false } => {
                 write!(f, "The group's plugins have not accepted its spec yet{}.", because(message))
             }
+            Wait::Plugin { plugin, message, is_throttled: true, .. } => {
+                write!(f, "Plugin `{plugin}` is waiting for its provider's rate limit{}.", because(message))
+            }
             Wait::Plugin { plugin, message, .. } => {
                 write!(f, "Plugin `{plugin}` is unreachable{}.", because(message))
             }
