@@ -8,6 +8,7 @@ from hpeOneView.exceptions import HPEOneViewTaskError
 from hpeOneView.oneview_client import OneViewClient
 from lab import until
 from plugin import PluginError
+from test_slow import succeeds
 
 FRONT = OneView
 
@@ -66,3 +67,12 @@ def test_a_failed_deletion_is_reported(front, plugin):
         plugin.destroy(instance)
     front.deletion_error = None
     plugin.destroy(instance)
+
+
+def test_a_profile_is_ordered_again_if_the_one_with_its_name_has_vanished(front, plugin, monkeypatch):
+    # The profile of an earlier process still has the name, and is gone before the plugin reads it.
+    with monkeypatch.context() as patch:
+        patch.setattr(front.cloud, "named", lambda _: True)
+        plugin.begin()
+    until("it is ordered again", lambda: succeeds(plugin.begin) and front.cloud.created, timeout=90, pause=1)
+    assert (plugin.create()["Status"], len(front.cloud.created)) == ("Done", 1)

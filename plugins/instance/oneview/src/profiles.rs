@@ -62,6 +62,8 @@ pub(crate) struct Profiles {
     chosen: Mutex<BTreeMap<String, Instant>>,
     /// The running tasks, by their purpose and profile.
     tasks: Memo<String>,
+    /// The creation tasks whose profile OneView has shown.
+    appeared: Memo<()>,
 }
 
 fn task_failure(what: &str, task: &Value) -> Error {
@@ -105,7 +107,12 @@ fn machine(profile: Value, hardware: &Value) -> Machine {
 
 impl Profiles {
     pub(crate) fn new(api: Api) -> Self {
-        Self { api, chosen: Mutex::default(), tasks: Memo::new(TASK_MEMORY) }
+        Self {
+            api,
+            chosen: Mutex::default(),
+            tasks: Memo::new(TASK_MEMORY),
+            appeared: Memo::new(TASK_MEMORY),
+        }
     }
 
     /// The profiles from position `start` on, and the number of all profiles. OneView may return fewer than `count`.
@@ -268,6 +275,10 @@ impl Provider for Profiles {
 
     async fn advance(&self, order: &Order, task: &str, machine: Option<&Machine>) -> Result<Progress, Error> {
         let stays_off = order.properties::<ProfileProperties>()?.power_off;
+        if machine.is_some() {
+            self.appeared.insert(task, ());
+        }
+        let is_awaited = !task.is_empty() && self.appeared.get(task).is_none();
         // The profile decides before the task does: the task of a repeated call fails although the profile is fine.
         let (task, failure) = match machine.map(|it| (it, &it.phase)) {
             Some((it, Phase::Stopped)) if !stays_off => {
@@ -284,10 +295,15 @@ impl Provider for Profiles {
         // OneView's own tools count a warning as a failure.
         let reported = (has_failed(&task) || task["taskState"] == "Warning")
             .then(|| task_failure("the creation", &task));
-        Ok(reported
-            .filter(|it| it.class != Class::Conflict)
-            .or(failure)
-            .map_or(Progress::Pending, Progress::Failed))
+        let has_ended = reported.is_some() || task["taskState"] == "Completed";
+        match reported.filter(|it| it.class != Class::Conflict).or(failure) {
+            Some(error) => Ok(Progress::Failed(error)),
+            // `Pending` would mean that the task still runs, and the driver would not order the profile again.
+            None if has_ended && is_awaited => {
+                Err(Error::unsure("the task has ended, but OneView does not show the profile yet"))
+            }
+            None => Ok(Progress::Pending),
+        }
     }
 
     async fn list(&self) -> Result<Vec<Machine>, Error> {
