@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 from cloud import Refusal
-from fronts.aws import SUBNETS, Aws, tag_set, tags_of
+from fronts.aws import SUBNETS, Aws, tag_set, tags_of, volume
 from lab import Cluster, until
 from plugin import FAST_LISTINGS, Plugin
 from test_contract import failure
+from test_slow import succeeds
 
 FRONT = Aws
 TOP = Path(__file__).parents[2]
@@ -57,6 +58,18 @@ def test_only_a_failed_member_with_a_logical_id_waits_for_its_termination(front,
     assert plugin.create("bound", LogicalID="db")["Status"] == "Failed"
 
 
+def test_the_token_of_a_failed_spot_instance_creates_one_on_demand_instance(front):
+    """A selector gives all its choices the same token."""
+    with Plugin(front, options=FAST_LISTINGS | {"types": "ec2-spot-instance,ec2-instance"}) as plugin:
+        for boot_script in ["", "", "echo again"]:
+            front.TYPE, front.cloud.faults.late = "ec2-spot-instance", ("capacity",)
+            assert plugin.create(Init=boot_script)["Status"] == "Failed"
+            front.TYPE, front.cloud.faults.late = "ec2-instance", ()
+            assert plugin.create(Init=boot_script)["Status"] == "Done"
+            plugin.restart()
+    assert len(front.cloud.created) == 2
+
+
 def test_a_full_reservation_is_a_shortage(front, plugin):
     front.cloud.faults.shortage = "ReservationCapacityExceeded"
     assert "(out of capacity" in str(failure(plugin.provision))
@@ -71,6 +84,49 @@ def test_termination_protection_is_reported(front, plugin):
     protected = front.properties()["RunInstancesInput"] | {"DisableApiTermination": True}
     instance = plugin.provision(properties={"RunInstancesInput": protected})
     assert "disableApiTermination" in str(failure(plugin.destroy, instance))
+
+
+def test_only_an_endangered_volume_needs_the_permission_to_keep_it(front, plugin):
+    def deny(_):
+        raise Refusal("denied")
+
+    front.ModifyInstanceAttribute = deny
+    instance = plugin.create()["ID"]
+    front.cloud.own()[0].document["volumes"]["/dev/sdf"] = data = volume("vol-data", "01:00:00")
+    assert re.search("vol-data.*ec2:ModifyInstanceAttribute is not permitted", str(failure(plugin.destroy, instance)))
+    data["deleteOnTermination"] = "false"
+    plugin.destroy(instance)
+    assert actions(front) == ["RunInstances", "ModifyInstanceAttribute", "TerminateInstances"]
+
+
+def test_a_volume_that_is_older_than_a_replaced_root_volume_is_kept(front, plugin):
+    instance = plugin.create()["ID"]
+    root, data = volume("vol-root", "02:00:00"), volume("vol-data", "01:00:00")
+    front.cloud.own()[0].document["volumes"] = {"/dev/xvda": root, "/dev/sdf": data}
+    plugin.destroy(instance)
+    assert (root["deleteOnTermination"], data["deleteOnTermination"]) == ("true", "false")
+
+
+@pytest.mark.parametrize(("name", "fields"), [("Vpc", {}), ("Subnet", {"VpcId": "vpc-0"})], ids=["class-c", "class-b"])
+def test_a_resource_is_created_and_destroyed_although_its_list_outlasts_a_call(front, name, fields):
+    kind, existing = name.lower(), []
+
+    def create(form):
+        existing.append({f"{kind}Id": f"{kind}-1", "tagSet": tag_set(tags_of(form))})
+        return {kind: existing[-1]}
+
+    front.TYPE, front.properties = f"ec2-{kind}", lambda: {f"Create{name}Input": {"CidrBlock": "10.0.0.0/16"} | fields}
+    vars(front).update({f"Create{name}": create, f"Describe{name}s": lambda _: {f"{kind}Set": existing}, f"Delete{name}": lambda _: None})
+    front.is_listing, front.cloud.faults.listing = lambda it: not front.is_change(it), 13
+    existing.append({f"{kind}Id": f"{kind}-0", "tagSet": tag_set({"env": "prod", "infrakit.intent": "earlier"})})
+    with Plugin(front, options=FAST_LISTINGS | {"namespace": "env=prod"}) as plugin:
+        until("it is listed", lambda: succeeds(plugin.instances), timeout=40)
+        if name == "Vpc":
+            # The managers do not repeat this call.
+            assert (plugin.provision(), plugin.provision("earlier")) == ("vpc-1", "vpc-0")
+        until("it is created", lambda: succeeds(plugin.provision), timeout=40)
+        plugin.destroy(f"{kind}-0")
+        assert actions(front) == [f"Create{name}", f"Delete{name}"]
 
 
 def test_a_new_instance_that_flickers_stays_listed(front):
@@ -127,6 +183,7 @@ def test_a_type_of_class_c_is_not_duplicated_and_respects_the_namespace(front):
     [
         ("instances", "ResolvePublicImages", "ssm:GetParameters"),
         ("instances", "UseInLaunches", "arn:aws:ec2:*:*:capacity-reservation/*"),
+        ("instances", "KeepAttachedVolumes", "arn:aws:ec2:*:*:volume/*"),
         ("resources", "LoadBalancers", "ec2:DescribeAccountAttributes"),
         ("resources", "Ingress", "ec2:DescribeInternetGateways"),
         ("resources", "AutoScalingLaunchTemplates", "ec2:RunInstances"),

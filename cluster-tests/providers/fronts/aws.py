@@ -11,6 +11,7 @@ from cloud import Refusal
 from front import Front, Reply, check, route
 
 IMAGE, SUBNETS = "ami-0123456789abcdef0", ["subnet-0123456789abcdef0", "subnet-0123456789abcdef1"]
+IMAGE_DEVICES = ("/dev/xvda", "/dev/sdb")
 STATES = {"starting": "pending", "deleting": "shutting-down"}
 ERRORS = {
     "missing": (400, "InvalidInstanceID.NotFound"),
@@ -58,6 +59,10 @@ def tag_set(tags):
 
 def id_of(machine):
     return f"i-{machine.number:017x}"
+
+
+def volume(name, attached):
+    return {"volumeId": name, "status": "attached", "attachTime": f"2026-01-01T{attached}.000Z", "deleteOnTermination": "true"}
 
 
 class Aws(Front):
@@ -119,8 +124,12 @@ class Aws(Front):
             del self.cloud.machines[machine.number]
 
     def attach_foreign_disk(self, machine):
-        """EC2 keeps such a volume, unless a request deletes it or changes the attachment. Those requests fail the test."""
-        machine.document["volumes"].append(f"vol-{machine.number:017x}")
+        volumes = machine.document["volumes"]
+        volumes[f"/dev/xvdb{chr(ord('a') + len(volumes))}"] = volume(f"vol-foreign{len(volumes)}", "00:00:30")
+
+    def leftovers(self):
+        ended = [it.document["volumes"] for it in self.launched.values() if self.state(it) == "terminated"]
+        return [volumes[name] for volumes in ended for name in IMAGE_DEVICES if volumes[name]["deleteOnTermination"] == "false"]
 
     def state(self, machine):
         return STATES.get(machine.state, machine.state) if machine.number in self.cloud.machines else "terminated"
@@ -132,8 +141,10 @@ class Aws(Front):
             reason = REASONS[machine.failure]
             shown["stateReason"] = {"code": reason.split(":")[0], "message": reason}
         if state != "terminated":
-            volumes = [{"volumeId": it, "status": "attached", "deleteOnTermination": "false"} for it in machine.document.get("volumes", [])]
-            shown["blockDeviceMapping"] = [{"ebs": it} for it in volumes]
+            shown["blockDeviceMapping"] = [{"deviceName": name, "ebs": it} for name, it in machine.document.get("volumes", {}).items()]
+            shown["networkInterfaceSet"] = [{"attachment": {"deviceIndex": 0, "attachTime": "2026-01-01T00:00:00.000Z"}}]
+            # The launch time is that of the latest start.
+            shown |= {"rootDeviceName": IMAGE_DEVICES[0], "launchTime": "2026-02-01T00:00:00.000Z"}
             shown |= {"privateIpAddress": form.get("PrivateIpAddress", machine.address), "subnetId": form.get("SubnetId", SUBNETS[0])}
         return shown | {"tagSet": tag_set(machine.tags)}
 
@@ -174,7 +185,8 @@ class Aws(Front):
             self.cloud.refuse_if_short("quota", "capacity", "ReservationCapacityExceeded")
             user_data = base64.b64decode(form.get("UserData", ""))
             check(len(user_data) <= 16384, "User data is limited to 16384 bytes")
-            self.launched[key] = self.cloud.add(tags["infrakit.intent"], {"form": form, "volumes": []}, tags, user_data.decode())
+            volumes = {name: volume(f"vol-{at}", f"00:00:0{5 + at}") for at, name in enumerate(IMAGE_DEVICES)}
+            self.launched[key] = self.cloud.add(tags["infrakit.intent"], {"form": form, "volumes": volumes}, tags, user_data.decode())
         machine = self.launched[key]
         if machine.document["form"] != form:
             raise Refusal("conflict", "Arguments on this idempotent request are inconsistent.")
@@ -205,6 +217,13 @@ class Aws(Front):
         if machine.document.get("form", {}).get("DisableApiTermination") == "true":
             raise Refusal("OperationNotPermitted", "The instance may not be terminated. Modify its 'disableApiTermination' attribute.")
         self.cloud.change(machine, "deleting")
+        volumes = machine.document.get("volumes", {})
+        self.cloud.lost_disks += [it for name, it in volumes.items() if name not in IMAGE_DEVICES and it["deleteOnTermination"] == "true"]
+
+    def ModifyInstanceAttribute(self, form):
+        found = self.machine(form["InstanceId"]).document["volumes"].get(form["BlockDeviceMapping.1.DeviceName"])
+        check(found and form.get("BlockDeviceMapping.1.Ebs.VolumeId") in (None, found["volumeId"]), "No device is currently mapped there")
+        found["deleteOnTermination"] = form["BlockDeviceMapping.1.Ebs.DeleteOnTermination"]
 
     def StopInstances(self, form):
         machine = self.machine(form["InstanceId.1"], "running", "stopping", "stopped")

@@ -55,6 +55,11 @@ impl InstanceType {
         Self::ALL.into_iter().find(|it| it.name() == name)
     }
 
+    /// Identifies a creation. A selector gives both types the same token.
+    fn key(self, token: &str) -> String {
+        format!("{token}-{}", self.name())
+    }
+
     /// The topic of its interruption events.
     pub(crate) fn topic(self) -> String {
         format!("{}/interrupted", self.name())
@@ -67,7 +72,7 @@ pub(crate) struct Ec2 {
     pub(crate) inventory: Arc<Inventory>,
     /// Held during a listing in the background, and the pause after it.
     watcher: Arc<tokio::sync::Mutex<()>>,
-    /// By token.
+    /// By [`InstanceType::key`].
     creations: Memo<Job>,
     /// The instances that the plugin has just created or changed, with the labels that EC2 may not show yet.
     changed: Memo<(InstanceId, Tags)>,
@@ -88,7 +93,7 @@ pub(crate) struct Ec2 {
 /// The creation of one token.
 #[derive(Clone)]
 struct Job {
-    token: String,
+    key: String,
     id: InstanceId,
     since: Instant,
     /// The name of the instance's offering, and those of all offerings in its subnet.
@@ -145,14 +150,13 @@ impl Instances for Typed {
     }
 
     async fn poll_creation(&self, _: &InstanceId, token: &str, _: &Call) -> Result<Creation, Error> {
-        self.ec2.poll_creation(token)
+        self.ec2.poll_creation(&self.kind.key(token))
     }
 
     async fn label(&self, id: &InstanceId, labels: &Tags, call: &Call) -> Result<(), Error> {
         self.ec2.label(id, labels, operations::deadline(call)).await
     }
 
-    /// EC2 detaches the volumes that were attached after the launch, and does not delete them.
     async fn destroy(&self, id: &InstanceId, _reason: &str, call: &Call) -> Result<(), Error> {
         self.ec2.destroy(id, operations::deadline(call)).await
     }

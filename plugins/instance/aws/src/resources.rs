@@ -25,7 +25,7 @@ use model::tags::{self as names, Tags};
 use model::{Description, InstanceId, Opaque, RunStatus};
 use serde_json::json;
 use spi::{Call, Class, Error, InstanceSpec, Instances, Location, Placement};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::account::{Account, client_token};
 use crate::errors::Failure;
@@ -39,6 +39,10 @@ use unfinished::Unfinished;
 const SETUP_TAG: &str = "infrakit.aws.setup";
 /// What AWS answers when a follow-up request is sent again. An instance profile has a limit of one role.
 const ALREADY_DONE: [&str; 3] = ["RouteAlreadyExists", "Resource.AlreadyAssociated", "LimitExceeded"];
+/// After this time, a change relies on the shared listing instead of its own read.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
+/// The limit of the shared listing, for the lists that a creation reads in the background.
+const LIST_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Every type.
 pub(crate) fn all() -> impl Iterator<Item = &'static Definition> {
@@ -140,8 +144,7 @@ impl Instances for Resources {
     }
 
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
-        let all = self.shared.inventory.listing.instances(|before| self.shared.clone().fetch(before)).await?;
-        Ok(inventory::select(all, tags, properties))
+        Ok(inventory::select(self.shared.listed().await?, tags, properties))
     }
 }
 
@@ -170,6 +173,10 @@ fn is_pending(tags: &Tags) -> bool {
 }
 
 impl Shared {
+    async fn listed(self: &Arc<Self>) -> Result<Listed, Error> {
+        self.inventory.listing.instances(|before| Arc::clone(self).fetch(before)).await
+    }
+
     /// The managers replace a resource that is missing from a listing, so a second list confirms each absence.
     async fn fetch(self: Arc<Self>, before: Listed) -> Result<Listed, Error> {
         let mut all = self.list().await?;
@@ -189,19 +196,45 @@ impl Shared {
         Ok(all.into_iter().map(described).map(|it| (it.id.clone(), it)).collect())
     }
 
-    async fn check_namespace(&self, id: &InstanceId) -> Result<(), Failure> {
+    async fn check_namespace(self: &Arc<Self>, id: &InstanceId) -> Result<(), Failure> {
         if self.account.namespace.is_empty() {
             return Ok(());
         }
-        match self.definition.service.tags_of(&self.account, id.as_str()).await {
+        // Some services show tags only in their list, which can take longer than a call.
+        let mut lookup = self.definition.service.tags_of(&self.account, id.as_str());
+        let found = match timeout(LOOKUP_TIMEOUT, &mut lookup).await {
+            Ok(found) => found,
+            Err(_) if self.listed().await?.contains_key(id) => return Ok(()),
+            Err(_) => lookup.await,
+        };
+        match found {
             // AWS may not show a resource that this process has just created.
             Err(it) if it.is_not_found() && self.completed.values().contains(id) => Ok(()),
             tags => Ok(self.account.check_namespace(id.as_str(), &tags?)?),
         }
     }
 
+    /// The resources among which a creation looks for its token and its name.
+    async fn existing(self: &Arc<Self>) -> Result<Vec<Resource>, Error> {
+        let list = self.definition.service.list(&self.account);
+        if self.definition.deduplicates() {
+            return cloud::with_timeout(LIST_TIMEOUT, list).await;
+        }
+        // The managers give up a token of class C that stays unlisted, so a request after a slow list could create a duplicate.
+        if let Ok(all) = timeout(LOOKUP_TIMEOUT, list).await {
+            return all;
+        }
+        let resource = |it: Description| Resource {
+            id: it.id.to_string(),
+            tags: it.tags,
+            properties: json!({}),
+            status: RunStatus::Unknown,
+        };
+        Ok(self.listed().await?.into_values().map(resource).collect())
+    }
+
     async fn create(
-        &self,
+        self: &Arc<Self>,
         token: &str,
         requests: &Requests,
         tags: &Tags,
@@ -211,8 +244,7 @@ impl Shared {
             return Ok(id);
         }
         // A refusal would make the managers give up the token, although a resource may have it.
-        let listed = self.definition.service.list(&self.account).await;
-        let all = listed.map_err(|it| if is_repeat { Error::unsure(it) } else { it })?;
+        let all = self.existing().await.map_err(|it| if is_repeat { Error::unsure(it) } else { it })?;
         // The managers also repeat the call for a resource that is listed, whatever the class of its type.
         let earlier = self.find_among(all, token, requests)?;
         let is_resumed = earlier.is_some();
@@ -227,8 +259,8 @@ impl Shared {
 
     /// Finds the resource that an earlier attempt created with this token. A name that another resource has is an error, because
     /// SQS answers `CreateQueue` with the existing queue of that name.
-    async fn find(&self, token: &str, requests: &Requests) -> Result<Option<Resource>, Error> {
-        self.find_among(self.definition.service.list(&self.account).await?, token, requests)
+    async fn find(self: &Arc<Self>, token: &str, requests: &Requests) -> Result<Option<Resource>, Error> {
+        self.find_among(self.existing().await?, token, requests)
     }
 
     fn find_among(
@@ -249,7 +281,12 @@ impl Shared {
         }
     }
 
-    async fn send_create(&self, token: &str, requests: &Requests, tags: &Tags) -> Result<String, Error> {
+    async fn send_create(
+        self: &Arc<Self>,
+        token: &str,
+        requests: &Requests,
+        tags: &Tags,
+    ) -> Result<String, Error> {
         let Definition { create, service, uniqueness, .. } = self.definition;
         let name = self.definition.name_in(&requests.create).unwrap_or_default();
         service.before_create(&self.account, name, tags).await?;

@@ -167,3 +167,9 @@ impl HttpConnector for SdkConnector {
         })
     }
 }
+
+/// A time in a response of AWS, in seconds since 1970.
+pub fn epoch_seconds(text: &str) -> Option<i64> {
+    use aws_smithy_types::date_time::{DateTime, Format};
+    DateTime::from_str(text, Format::DateTime).ok().map(|it| it.secs())
+}

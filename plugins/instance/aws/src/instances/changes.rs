@@ -91,6 +91,7 @@ impl Ec2 {
             return Ok(());
         };
         if !has_ended(&instance) {
+            self.keep_foreign_volumes(&instance, until).await?;
             self.change("ec2:TerminateInstances", id, until).await?;
             instance["InstanceState"] = json!({"Name": "shutting-down"});
             instance["StateReason"] = json!({"Code": TERMINATED_BY_REQUEST});

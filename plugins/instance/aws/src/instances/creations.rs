@@ -34,27 +34,27 @@ impl Ec2 {
         spec: &InstanceSpec,
         call: &Call,
     ) -> Result<Creation, Error> {
-        let token = token(spec, call);
-        if self.creations.get(&token).is_none() {
+        let key = kind.key(&token(spec, call));
+        if self.creations.get(&key).is_none() {
             let launch = Launch::read(&spec.properties)?;
             let instance = self.launch(kind, spec, call).await?;
             self.record(&instance, &Default::default());
             let job = Job {
-                token: token.clone(),
+                key: key.clone(),
                 id: id_of(&instance),
                 since: Instant::now(),
                 offerings: Offering::names_for(kind, &launch, &instance),
                 state: Creation::Pending(id_of(&instance)),
             };
             let state = self.outcome(&job, &instance).unwrap_or_else(|| job.state.clone());
-            self.creations.insert(&token, Job { state, ..job });
+            self.creations.insert(&key, Job { state, ..job });
         }
-        self.poll_creation(&token)
+        self.poll_creation(&key)
     }
 
-    pub(super) fn poll_creation(self: &Arc<Self>, token: &str) -> Result<Creation, Error> {
+    pub(super) fn poll_creation(self: &Arc<Self>, key: &str) -> Result<Creation, Error> {
         let interrupted = || Error::unsure("the creation was interrupted, and a repeated call resumes it");
-        let state = self.creations.get(token).ok_or_else(interrupted)?.state;
+        let state = self.creations.get(key).ok_or_else(interrupted)?.state;
         if matches!(state, Creation::Pending(_)) {
             self.list_soon();
         }
@@ -85,7 +85,7 @@ impl Ec2 {
                 )))),
             };
             if let Some(state) = outcome {
-                self.creations.insert(&job.token.clone(), Job { state, ..job });
+                self.creations.insert(&job.key.clone(), Job { state, ..job });
             }
         }
     }

@@ -103,6 +103,10 @@ impl<'a> Offering<'a> {
     }
 }
 
+fn has_type(instance: &Value, kind: InstanceType) -> bool {
+    tags::read(&instance["TagSet"]).contains_key(TYPE_TAG) == (kind == InstanceType::Spot)
+}
+
 fn address_of(spec: &InstanceSpec) -> Option<Ipv4Addr> {
     spec.logical_id.as_ref()?.as_str().parse().ok()
 }
@@ -139,6 +143,27 @@ impl Ec2 {
         spec: &InstanceSpec,
         call: &Call,
     ) -> Result<Value, Error> {
+        let instance = self.launch_with(kind, spec, call, &client_token(spec, call)).await?;
+        if has_type(&instance, kind) || !has_ended(&instance) {
+            return Ok(instance);
+        }
+        // A selector has tried the other type first, whose failed instance has used up the `ClientToken`.
+        let second_token = kind.key(spec.name(call).as_str());
+        let has_had_time = self.account.has_had_time_for(&second_token);
+        let instance = self.launch_with(kind, spec, call, &second_token).await?;
+        if has_type(&instance, kind) || has_had_time {
+            return Ok(instance);
+        }
+        Err(Error::unsure("EC2 lists no instance of this type for the idempotency token yet"))
+    }
+
+    async fn launch_with(
+        &self,
+        kind: InstanceType,
+        spec: &InstanceSpec,
+        call: &Call,
+        client_token: &str,
+    ) -> Result<Value, Error> {
         let (until, mut spec) = (operations::deadline(call), spec.clone());
         let placement = Placement::take_from(&mut spec.tags);
         let launch = Launch::read(&spec.properties)?;
@@ -146,14 +171,14 @@ impl Ec2 {
         let token = tags[names::INTENT].clone();
         // Resuming a creation must not depend on the quota or the rate limit of launches.
         let is_repeat = placement.as_ref().is_some_and(|it| it.repeat);
-        let earlier = if is_repeat { Some(self.find_by_token(&token).await) } else { None };
+        let earlier = if is_repeat { Some(self.find_by_token(kind, &token).await) } else { None };
         if let Some(Ok(Some(instance))) = earlier {
             return Ok(instance);
         }
         let volumes = self.volumes_for(&launch, &spec).await?;
         if let Some(volume) = volumes.iter().find(|it| it.user.is_some()) {
             let busy = || Error::internal(volume.busy());
-            return self.find_by_token(&token).await?.ok_or_else(busy);
+            return self.find_by_token(kind, &token).await?.ok_or_else(busy);
         }
         tags.extend(volumes::tag(&volumes));
 
@@ -186,12 +211,12 @@ impl Ec2 {
             }
             input["ClientToken"] = match searches && index > 0 {
                 true => format!("{}-{index}", spec.name(call)).into(),
-                false => client_token(&spec, call).into(),
+                false => client_token.into(),
             };
             let result = self.account.api.call_until("ec2:RunInstances", &input, until).await;
             let failure = match result {
                 Err(it) if matches!(it.error.shortage(), Some(Shortage::Capacity | Shortage::Quota)) => it,
-                result => return self.after_request(result, &tags).await,
+                result => return self.after_request(kind, result, &tags).await,
             };
             self.refusals.record(name);
             if !searches {
@@ -206,7 +231,12 @@ impl Ec2 {
     }
 
     /// The outcome of a `RunInstances` request that was not refused for a shortage.
-    async fn after_request(&self, result: Result<Value, Failure>, sent: &Tags) -> Result<Value, Error> {
+    async fn after_request(
+        &self,
+        kind: InstanceType,
+        result: Result<Value, Failure>,
+        sent: &Tags,
+    ) -> Result<Value, Error> {
         let token = &sent[names::INTENT];
         match result {
             Ok(response) => {
@@ -220,9 +250,9 @@ impl Ec2 {
                 Ok(instance)
             }
             Err(it) if it.code == "IdempotentInstanceTerminated" => {
-                self.find_by_token(token).await?.ok_or(it.error)
+                self.find_by_token(kind, token).await?.ok_or(it.error)
             }
-            Err(it) if it.code == "IdempotentParameterMismatch" => self.after_mismatch(token).await,
+            Err(it) if it.code == "IdempotentParameterMismatch" => self.after_mismatch(kind, token).await,
             Err(it) if it.code == "InvalidIPAddress.InUse" => {
                 let waiting = || {
                     Error::internal(format!(
@@ -230,7 +260,7 @@ impl Ec2 {
                         it.error
                     ))
                 };
-                self.find_by_token(token).await?.ok_or_else(waiting)
+                self.find_by_token(kind, token).await?.ok_or_else(waiting)
             }
             Err(it) => Err(it.error),
         }
@@ -278,9 +308,9 @@ impl Ec2 {
     }
 
     /// An earlier request with this token either created an instance, which may not be listed yet, or was refused.
-    async fn after_mismatch(&self, token: &str) -> Result<Value, Error> {
+    async fn after_mismatch(&self, kind: InstanceType, token: &str) -> Result<Value, Error> {
         let has_had_time = self.account.has_had_time_for(token);
-        match self.find_by_token(token).await {
+        match self.find_by_token(kind, token).await {
             Ok(Some(instance)) => Ok(instance),
             Ok(None) if has_had_time => Err(Error::internal(
                 "an earlier request with this idempotency token left no instance, so the managers will send a new one",
@@ -303,11 +333,11 @@ impl Ec2 {
         }
     }
 
-    /// The instance that was created with a token, even if it is terminated.
-    async fn find_by_token(&self, token: &str) -> Result<Option<Value>, Error> {
+    /// The instance that was created with a token, even if it is terminated. An instance of this type is preferred.
+    async fn find_by_token(&self, kind: InstanceType, token: &str) -> Result<Option<Value>, Error> {
         let wanted = Tags::from([(names::INTENT.to_owned(), token.to_owned())]);
         let found = self.instances(json!({"Filters": tags::filters(&wanted)})).await?;
         let own = found.into_iter().filter(|it| kit::tags::has_all(&tags::read(&it["TagSet"]), &wanted));
-        Ok(own.min_by_key(has_ended))
+        Ok(own.min_by_key(|it| (!has_type(it, kind), has_ended(it))))
     }
 }

@@ -22,6 +22,10 @@ pub(crate) const VOLUME_NAME_TAG: &str = "docker-infrakit-volume";
 /// The volumes of an instance, as `VOLUME:DEVICE`, separated by spaces.
 const WANTED_TAG: &str = "infrakit.aws.volumes";
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// EC2 attaches the volumes of a launch together, and accepts other volumes only once the instance runs.
+const LAUNCH_SPREAD_SECONDS: i64 = 5;
+/// How long after the first network interface EC2 may attach the volumes of a launch. It usually takes a few seconds.
+const MAX_LAUNCH_SECONDS: i64 = 600;
 
 pub(super) struct Volume {
     id: String,
@@ -75,6 +79,11 @@ pub(super) fn tag(volumes: &[Volume]) -> Tags {
     tags.into_iter().filter(|_| !volumes.is_empty()).map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
+/// The volumes that the plugin attaches to an instance with these tags, each with its device.
+fn wanted(tags: &Tags) -> impl Iterator<Item = (&str, &str)> {
+    tags.get(WANTED_TAG).into_iter().flat_map(|it| it.split(' ')).filter_map(|it| it.split_once(':'))
+}
+
 /// The volumes that a listed instance should have and lacks, each with its device.
 pub(super) fn missing(instance: &Value, tags: &Tags) -> Vec<(String, String)> {
     let is_attached = |id: &str| {
@@ -82,12 +91,51 @@ pub(super) fn missing(instance: &Value, tags: &Tags) -> Vec<(String, String)> {
             .iter()
             .any(|it| it["Ebs"]["VolumeId"] == id && it["Ebs"]["Status"] != "attaching")
     };
-    let wanted =
-        tags.get(WANTED_TAG).into_iter().flat_map(|it| it.split(' ')).filter_map(|it| it.split_once(':'));
-    wanted.filter(|(id, _)| !is_attached(id)).map(|(id, device)| (id.to_owned(), device.to_owned())).collect()
+    wanted(tags)
+        .filter(|(id, _)| !is_attached(id))
+        .map(|(id, device)| (id.to_owned(), device.to_owned()))
+        .collect()
+}
+
+/// The block devices that were attached after the launch, and that EC2 would delete with the instance.
+fn endangered(instance: &Value) -> Vec<&Value> {
+    let attached_at = |it: &Value| aws_session::epoch_seconds(text(&it["AttachTime"]));
+    let (all, tags) = (items(&instance["BlockDeviceMapping"]), tags::read(&instance["TagSet"]));
+    // `LaunchTime` changes with every start. The root volume can be replaced, but the first interface cannot.
+    let interfaces = items(&instance["NetworkInterfaceSet"]).iter();
+    let limits = interfaces.filter_map(|it| Some(attached_at(&it["Attachment"])? + MAX_LAUNCH_SECONDS));
+    let launched_at = all.iter().filter_map(|it| attached_at(&it["Ebs"])).chain(limits).min();
+    let is_foreign = |volume: &Value| {
+        wanted(&tags).any(|(id, _)| volume["VolumeId"] == id)
+            || attached_at(volume)
+                .zip(launched_at)
+                .is_some_and(|(at, first)| at > first + LAUNCH_SPREAD_SECONDS)
+    };
+    all.iter()
+        .filter(|it| it["DeviceName"] != instance["RootDeviceName"])
+        .filter(|it| it["Ebs"]["DeleteOnTermination"] == "true" && is_foreign(&it["Ebs"]))
+        .collect()
 }
 
 impl Ec2 {
+    /// Clears `DeleteOnTermination` of the volumes that were attached after the launch. Without such a volume, it sends no request.
+    pub(super) async fn keep_foreign_volumes(&self, instance: &Value, until: Instant) -> Result<(), Error> {
+        for device in endangered(instance) {
+            let id = text(&device["Ebs"]["VolumeId"]);
+            let mapping = json!({"DeviceName": device["DeviceName"], "Ebs": {"VolumeId": id, "DeleteOnTermination": false}});
+            let input = json!({"InstanceId": instance["InstanceId"], "BlockDeviceMappings": [mapping]});
+            let result = self.account.api.call_until("ec2:ModifyInstanceAttribute", &input, until).await;
+            result.map_err(|mut it| {
+                it.error.message = format!(
+                    "{id} would be deleted with the instance unless it is detached: {}",
+                    it.error.message
+                );
+                it.error
+            })?;
+        }
+        Ok(())
+    }
+
     /// The volumes of the properties, and those of the flavor's attachments on the devices from `/dev/sdf` on.
     pub(super) async fn volumes_for(
         &self,
