@@ -4,8 +4,9 @@ import time
 
 import pytest
 import schemas
+from cloud import Refusal
 from front import route
-from fronts.openstack import IMAGE, OpenStack
+from fronts.openstack import IMAGE, OpenStack, id_of
 from lab import until
 from plugin import FAST_LISTINGS, Plugin
 from test_contract import failure
@@ -78,6 +79,30 @@ def test_a_lock_and_a_failed_deletion_are_reported_and_a_soft_deletion_ends(fron
     machine.document["after_delete"] = "reclaimable"
     plugin.destroy(instance)
     assert plugin.instances() == {}
+
+
+def test_an_accepted_server_is_returned_although_nova_answers_no_lookup(front, plugin):
+    def unavailable(_):
+        raise Refusal("throttled")
+
+    front.server_with, front.cloud.faults.lag = unavailable, 3600
+    assert [plugin.provision()] == [id_of(it) for it in front.cloud.own()]
+
+
+def test_a_server_is_not_deleted_until_its_attached_volume_can_be_kept(front, plugin):
+    instance = plugin.create(properties={"BootVolumeSize": None})["ID"]
+    front.attach_foreign_disk(front.cloud.own()[0])
+    front.MAX_VERSION = "compute 2.79"
+    assert re.search("data-1-0 would be deleted.*not supported", str(failure(plugin.destroy, instance)))
+    del front.MAX_VERSION
+    plugin.destroy(instance)
+
+
+def test_the_volumes_that_an_image_defines_are_deleted_with_their_server(front, plugin):
+    instance = plugin.create()["ID"]
+    front.cloud.own()[0].document["volumes"].append({"id": "from-image", "delete_on_termination": True})
+    plugin.destroy(instance)
+    assert front.leftovers() == []
 
 
 def test_a_failed_or_paused_server_can_be_started(front, plugin):

@@ -26,6 +26,7 @@ ERRORS = {
     "missing": (404, "itemNotFound"),
     "invalid": (400, "badRequest"),
     "conflict": (409, "conflictingRequest"),
+    "version": (406, "computeFault"),
     "quota": (403, "forbidden"),
     "throttled": (429, "overLimit"),
     "unauthorized": (401, "error"),
@@ -39,6 +40,10 @@ def id_of(machine):
     return str(uuid.UUID(int=machine.number))
 
 
+def is_foreign(volume):
+    return volume["id"].startswith("data-")
+
+
 def valid(metadata):
     for key, value in metadata.items():
         check(re.fullmatch(r"[a-zA-Z0-9_:. -]{1,255}", key) and len(value) <= 255, "Invalid input for field/attribute metadata.")
@@ -47,6 +52,7 @@ def valid(metadata):
 
 class OpenStack(Front):
     KIND, CLASS, HAS_SESSIONS, HAS_CONSOLE = "openstack", "C", True, True
+    MAX_VERSION = "compute 2.96"
     LATE_FAILURES, DELETES_SLOWLY = ("capacity", "error", "gone"), True
     UNKNOWN_REFERENCES = (
         {"Image": "nosuch"},
@@ -79,7 +85,8 @@ class OpenStack(Front):
         return Reply(status, {name: {"code": status, "message": message}})
 
     def attach_foreign_disk(self, machine):
-        machine.document["volumes"].append({"id": f"data-{machine.number}", "delete_on_termination": False})
+        volumes = machine.document["volumes"]
+        volumes.append({"id": f"data-{machine.number}-{len(volumes)}", "delete_on_termination": True})
 
     def leftovers(self):
         return self.kept_boot_volumes
@@ -187,13 +194,35 @@ class OpenStack(Front):
         machine = self.unlocked(server_id, "running", "stopping", "stopped", "paused")
         return {"metadata": self.cloud.change(machine, tags=(machine.tags or {}) | valid(request.json["metadata"])).tags}
 
+    @route("GET", SERVER + "/os-volume_attachments")
+    def attachments(self, _, server_id):
+        """Nova promises no order."""
+        document = self.server_with(server_id).document
+        volumes = enumerate(document["volumes"], ord("b" if "imageRef" in document else "a"))
+        return {"volumeAttachments": [{"volumeId": it["id"], "device": f"/dev/vd{chr(letter)}"} for letter, it in volumes][::-1]}
+
+    @route("PUT", SERVER + "/os-volume_attachments/(.+)")
+    def update_attachment(self, request, server_id, volume_id):
+        version, wanted = request.headers["OpenStack-API-Version"], request.json["volumeAttachment"]
+        if version > self.MAX_VERSION:
+            raise Refusal("version", f"Version {version.split()[1]} is not supported by the API.")
+        check(version >= "compute 2.85" and wanted["volumeId"] == volume_id, "Invalid input for field/attribute volumeAttachment.")
+        [volume] = [it for it in self.server_with(server_id).document["volumes"] if it["id"] == volume_id]
+        volume["delete_on_termination"] = wanted["delete_on_termination"]
+        return Reply(202)
+
+    @route("GET", SERVER + "/os-instance-actions")
+    def actions(self, _, server_id):
+        attached = [{"action": "attach_volume"} for it in self.server_with(server_id).document["volumes"] if is_foreign(it)]
+        return {"instanceActions": [*attached, {"action": "create"}]}
+
     @route("DELETE", SERVER)
     def delete(self, _, server_id):
         machine = self.unlocked(server_id)
         self.cloud.change(machine, machine.document.get("after_delete", "deleting"))
         volumes = machine.document.get("volumes", [])
-        self.kept_boot_volumes += [it for it in volumes if it["id"] == "boot" and not it["delete_on_termination"]]
-        self.cloud.lost_disks += [it for it in volumes if it["id"] != "boot" and it["delete_on_termination"]]
+        self.kept_boot_volumes += [it for it in volumes if not is_foreign(it) and not it["delete_on_termination"]]
+        self.cloud.lost_disks += [it for it in volumes if is_foreign(it) and it["delete_on_termination"]]
         return Reply(204)
 
     @route("POST", SERVER + "/action")

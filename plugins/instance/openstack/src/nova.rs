@@ -102,7 +102,11 @@ impl Nova {
 
     pub(crate) async fn send(&self, request: Request) -> Result<Reply, Error> {
         let is_proxy = ["/images", "/os-networks"].iter().any(|it| request.target.starts_with(*it));
-        let version = if is_proxy { PROXY_MICROVERSION } else { MICROVERSION };
+        self.send_as(if is_proxy { PROXY_MICROVERSION } else { MICROVERSION }, request).await
+    }
+
+    /// Sends a request with this microversion.
+    pub(crate) async fn send_as(&self, version: &str, request: Request) -> Result<Reply, Error> {
         self.api()?
             .send(request.header("accept", "application/json").header("openstack-api-version", version))
             .await

@@ -2,6 +2,7 @@
 
 mod create;
 mod describe;
+mod volumes;
 
 use std::time::Duration;
 
@@ -150,7 +151,9 @@ impl Provider for Servers {
             }
             (Some(at), _) if at.elapsed() < DELETE_INTERVAL => {}
             _ => {
-                self.change(Request::delete(path_of(&machine.id, ""))).await?;
+                let path = path_of(&machine.id, "");
+                volumes::keep_foreign(&self.nova, &path, &machine.raw).await?;
+                self.change(Request::delete(path)).await?;
                 self.deletions.insert(&machine.id, Instant::now());
             }
         }
