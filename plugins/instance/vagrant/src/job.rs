@@ -12,6 +12,10 @@ use tokio::time::{Instant, sleep};
 const POLL: Duration = Duration::from_millis(100);
 /// How much of what Vagrant tells is an error message.
 const LAST_LINES: usize = 5;
+/// Its arguments are the file for the exit code, a script that must succeed first, and the command.
+const WRAPPER: &str =
+    r#"to=$1 first=$2; shift 2; echo; sh -c "$first" && "$@"; echo $? >"$to.part" && mv "$to.part" "$to""#;
+const KEEP_DISKS: &str = include_str!("keep-disks.sh");
 
 pub(crate) struct Job<'a> {
     pub(crate) dir: &'a Path,
@@ -81,8 +85,8 @@ impl Job<'_> {
         }
         // The shell goes on when the plugin is killed, and tells the next one that it began, and how it ended.
         Command::new("sh")
-            .args(["-c", r#"to=$1; shift; echo; "$@"; echo $? >"$to.part" && mv "$to.part" "$to""#])
-            .args(["sh", self.ended])
+            .args(["-c", WRAPPER, "sh", self.ended])
+            .arg(if self.verb == "destroy" { KEEP_DISKS } else { ":" })
             .arg(vagrant)
             .args([self.verb, "--no-color"])
             .args(option)
