@@ -209,3 +209,17 @@ def test_recorded_replies(front, plugin, name, status):
     sent = front.changes()[-1].json
     assert sent["fingerprint"] == instance["metadata"]["fingerprint"]
     assert all(it in sent["items"] for it in instance["metadata"].get("items", []))
+
+
+@pytest.mark.parametrize("is_older", [False, True])
+def test_a_later_disk_that_is_named_after_the_instance_is_kept(front, plugin, is_older):
+    disks = [{"SizeGb": 9}, {"Boot": True, "Image": "debian"}, {"SizeGb": 9}, {"SizeGb": 9, "NameSuffix": "-logs"}]
+    instance = plugin.create(properties={"Disks": disks})["ID"]
+    [machine] = front.cloud.own()
+    later = {"source": f"disks/{instance}-data", "deviceName": "persistent-disk-4" if is_older else "data", "autoDelete": True}
+    machine.document["attached"].append(later)
+    if is_older:
+        machine.tags = [it for it in machine.tags if it["key"] != "infrakit-disks"]
+    plugin.call("Label", Instance=instance, Labels={"a": "b"})
+    plugin.destroy(instance)
+    assert (front.cloud.own(), front.leftovers(), later["autoDelete"]) == ([], [], False)

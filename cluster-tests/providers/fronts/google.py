@@ -145,8 +145,9 @@ class Google(Front):
     def attach_foreign_disk(self, machine):
         disks = machine.document.setdefault("attached", [])
         name = f"foreign-{machine.number}-{len(disks)}"
+        source = f"{self.url}{ZONE}/disks/{machine.name}-{name}-data"
         if machine.state != "deleting":
-            disks.append({"type": "PERSISTENT", "source": f"{self.url}{ZONE}/disks/{name}", "deviceName": name, "autoDelete": True})
+            disks.append({"type": "PERSISTENT", "source": source, "deviceName": name, "autoDelete": True})
 
     def error(self, kind, message):
         status, reason = ERRORS[kind]

@@ -11,6 +11,8 @@ use crate::properties::{Disk, InstanceProperties, TAGS_KEY};
 const MAX_METADATA_VALUE: usize = 256 << 10;
 const MAX_METADATA: usize = 512_000;
 const MAX_NAME: usize = 63;
+/// The metadata item with the names of the disks that were created with the instance, separated by spaces.
+const DISKS_KEY: &str = "infrakit-disks";
 /// Machine types with built-in GPUs, which cannot be migrated during host maintenance.
 const GPU_SERIES: [&str; 6] = ["a2-", "a3-", "a4-", "a4x-", "g2-", "g4-"];
 
@@ -90,7 +92,7 @@ pub(crate) fn metadata_items(all: &Tags) -> Result<Vec<Value>, Error> {
     Ok(all.iter().map(|(key, value)| json!({"key": key, "value": value})).collect())
 }
 
-fn metadata(order: &Order, properties: &InstanceProperties) -> Result<Vec<Value>, Error> {
+fn metadata(order: &Order, properties: &InstanceProperties, disks: &[Value]) -> Result<Vec<Value>, Error> {
     let mut all = properties.meta_data.clone();
     let own_key = if all.contains_key("user-data") { "user-data" } else { "startup-script" };
     let own = all.remove(own_key).unwrap_or_default();
@@ -100,6 +102,9 @@ fn metadata(order: &Order, properties: &InstanceProperties) -> Result<Vec<Value>
     }
     all.extend(properties.connect.then(|| ("serial-port-enable".into(), "true".into())));
     all.insert(TAGS_KEY.into(), json!(order.tags).to_string());
+    let created: Vec<&str> =
+        disks.iter().filter_map(|it| it["initializeParams"]["diskName"].as_str()).collect();
+    all.insert(DISKS_KEY.into(), created.join(" "));
     metadata_items(&all)
 }
 
@@ -156,7 +161,7 @@ pub(crate) fn request(
         "labels": labels,
         "serviceAccounts": (!properties.service_account.is_empty() || !properties.scopes.is_empty()).then_some(account),
         "scheduling": scheduling(properties),
-        "metadata": {"items": metadata(order, properties)?},
+        "metadata": {"items": metadata(order, properties, &disks)?},
     })))
 }
 
@@ -164,12 +169,22 @@ fn non_empty_or<'a>(list: &'a [String], default: &'a str) -> impl Iterator<Item 
     list.iter().map(String::as_str).chain(list.is_empty().then_some(default))
 }
 
-/// The device name of a disk that was attached later, and that Google would delete with the instance. The disks that are created
-/// with an instance are named after it.
+/// Whether a disk has the name and the device name that [`request`] gives to a new disk of this instance.
+fn has_own_names(instance: &str, disk: &Value) -> bool {
+    let Some(suffix) = last_segment(&disk["source"]).strip_prefix(instance) else { return false };
+    let (suffix, device) = (suffix.trim_start_matches('-'), text(&disk["deviceName"]));
+    device == suffix || device.starts_with("persistent-disk-") && suffix.chars().all(|c| c.is_ascii_digit())
+}
+
+/// The device name of a disk that was not created with the instance, and that Google would delete with the instance.
 pub(crate) fn endangered_disk(machine: &Machine) -> Option<String> {
-    let is_foreign = |disk: &Value| {
-        disk["boot"] != true
-            && non_empty(last_segment(&disk["source"])).is_some_and(|it| !it.starts_with(&machine.id))
+    let created = metadata_of(&machine.raw).remove(DISKS_KEY);
+    let is_foreign = |disk: &Value| match (last_segment(&disk["source"]), &created) {
+        // A Local SSD cannot outlive its instance.
+        ("", _) => false,
+        (name, Some(created)) => !created.split(' ').any(|it| it == name),
+        // Releases before 0.5.0 did not record the disks.
+        (_, None) => disk["boot"] != true && !has_own_names(&machine.id, disk),
     };
     let disk = items(&machine.raw["disks"]).iter().find(|it| it["autoDelete"] == true && is_foreign(it))?;
     Some(text(&disk["deviceName"]))
