@@ -205,3 +205,37 @@ def test_recorded_replies(front, plugin):
     assert all(it["Properties"]["Addresses"] for it in listed.values())
     plugin.call("Label", Instance=single["name"], Labels={"a": "b"})
     assert front.changes()[-1].json == {"tags": single["tags"] | {"a": "b"}}
+
+
+def test_a_later_disk_that_azure_has_named_is_kept(front, plugin):
+    instance = plugin.create(properties={"DataDisks": [{"SizeGb": 9}]})["ID"]
+    later = {"lun": 1, "name": f"{instance}_disk3_{1:032x}", "createOption": "Empty", "deleteOption": "Delete"}
+    storage(front.cloud.own()[0])["dataDisks"].append(later)
+    plugin.destroy(instance)
+    assert (front.cloud.own(), front.leftovers(), later["deleteOption"]) == ([], [], "Detach")
+
+
+def test_the_data_disks_of_an_image_go_with_an_evicted_machine(front, plugin):
+    front.image_has_data_disk = True
+    front.delete(None, plugin.create()["ID"])
+    until("it is gone", lambda: not plugin.instances() and not front.cloud.own())
+    assert front.leftovers() == []
+
+
+@pytest.mark.parametrize("refuses_updates", [False, True])
+def test_a_failed_machine_is_deleted_with_the_data_disks_of_its_image_if_azure_allows(front, plugin, refuses_updates):
+    front.image_has_data_disk, front.cloud.faults.late = True, ("error",)
+    refuse(front, "deleting", lambda it: refuses_updates and it.method == "PATCH")
+    assert plugin.create()["Status"] == "Failed"
+    until("it is gone", lambda: not plugin.instances() and not front.cloud.own())
+    assert bool(front.leftovers()) == refuses_updates
+
+
+def test_an_upgrade_does_not_change_which_own_disks_are_deleted(front, plugin):
+    instance = plugin.create()["ID"]
+    profile = storage(front.cloud.own()[0])
+    profile["osDisk"]["name"] = f"{instance}_disk1_{1:032x}"
+    for lun, (origin, option) in enumerate([("FromImage", "Detach"), ("Empty", "Delete")]):
+        profile["dataDisks"].append({"lun": lun, "name": f"{instance}_disk_{lun:032x}", "createOption": origin, "deleteOption": option})
+    plugin.destroy(instance)
+    assert [it.method for it in front.changes()] == ["PUT", "DELETE"]

@@ -85,6 +85,7 @@ class Azure(Front):
         # The machines whose interface or address is not attached to them, by the kind and name of that part.
         self.orphans, self.part_tags = {}, {}
         self.own_disks, self.deletion_error, self.identity_status = [], None, 200
+        self.image_has_data_disk = False
 
     def adapt_starter(self, spec):
         return spec.replace("AAAA... replace this", "A")
@@ -260,6 +261,8 @@ class Azure(Front):
         data = base64.b64decode(body.get("properties", {}).get("osProfile", {}).get("customData", "")).decode()
         machine = self.cloud.add(name, body, valid(body.get("tags", {})), data)
         machine.fate = self.cloud.faults.shortage or machine.fate
+        if self.image_has_data_disk:
+            storage(machine)["dataDisks"].append({"lun": 0, "createOption": "FromImage", "deleteOption": "Detach"})
         for at, disk in enumerate([storage(machine).get("osDisk", {}), *storage(machine)["dataDisks"]]):
             if disk.get("createOption") in ("FromImage", "Empty"):
                 disk.setdefault("name", f"{name}_disk{at + 1}_{machine.number:032x}")

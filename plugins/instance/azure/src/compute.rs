@@ -1,6 +1,7 @@
 //! The calls of Azure Resource Manager.
 
 mod deletion;
+mod disks;
 mod orphans;
 mod references;
 mod resources;
@@ -186,7 +187,11 @@ impl Provider for Compute {
     async fn advance(&self, _: &Order, _: &str, machine: Option<&Machine>) -> Result<Progress, Error> {
         let Some(machine) = machine else { return Ok(Progress::Pending) };
         Ok(match (&machine.phase, failure(&machine.raw["properties"]["instanceView"])) {
-            (Phase::Running, _) => Progress::Done,
+            (Phase::Running, _) => {
+                // This cannot wait for the deletion, because Azure deletes an evicted Spot VM by itself.
+                self.bind_image_disks(machine).await?;
+                Progress::Done
+            }
             (_, Some((code, message))) => Progress::Failed(DIALECT.failure("the creation", &code, &message)),
             (Phase::Starting | Phase::Unknown(_), None) => Progress::Pending,
             _ => Progress::Done,

@@ -45,6 +45,17 @@ fn os_disk_prefix(machine: &str) -> String {
     format!("{machine}-os-")
 }
 
+/// The time in the names of the machine's own disks. None for a machine from before 0.5.0, whose disks Azure has named.
+pub(crate) fn disk_timestamp(document: &Value) -> Option<&str> {
+    let disk = document["properties"]["storageProfile"]["osDisk"]["name"].as_str()?;
+    disk.strip_prefix(os_disk_prefix(&text(&document["name"])).as_str())
+}
+
+/// The name shows that the disk was created with the machine. It is within Azure's limit of 80 characters.
+pub(crate) fn data_disk_name(machine: &str, disk: &Value, timestamp: &str) -> String {
+    format!("{machine}-data{}-{timestamp}", disk["lun"])
+}
+
 /// A name becomes an ID in the resource group. An ID stays as it is.
 pub(crate) fn resource_id(group: &str, kind: &str, name: &str) -> String {
     if name.starts_with('/') { name.to_owned() } else { format!("{group}/providers/Microsoft.{kind}/{name}") }
@@ -92,8 +103,12 @@ pub(crate) fn request(
     disks.iter_mut().enumerate().for_each(|(at, it)| it["lun"] = json!(at));
     let mut os_disk = disk(&properties.os_disk, "FromImage");
     // The disk of a failed attempt with the same name may not be gone yet.
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
     os_disk["name"] = json!(format!("{}{now}", os_disk_prefix(name)));
+    for it in &mut disks[..properties.data_disks.len()] {
+        let own_name = data_disk_name(name, it, &now);
+        it["name"] = json!(own_name);
+    }
     let security = json!({"securityType": "TrustedLaunch", "uefiSettings": {"vTpmEnabled": true, "secureBootEnabled": properties.secure_boot}});
     let public = json!({"name": name, "sku": {"name": "Standard"}, "properties": {"deleteOption": "Delete", "publicIPAllocationMethod": "Static"}});
     let interface = json!({"name": name, "properties": {

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cloud::json::{items, text};
+use cloud::json::text;
 use cloud::{Machine, Phase, Progress, Request};
-use serde_json::{Value, json};
 use spi::{Class, Error};
 use tokio::time::{Instant, sleep};
 
@@ -16,24 +15,6 @@ use super::{Compute, DIALECT, Deletion};
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// How long a machine's deletion waits for the deletion of its orphans.
 const ORPHANS_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// The plugin lets Azure name its data disks, and such a name ends in 32 hexadecimal digits.
-fn is_own(disk: &Value) -> bool {
-    let is_generated = |name: &str| {
-        name.rsplit('_').next().is_some_and(|it| it.len() == 32 && it.chars().all(|c| c.is_ascii_hexdigit()))
-    };
-    disk["createOption"] != "Attach" && disk["name"].as_str().is_none_or(is_generated)
-}
-
-/// The update that keeps Azure from deleting foreign disks with the machine, if one is needed.
-fn disk_protection(document: &Value) -> Option<Value> {
-    let before = items(&document["properties"]["storageProfile"]["dataDisks"]);
-    let mut disks = before.to_vec();
-    for disk in disks.iter_mut().filter(|it| it["deleteOption"] == "Delete" && !is_own(it)) {
-        disk["deleteOption"] = json!("Detach");
-    }
-    (disks != before).then(|| json!({"properties": {"storageProfile": {"dataDisks": disks}}}))
-}
 
 impl Compute {
     pub(super) async fn deletion_step(&self, machine: &Machine) -> Result<Progress, Error> {
@@ -79,13 +60,8 @@ impl Compute {
 
     async fn request_deletion(&self, machine: &Machine, deletion: &mut Deletion) -> Result<(), Error> {
         let url = self.url(&machine.id, "")?;
-        if let Some(update) = disk_protection(&machine.raw) {
-            let mut request = Request::patch(url).json(&update);
-            // The update replaces the list of disks, which may have changed since it was read.
-            if let Some(version) = machine.raw["etag"].as_str() {
-                request = request.header("if-match", version);
-            }
-            return self.api.send(request).await.map(drop);
+        if self.protect_foreign_disks(machine).await? {
+            return Ok(());
         }
         let orphans = Orphans::of(machine, Arc::clone(&self.api), self.group()?);
         if let Some(orphans) = &orphans
@@ -106,6 +82,8 @@ impl Compute {
                 Ok(false) | Err(_) => {}
             }
         }
+        // A creation that failed or was interrupted has not taken this step.
+        self.bind_image_disks(machine).await?;
         let result = self.api.send(Request::delete(&url)).await;
         if let Some(orphans) = orphans
             && !result.as_ref().is_err_and(|it| it.class.is_refusal())
