@@ -9,6 +9,7 @@ from fronts.aliyun import Aliyun
 from lab import until
 from plugin import FAST_LISTINGS, Plugin
 from test_contract import failure
+from test_driver import refuse
 
 FRONT = Aliyun
 
@@ -84,3 +85,26 @@ def test_two_tiers_in_one_account_do_not_share_a_client_token(front):
         front.cloud.faults.late = late
         with Plugin(front, options=FAST_LISTINGS | {"namespace": f"tier={tier}"}) as plugin:
             assert plugin.create()["Status"] == status
+
+
+def test_a_creation_that_began_before_an_upgrade_is_not_repeated(front):
+    # Without a namespace, the client token is that of 0.4.0.
+    with Plugin(front) as plugin:
+        instance = plugin.provision()
+    front.cloud.own()[0].tags["tier"] = "1"
+    with Plugin(front, options=FAST_LISTINGS | {"namespace": "tier=1"}) as plugin:
+        assert plugin.create()["ID"] == instance
+    with Plugin(front, options=FAST_LISTINGS | {"namespace": "tier=2"}) as plugin:
+        assert plugin.create()["ID"] != instance
+
+
+def test_a_deletion_names_the_missing_permissions_and_waits_for_them(front, plugin):
+    denied = ["ModifyDiskAttribute", "DescribeDisks"]
+    refuse(front, "forbidden", lambda it: it.headers["x-acs-action"] in denied)
+    instance = plugin.create()["ID"]
+    front.attach_foreign_disk(front.cloud.own()[0], is_released=True)
+    while denied:
+        assert "add ecs:DescribeDisks and ecs:ModifyDiskAttribute" in str(failure(plugin.destroy, instance))
+        denied.pop()
+    plugin.destroy(instance)
+    assert (front.cloud.own(), list(front.disks)) == ([], ["foreign-1"])

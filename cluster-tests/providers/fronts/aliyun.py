@@ -22,6 +22,7 @@ ERRORS = {
     "capacity": (403, "OperationDenied.NoStock"),
     "throttled": (400, "Throttling.User"),
     "unauthorized": (400, "SignatureDoesNotMatch"),
+    "forbidden": (403, "Forbidden.RAM"),
     "dry run": (400, "DryRunOperation"),
     "ImageId": (404, "InvalidImageId.NotFound"),
     "InstanceType": (400, "InvalidInstanceType.ValueNotSupported"),

@@ -57,6 +57,7 @@ const UNKNOWN_REFERENCES: [(&str, &str, &str); 6] = [
 pub(crate) struct Ecs {
     pub(crate) api: Api,
     pub(crate) settings: Settings,
+    pub(crate) namespace: Tags,
 }
 
 /// Adds a document as query parameters: `A.B` for a field, and `A.1` for an element.
@@ -167,13 +168,24 @@ impl Ecs {
         .await
     }
 
+    /// A policy for a release before 0.5.0 lacks the actions for disks. Skipping them could lose data, so a denial names its remedy.
+    async fn disk_call(&self, action: &str, parameters: &Value) -> Result<Value, Error> {
+        match self.call(action, parameters).await {
+            Err(error) if error.message.contains("[Forbidden") => Err(Error::internal(format!(
+                "{error}; add ecs:DescribeDisks and ecs:ModifyDiskAttribute to the plugin's RAM policy, \
+                 so that it can delete an instance without the disks that were attached later"
+            ))),
+            result => result,
+        }
+    }
+
     /// Keeps ECS from releasing the disks that were attached later. `RunInstances` gave the instance's own disks its tags.
     async fn protect_foreign_disks(&self, machine: &Machine) -> Result<(), Error> {
         let region = self.settings.require("region")?;
         // An instance has at most 64 data disks.
         let filter =
             json!({"RegionId": region, "InstanceId": machine.id, "DiskType": "data", "MaxResults": 100});
-        for disk in array(&self.call("DescribeDisks", &filter).await?, "/Disks/Disk")? {
+        for disk in array(&self.disk_call("DescribeDisks", &filter).await?, "/Disks/Disk")? {
             let is_own = tags_of(&disk).get(tags::INTENT).is_some_and(|it| machine.has_token(it));
             // Local and ephemeral disks cannot outlive their instance.
             if is_own || disk["Portable"] == false || !text(&disk["Category"]).starts_with("cloud") {
@@ -187,7 +199,8 @@ impl Ecs {
                 )));
             }
             if disk["DeleteWithInstance"] == true {
-                self.call("ModifyDiskAttribute", &json!({"DiskId": id, "DeleteWithInstance": false})).await?;
+                self.disk_call("ModifyDiskAttribute", &json!({"DiskId": id, "DeleteWithInstance": false}))
+                    .await?;
             }
         }
         Ok(())
@@ -259,6 +272,12 @@ impl Provider for Ecs {
     }
 
     async fn create(&self, order: &Order) -> Result<Created, Error> {
+        // A release before 0.5.0, whose client tokens did not depend on the namespace, may have begun this creation.
+        if !self.namespace.is_empty()
+            && let Some(earlier) = self.find(order).await?
+        {
+            return Ok(Created::with_steps(earlier.id));
+        }
         Created::complete(
             &self.call("RunInstances", &self.creation(order)?).await?["InstanceIdSets"]["InstanceIdSet"][0],
         )
@@ -266,7 +285,9 @@ impl Provider for Ecs {
 
     async fn find(&self, order: &Order) -> Result<Option<Machine>, Error> {
         let found = self.describe(json!({"InstanceName": name(order, &order.properties()?)})).await?;
-        Ok(found.into_iter().find(|it| it.has_token(&order.token)))
+        Ok(found
+            .into_iter()
+            .find(|it| it.has_token(&order.token) && kit::tags::has_all(&it.tags, &self.namespace)))
     }
 
     /// A new instance passes through `Stopped`, and ECS does not say why one stays there. The reply to a start tells the two apart.

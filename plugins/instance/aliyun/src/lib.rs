@@ -45,5 +45,5 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
         &ecs::DIALECT,
         &PROFILE,
     )?;
-    cloud::plugin(setup, &PROFILE, ecs::Ecs { api, settings })
+    cloud::plugin(setup, &PROFILE, ecs::Ecs { api, settings, namespace: kit::tags::namespace(setup)? })
 }
