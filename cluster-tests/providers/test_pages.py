@@ -1,172 +1,190 @@
-"""Runs the commands on each plugin's page and in its starter as they are printed. Only addresses and placeholders are changed."""
+"""Runs the examples on each provider's page and in its starter as they are printed. Only addresses, paths and placeholders are changed."""
 
-import json
-import os
-import re
-import shlex
-import shutil
 import signal
 import socket
-import subprocess
-from contextlib import contextmanager
-from pathlib import Path
+from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
-from certificates import certificate
-from lab import PROGRAM, free_address, is_listening, until
-from test_contract import for_each
+import yaml
+from fronts import FRONTS, Hetzner
+from fronts.image import Image
+from lab import until
+from page_accounts import Aws, OpenStack
+from page_shell import Shell, check_command, check_spec, wait_for
+from pages import COMPLETED, EXEMPT, Page
+from plugin import FAST_LISTINGS, Plugin
 
-PAGES = Path(__file__).parents[2] / "docs/plugins"
+WITH_STARTER = {it.KIND: it for it in [*FRONTS, Aws, OpenStack]}
+FRONT_OF = WITH_STARTER | {"providers": Hetzner, "aws-resources": Aws, "image": Image}
+PAGES = {name: Page(name) for name in FRONT_OF}
 
-
-def printed_commands(kind):
-    """The commands of the page's first example."""
-    block = next(it for it in (PAGES / f"{kind}.md").read_text().split("```")[1::2] if "\ninfrakit " in it)
-    return [words for line in block.replace("\\\n", "").splitlines()[1:] if (words := shlex.split(line, comments=True))]
-
-
-def quick_start(front):
-    """Commands that end with `infrakit dev`. OpenStack's page has none, and leaves the variables to the cloud's `openrc` file."""
-    if front.KIND == "openstack":
-        return [["export", *front.environment()], *map(shlex.split, ["infrakit init --provider openstack", "infrakit dev web.yaml"])]
-    return printed_commands(front.KIND)
+each_starter = pytest.mark.parametrize(
+    ("front", "page"), [pytest.param(front, PAGES[name], id=name) for name, front in WITH_STARTER.items()], indirect=["front"]
+)
 
 
-class Shell:
-    """A new user's terminal. It has the front's addresses, but only the credentials and options that a command sets."""
-
-    def __init__(self, front, proxy):
-        self.front, self.home, self.adapt = (front, front.directory, getattr(front, "adapt_starter", str))
-        self.options, self.variables = (front.options(), front.environment() | self.placeholders())
-        self.environment = {key: value for key, value in self.variables.items() if front.url in value} | {
-            "PATH": os.defpath,
-            "HOME": str(self.home),
-            "TMPDIR": str(self.home),
-            "INFRAKIT_HOST": free_address("127.0.0.1"),
-            "INFRAKIT_PLUGINS_DIR": str(self.home / "plugins"),
-            "ALL_PROXY": proxy,
-            # Requests to a metadata service use no proxy.
-            "AWS_EC2_METADATA_DISABLED": "true",
-            "NO_GCE_CHECK": "true",
-            "ALIBABA_CLOUD_ECS_METADATA_DISABLED": "true",
-            "AZURE_POD_IDENTITY_AUTHORITY_HOST": front.url,
-        }
-
-    def placeholders(self):
-        """The values of variables that a page sets, and that the front passes in another way."""
-        return {
-            "google": {"GOOGLE_CLOUD_PROJECT": "test"},
-            "azure": {"AZURE_SUBSCRIPTION_ID": "sub"},
-            "vsphere": {"GOVC_URL": self.front.url, "GOVC_USERNAME": "me@vsphere.local", "GOVC_PASSWORD": self.front.secret},
-        }.get(self.front.KIND, {})
-
-    def prepare(self, words):
-        match words:
-            case ["export", *settings]:
-                self.environment |= {name: self.variables[name] for name, _, _ in (it.partition("=") for it in settings)}
-            case ["gcloud", "auth", "application-default", "login"]:
-                (directory := self.home / ".config/gcloud").mkdir(parents=True)
-                shutil.copy(self.variables["GOOGLE_APPLICATION_CREDENTIALS"], directory / "application_default_credentials.json")
-            case ["az", "login"]:
-                self.environment |= self.front.environment()
-            case ["infrakit", "init", *_]:
-                self.run(words)
-                (self.home / "web.yaml").write_text(self.adapt((self.home / "web.yaml").read_text()))
-            case _:
-                pytest.fail(f"this test cannot run `{shlex.join(words)}`")
-
-    def fill(self, word):
-        """Replaces an address or a placeholder, or writes the file that the word names."""
-        match word.split("=", 1):
-            case ["endpoint", _]:
-                return f"endpoint={self.options.get('endpoint', self.front.url)}"
-            case ["netboot-listen", address]:
-                return f"netboot-listen={address.split(':')[0]}:{self.front.netboot.split(':')[1]}"
-            case ["datacenter", "ID" | "my-datacenter-id"]:
-                return f"datacenter={self.options['datacenter']}"
-            case ["machines", file]:
-                shutil.copy(self.options["machines"], self.home / file)
-            case ["cloud", name]:
-                auth = {key.removeprefix("OS_").lower(): value for key, value in self.variables.items()}
-                (self.home / "clouds.yaml").write_text(json.dumps({"clouds": {name: {"auth": auth}}}))
-            case ["ca-file", file]:
-                certificate(self.home / file)
-        return word
-
-    def redirect(self, words):
-        """Points a command that starts the plugin to the front. A loopback client has no MAC address, so it counts as routed."""
-        words = [self.fill(it) for it in words]
-        added = [f"{key}={value}" for key, value in self.options.items() if key.endswith("endpoint") or key == "netboot-routed"]
-        return words + [f"--set={it}" for it in added if it not in words]
-
-    def run(self, words):
-        with self.running(words) as (process, log):
-            assert process.wait(timeout=120) == 0, log.read_text()
-
-    @contextmanager
-    def running(self, words):
-        log = self.home / f"{words[1]}.log"
-        with log.open("w") as file:
-            process = subprocess.Popen([shutil.which(PROGRAM), *words[1:]], cwd=self.home, env=self.environment, stdout=file, stderr=file)
-        try:
-            yield process, log
-        finally:
-            process.kill()
-            process.wait()
-            print(f"$ {shlex.join(words)}\n{log.read_text()}")
-
-    def starter_commands(self):
-        header = re.findall(r"^#.*  (infrakit .*)", (self.home / "web.yaml").read_text(), re.MULTILINE)
-        return [shlex.split(it.replace("FILE", "web.yaml")) for it in header]
+def each_section(select):
+    cases = [pytest.param(FRONT_OF[name], page, it, id=name) for name, page in PAGES.items() for it in select(page)]
+    return pytest.mark.parametrize(("front", "page", "section"), cases, indirect=["front"])
 
 
 @pytest.fixture
-def shell(front):
-    # This port refuses connections. As the proxy for all other hosts, it keeps a request from leaving the machine.
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        shell = Shell(front, f"http://127.0.0.1:{closed.getsockname()[1]}")
-        for words in quick_start(front)[:-1]:
-            shell.prepare(words)
-        yield shell
+def proxy():
+    """The proxy for all other hosts. It forwards nothing, and fails the test if it got a request."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.setblocking(False)
+        yield f"http://127.0.0.1:{server.getsockname()[1]}"
+        with suppress(BlockingIOError), server.accept()[0] as client:
+            pytest.fail(f"a command tried to reach another host: {client.recv(100)!r}")
 
 
-def wait_for(process, log, what, condition):
-    def holds():
-        assert process.poll() is None and not re.search("^error", log.read_text(), re.MULTILINE), log.read_text()
-        return condition()
+@pytest.fixture
+def address():
+    """The manager's address. The port stays bound, so that Linux does not give it to a concurrent test."""
+    with socket.socket() as reserved:
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{reserved.getsockname()[1]}"
 
-    until(what, holds, timeout=120)
+
+@pytest.fixture
+def shell(front, page, proxy, address):
+    shell = Shell(front, page.files, proxy, address)
+    shell.log_in()
+    # A page without a starter continues the page of its provider.
+    for words in PAGES[front.KIND].setup * (page.name != front.KIND) + page.setup:
+        shell.prepare(words)
+    return shell
 
 
-@for_each()
-def test_the_printed_dev_command_creates_a_group_and_leaves_nothing(front, shell):
+def assert_three_machines_run(front):
+    assert [it.state for it in front.cloud.own()] == ["running"] * 3
+
+
+def run_step(shell, step):
+    match step:
+        case ["infrakit", "init", file, *_]:
+            shell.run(step)
+            (shell.home / file).write_text((shell.home / file).read_text().replace("REPLACE", "0abc"))
+            shell.run(["infrakit", "validate", file])
+        case ["infrakit", *_]:
+            shell.run(step)
+        case str() if step.startswith("kind:"):
+            shell.write_spec(step.replace("/var/lib/images", str(shell.home)))
+            shell.run(["infrakit", "apply", "--wait", "web.yaml"])
+        case _:
+            plan_fragment(shell, step)
+
+
+def plan_fragment(shell, text):
+    """Adds fields to the page's previous spec. The result is only planned, because a fake machine cannot join a Swarm."""
+    properties = yaml.safe_load(shell.spec())["properties"] | yaml.safe_load(text)
+    shell.write_spec(yaml.safe_dump({"kind": "group", "metadata": {"name": "fragment"}, "properties": properties}), "fragment.yaml")
+    with shell.plugins(["infrakit", "plugin", "start", "swarm"]):
+        shell.run(["infrakit", "plan", "fragment.yaml"])
+    (shell.home / "plugins/swarm").unlink()
+
+
+@contextmanager
+def ec2_for_images(shell):
+    """The example of the `image` plugin needs a disk, and the plugins of a group that boots the disk."""
+    (shell.home / "os.raw").write_bytes(b"disk")
+    with Aws(shell.home) as ec2:
+        ec2.registered = shell.front.images
+        with Plugin(ec2, environment=shell.environment | ec2.environment()), shell.plugins(["infrakit", "plugin", "start", "vanilla"]):
+            yield
+        assert not ec2.defects, ec2.defects[0]
+        [image] = ec2.registered
+        assert [it.document["form"]["ImageId"] for it in ec2.cloud.own()] == [f"ami-{image}"] * 3
+
+
+@each_starter
+def test_the_printed_dev_command_creates_a_group_and_leaves_nothing(front, page, shell):
+    assert page.dev
     # The page and the starter usually print the same command.
-    for words in {tuple(shell.redirect(it)) for it in (quick_start(front)[-1], shell.starter_commands()[0])}:
-        with shell.running([*words, "--listen", shell.environment["INFRAKIT_HOST"]]) as (process, log):
+    for words in {tuple(shell.redirect(it)) for it in (*page.dev, shell.starter_commands()[0])}:
+        with shell.running([*words, "--listen", shell.address]) as (process, log):
             wait_for(process, log, "the group is ready", lambda: "3/3 ready" in log.read_text())
-            assert [it.state for it in front.cloud.own()] == ["running"] * 3
+            assert_three_machines_run(front)
             process.send_signal(signal.SIGINT)
             assert process.wait(timeout=150) == 0
         until("nothing is left", lambda: not front.cloud.own())
 
 
-@for_each()
-def test_the_starters_commands_create_a_group_in_a_cluster(front, shell):
-    _, start, apply = shell.starter_commands()
-    if (printed := printed_commands(front.KIND)[0])[:3] == start[:3]:
-        start = printed
-    manager = f"infrakit manager start --bootstrap --name m1 --data-dir m1 --listen {shell.environment['INFRAKIT_HOST']}".split()
-    with shell.running(shell.redirect(start)) as plugins, shell.running(manager) as (process, log):
-        wait_for(*plugins, "the plugins listen", lambda: all(is_listening(shell.home / "plugins" / it) for it in (front.KIND, "vanilla")))
-        wait_for(process, log, "the manager listens", lambda: shell.environment["INFRAKIT_HOST"] in log.read_text())
-        shell.run(apply)
-        assert [it.state for it in front.cloud.own()] == ["running"] * 3
-
-
-@for_each()
-def test_the_starter_fits_its_provider(front, shell):
-    spec = (shell.home / "web.yaml").read_text()
+@each_starter
+def test_the_starter_fits_its_provider_and_creates_a_group_in_a_cluster(front, page, shell):
     has_own_hardware = front.IS_BARE_METAL and front.KIND != "packet"
-    assert [it in spec for it in ("MaxSurge: 0", "HealthyDeadline", "BootDeadline")] == [has_own_hardware] * 3
-    assert ("runs at every boot" in spec) == (front.KIND == "google")
+    assert [it in shell.spec() for it in ("MaxSurge: 0", "HealthyDeadline", "BootDeadline")] == [has_own_hardware] * 3
+    assert ("runs at every boot" in shell.spec()) == (front.KIND == "google")
+    _, start, *commands = shell.starter_commands()
+    with shell.plugins(shell.redirect(start)), shell.manager():
+        for words in commands:
+            shell.run(words)
+        assert_three_machines_run(front)
+        for step in page.sections[0].steps:
+            run_step(shell, step)
+
+
+@each_section(lambda page: page.sections[1:])
+def test_the_examples_work_with_the_printed_start_command(front, section, shell):
+    if "store=google" in section.start:
+        front.store = "google"
+    with shell.plugins(shell.redirect(section.start)), shell.manager(), ExitStack() as stack:
+        if front.KIND == "image" and section.steps:
+            stack.enter_context(ec2_for_images(shell))
+        for step in section.steps or [["infrakit", "doctor"]]:
+            run_step(shell, step)
+    assert front.requests
+
+
+@each_section(lambda page: page.conformance)
+def test_the_printed_conformance_command_passes(front, section, shell):
+    # With the provider's real listing lag and rate limit, the command takes minutes.
+    fast = [f"--set={key}={value}" for key, value in FAST_LISTINGS.items() if key not in getattr(front, "LACKS_OPTIONS", ())]
+    vars(front.cloud.faults).update(boot=0, deletion=0)
+    with shell.plugins(shell.redirect(section.start or shell.starter_commands()[1]) + fast):
+        shell.run([shell.fill(it) for it in section.steps[0]], timeout=600)
+    assert front.cloud.created and not front.cloud.own()
+
+
+@pytest.mark.parametrize("page", PAGES.values(), ids=PAGES)
+def test_every_example_is_run_or_exempt(page):
+    assert page.unknown == [], "run these examples, or add them to EXEMPT in pages.py with a reason"
+    assert page.name in WITH_STARTER or not page.dev + page.sections[0].steps, "the page must start its plugin before these examples"
+    for file in page.files:
+        option = {"clouds.yaml": "--set cloud=", "machines.yaml": "--set machines="}[file]
+        assert any(option in it for it in page.examples), f"no command reads {file}"
+
+
+def test_no_exemption_or_completion_is_outdated():
+    assert [text for (name, text), reason in EXEMPT.items() if not reason or text not in PAGES[name].examples] == []
+    assert set(COMPLETED) <= {it for page in PAGES.values() for it in page.examples}
+
+
+@pytest.mark.parametrize(
+    "markdown",
+    [
+        "```\ninfrakit doctor\nhcloud server list\n```",
+        "1. Run:\n   ~~~sh\n   az login\n   ~~~",
+        "```yaml\ntoken: a\n```",
+        '```json\n{"kind": "group"}\n```',
+        "Run `sudo infrakit\ndoctor`.",
+        "Add `--set color=red`.",
+    ],
+)
+def test_an_example_that_no_test_runs_is_reported(markdown):
+    assert len(Page("hetzner", markdown).unknown) == 1
+
+
+@pytest.mark.parametrize(
+    ("check", "example"),
+    [
+        (check_command, ["infrakit", "plan", "https://specs.invalid/web.yaml"]),
+        (check_command, ["infrakit", "doctor", "--host=manager.invalid:7701"]),
+        (check_command, ["infrakit", "dev", "--set", "server=192.0.2.1"]),
+        (check_spec, "Properties: {Health: {TCP: 80}}"),
+    ],
+)
+def test_an_example_with_another_host_is_refused_before_it_runs(check, example):
+    with pytest.raises(AssertionError, match="could reach"):
+        check(example)
