@@ -7,7 +7,7 @@ from collections import defaultdict
 from contextlib import contextmanager
 
 import pytest
-from cloud import Refusal
+from cloud import TRANSITION, Refusal
 from front import Front, Reply
 from fronts import Hetzner
 from lab import PROGRAM, Cluster, group, until
@@ -145,13 +145,8 @@ def interfaces(plugin, subtype):
     }
 
 
-@for_each()
-def test_no_interface_is_lost(front, plugin):
-    with Selector(front, "spread", plugin_name(front)) as selector:
-        direct, wrapped = (
-            interfaces(plugin, getattr(front, "TYPE", "")),
-            interfaces(selector, "spread"),
-        )
+def assert_no_interface_is_lost(plugin, selector):
+    direct, wrapped = interfaces(plugin, plugin.front.TYPE), interfaces(selector, "spread")
     # These two are not instance interfaces.
     expected = {
         key: it
@@ -163,17 +158,23 @@ def test_no_interface_is_lost(front, plugin):
         assert (key in wrapped) == (key in direct)
 
 
-@for_each(lambda it: it.KIND in ("google", "hetzner", "digitalocean"))
-def test_conformance_and_stopping(front, plugin):
+@for_each()
+def test_interfaces_conformance_and_stopping(front, plugin):
+    # The suite creates about 30 machines in turn. Its direct run in `test_contract.py` has the delays and the faults.
+    vars(front.cloud.faults).update(boot=0, deletion=0)
     with Selector(front, "spread", plugin_name(front)) as selector:
+        assert_no_interface_is_lost(plugin, selector)
         result = selector.conformance()
         assert result.returncode == 0, result.stdout + result.stderr
         assert "ok    a creation reports its end" in result.stdout
         assert (
             "skip  a repeated token" if front.CLASS == "C" else "class A:"
         ) in result.stdout
-        selector.call("Stop", Instance=selector.create()["ID"])
-        assert [it.state for it in front.cloud.own()] == ["stopped"]
+        until("nothing is left", lambda: not front.cloud.own())
+        if front.HAS_POWER:
+            front.cloud.faults.boot = TRANSITION
+            selector.call("Stop", Instance=selector.create()["ID"])
+            assert [it.state for it in front.cloud.own()] == ["stopped"]
 
 
 @pytest.mark.parametrize(
