@@ -105,6 +105,8 @@ pub enum Protection {
     CreateFirst,
     /// An adopted member is held for the ingresses of its group, because their load balancers may already serve it.
     AdoptedHold,
+    /// A listed instance becomes a member only when its plugin has reported the end of its creation.
+    OpenCreation,
 }
 
 /// The failpoints by name. Admission also catches what a leader plans from an old state, so the barrier is
@@ -134,7 +136,7 @@ pub const PROTECTIONS: [(&str, &[Protection]); 21] = [
 ];
 
 /// The failpoints that only the simulation with ground truth notices.
-pub const OF_ROLLOUTS: [(&str, &[Protection]); 9] = [
+pub const OF_ROLLOUTS: [(&str, &[Protection]); 10] = [
     ("listed-running", &[Protection::ListedRunning]),
     ("fresh-health", &[Protection::FreshHealth]),
     ("vanished-fails", &[Protection::VanishedFails]),
@@ -144,6 +146,7 @@ pub const OF_ROLLOUTS: [(&str, &[Protection]); 9] = [
     ("replaced-reason", &[Protection::ReplacedReason]),
     ("stop-first", &[Protection::StopFirst]),
     ("rename-in-turn", &[Protection::RenameInTurn]),
+    ("open-creation", &[Protection::OpenCreation]),
 ];
 
 /// The failpoints that only the simulation of whole stacks notices. The breaker also keeps the backends that a new leader

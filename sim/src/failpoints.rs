@@ -41,6 +41,7 @@ const EXPECTED: [(&str, Kind, &[u64], u64, &str); PROTECTIONS.len() + OF_ROLLOUT
     ("replaced-reason", GroundTruth, &[], 501, "was deleted while the slot exists"),
     ("stop-first", GroundTruth, &[], 504, "got an empty disk"),
     ("rename-in-turn", GroundTruth, &[], 505, "must serve"),
+    ("open-creation", GroundTruth, &[], 505, "before its creation had ended"),
     ("unlisted-is-unknown+distrusted-stay", Stacks, &[0], 502, "a leader change alone has changed"),
     ("distrusted-stay", Stacks, &[1], 502, "must serve"),
     ("reachable-capacity", Stacks, &[2], 501, "the demand is not met during a zone outage"),

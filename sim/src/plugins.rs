@@ -71,7 +71,11 @@ impl World for Plugins {
     }
 
     async fn perform(&self, work: &Work) -> Outcome {
-        let Task::Destroy { instance, .. } = &work.intent.task else { return self.call(work).await };
+        let instance = match &work.intent.task {
+            Task::Provision { .. } => return self.create(work).await,
+            Task::Label { .. } => return self.call(work).await,
+            Task::Destroy { instance, .. } => instance,
+        };
         self.provider()
             .destroy_claims
             .entry(instance.clone())

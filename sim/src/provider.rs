@@ -1,6 +1,7 @@
 //! The simulated provider. It does to its callers what real providers do, and keeps the ground truth by which a run is judged:
 //! which instances exist, which of them serve, and which disk holds which data.
 
+mod creation;
 mod effects;
 mod faults;
 mod instance;

@@ -85,6 +85,10 @@ impl Story {
         let mut settled_in = scenario.come_to_rest().await;
         // The first leader may have a clock that is days behind the commands. The next one continues from the time in the log.
         scenario.story.end_leader(&mut scenario.cluster, &mut scenario.damage);
+        if scenario.cluster.provider().has_open_creations {
+            scenario.interrupt_a_creation().await;
+            settled_in = settled_in.max(scenario.come_to_rest().await);
+        }
         for _ in 0..ROUNDS {
             if scenario.cluster.provider().violations.is_empty() {
                 scenario.disturb_a_rollout().await;
@@ -107,6 +111,7 @@ impl Scenario {
         {
             let mut provider = self.cluster.provider();
             (provider.has_disks, provider.boots) = (has_disks, BOOTS);
+            provider.has_open_creations = one_of(&[true, false, false]);
             provider.listing_time = one_of(&[20, 500, 3000]);
             provider.versions.push(Behaviour::Works);
             provider.limits.updating = self.updating;
@@ -114,6 +119,26 @@ impl Scenario {
             provider.limits.allow(allocation);
         }
         self.commit(0).await;
+    }
+
+    /// Kills the leader during a creation. The next leader must resume the creation, although the machine is already listed.
+    async fn interrupt_a_creation(&mut self) {
+        // Only one manager is down at a time.
+        self.pass(Duration::from_secs(30)).await;
+        let size = self.cluster.provider().limits.allocation().count();
+        self.scale(size + 1).await;
+        self.pass(Duration::from_secs(5)).await;
+        self.story.end_leader(&mut self.cluster, &mut self.damage);
+        for _ in 0..15 {
+            self.pass(Duration::from_secs(1)).await;
+            let group = self.group().await;
+            let mut provider = self.cluster.provider();
+            for member in group.members() {
+                if provider.get_mut(member).is_some_and(|it| it.open_until.is_some()) {
+                    provider.violate(format!("{member} became a member before its creation had ended"));
+                }
+            }
+        }
     }
 
     async fn disturb_a_rollout(&mut self) {

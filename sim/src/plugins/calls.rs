@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use manager::Work;
-use model::{InstanceRef, Outcome, Task};
+use model::{InstanceId, InstanceRef, Outcome, Task};
 use raft::Published;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -15,6 +15,8 @@ use crate::provider::{Call, Fate, class, refused};
 const TOO_LATE: (u64, u64) = (31, 40);
 /// How long a manager waits for a plugin's reply.
 const TIMEOUT: Duration = Duration::from_secs(15);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 fn unsure(message: &str) -> Outcome {
     Outcome::Unsure { message: format!("simulated: {message}") }
@@ -42,6 +44,36 @@ impl Plugins {
         self.die_if_due(true).await;
         self.awake().await;
         outcome
+    }
+
+    /// Creates an instance, and waits for the end of an open creation. If the manager dies, its plugin leaves the creation open.
+    pub(super) async fn create(&self, work: &Work) -> Outcome {
+        let id = match self.call(work).await {
+            Outcome::Done(id) if self.provider().has_open_creations => id,
+            outcome => return outcome,
+        };
+        let mut published = self.published.clone();
+        let is_unwanted = |it: &Published| {
+            it.state.group(&work.group).is_none_or(|group| !group.awaits_creation(&work.intent))
+        };
+        tokio::select! {
+            biased;
+            outcome = self.clone().finish_creation(work.clone(), id.clone()) => return outcome,
+            _ = published.wait_for(is_unwanted) => {}
+            () = tokio::time::sleep(Duration::from_millis(work.spec.healing.boots_within().0)) => {}
+        }
+        // The plugin continues after the manager has stopped waiting.
+        tokio::spawn(self.clone().finish_creation(work.clone(), id));
+        unsure("the creation is still running")
+    }
+
+    async fn finish_creation(self, work: Work, id: InstanceId) -> Outcome {
+        loop {
+            if let Some(outcome) = self.provider().continue_creation(&work, &id) {
+                return outcome;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Never returns if this manager is to die before, or `after`, the call.

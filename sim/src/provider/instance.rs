@@ -1,9 +1,14 @@
 //! One instance, with what is really true of it.
 
+use std::time::Duration;
+
 use model::ids::IntentId;
 use model::tags::{self, Tags};
 use model::{InstanceRef, Slot};
 use tokio::time::Instant;
+
+/// How long an instance of a version that fails later serves, in milliseconds. `Monitor` and `Bake` are longer.
+const LIFETIME: (u64, u64) = (3000, 15_000);
 
 /// What the instances of a version do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,6 +17,8 @@ pub(crate) enum Behaviour {
     /// They are listed as failed, while the flavor calls them healthy.
     NeverRuns,
     NeverHealthy,
+    /// The provider accepts and lists them, and then reports that their creation has failed.
+    FailsLate,
     /// They serve briefly and become unhealthy.
     Crashes,
     /// They serve briefly and disappear.
@@ -39,6 +46,8 @@ pub(crate) struct Instance {
     /// It was created from the stable template during a rollout, so the rollout still has to replace it.
     pub(crate) is_interim: bool,
     pub(crate) created_at: Instant,
+    /// The creation is open. Its plugin can do the last step from this time on.
+    pub(crate) open_until: Option<Instant>,
     pub(crate) booted_at: Instant,
     /// When it stops serving, because of its version or of a fault.
     pub(crate) fails_at: Option<Instant>,
@@ -77,6 +86,7 @@ impl Instance {
             claim,
             is_interim: false,
             created_at: now,
+            open_until: None,
             booted_at: now,
             fails_at: None,
             gone_at: None,
@@ -92,6 +102,15 @@ impl Instance {
         }
     }
 
+    /// Draws when the instance fails, if its version fails after the boot.
+    pub(super) fn draw_lifetime(&mut self) {
+        if matches!(self.behaviour, Behaviour::Crashes | Behaviour::Vanishes | Behaviour::FallsSilent) {
+            let lifetime = Duration::from_millis(raft::between(LIFETIME.0, LIFETIME.1));
+            self.fails_at = Some(self.booted_at + lifetime);
+            self.gone_at = self.fails_at.filter(|_| self.behaviour == Behaviour::Vanishes);
+        }
+    }
+
     pub(crate) fn group(&self) -> &str {
         self.tags.get(tags::GROUP).map_or("", String::as_str)
     }
@@ -104,6 +123,6 @@ impl Instance {
     pub(crate) fn service(&self, now: Instant) -> Option<(Instant, Instant)> {
         let end = [self.fails_at, self.gone_at].into_iter().flatten().fold(now, Instant::min);
         let starts = !matches!(self.behaviour, Behaviour::NeverRuns | Behaviour::NeverHealthy);
-        (starts && self.booted_at <= end).then_some((self.booted_at, end))
+        (starts && self.open_until.is_none() && self.booted_at <= end).then_some((self.booted_at, end))
     }
 }

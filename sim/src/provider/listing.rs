@@ -85,7 +85,12 @@ impl Provider {
         Ok(Listed {
             holds_data: plugin.as_str() == VOLUMES,
             items: Description::listed(items),
-            guarantees: Guarantees { class, lists_within, ..Default::default() },
+            guarantees: Guarantees {
+                class,
+                lists_within,
+                resumes: self.has_open_creations,
+                ..Default::default()
+            },
             unreachable: down.into_iter().map(|zone| (zone, "the zone is down".to_owned())).collect(),
             min_interval: Duration::ZERO,
         })
@@ -99,6 +104,7 @@ impl Provider {
         };
         let state = match () {
             () if self.exited.as_ref() == Some(&instance.at) => Some((RunStatus::Stopped, Some(0))),
+            () if instance.open_until.is_some() => Some((RunStatus::Starting, None)),
             () if instance.behaviour == Behaviour::NeverRuns => Some((RunStatus::Failed, Some(1))),
             () if instance.is_stopped => Some((RunStatus::Stopped, None)),
             () => instance.zone.map(|_| (RunStatus::Running, None)),

@@ -45,6 +45,8 @@ pub(crate) struct Provider {
     // What a run sets up.
     /// The shortest and the longest boot, in milliseconds.
     pub(crate) boots: (u64, u64),
+    /// Whether the creation of a machine outlasts its call, and needs a last step from the plugin.
+    pub(crate) has_open_creations: bool,
     /// The longest time that a listing takes after it has read the instances, in milliseconds.
     pub(crate) listing_time: u64,
     /// The behaviour of each version of the machines in zones, by its number.

@@ -7,14 +7,14 @@ use manager::Work;
 use model::spec::Template;
 use model::{Opaque, Outcome, Part, PluginName, Slot, tags};
 
-use super::instance::{Behaviour, Instance};
+use super::instance::Instance;
 use super::state::{Provider, refused};
 
 pub(crate) const ZONES: usize = 3;
 pub(crate) const SELECTOR: &str = "zones";
 
-/// How long an instance of a version that fails later serves, in milliseconds. `Monitor` and `Bake` are longer.
-const LIFETIME: (u64, u64) = (3000, 15_000);
+/// How long an open creation takes, in milliseconds.
+const CREATION_TIME: (u64, u64) = (2000, 15_000);
 
 pub(crate) fn zone_name(zone: usize) -> String {
     format!("zone-{zone}")
@@ -93,10 +93,11 @@ impl Provider {
     pub(super) fn equip(&mut self, machine: &mut Instance, work: &Work) {
         machine.version = version_of(&work.known.template);
         machine.behaviour = self.versions[machine.version];
-        if matches!(machine.behaviour, Behaviour::Crashes | Behaviour::Vanishes | Behaviour::FallsSilent) {
-            let lifetime = Duration::from_millis(raft::between(LIFETIME.0, LIFETIME.1));
-            machine.fails_at = Some(machine.booted_at + lifetime);
-            machine.gone_at = machine.fails_at.filter(|_| machine.behaviour == Behaviour::Vanishes);
+        if self.has_open_creations {
+            let takes = Duration::from_millis(raft::between(CREATION_TIME.0, CREATION_TIME.1));
+            machine.open_until = Some(machine.created_at + takes);
+        } else {
+            machine.draw_lifetime();
         }
         if !self.has_disks {
             return;

@@ -30,10 +30,14 @@ impl Scenario {
     }
 
     pub(super) async fn commit_new_version(&mut self) {
-        use Behaviour::{Crashes, FallsSilent, NeverHealthy, NeverRuns, Vanishes, Works};
+        use Behaviour::{Crashes, FailsLate, FallsSilent, NeverHealthy, NeverRuns, Vanishes, Works};
         // Only a bake waits for a healthy answer before the other members are replaced.
         let silent = if self.updating.canary.is_some() { FallsSilent } else { NeverRuns };
-        let behaviour = one_of(&[Works, Works, Works, NeverRuns, NeverHealthy, Crashes, Vanishes, silent]);
+        let mut behaviours = vec![Works, Works, Works, NeverRuns, NeverHealthy, Crashes, Vanishes, silent];
+        if self.cluster.provider().has_open_creations {
+            behaviours.extend([Works, FailsLate, FailsLate]);
+        }
+        let behaviour = one_of(&behaviours);
         self.story.count(if behaviour == Works { "a version that works" } else { "a broken version" });
         let version = {
             let mut provider = self.cluster.provider();
@@ -55,6 +59,8 @@ impl Scenario {
         self.story.tell(format!("version {version} is committed"));
         self.committed.push(version);
         let patience = Some(Millis::seconds(20));
+        let boot_deadline =
+            if self.cluster.provider().has_open_creations { Some(Millis::seconds(60)) } else { patience };
         let spec = GroupSpec {
             id: group_id(),
             allocation: self.cluster.provider().limits.allocation().clone(),
@@ -64,7 +70,7 @@ impl Scenario {
             updating: self.updating,
             healing: Healing {
                 unhealthy_for: patience,
-                boot_deadline: patience,
+                boot_deadline,
                 replace: Some(true),
                 check_every: Some(Millis::seconds(2)),
                 ..Healing::default()

@@ -182,7 +182,10 @@ impl Planner<'_> {
             || self.observed.unsettled.get(&intent.id).is_some_and(|it| self.now.since(it.since) >= limit);
         let state = view.seen.get(instance).and_then(|it| it.not_running());
         let has_failed = state.is_some_and(|it| it.status == RunStatus::Failed);
-        view.guarantees.resumes && self.group.awaits_creation(intent) && (has_failed || !is_overdue)
+        view.guarantees.resumes
+            && self.group.awaits_creation(intent)
+            && (has_failed || !is_overdue)
+            && !is_left_out(Protection::OpenCreation)
     }
 
     /// An intent of a group that is released is not attempted again: it ends when its call can no longer take effect.
