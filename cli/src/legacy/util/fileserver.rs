@@ -1,22 +1,20 @@
 //! `infrakit util fileserver`: the files of a folder over HTTP, such as scripts for machines that boot.
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Seek, SeekFrom};
+use std::io::{self, ErrorKind};
+use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use futures_util::stream;
-use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Full, StreamBody};
-use hyper::body::{Bytes, Frame, Incoming};
-use hyper::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, HeaderValue, RANGE};
+use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use percent_encoding::percent_decode_str;
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
-use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
+use tower_http::services::ServeFile;
+use tower_http::services::fs::ServeFileSystemResponseBody as Body;
 
 use crate::commands::start_logging;
 use crate::global::Global;
@@ -67,11 +65,12 @@ async fn serve(listener: TcpListener, folder: Folder) {
         let (stream, peer) = listener.accept().await;
         let folder = folder.clone();
         tokio::spawn(async move {
-            let service = service_fn(|request: Request<Incoming>| {
-                let (method, path) = (request.method(), request.uri().path());
-                let response = folder.answer(method, path, request.headers());
+            let folder = &*folder;
+            let service = service_fn(move |request: Request<Incoming>| async move {
+                let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+                let response = folder.answer(request).await?;
                 tracing::info!(%peer, %method, path, status = response.status().as_u16(), "served");
-                std::future::ready(Ok::<_, io::Error>(response))
+                Ok::<_, io::Error>(response)
             });
             let mut server = hyper::server::conn::http1::Builder::new();
             // With it, a head that does not arrive ends the connection after 30 s.
@@ -82,12 +81,7 @@ async fn serve(listener: TcpListener, folder: Folder) {
     }
 }
 
-type Body = UnsyncBoxBody<Bytes, io::Error>;
-
-/// How much of a file is in memory at a time.
-const PIECE: usize = 64 << 10;
-
-/// A folder, out of which no path and no link leads: the kernel sees to that, whatever is changed meanwhile.
+/// The kernel keeps every path and link inside this folder. `ServeDir` would follow a link out of it.
 struct Folder(File);
 
 impl Folder {
@@ -109,68 +103,22 @@ impl Folder {
         Ok(openat2(&self.0, path, flags, Mode::empty(), inside)?.into())
     }
 
-    fn answer(&self, method: &Method, path: &str, headers: &HeaderMap) -> Response<Body> {
-        if method != Method::GET && method != Method::HEAD {
-            return refusal(StatusCode::METHOD_NOT_ALLOWED);
-        }
-        let path = percent_decode_str(path.trim_start_matches('/')).decode_utf8_lossy();
-        let found = self.find(&path).and_then(|mut file| {
-            let it = file.metadata()?;
-            let begin = resumed(headers).filter(|begin| *begin < it.len());
-            file.seek(SeekFrom::Start(begin.unwrap_or_default()))?;
-            Ok((it, begin, file))
-        });
-        match found {
-            Ok((it, begin, file)) if it.is_file() => {
-                let left = it.len() - begin.unwrap_or_default();
-                let body = if method == Method::GET { contents(file, left) } else { empty() };
-                whole_or_rest(body, begin, it.len())
+    async fn answer(&self, request: Request<Incoming>) -> io::Result<Response<Body>> {
+        let path = percent_decode_str(request.uri().path().trim_start_matches('/')).decode_utf8_lossy();
+        let status = match self.find(&path) {
+            _ if ![Method::GET, Method::HEAD].contains(request.method()) => StatusCode::METHOD_NOT_ALLOWED,
+            Ok(file) if file.metadata()?.is_file() => {
+                let mut response =
+                    ServeFile::new(format!("/proc/self/fd/{}", file.as_raw_fd())).try_call(request).await?;
+                // That path does not show the file's type, so the client has to guess.
+                response.headers_mut().remove(hyper::header::CONTENT_TYPE);
+                return Ok(response);
             }
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => refusal(StatusCode::FORBIDDEN),
-            // What is outside is not there. Folders are not listed.
-            _ => refusal(StatusCode::NOT_FOUND),
-        }
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => StatusCode::FORBIDDEN,
+            _ => StatusCode::NOT_FOUND,
+        };
+        Response::builder().status(status).body(Body::default()).map_err(io::Error::other)
     }
-}
-
-fn empty() -> Body {
-    Full::default().map_err(|never| match never {}).boxed_unsync()
-}
-
-fn refusal(status: StatusCode) -> Response<Body> {
-    let mut response = Response::new(empty());
-    *response.status_mut() = status;
-    response
-}
-
-/// From where on somebody wants a file who has the rest already. A server may pass over any other range.
-fn resumed(headers: &HeaderMap) -> Option<u64> {
-    headers.get(RANGE)?.to_str().ok()?.strip_prefix("bytes=")?.strip_suffix('-')?.parse().ok()
-}
-
-fn whole_or_rest(body: Body, begin: Option<u64>, size: u64) -> Response<Body> {
-    let mut response = Response::new(body);
-    let headers = response.headers_mut();
-    headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
-    headers.insert(CONTENT_LENGTH, (size - begin.unwrap_or_default()).into());
-    if let Some(begin) = begin
-        && let Ok(range) = format!("bytes {begin}-{}/{size}", size - 1).parse()
-    {
-        headers.insert(CONTENT_RANGE, range);
-        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
-    }
-    response
-}
-
-/// The next bytes of a file. If it gets shorter meanwhile, the connection ends, so that nobody takes them for all.
-fn contents(file: File, bytes: u64) -> Body {
-    let rest = tokio::fs::File::from_std(file).take(bytes);
-    let pieces = stream::try_unfold(rest, |mut rest| async move {
-        let mut piece = Vec::with_capacity(PIECE);
-        let read = rest.read_buf(&mut piece).await?;
-        Ok((read > 0).then(|| (Frame::data(Bytes::from(piece)), rest)))
-    });
-    StreamBody::new(pieces).boxed_unsync()
 }
 
 #[cfg(test)]
@@ -222,7 +170,7 @@ mod tests {
         }
         let url = format!("http://{address}/boot.sh");
         for (range, status, text) in
-            [("bytes=2-", 206, "/bin/sh"), ("bytes=9-", 200, "#!/bin/sh"), ("bytes=0-1", 200, "#!/bin/sh")]
+            [("bytes=2-", 206, "/bin/sh"), ("bytes=20-", 416, ""), ("bytes=0-1", 206, "#!")]
         {
             let headers = [("Range".to_owned(), range.to_owned())];
             let answer = http::get_with(&url, &headers, Trust::System, 100, Duration::from_secs(10)).await;

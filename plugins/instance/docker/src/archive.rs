@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use tar::{Builder, EntryType, Header};
+
 /// A file for a container, by its path without the first slash.
 pub(crate) struct File<'a> {
     pub(crate) path: &'a str,
@@ -14,37 +16,24 @@ const BLOCK: usize = 512;
 
 /// The files and their parent directories.
 pub(crate) fn pack(files: &[File<'_>]) -> Vec<u8> {
-    let mut tar = Vec::new();
-    let mut made = BTreeSet::new();
+    let mut archive = Builder::new(Vec::new());
+    let mut append = |path: &str, kind, mode, content: &[u8]| {
+        let mut header = Header::new_ustar();
+        header.set_entry_type(kind);
+        header.set_mode(mode);
+        header.set_size(content.len() as u64);
+        archive.append_data(&mut header, path, content).expect("the paths are relative constants");
+    };
+    let mut directories = BTreeSet::new();
     for file in files {
         for (end, _) in file.path.match_indices('/') {
-            if made.insert(&file.path[..=end]) {
-                tar.extend_from_slice(&header(&file.path[..=end], 0o755, 0, b'5'));
+            if directories.insert(&file.path[..=end]) {
+                append(&file.path[..=end], EntryType::Directory, 0o755, &[]);
             }
         }
-        tar.extend_from_slice(&header(file.path, file.mode, file.content.len(), b'0'));
-        tar.extend_from_slice(file.content);
-        tar.resize(tar.len().next_multiple_of(BLOCK), 0);
+        append(file.path, EntryType::Regular, file.mode, file.content);
     }
-    tar.resize(tar.len() + 2 * BLOCK, 0);
-    tar
-}
-
-fn header(path: &str, mode: u32, size: usize, kind: u8) -> [u8; BLOCK] {
-    let mut header = [0u8; BLOCK];
-    let mut put = |at: usize, bytes: &[u8]| header[at..at + bytes.len()].copy_from_slice(bytes);
-    put(0, path.as_bytes());
-    put(100, format!("{mode:07o}\0").as_bytes());
-    put(108, b"0000000\0");
-    put(116, b"0000000\0");
-    put(124, format!("{size:011o}\0").as_bytes());
-    put(136, b"00000000000\0");
-    put(148, b"        ");
-    put(156, &[kind]);
-    put(257, b"ustar\x0000");
-    let sum: u32 = header.iter().map(|byte| u32::from(*byte)).sum();
-    header[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
-    header
+    archive.into_inner().expect("writing to memory does not fail")
 }
 
 /// Takes the last bytes of the one file of an archive that comes piece by piece.
@@ -88,9 +77,8 @@ impl Tail {
 }
 
 fn size_in(header: &[u8]) -> usize {
-    let octal = String::from_utf8_lossy(&header[124..136]);
-    let size = usize::from_str_radix(octal.trim_matches(['\0', ' ']), 8).unwrap_or(0);
-    if matches!(header[156], b'0' | 0) { size } else { 0 }
+    let header = Header::from_byte_slice(header);
+    if header.entry_type().is_file() { header.size().unwrap_or(0) as usize } else { 0 }
 }
 
 #[cfg(test)]
