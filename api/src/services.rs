@@ -3,6 +3,7 @@
 use tonic::transport::Channel;
 
 use crate::proto::access_client::AccessClient;
+use crate::proto::boots_client::BootsClient;
 use crate::proto::cluster_client::ClusterClient;
 use crate::proto::diagnostics_client::DiagnosticsClient;
 use crate::proto::discovery_client::DiscoveryClient;
@@ -79,6 +80,8 @@ clients! {
     overviews: OverviewsClient,
     /// Sessions of the dashboard.
     sessions: SessionsClient,
+    /// The boot service, for new machines.
+    boots: BootsClient,
     /// Spec files as text.
     spec_files: SpecFilesClient,
 }

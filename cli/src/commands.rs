@@ -1,6 +1,7 @@
 //! The commands, one file for each noun, and what they share.
 
 pub(crate) mod backup;
+pub(crate) mod boot;
 pub(crate) mod bootstrap;
 pub(crate) mod ca;
 pub(crate) mod changes;

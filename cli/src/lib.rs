@@ -33,10 +33,10 @@ use std::process::ExitCode;
 use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use commands::{
-    backup, bootstrap, ca, changes, context, dev, doctor, events, explain, flavor, group, init, instance,
-    interruptible, inventory, kubeconfig, login, manager, node, objects, operator, playbook, plugin, recover,
-    restore, rollout, schema, secret, status, template, tfstate, token, ui, up, validate, var, version,
-    watch, why,
+    backup, boot, bootstrap, ca, changes, context, dev, doctor, events, explain, flavor, group, init,
+    instance, interruptible, inventory, kubeconfig, login, manager, node, objects, operator, playbook,
+    plugin, recover, restore, rollout, schema, secret, status, template, tfstate, token, ui, up, validate,
+    var, version, watch, why,
 };
 use global::{Format, Global, PluginsFlag};
 use legacy::{local, util, x};
@@ -168,6 +168,9 @@ pub(crate) enum Verb {
     /// then adds this machine to the manager group, applies all groups in the files, and waits until every
     /// member is ready. You can safely run the command again: it skips completed steps.
     Bootstrap(Box<bootstrap::BootstrapArgs>),
+    /// Fetch and run the boot steps of this machine; its user data starts this command
+    #[command(hide = true)]
+    Boot(boot::BootArgs),
     /// Run a single manager and the plugins that the spec files need, then apply the files
     ///
     /// Everything runs in this process, in the foreground. The manager stores its state in
@@ -370,6 +373,7 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::Dev(args) => dev::run(args, &global).await,
         Verb::Up(args) => up::run(args, &global).await,
         Verb::Template(args) => interruptible(template::run(args, &global)).await,
+        Verb::Boot(args) => boot::run(args).await,
         Verb::Bootstrap(args) => interruptible(bootstrap::run(*args, &global)).await,
         Verb::Manager(verb) => manager::run(verb, &global).await,
         Verb::Plugin(verb) => plugin::run(verb, &global).await,

@@ -4,6 +4,7 @@ mod about;
 #[cfg(test)]
 mod alone;
 mod auth;
+mod boot;
 mod budget;
 mod call_gate;
 mod clock;

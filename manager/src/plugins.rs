@@ -2,6 +2,8 @@
 
 mod autoscaling;
 mod boot_log;
+mod boot_service;
+mod boot_status;
 mod call;
 mod creation;
 mod inspect;
@@ -72,6 +74,7 @@ pub(crate) struct Plugins {
     redaction: Mutex<(OrdMap<SecretName, StoredSecret>, Arc<Redactor>)>,
     scopes: KnownScopes,
     boot_logs: boot_log::BootLogs,
+    pub(crate) boot_reports: crate::boot::progress::Reports,
     redacting: Arc<Semaphore>,
     metrics: Metrics,
 }
@@ -104,6 +107,7 @@ impl Plugins {
             redaction: Mutex::default(),
             scopes: KnownScopes::default(),
             boot_logs: Default::default(),
+            boot_reports: Default::default(),
             redacting: Arc::new(Semaphore::new(MAX_CONCURRENT_REDACTIONS)),
             metrics,
         }
@@ -399,6 +403,14 @@ impl World for Plugins {
             |error: spi::Error| spi::Verdict::new(Health::Unknown, error.message_from(&flavor.plugin));
         let verdict = ask.await.unwrap_or_else(unknown);
         spi::Verdict { message: self.redact(&verdict.message), ..verdict }
+    }
+
+    fn unfinished_boot(
+        &self,
+        group: &model::GroupState,
+        member: &model::InstanceRef,
+    ) -> Option<spi::Verdict> {
+        self.boot_verdict(group, member)
     }
 
     async fn boot_log(&self, member: &model::InstanceRef) -> Option<String> {

@@ -2,6 +2,7 @@
 
 mod access;
 mod answers;
+mod boot;
 mod changes;
 mod cluster;
 mod conditions;
@@ -40,6 +41,7 @@ use answers::{refused, unavailable};
 use api::external_grpc::proto::cloud_provider_server::CloudProviderServer;
 use api::legacy::proto::manager_server::ManagerServer;
 use api::proto::access_server::AccessServer;
+use api::proto::boots_server::BootsServer;
 use api::proto::cluster_server::ClusterServer;
 use api::proto::diagnostics_server::DiagnosticsServer;
 use api::proto::discovery_server::DiscoveryServer;
@@ -181,6 +183,7 @@ impl Service {
             .add_service(served!(MembersServer))
             .add_service(served!(NodesServer))
             .add_service(served!(AccessServer))
+            .add_service(served!(BootsServer))
             .add_service(served!(SecretsServer))
             .add_service(served!(FlavorsServer))
             .add_service(served!(ObjectsServer))

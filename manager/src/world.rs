@@ -226,6 +226,11 @@ pub trait World: Send + Sync + 'static {
     /// Asks the flavor how an instance is.
     fn health(&self, flavor: &Part, instance: &Description) -> impl Future<Output = Verdict> + Send;
 
+    /// The verdict on a member that uses the boot service and has not finished its steps.
+    fn unfinished_boot(&self, _group: &model::GroupState, _member: &InstanceRef) -> Option<Verdict> {
+        None
+    }
+
     /// The lines of a booting member's log that best explain why it is not ready.
     fn boot_log(&self, _member: &InstanceRef) -> impl Future<Output = Option<String>> + Send {
         async { None }

@@ -216,7 +216,7 @@ pub struct Login {
 }
 
 /// An instance of a group as it is known before it has an id: there is never another one with this generation in its slot.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Seat {
     pub group: GroupId,
     pub slot: Slot,

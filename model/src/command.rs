@@ -178,6 +178,11 @@ pub enum Change {
     AddDataType {
         plugin: PluginName,
     },
+    /// Issue a machine's token for the boot service, or record its use.
+    Boot {
+        token: TokenId,
+        change: crate::boot::BootChange,
+    },
     /// Make all of these changes, or none if the group has another version.
     IfVersion {
         group: GroupId,
@@ -298,7 +303,7 @@ impl Change {
             Change::Object { key, verb: Verb::Pause | Verb::Resume } if key.as_group().is_none() => 4,
             Change::SetProtection { .. } | Change::DecideRollout { .. } => 4,
             Change::Object { key, verb } => key.as_group().map_or(3, |_| verb.level()),
-            Change::AddDataType { .. } | Change::IfVersion { .. } => 4,
+            Change::AddDataType { .. } | Change::IfVersion { .. } | Change::Boot { .. } => 4,
             Change::ReportObject(it) if it.changes.needs_level_4() => 4,
             Change::Member(it) if it.order == Order::ConfirmLoss => 4,
             Change::DeclareObjects { objects, groups, renames, .. }

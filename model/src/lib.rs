@@ -6,6 +6,7 @@
 
 pub mod access;
 pub mod answer;
+pub mod boot;
 #[cfg(test)]
 mod chance;
 mod cluster;

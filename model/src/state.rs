@@ -6,6 +6,7 @@
 mod access;
 mod admission;
 mod answers;
+mod boots;
 mod breaker;
 mod context;
 mod creation_rate;
@@ -112,6 +113,8 @@ pub struct State {
     pub variables: OrdMap<String, Variable>,
     pub authorities: Option<Authorities>,
     pub tokens: OrdMap<TokenId, Token>,
+    /// The members that use the boot service and are not ready yet. Since feature level 4.
+    pub boots: crate::boot::Boots,
     pub secrets: OrdMap<SecretName, StoredSecret>,
     /// Terraform's states. Since feature level 2.
     pub terraform: OrdMap<StateName, Arc<StoredState>>,
@@ -151,6 +154,10 @@ impl State {
             events: Vec::new(),
         };
         let answer = self.change(&mut context, &command.change);
+        // Each of a thousand new machines has several such entries, and none of them changes a group.
+        if !matches!(command.change, Change::Boot { .. }) {
+            self.prune_boots();
+        }
         if !matches!(command.change, Change::Report(_) | Change::ReportObject(_)) {
             self.answers.keep(command.id, answer.clone());
         }
@@ -196,6 +203,9 @@ impl State {
             {
                 self.set_paused(context, key, *verb)
             }
+            Change::Boot { token, change } => self
+                .change_boot(token, change)
+                .map_or_else(|why| Answer::Refused(Refusal::Token(why)), |()| Answer::Done),
             Change::AddDataType { plugin } => self.add_data_type(plugin),
             Change::IfVersion { group, version, changes } => self.atomically(context, |it, context| {
                 it.check_version(group, *version)?;

@@ -6,6 +6,7 @@
 
 mod access;
 mod answer;
+mod boot;
 mod care;
 mod command;
 mod group;

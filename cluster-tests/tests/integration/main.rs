@@ -2,6 +2,7 @@
 
 mod admission;
 mod apply;
+mod boot_service;
 mod bootstrap;
 mod clouds;
 mod command_line;

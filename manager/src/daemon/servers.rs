@@ -100,5 +100,14 @@ impl Servers {
 fn site(parts: &Parts) -> web::Site {
     let states = parts.replica.watch_state();
     let managers = move || states.borrow().state.managers.values().map(|it| it.address.clone()).collect();
-    web::Site { cluster: parts.replica.identity().cluster.to_string(), managers: Box::new(managers) }
+    let states = parts.replica.watch_state();
+    let program = move |token: &str, architecture: &str| {
+        let state = states.borrow().state.clone();
+        crate::boot::programs::for_machine(&state, token, architecture)
+    };
+    web::Site {
+        cluster: parts.replica.identity().cluster.to_string(),
+        managers: Box::new(managers),
+        program: Box::new(program),
+    }
 }

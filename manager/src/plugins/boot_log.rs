@@ -49,7 +49,7 @@ impl BootLogs {
 }
 
 /// The last error messages, and the last line. What follows the script's failure comes from cloud-init and systemd.
-fn excerpt(log: &str) -> Option<String> {
+pub(super) fn excerpt(log: &str) -> Option<String> {
     let (output, failure) = log
         .rsplit_once(LogChunk::BOOT_FAILED)
         .map_or((log, None), |(output, rest)| (output, rest.lines().next()));
@@ -71,7 +71,7 @@ fn excerpt(log: &str) -> Option<String> {
 }
 
 /// The excerpt is stored with the rollout, so it omits the queries of URLs, which may be signatures.
-fn printable(line: &str) -> String {
+pub(super) fn printable(line: &str) -> String {
     let words = line.split(|c: char| c.is_whitespace() || c.is_control()).filter(|it| !it.is_empty());
     let words =
         words.map(|it| it.split_once('?').filter(|(url, _)| url.contains("://")).map_or(it, |(url, _)| url));

@@ -82,6 +82,7 @@ impl Plugins {
         };
         let mut spec = prepared.map_err(by_flavor)?;
         self.complete(work, &mut spec, &stand_ins).await.map_err(|it| refused(&template.instance, &it))?;
+        self.move_to_boot_service(work, &mut spec).await.map_err(by_flavor)?;
         // A flavor that drops our tags must not make us lose the instance.
         spec.tags.extend(work.tags.clone());
         // Attachments are exclusive unless the flavor says otherwise. Members with logical IDs are replaced stop-first anyway.

@@ -39,6 +39,10 @@ impl Plugins {
 
     /// The next chunk of a member's log. Its text must go through [`redact_log`](Self::redact_log).
     pub(crate) async fn logs(&self, member: &InstanceRef, cursor: &str) -> Result<LogChunk, Error> {
+        if let Some(chunk) = self.boot_output(member, cursor) {
+            return Ok(chunk);
+        }
+        let cursor = if cursor.starts_with(super::boot_status::BOOT_CURSOR) { "" } else { cursor };
         let session = self.able(&member.plugin, interface::INSTANCE, interface::LOGS).await?;
         let chunk = session.client.instances(member.plugin.subtype()).logs(&member.id, cursor).await;
         chunk.map_err(|it| self.redact_error(it))

@@ -15,7 +15,7 @@ use super::{Plugins, no_flavor};
 use crate::world::Work;
 
 /// How long after it was made a manager may join: a machine that takes longer to boot has failed.
-const JOINS_WITHIN: Millis = Millis::seconds(3600);
+pub(super) const JOINS_WITHIN: Millis = Millis::seconds(3600);
 
 impl Plugins {
     /// See [`text::stand_ins`].
@@ -61,40 +61,46 @@ impl Plugins {
     }
 
     /// Creates the token for the manager on what is being made.
-    async fn token_for(&self, work: &Work, state: &State) -> Result<JoinToken, Error> {
+    pub(super) async fn token_for(&self, work: &Work, state: &State) -> Result<JoinToken, Error> {
         let Some(authorities) = &state.authorities else {
             return Err(Error::new(Class::Exhausted, "the cluster has no certificate authority yet"));
-        };
-        let Task::Provision { slot, generation, .. } = &work.intent.task else {
-            return Err(Error::internal(
-                "a join token was requested for a plugin call that does not create an instance; this is a \
-                 bug",
-            ));
         };
         let authority = Fingerprint::of(&CertificateDer::from(authorities.signing.certificate.to_vec()));
         // Another attempt may come when the token of the one before has expired.
         let purpose = format!("{}/{}", work.token, work.intent.attempt);
         let token = JoinToken::derive(authority, &authorities.signing.key, &purpose);
-        let seat = Seat { group: work.group.clone(), slot: slot.clone(), generation: *generation };
         let new = NewToken {
             id: token.id(),
             role: Role::Manager,
             lasts: Some(JOINS_WITHIN),
             once: true,
             instance: None,
-            seat: Some(seat),
+            seat: Some(seat_of(work)?),
             replaces: None,
             login_rules: Default::default(),
         };
-        let (by, at) = (Actor("leader".into()), state.time);
-        let command = Command { id: RequestId(raft::unique()), by, at, change: Change::CreateToken(new) };
-        let not_made =
-            |why: String| Error::new(Class::Exhausted, format!("cannot create a join token: {why}"));
-        match work.lease.propose(&command).await {
-            Ok(Answer::Done) => Ok(token),
-            Ok(Answer::Refused(why)) => Err(not_made(why.to_string())),
-            Ok(other) => Err(not_made(format!("unexpected response (a bug): {other:?}"))),
-            Err(error) => Err(not_made(error.to_string())),
-        }
+        store_token(work, state, Change::CreateToken(new)).await?;
+        Ok(token)
     }
+}
+
+pub(super) fn seat_of(work: &Work) -> Result<Seat, Error> {
+    let Task::Provision { slot, generation, .. } = &work.intent.task else {
+        return Err(Error::internal(
+            "a token was requested for a plugin call that creates no instance; this is a bug",
+        ));
+    };
+    Ok(Seat { group: work.group.clone(), slot: slot.clone(), generation: *generation })
+}
+
+pub(super) async fn store_token(work: &Work, state: &State, change: Change) -> Result<(), Error> {
+    let command =
+        Command { id: RequestId(raft::unique()), by: Actor("leader".into()), at: state.time, change };
+    let why = match work.lease.propose(&command).await {
+        Ok(Answer::Done) => return Ok(()),
+        Ok(Answer::Refused(why)) => why.to_string(),
+        Ok(other) => format!("unexpected response (a bug): {other:?}"),
+        Err(error) => error.to_string(),
+    };
+    Err(Error::new(Class::Exhausted, format!("cannot create the machine's token: {why}")))
 }

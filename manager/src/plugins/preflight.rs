@@ -9,6 +9,7 @@ use model::{Allocation, Generation, GroupSpec, Slot};
 use spi::{Class, Error, Flavors, Index, InstanceSpec, Preflight, interface};
 use tokio::sync::Semaphore;
 
+use super::boot_service::{encode, replace_by_stub};
 use super::scope_types::Purpose;
 use super::validate::rejection;
 use super::{PluginSession, Plugins};
@@ -33,11 +34,26 @@ impl Plugins {
         None
     }
 
+    /// Checks the property `BootService`, which needs no plugin.
+    pub(crate) fn check_boot_settings(&self, spec: &GroupSpec) -> Option<Rejection> {
+        self.check_boot_service(&spec.template).err().map(|it| rejection(&spec.template.flavor, true, it))
+    }
+
     /// Checks a prepared instance against the provider's limits, if its plugin supports that. Only a definite objection counts.
     pub(crate) async fn check_prepared(&self, spec: &GroupSpec) -> Option<Rejection> {
-        let (instances, part) = (self.with_preflight(spec).await?, &spec.template.instance);
-        let prepared = self.dry_run(spec).await.ok()?;
-        let error = instances.client.check(part.plugin.subtype(), &prepared).await.err()?;
+        let (instances, part) = (self.with_preflight(spec).await, &spec.template.instance);
+        let boot_service = self.check_boot_service(&spec.template).ok()?;
+        if instances.is_none() && boot_service.is_none() {
+            return None;
+        }
+        let mut prepared = self.dry_run(spec).await.ok()?;
+        if let Some(settings) = boot_service
+            && let Err(error) = replace_by_stub(&self.state(), &spec.template, settings, &mut prepared)
+                .and_then(|(_, it)| encode(&it))
+        {
+            return Some(rejection(&spec.template.flavor, true, error));
+        }
+        let error = instances?.client.check(part.plugin.subtype(), &prepared).await.err()?;
         (error.class == Class::InvalidSpec).then(|| rejection(part, false, self.redact_error(error)))
     }
 

@@ -86,7 +86,11 @@ impl Web {
             return Ok(response);
         }
         let response = self.answer(request).await;
-        if response.headers().get(header::CONTENT_TYPE).is_none_or(|it| it != "text/event-stream") {
+        if response
+            .headers()
+            .get(header::CONTENT_TYPE)
+            .is_none_or(|it| it != "text/event-stream" && it != "application/octet-stream")
+        {
             return Ok(response);
         }
         Ok(response.map(|body| {

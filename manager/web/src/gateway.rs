@@ -21,7 +21,7 @@ use crate::json::{self, Fields};
 use crate::limits::{self, LoginAttempts, Quota};
 use crate::reply::{self, Refusal, Response};
 use crate::routes::{self, Found, Route};
-use crate::{dashboard, openapi, stream};
+use crate::{dashboard, openapi, program, stream};
 
 /// How long a call waits for a leader. It outlasts an election.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,6 +34,7 @@ pub struct Site {
     pub cluster: String,
     /// Returns the managers' current addresses.
     pub managers: Box<dyn Fn() -> Vec<String> + Send + Sync>,
+    pub program: program::Finder,
 }
 
 /// The JSON API and the dashboard of one manager.
@@ -71,6 +72,11 @@ impl Web {
             if path == "/v1/openapi.json" {
                 static DOCUMENT: LazyLock<String> = LazyLock::new(|| format!("{}\n", openapi::openapi()));
                 return reply::with_bytes(reply::JSON, DOCUMENT.as_str());
+            }
+            if let Some(name) = path.strip_prefix(program::PATH) {
+                return program::serve(&self.0.site.program, name, &request)
+                    .await
+                    .unwrap_or_else(Refusal::into_response);
             }
             if let Some(response) = dashboard::file(path, &self.0.site.managers) {
                 return response;

@@ -12,6 +12,7 @@ mod gateway;
 mod json;
 mod limits;
 mod openapi;
+mod program;
 mod reply;
 mod routes;
 mod stream;

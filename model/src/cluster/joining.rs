@@ -1,6 +1,6 @@
 //! Groups whose members run managers.
 //!
-//! A group is of this kind if its properties contain `infrakit://join-token`. The leader replaces that
+//! A group is of this kind if its properties contain `BootService.Manager` or `infrakit://join-token`. The leader replaces that
 //! reference with a join token just before it calls the instance plugin. The token is bound to the instance's
 //! slot and generation, so the state knows which instance each manager runs on.
 //!
@@ -77,7 +77,7 @@ impl Template {
     /// Whether managers run on its instances.
     pub fn makes_managers(&self) -> bool {
         let asks = |part: &Part| asks_for_token(part.properties.as_json());
-        asks(&self.flavor) || asks(&self.instance)
+        asks(&self.flavor) || asks(&self.instance) || crate::boot::runs_manager(&self.flavor.properties)
     }
 }
 

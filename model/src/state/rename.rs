@@ -226,6 +226,7 @@ impl State {
         self.continue_revisions(ObjectKey::group(to), group.revision);
         self.groups.remove(from);
         self.groups.insert(to.clone(), Arc::new(group));
+        self.rename_seats(from, to);
         self.owners.remove(from);
         self.owners.extend(owner.map(|it| (to.clone(), it.clone())));
         Ok(())

@@ -1,3 +1,4 @@
+mod boots;
 mod object_resize;
 mod objects;
 mod seats;

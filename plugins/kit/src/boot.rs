@@ -7,7 +7,7 @@ mod supervisor;
 
 use std::fmt::Write;
 
-pub use supervisor::{is_supervised, minify, steps_of, supervise};
+pub use supervisor::{is_supervised, minify, named_step, step_name, steps_of, supervise};
 
 /// The shell function `apt_install PACKAGE...`, which retries for ten minutes while apt is locked or a mirror is down.
 pub const APT_INSTALL: &str = include_str!("boot/apt.sh");
@@ -156,7 +156,7 @@ pub fn meta_data(instance: &str, hostname: &str) -> String {
 pub struct JoinError(String, String);
 
 /// Joins parts, each given with the name of its source. Plain lines continue the script before them, and so does a script
-/// for the same interpreter.
+/// for the same interpreter. A [`named_step`] stays apart.
 pub fn join(parts: &[(&str, &str)]) -> Result<String, JoinError> {
     let mut joined: Vec<Piece<'_>> = Vec::new();
     for piece in parts
@@ -178,7 +178,7 @@ pub fn join(parts: &[(&str, &str)]) -> Result<String, JoinError> {
             (Format::Lines, Format::Script(second)) => second == DEFAULT_SHEBANG,
             _ => false,
         };
-        if continues {
+        if continues && step_name(&before.text).or(step_name(&piece.text)).is_none() {
             before.text = format!("{}\n{}", before.text, piece.text);
             before.is_supervised |= piece.is_supervised;
         } else {

@@ -89,6 +89,7 @@
 
 mod allocation;
 mod arrival;
+pub mod boot;
 mod bounds;
 mod call;
 mod client;

@@ -126,11 +126,11 @@ fn from_session(it: pb::Session) -> Session {
     Session { parent: it.parent.map(TokenId::new) }
 }
 
-fn seat(it: &Seat) -> pb::Seat {
+pub(super) fn seat(it: &Seat) -> pb::Seat {
     pb::Seat { group: it.group.to_string(), slot: Some(slot(&it.slot)), generation: it.generation.0 }
 }
 
-fn from_seat(it: pb::Seat) -> Result<Seat, Corrupt> {
+pub(super) fn from_seat(it: pb::Seat) -> Result<Seat, Corrupt> {
     Ok(Seat {
         group: GroupId::new(it.group),
         slot: from_slot(it.slot)?,

@@ -18,7 +18,7 @@ use prost::Message;
 use super::access::{authority, from_authority, from_new_token, from_rotate, new_token, rotate};
 use super::report::{from_intent_id, from_report, from_round, from_slot, intent_id, report, round, slot};
 use super::spec::{from_key, from_name, from_object, key, name, object, unknown_kind};
-use super::{Corrupt, FORMAT, care, format_at, objects, prune, terraform};
+use super::{Corrupt, FORMAT, boot, care, format_at, objects, prune, terraform};
 use crate::proto as pb;
 use crate::types::Encoded;
 
@@ -94,6 +94,7 @@ fn change(change: &Change, level: u32) -> pb::command::Change {
         Change::DeleteObjects { keys, orphan } => {
             Wire::DeleteObjects(pb::DeleteObjects { keys: keys.iter().map(key).collect(), orphan: *orphan })
         }
+        Change::Boot { token, change } => Wire::Boot(boot::change(token, change)),
         Change::AddDataType { plugin } => Wire::AddDataType(plugin.to_string()),
         Change::IfVersion { group, version, changes } => Wire::IfVersion(pb::IfVersion {
             group: group.to_string(),
@@ -254,6 +255,7 @@ fn from_change(change: pb::command::Change) -> Result<Change, Corrupt> {
             keys: it.keys.into_iter().map(|it| from_key(Some(it))).collect::<Result<_, _>>()?,
             orphan: it.orphan,
         },
+        Wire::Boot(it) => boot::from_change(it)?,
         Wire::AddDataType(plugin) => Change::AddDataType { plugin: plugin.into() },
         Wire::IfVersion(it) => Change::IfVersion {
             group: it.group.into(),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::access::Secret;
+use model::access::{Secret, TokenId};
 use model::event::{Event, Kind, Subject};
 use model::ids::ObjectKind;
 use model::lineage::{Era, Lineages};
@@ -18,7 +18,7 @@ use super::group::{destroyed, from_destroyed, from_group, guess_of_group, write_
 use super::report::{from_slot, slot};
 use super::roster;
 use super::spec::{from_key, from_name, key, name, unknown_kind};
-use super::{Corrupt, FORMAT, format_at, objects, prune, terraform};
+use super::{Corrupt, FORMAT, boot, format_at, objects, prune, terraform};
 use crate::proto as pb;
 
 pub(crate) fn encode_state(state: &State) -> Vec<u8> {
@@ -148,6 +148,7 @@ pub(crate) fn write_state(state: &State, written: &mut Vec<u8>) {
         objects: state.objects.values().map(|it| objects::state(it)).collect(),
         missing_data: state.missing_data.iter().map(objects::target).collect(),
         data_types: state.data_types.iter().map(ToString::to_string).collect(),
+        boots: state.boots.iter().map(boot::state).collect(),
         prunes: state.prunes.iter().map(prune::state).collect(),
         protected: state.protected.iter().map(key).collect(),
         tombstones: state.tombstones.iter().map(tombstone).collect(),
@@ -204,6 +205,9 @@ pub(crate) fn decode_state(bytes: &[u8]) -> Result<State, Corrupt> {
     }
     for it in read.managers {
         state.managers.insert(NodeId(it.id), from_manager(it.manager)?);
+    }
+    for it in read.boots {
+        state.boots.insert(TokenId::new(&it.token), boot::from_state(it)?);
     }
     for it in read.leaving {
         state.leaving.insert(NodeId(it.id), from_manager(it.manager)?);

@@ -80,10 +80,16 @@ impl<W: World> Reconciler<W> {
                 && (description.tags.contains_key(model::tags::QUORUM) || known.template.makes_managers());
             let lacks_manager =
                 needs_log && known.template.makes_managers() && !self.observed.bounds.hosts.has(&instance);
+            let unfinished_boot = world.unfinished_boot(group, &instance);
             self.tasks.spawn_boxed(async move {
                 let _turn = asks.acquire().await;
                 let said = caught(world.health(&known.template.flavor, &description)).await;
                 let mut verdict = said.unwrap_or_else(|| Verdict::new(Health::Unknown, DEFECT.into()));
+                // The flavor is asked all the same, because some flavors help a new member to join during the check.
+                if let Some(verdict) = unfinished_boot {
+                    let _ = completion.send(Completion::Health(instance, asked, verdict));
+                    return;
+                }
                 if is_blind && verdict.health == Health::Unhealthy {
                     verdict.health = Health::Unknown;
                 }

@@ -169,6 +169,9 @@ impl Service {
     /// Resolves the references of a new spec, and returns what its plugins object to.
     async fn preflight(&self, item: &mut Declaration, submitted: &[GroupSpec]) -> Vec<Rejection> {
         let Spec::Group(spec) = &mut item.spec;
+        if let Some(invalid) = self.world.check_boot_settings(spec) {
+            return vec![invalid];
+        }
         if let Some(unresolved) = self.world.resolve_references(spec).await {
             return vec![unresolved];
         }

@@ -76,6 +76,9 @@ struct Properties {
     /// by the plugin's `scripts` option. Cannot be combined with `Init` or `InitScriptTemplateURL`.
     #[serde(rename = "InitScriptURL")]
     file: Option<String>,
+    /// Makes new machines fetch their boot script from the managers, and report its progress. Set it to `{}` for the defaults.
+    #[serde(rename = "BootService")]
+    boot_service: Option<spi::boot::BootService>,
     /// Tags to add to every instance.
     #[serde(rename = "Tags")]
     tags: Option<BTreeMap<String, String>>,
@@ -247,7 +250,15 @@ impl Flavors for Vanilla {
         let (script, sources) = self.script(&read).await?;
         spec.tags.extend(Source::tags(&sources));
         // A `#!` must stay the first two bytes, so nothing ever comes before it.
-        let script = without_blanks_before(script);
+        let mut script = without_blanks_before(script);
+        if read.boot_service.is_some() && kit::boot::format(&script).is_script() {
+            // The scripts of other flavors then become steps too, even if this one is empty.
+            script = kit::boot::supervise(&[kit::boot::user_data(if script.trim().is_empty() {
+                ":"
+            } else {
+                &script
+            })]);
+        }
         let joined = kit::boot::join(&[("the instance spec", &spec.init), ("Init", &script)]);
         spec.init = joined.map_err(|why| Error::invalid(format!("vanilla: {why}")))?;
         spec.tags.extend(read.tags.unwrap_or_default());

@@ -34,6 +34,19 @@ pub fn supervise(steps: &[impl AsRef<str>]) -> String {
     script + tail
 }
 
+const NAMED_STEP: &str = "#!/bin/sh\n# infrakit step: ";
+
+/// A step for [`supervise`] that the boot service reports by its name, such as `install Docker`. The commands must be idempotent,
+/// because the boot service repeats them after a failure, unless they exit with 78.
+pub fn named_step(name: &str, commands: &str) -> String {
+    format!("{NAMED_STEP}{name}\n{commands}")
+}
+
+/// The name of a [`named_step`].
+pub fn step_name(script: &str) -> Option<&str> {
+    script.strip_prefix(NAMED_STEP)?.lines().next()
+}
+
 /// Whether boot data contains the result of [`supervise`].
 pub fn is_supervised(text: &str) -> bool {
     text.contains(&FRAME.0)
@@ -119,6 +132,16 @@ mod tests {
             let (status, _, reports) = run(root.path(), &script);
             assert_eq!((status, reports.as_str()), (Some(code), "finished\n"));
         }
+    }
+
+    #[test]
+    fn a_named_step_is_not_merged_with_its_neighbours() {
+        let script =
+            join(&[("a", "first"), ("b", &supervise(&[named_step("install", ":")])), ("c", "last")]).unwrap();
+        assert_eq!(
+            Vec::from_iter(steps_of(&script).unwrap().into_iter().map(step_name)),
+            [None, Some("install"), None]
+        );
     }
 
     #[test]

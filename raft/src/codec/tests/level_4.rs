@@ -1,5 +1,7 @@
 //! What feature level 4 can write.
 
+use model::access::{Seat, Secret, TokenId};
+use model::boot::{BootChange, BootEnd};
 use model::command::{GroupVersion, Machine, MemberOrder, MemberRole, Order, Origin, Verb};
 use model::objects::change::{ObjectDeclaration, ObjectReport, PruneRequest, ReportedChanges};
 use model::objects::takeover::{Import, Renames};
@@ -49,7 +51,26 @@ pub(super) fn changes() -> Vec<Change> {
     .chain(changes_of_objects())
     .chain(takeovers())
     .chain([failed_creations()])
+    .chain(boots())
     .collect()
+}
+
+fn boots() -> Vec<Change> {
+    let adopted = Adoption { slot: Slot::Ordinal(0), instance: "i-7".into(), template: Revision(1) };
+    let report = Report::new(ObjectKey::group(&"new".into()), Revision(1), Term(1));
+    let mut changes = vec![
+        Change::Declare { items: vec![Declaration::of(spec("new", "v1", Allocation::Size(1)))] },
+        Change::Report(report.with_facts([Fact::Adopted(adopted)])),
+    ];
+    let failed = BootEnd::Failed { step: "install".into(), output: "no space".into() };
+    for (token, end) in [("a", None), ("b", Some(BootEnd::Finished)), ("c", Some(failed))] {
+        let seat = Seat { group: "new".into(), slot: Slot::Ordinal(0), generation: model::Generation(1) };
+        let issue =
+            BootChange::Issue { seat, lasts: model::Millis::seconds(3600), data: Secret::new(&b"steps"[..]) };
+        let report = BootChange::Report { caller: TokenId::new("machine"), end };
+        changes.extend([issue, report].map(|change| Change::Boot { token: TokenId::new(token), change }));
+    }
+    changes
 }
 
 fn failed_creations() -> Change {
@@ -175,6 +196,7 @@ fn the_changes_set_the_new_fields() {
 
     assert!(state.objects.values().any(|it| it.imports.len() == 1 && it.renamed_groups.len() == 1));
     assert!(state.groups.values().any(|it| it.inherited.len() == 1 && it.allows_data_loss));
+    assert_eq!(state.boots.iter().count(), 3);
     assert_eq!((state.data_types.len(), state.tombstones[0].reserved_generations.0), (1, 101));
     assert_eq!(
         state.groups[&model::GroupId::new("web")].desired(),

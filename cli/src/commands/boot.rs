@@ -1,0 +1,75 @@
+//! `infrakit boot`: fetches a new machine's boot steps from the managers, runs them, reports each, and exits.
+
+mod directory;
+mod link;
+mod log;
+mod steps;
+
+use std::path::PathBuf;
+
+use api::proto as pb;
+use clap::Args;
+use spi::boot::BootData;
+use tokio::sync::watch;
+
+use crate::report::Failure;
+use directory::{DATA, Directory, FAILED, FINISHED};
+use link::Link;
+
+#[derive(Args)]
+pub(crate) struct BootArgs {
+    /// Directory with the machine's token, its progress and its log
+    #[arg(long, value_name = "DIR", default_value = "/var/lib/infrakit-boot")]
+    state_dir: PathBuf,
+}
+
+pub(crate) async fn run(args: BootArgs) -> Result<u8, Failure> {
+    let directory = Directory::lock(args.state_dir)?;
+    if directory.has(FINISHED) {
+        return Ok(0);
+    }
+    let mut link = Link::open(&directory)?;
+    if !directory.has(FAILED) {
+        if !directory.has(DATA) {
+            directory.write(DATA, &link.fetch().await?)?;
+        }
+        let data: BootData = serde_json::from_str(&directory.read(DATA)?)
+            .map_err(|it| Failure::new("the boot data is damaged").cause(it.to_string()))?;
+        let (current, watched) = watch::channel(String::new());
+        let result = tokio::select! {
+            biased;
+            result = steps::run_all(&data, &directory, &current) => result,
+            never = link.keep_reporting(watched) => match never {},
+        };
+        match result {
+            Ok(None) => {}
+            Ok(Some(step)) => directory.write(FAILED, &step)?,
+            // The log may be unwritable too, as on a full disk.
+            Err(failure) => {
+                let (step, output) =
+                    (current.borrow().clone(), format!("{}: {}\n", failure.what, failure.cause));
+                link.report_end(pb::BootReport { step, output, failed: true, ..Default::default() }).await;
+                return Err(failure);
+            }
+        }
+    }
+    let failed = directory.read(FAILED).ok();
+    let step = failed.clone().unwrap_or_default();
+    link.report_end(pb::BootReport {
+        step,
+        finished: failed.is_none(),
+        failed: failed.is_some(),
+        ..Default::default()
+    })
+    .await;
+    let Some(step) = failed else {
+        directory.write(FINISHED, "")?;
+        directory.remove_secrets();
+        println!("infrakit: the boot has finished");
+        return Ok(0);
+    };
+    steps::notify_flavors_of_failure(&directory).await;
+    directory.remove_secrets();
+    Err(Failure::new(format!("the boot step `{step}` failed"))
+        .remedy(format!("see {}", directory.log().display())))
+}

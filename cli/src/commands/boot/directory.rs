@@ -1,0 +1,68 @@
+//! The files by which a boot continues after a reboot. The stub in the user data writes the first of them.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use crate::report::Failure;
+
+/// The fetched boot data, and the script of the current step. Both contain secrets.
+pub(super) const DATA: &str = "data";
+pub(super) const SCRIPT: &str = "step-script";
+/// The managers' addresses, separated by spaces.
+pub(super) const MANAGERS: &str = "managers";
+/// Has the name of the step that failed.
+pub(super) const FAILED: &str = "failed";
+pub(super) const FINISHED: &str = "finished";
+
+pub(super) struct Directory {
+    pub(super) path: PathBuf,
+    _lock: File,
+}
+
+pub(super) fn cannot_use(path: &Path) -> impl Fn(io::Error) -> Failure {
+    move |error| Failure::new(format!("cannot use {}", path.display())).cause(error.to_string())
+}
+
+impl Directory {
+    /// Waits until no other process uses the directory.
+    pub(super) fn lock(path: PathBuf) -> Result<Self, Failure> {
+        let lock = File::open(&path).and_then(|it| it.lock().map(|()| it)).map_err(cannot_use(&path))?;
+        Ok(Self { path: path.canonicalize().map_err(cannot_use(&path))?, _lock: lock })
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.path.join(name).exists()
+    }
+
+    pub(super) fn log(&self) -> PathBuf {
+        self.path.join("log")
+    }
+
+    pub(super) fn read(&self, name: &str) -> Result<String, Failure> {
+        let path = self.path.join(name);
+        std::fs::read_to_string(&path).map(|it| it.trim().to_owned()).map_err(cannot_use(&path))
+    }
+
+    /// A power cut leaves the old file or the new one. Only the owner can read or run it.
+    pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
+        let path = self.path.join(name);
+        let replace = || {
+            let unfinished = path.with_extension("new");
+            let mut file =
+                OpenOptions::new().create(true).truncate(true).write(true).mode(0o700).open(&unfinished)?;
+            file.write_all(text.as_bytes())?;
+            file.sync_all()?;
+            std::fs::rename(unfinished, &path)?;
+            File::open(&self.path)?.sync_all()
+        };
+        replace().map_err(cannot_use(&path))
+    }
+
+    pub(super) fn remove_secrets(&self) {
+        for name in [DATA, SCRIPT] {
+            let _ = std::fs::remove_file(self.path.join(name));
+        }
+    }
+}

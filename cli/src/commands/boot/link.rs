@@ -1,0 +1,92 @@
+//! The calls of a booting machine to the managers. Only a refusal of the token ends their retries.
+
+use std::time::Duration;
+
+use api::{Addresses, Client, Code, JoinToken, proto as pb, tls};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::directory::{Directory, MANAGERS};
+use super::log::Tail;
+use crate::report::Failure;
+
+const REPORT_INTERVAL: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) struct Link<'a> {
+    directory: &'a Directory,
+    credential: pb::BootCredential,
+    managers: String,
+    client: Client,
+    output: Tail,
+}
+
+fn connect(managers: &str, token: &str) -> Result<Client, Failure> {
+    let invalid = |why: String| Failure::new("the boot token is not valid").cause(why);
+    let token: JoinToken = token.parse().map_err(invalid)?;
+    let tls = tls::newcomer(token.authority).map_err(|it| invalid(it.to_string()))?;
+    Ok(Client::with_tls(&Addresses::parse(&managers.replace(' ', ","))?, Some(tls))?)
+}
+
+/// Whether a manager of this cluster has refused the token. A failed handshake, as with a wrong clock, has the same code.
+fn is_refusal(error: &api::Error) -> bool {
+    error.code == Code::Forbidden && error.what.contains("token")
+}
+
+impl<'a> Link<'a> {
+    pub(super) fn open(directory: &'a Directory) -> Result<Self, Failure> {
+        let credential =
+            pb::BootCredential { token: directory.read("token")?, caller: directory.read("caller")? };
+        let managers = directory.read(MANAGERS)?;
+        let client = connect(&managers, &credential.token)?;
+        Ok(Self { directory, credential, managers, client, output: Tail::default() })
+    }
+
+    pub(super) async fn fetch(&self) -> Result<String, Failure> {
+        loop {
+            match self.client.call(async |it| it.boots().fetch(self.credential.clone()).await).await {
+                Ok(data) => return Ok(data.document),
+                Err(error) if is_refusal(&error) => return Err(error.into()),
+                Err(error) => println!("infrakit: cannot fetch the boot steps yet: {error}"),
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Reports the current step. The steps continue whatever the reply is, because a recovered cluster has forgotten the token.
+    pub(super) async fn keep_reporting(
+        &mut self,
+        mut current: watch::Receiver<String>,
+    ) -> std::convert::Infallible {
+        loop {
+            let step = current.borrow_and_update().clone();
+            let _ = self.report(pb::BootReport { step, ..Default::default() }).await;
+            let _ = timeout(REPORT_INTERVAL, current.changed()).await;
+        }
+    }
+
+    /// The managers forget the token when the member is ready, so a repeated report may be refused.
+    pub(super) async fn report_end(&mut self, end: pb::BootReport) {
+        while let Some(error) = self.report(end.clone()).await.err().filter(|it| !is_refusal(it)) {
+            println!("infrakit: cannot report the end of the boot yet: {error}");
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    async fn report(&mut self, mut report: pb::BootReport) -> Result<(), api::Error> {
+        // The log does not exist before the first step.
+        let _ = self.output.update(&self.directory.log());
+        report.output.insert_str(0, &self.output.text());
+        (report.credential, report.skipped_lines) =
+            (Some(self.credential.clone()), self.output.skipped_lines);
+        let managers =
+            self.client.call(async |it| it.boots().report(report.clone()).await).await?.managers.join(" ");
+        if managers != self.managers
+            && let Ok(client) = connect(&managers, &self.credential.token)
+            && self.directory.write(MANAGERS, &managers).is_ok()
+        {
+            (self.client, self.managers) = (client, managers);
+        }
+        Ok(())
+    }
+}

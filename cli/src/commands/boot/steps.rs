@@ -1,0 +1,120 @@
+//! Runs the boot steps in order. A step that has succeeded does not run again after a reboot.
+
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::process::Stdio;
+use std::time::Duration;
+
+use kit::boot::{named_step, step_name, steps_of};
+use spi::boot::BootData;
+use tokio::process::Command;
+use tokio::sync::watch;
+
+use super::directory::{Directory, SCRIPT, cannot_use};
+use crate::report::Failure;
+
+/// For a named step. Another script may not be idempotent, so it runs again only if a reboot has interrupted it.
+const MAX_ATTEMPTS: u32 = 3;
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// A script that reboots its machine must not do so forever.
+const MAX_BOOTS: u32 = 5;
+/// The exit status of a step that would fail again (`EX_CONFIG`).
+const PERMANENT_FAILURE: i32 = 78;
+/// The content of a step's file after its success. Until then, the file counts the boots.
+const DONE: &str = "done";
+
+/// Calls the scripts by which flavors mark the end of a boot in their own cluster. See [`kit::boot::supervise`].
+const NOTIFY_FLAVORS: &str = r#"notify() { for it in "$INFRAKIT_BOOT_DIR"/report-*; do [ ! -e "$it" ] || sh -e "$it" "$1" || return; done; }"#;
+
+fn scripts_of(data: &BootData) -> Vec<String> {
+    let steps = steps_of(&data.script).unwrap_or_else(|| vec![&data.script]);
+    let mut scripts = Vec::from_iter(steps.into_iter().filter(|it| !it.is_empty()).map(str::to_owned));
+    let notify = format!(
+        "{NOTIFY_FLAVORS}\nn=0; until notify finished; do [ $((n += 1)) -lt 100 ] || exit; sleep 2; done"
+    );
+    scripts.push(named_step("finish", &notify));
+    scripts
+}
+
+/// Returns the name of the step that has failed, if any. `current` gets the name of each step.
+pub(super) async fn run_all(
+    data: &BootData,
+    directory: &Directory,
+    current: &watch::Sender<String>,
+) -> Result<Option<String>, Failure> {
+    let mut unnamed = 0;
+    for (number, script) in scripts_of(data).iter().enumerate() {
+        unnamed += usize::from(step_name(script).is_none());
+        let name = step_name(script).map_or_else(|| format!("script {unnamed}"), str::to_owned);
+        let file = format!("step-{number:02}-state");
+        let state = directory.read(&file).unwrap_or_default();
+        if state == DONE {
+            continue;
+        }
+        current.send_replace(name.clone());
+        let boots = state.parse::<u32>().unwrap_or_default() + 1;
+        directory.write(&file, &boots.to_string())?;
+        if !run_step(&name, script, boots, data, directory).await? {
+            return Ok(Some(name));
+        }
+        // After a power cut, a step must not count as done while its files are lost.
+        let _ = Command::new("sync").status().await;
+        directory.write(&file, DONE)?;
+    }
+    Ok(None)
+}
+
+async fn run_step(
+    name: &str,
+    script: &str,
+    boots: u32,
+    data: &BootData,
+    directory: &Directory,
+) -> Result<bool, Failure> {
+    let path = directory.log();
+    let log =
+        OpenOptions::new().create(true).append(true).mode(0o600).open(&path).map_err(cannot_use(&path))?;
+    // The console gets only these lines. Its readers need no role in the cluster, and nothing redacts it.
+    let note = |text: String| {
+        println!("infrakit: {text}");
+        writeln!(&log, "\ninfrakit: {text}").map_err(cannot_use(&path))
+    };
+    if boots > MAX_BOOTS {
+        note(format!("the step did not finish in {MAX_BOOTS} boots"))?;
+        return Ok(false);
+    }
+    directory.write(SCRIPT, &format!("{script}\n"))?;
+    let attempts = if step_name(script).is_some() { MAX_ATTEMPTS } else { 1 };
+    for attempt in 1..=attempts {
+        note(format!("step `{name}`"))?;
+        let mut command = Command::new(directory.path.join(SCRIPT));
+        command.envs(&data.settings.environment).env("INFRAKIT_BOOT_DIR", &directory.path).current_dir("/");
+        let output = || log.try_clone().map_err(cannot_use(&path));
+        let status = command.stdin(Stdio::null()).stdout(output()?).stderr(output()?).status().await;
+        match &status {
+            Ok(status) if status.success() => return Ok(true),
+            Ok(status) => note(status.to_string())?,
+            Err(error) => note(format!("cannot start the script's interpreter: {error}"))?,
+        }
+        wait_if_shutting_down().await;
+        if attempt == attempts || status.is_ok_and(|it| it.code() == Some(PERMANENT_FAILURE)) {
+            break;
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    Ok(false)
+}
+
+/// A shutdown makes steps fail. They run again at the next boot.
+async fn wait_if_shutting_down() {
+    let state = Command::new("systemctl").arg("is-system-running").output().await;
+    if state.is_ok_and(|it| it.stdout.starts_with(b"stopping")) {
+        std::future::pending::<()>().await;
+    }
+}
+
+pub(super) async fn notify_flavors_of_failure(directory: &Directory) {
+    let script = format!("{NOTIFY_FLAVORS}\nnotify failed");
+    let _ = Command::new("sh").args(["-c", &script]).env("INFRAKIT_BOOT_DIR", &directory.path).output().await;
+}

@@ -1,0 +1,5 @@
+//! The parts of the boot service that need neither plugins nor the API.
+
+pub(crate) mod programs;
+pub(crate) mod progress;
+pub(crate) mod stub;

@@ -1,0 +1,40 @@
+//! The latest report of each booting machine. It is not replicated, because machines repeat their reports to a new leader.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use model::access::TokenId;
+use model::boot::Boots;
+
+/// Its texts are redacted.
+pub(crate) struct Progress {
+    pub(crate) step: String,
+    pub(crate) output: String,
+    /// The number of lines that the boot has printed so far.
+    pub(crate) lines: u64,
+    pub(crate) at: Instant,
+}
+
+#[derive(Default)]
+pub(crate) struct Reports(Mutex<BTreeMap<TokenId, Arc<Progress>>>);
+
+impl Reports {
+    pub(crate) fn get(&self, token: &TokenId) -> Option<Arc<Progress>> {
+        self.0.lock().expect("the lock is not poisoned").get(token).cloned()
+    }
+
+    /// The first report of a machine also removes those of machines that no longer boot.
+    pub(crate) fn insert(&self, token: TokenId, progress: Progress, boots: &Boots) {
+        let mut reports = self.0.lock().expect("the lock is not poisoned");
+        if reports.insert(token, Arc::new(progress)).is_none() {
+            reports.retain(|token, _| boots.get(token).is_some());
+        }
+    }
+}
+
+/// The last whole lines that fit into `max_bytes`.
+pub(crate) fn last_lines(text: &str, max_bytes: usize) -> &str {
+    let starts = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1));
+    starts.map(|at| &text[at..]).find(|it| it.len() <= max_bytes).unwrap_or_default()
+}

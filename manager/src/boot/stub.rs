@@ -1,0 +1,34 @@
+//! The user data of a machine that uses the boot service.
+
+use api::JoinToken;
+
+/// `authority` is the certificate of the cluster's CA, in DER.
+pub(crate) fn render(token: &JoinToken, managers: &[&str], authority: &[u8]) -> String {
+    let code = include_str!("stub.sh")
+        .lines()
+        .map(str::trim_start)
+        .filter(|it| !it.is_empty() && !it.starts_with('#'));
+    let is_plain =
+        |address: &&str| address.chars().all(|it| it.is_ascii_alphanumeric() || "-_.:[]".contains(it));
+    let managers = Vec::from_iter(managers.iter().copied().filter(is_plain)).join(" ");
+    let certificate = data_encoding::BASE64_MIME.encode(authority).replace('\r', "");
+    let values = format!(
+        "token={} managers='{managers}' ca='-----BEGIN CERTIFICATE-----\n{certificate}-----END CERTIFICATE-----'",
+        token.expose()
+    );
+    ["#!/bin/sh", &values].into_iter().chain(code).flat_map(|it| [it, "\n"]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stub_of_a_large_cluster_is_small_and_has_no_foreign_code() {
+        let token = JoinToken::draw(api::Fingerprint::of(&vec![0].into()));
+        let mut managers = vec!["[2001:0db8:0000:0000:0000:0000:0000:0001]:7701"; 7];
+        managers.push("';reboot;':1");
+        let stub = render(&token, &managers, &[0; 500]);
+        assert!(stub.len() < 4096 && !stub.contains(";reboot;"), "{} bytes", stub.len());
+    }
+}

@@ -1,0 +1,81 @@
+//! Stores a prepared boot script in the replicated state, and gives the instance plugin a stub that fetches it.
+
+use api::{Fingerprint, JoinToken};
+use model::access::Secret;
+use model::boot::BootChange;
+use model::{Change, State, Template};
+use spi::boot::{BootData, BootService};
+use spi::{Class, Error, InstanceSpec};
+
+use super::Plugins;
+use super::joining::{JOINS_WITHIN, seat_of, store_token};
+use crate::boot::{programs, stub};
+use crate::world::Work;
+
+/// Every manager keeps the data of every booting machine in memory.
+const MAX_DATA_BYTES: usize = 256 << 10;
+
+impl Plugins {
+    /// Fails if the template asks for something that the boot service of this cluster cannot do.
+    pub(super) fn check_boot_service(&self, template: &Template) -> Result<Option<BootService>, Error> {
+        let Some(settings) = BootService::of(&template.flavor.properties)? else { return Ok(None) };
+        if self.state().level < 4 {
+            return Err(Error::invalid(
+                "BootService needs 0.5.0 on every manager; `infrakit node ls` shows their versions",
+            ));
+        }
+        let program = settings.architecture.map(programs::find).transpose();
+        program.map_err(|why| Error::invalid(format!("BootService.Architecture: {why}")))?;
+        Ok(Some(settings))
+    }
+
+    pub(super) async fn move_to_boot_service(
+        &self,
+        work: &Work,
+        spec: &mut InstanceSpec,
+    ) -> Result<(), Error> {
+        let (template, state) = (&work.known.template, self.state());
+        if self.check_boot_service(template)?.is_none() {
+            return Ok(());
+        }
+        let settings = BootService::of(&self.properties(&template.flavor)?)?.unwrap_or_default();
+        let (token, mut data) = replace_by_stub(&state, template, settings, spec)?;
+        if data.settings.manager.is_some() {
+            data.join_token = self.token_for(work, &state).await?.expose();
+        }
+        let lasts = JOINS_WITHIN.max(work.spec.healing.boots_within());
+        let change = BootChange::Issue { seat: seat_of(work)?, lasts, data: encode(&data)? };
+        store_token(work, &state, Change::Boot { token: token.id(), change }).await
+    }
+}
+
+/// Returns the stub's token, which is not valid yet, and what the machine is to fetch with it.
+pub(super) fn replace_by_stub(
+    state: &State,
+    template: &Template,
+    settings: BootService,
+    spec: &mut InstanceSpec,
+) -> Result<(JoinToken, BootData), Error> {
+    let Some(authority) = state.authorities.as_ref().map(|it| &it.signing.certificate[..]) else {
+        return Err(Error::new(Class::Exhausted, "the cluster has no certificate authority yet"));
+    };
+    let token = JoinToken::draw(Fingerprint::of(&authority.into()));
+    let mut managers: Vec<&str> = state.managers.values().map(|it| it.address.as_str()).collect();
+    // This spreads the downloads over the managers.
+    managers.sort_by_cached_key(|_| rand::random::<u32>());
+    let script = std::mem::replace(&mut spec.init, stub::render(&token, &managers, authority));
+    let mut data = BootData::new(template, settings, script)?;
+    data.logical_id = spec.logical_id.as_ref().map(ToString::to_string).unwrap_or_default();
+    Ok((token, data))
+}
+
+pub(super) fn encode(data: &BootData) -> Result<Secret, Error> {
+    let json = serde_json::to_vec(data).map_err(|it| Error::internal(it.to_string()))?;
+    if json.len() > MAX_DATA_BYTES {
+        return Err(Error::invalid(format!(
+            "BootService: the boot data has {} bytes, and the limit is {MAX_DATA_BYTES}; let the script download large files",
+            json.len()
+        )));
+    }
+    Ok(Secret::new(json))
+}

@@ -1,0 +1,65 @@
+//! What operators see of a machine that uses the boot service.
+
+use std::time::Duration;
+
+use model::boot::BootEnd;
+use model::{GroupState, Health, InstanceRef};
+use spi::{LogChunk, Verdict};
+
+use super::Plugins;
+use super::boot_log::{excerpt, printable};
+
+/// A machine reports every few seconds, except while it downloads the program.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Distinguishes a line number of the boot's output from a plugin's cursor.
+pub(super) const BOOT_CURSOR: &str = "boot-line:";
+
+impl Plugins {
+    pub(super) fn boot_verdict(&self, group: &GroupState, member: &InstanceRef) -> Option<Verdict> {
+        let state = self.state();
+        let (token, boot) = state.boot_of(group, member)?;
+        let describe = |step: &str, how: &str, output: &str| {
+            let log = excerpt(output).map(|it| format!("; {it}")).unwrap_or_default();
+            format!("its boot step `{}` {how}{log}", printable(step))
+        };
+        let message = match (&boot.end, self.boot_reports.get(token)) {
+            (Some(BootEnd::Finished), _) => return None,
+            (Some(BootEnd::Failed { step, output }), _) => {
+                return Some(Verdict::new(Health::Unhealthy, describe(step, "failed", output)));
+            }
+            (None, Some(it)) if it.at.elapsed() < SILENCE_TIMEOUT => {
+                describe(&it.step, "is running", &it.output)
+            }
+            (None, Some(it)) => describe(&it.step, "has stopped reporting", &it.output),
+            (None, None) if boot.caller.is_some() => {
+                "it has not reported its boot step to this leader yet".to_owned()
+            }
+            (None, None) => {
+                let managers = Vec::from_iter(state.managers.values().map(|it| it.address.as_str()));
+                format!(
+                    "it has not contacted a manager yet; it must be able to reach {}",
+                    managers.join(" or ")
+                )
+            }
+        };
+        Some(Verdict::new(Health::Unknown, message))
+    }
+
+    /// The output that a member has reported, until the member is ready.
+    pub(super) fn boot_output(&self, member: &InstanceRef, cursor: &str) -> Option<LogChunk> {
+        let state = self.state();
+        let (token, boot) = state.groups.values().find_map(|group| state.boot_of(group, member))?;
+        let progress = self.boot_reports.get(token);
+        let (output, total) = match (&progress, &boot.end) {
+            (Some(it), _) => (&it.output, it.lines),
+            (None, Some(BootEnd::Failed { output, .. })) => (output, output.lines().count() as u64),
+            (None, _) => return None,
+        };
+        let read: u64 = cursor.strip_prefix(BOOT_CURSOR).and_then(|it| it.parse().ok()).unwrap_or_default();
+        let lines = Vec::from_iter(output.split_inclusive('\n'));
+        let mut chunk = LogChunk::default();
+        chunk.text = lines[lines.len().saturating_sub(total.saturating_sub(read) as usize)..].concat();
+        chunk.cursor = format!("{BOOT_CURSOR}{}", total.max(read));
+        Some(chunk)
+    }
+}

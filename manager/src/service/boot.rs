@@ -1,0 +1,106 @@
+//! The calls of booting machines.
+
+use std::time::Instant;
+
+use api::proto::boots_server::Boots;
+use api::{Code, Error, JoinToken, proto as pb};
+use model::access::{BadToken, TokenId};
+use model::boot::{Boot, BootChange, BootEnd};
+use model::{Actor, Change, RequestId};
+use tonic::{Request, Response};
+
+use super::{Answered, Service};
+use crate::boot::progress::{Progress, last_lines};
+
+/// How much output the leader keeps for each machine, and how much of a failure's output is replicated.
+const MAX_OUTPUT_BYTES: usize = 32 << 10;
+const MAX_FAILURE_BYTES: usize = 4 << 10;
+const MAX_STEP_CHARS: usize = 100;
+
+/// An authenticated machine.
+struct Machine {
+    token: TokenId,
+    caller: TokenId,
+    boot: Boot,
+}
+
+#[tonic::async_trait]
+impl Boots for Service {
+    async fn fetch(&self, request: Request<pb::BootCredential>) -> Answered<pb::BootData> {
+        let machine = self.authenticate_machine(request.get_ref()).await?;
+        self.record_boot(&machine, None).await?;
+        let data = machine.boot.data.filter(|_| self.clock.now() < machine.boot.expires);
+        let data = data.ok_or_else(|| forbidden(BadToken::Expired))?;
+        Ok(Response::new(pb::BootData { document: String::from_utf8_lossy(data.expose()).into_owned() }))
+    }
+
+    async fn report(&self, request: Request<pb::BootReport>) -> Answered<pb::BootReportReply> {
+        let report = request.into_inner();
+        let machine = self.authenticate_machine(&report.credential.unwrap_or_default()).await?;
+        let lines = report.skipped_lines.saturating_add(report.output.lines().count() as u64);
+        let step: String = self.world.redact(&report.step).chars().take(MAX_STEP_CHARS).collect();
+        let output = self.world.redact_log(last_lines(&report.output, MAX_OUTPUT_BYTES).to_owned()).await;
+        let end = match report.failed {
+            true => Some(BootEnd::Failed {
+                step: step.clone(),
+                output: last_lines(&output, MAX_FAILURE_BYTES).to_owned(),
+            }),
+            false => report.finished.then_some(BootEnd::Finished),
+        };
+        self.record_boot(&machine, end).await?;
+        let state = self.replica.published().state;
+        if machine.boot.end.is_none() {
+            self.world.boot_reports.insert(
+                machine.token,
+                Progress { step, output, lines, at: Instant::now() },
+                &state.boots,
+            );
+        }
+        Ok(Response::new(pb::BootReportReply {
+            managers: state.managers.values().map(|it| it.address.clone()).collect(),
+        }))
+    }
+}
+
+fn forbidden(why: BadToken) -> Error {
+    Error::new(Code::Forbidden, "the boot token is not accepted")
+        .cause(why.to_string())
+        .remedy("replace the machine with `infrakit instance replace`")
+}
+
+impl Service {
+    async fn authenticate_machine(&self, credential: &pb::BootCredential) -> Result<Machine, Error> {
+        let token = credential.token.parse::<JoinToken>().map_err(|_| forbidden(BadToken::Unknown))?.id();
+        let known = self.replica.published().state.boots.get(&token).cloned();
+        let boot = match known {
+            Some(boot) => boot,
+            // A machine gives up after a refusal, so only a leader that has applied the whole log may refuse it.
+            None => self
+                .read()
+                .await?
+                .state
+                .boots
+                .get(&token)
+                .cloned()
+                .ok_or_else(|| forbidden(BadToken::Unknown))?,
+        };
+        let caller = api::token_id(credential.caller.as_bytes());
+        boot.admits(&caller, self.clock.now()).map_err(forbidden)?;
+        Ok(Machine { token, caller, boot })
+    }
+
+    /// Only a machine's first call and its end are written to the log.
+    async fn record_boot(&self, machine: &Machine, end: Option<BootEnd>) -> Result<(), Error> {
+        if machine.boot.caller.is_none() || end.is_some() && machine.boot.end.is_none() {
+            let change = BootChange::Report { caller: machine.caller.clone(), end };
+            let by = Actor(format!("group:{}", machine.boot.seat.group));
+            self.propose(
+                RequestId(raft::unique()),
+                &by,
+                Change::Boot { token: machine.token.clone(), change },
+            )
+            .await?;
+        }
+        Ok(())
+    }
+}

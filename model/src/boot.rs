@@ -1,0 +1,155 @@
+//! The boot service: a machine fetches its boot data from the managers, and reports how its boot has ended.
+
+use imbl::{OrdMap, OrdSet};
+use serde_json::Value;
+
+use crate::access::{BadToken, Seat, Secret, TokenId};
+use crate::part::Opaque;
+use crate::time::{Millis, Timestamp};
+
+/// The flavor property that turns the boot service on. The managers read it themselves, also inside a `combo`.
+pub const PROPERTY: &str = "BootService";
+
+/// Every value of [`PROPERTY`] in a flavor's properties. A valid spec has at most one.
+pub fn settings_in(properties: &Opaque) -> Vec<Value> {
+    let mut found = Vec::new();
+    if has_name(properties, PROPERTY) {
+        collect(serde_json::from_str(properties.as_json()).unwrap_or_default(), &mut found);
+    }
+    found
+}
+
+/// Whether these flavor properties have `BootService.Manager`.
+pub fn runs_manager(properties: &Opaque) -> bool {
+    let is_manager =
+        |(key, value): (&String, &Value)| key.eq_ignore_ascii_case("Manager") && value.is_object();
+    has_name(properties, "Manager")
+        && settings_in(properties).iter().filter_map(Value::as_object).flatten().any(is_manager)
+}
+
+/// Avoids parsing the properties of most groups. Plugins accept names in any case.
+fn has_name(properties: &Opaque, name: &str) -> bool {
+    properties.as_json().split('"').any(|it| it.eq_ignore_ascii_case(name))
+}
+
+fn collect(value: Value, found: &mut Vec<Value>) {
+    match value {
+        Value::Array(items) => items.into_iter().for_each(|it| collect(it, found)),
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                match key.eq_ignore_ascii_case(PROPERTY) && value.is_object() {
+                    true => found.push(value),
+                    false => collect(value, found),
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+/// The boot of one machine. The record stays until the member is ready or gone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Boot {
+    pub seat: Seat,
+    pub expires: Timestamp,
+    /// The steps and their secrets. They are dropped when the boot ends or the token expires.
+    pub data: Option<Secret>,
+    /// The digest of a secret that the token's first user has generated.
+    pub caller: Option<TokenId>,
+    pub end: Option<BootEnd>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BootEnd {
+    Finished,
+    /// `output` has the last lines, redacted.
+    Failed {
+        step: String,
+        output: String,
+    },
+}
+
+/// A change of the boot that a token belongs to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BootChange {
+    Issue {
+        seat: Seat,
+        lasts: Millis,
+        data: Secret,
+    },
+    /// Binds the token to its first caller, and records the end if there is one. The first end counts.
+    Report {
+        caller: TokenId,
+        end: Option<BootEnd>,
+    },
+}
+
+impl Boot {
+    /// The first caller may still report after the token has expired, but gets no data then.
+    pub fn admits(&self, caller: &TokenId, now: Timestamp) -> Result<(), BadToken> {
+        match &self.caller {
+            Some(first) if first != caller => Err(BadToken::Used),
+            None if now >= self.expires => Err(BadToken::Expired),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The boots by their tokens. A seat has several if its creation was attempted more than once.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Boots {
+    by_token: OrdMap<TokenId, Boot>,
+    by_seat: OrdSet<(Seat, TokenId)>,
+}
+
+impl Boots {
+    pub fn get(&self, token: &TokenId) -> Option<&Boot> {
+        self.by_token.get(token)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&TokenId, &Boot)> {
+        self.by_token.iter()
+    }
+
+    pub fn insert(&mut self, token: TokenId, boot: Boot) {
+        self.remove(&token);
+        self.by_seat.insert((boot.seat.clone(), token.clone()));
+        self.by_token.insert(token, boot);
+    }
+
+    pub(crate) fn remove(&mut self, token: &TokenId) {
+        if let Some(boot) = self.by_token.remove(token) {
+            self.by_seat.remove(&(boot.seat, token.clone()));
+        }
+    }
+
+    /// The boot of this seat that has come furthest, or else the latest.
+    pub(crate) fn of_seat(&self, seat: &Seat) -> Option<(&TokenId, &Boot)> {
+        let attempts = self.by_seat.range((seat.clone(), TokenId::new(""))..).take_while(|it| it.0 == *seat);
+        attempts
+            .map(|(_, token)| (token, &self.by_token[token]))
+            .max_by_key(|(_, it)| (it.end == Some(BootEnd::Finished), it.caller.is_some(), it.expires))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_property_counts_and_not_text_that_resembles_it() {
+        for (json, settings, manager) in [
+            (r#"{"BootService":{}}"#, 1, false),
+            (r#"[{"Plugin":"vanilla","Properties":{"bootservice":{"MANAGER":{}}}}]"#, 1, true),
+            (r#"{"BootService":{"Manager":null},"Manager":{}}"#, 1, false),
+            (r#"{"Tags":{"BootService":"Manager"},"Init":["{\"BootService\":{\"Manager\":{}}}"]}"#, 0, false),
+        ] {
+            let properties = Opaque::from_json(json);
+            assert_eq!(
+                (settings_in(&properties).len(), runs_manager(&properties)),
+                (settings, manager),
+                "{json}"
+            );
+        }
+    }
+}

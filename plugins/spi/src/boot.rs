@@ -1,0 +1,150 @@
+//! The flavor property `BootService`. A flavor only has to accept it: the managers read it, and deliver the flavor's boot script.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::Opaque;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+
+/// Makes new machines fetch their boot script from the managers over TLS, and report each step. Their user data then contains no
+/// lasting secret. The machines must be able to reach a manager's address.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct BootService {
+    /// The processor architecture of the machines. A plan fails if the managers have no `infrakit` program for it. By default, that
+    /// of the managers.
+    pub architecture: Option<Architecture>,
+    /// Environment variables for every boot step, such as `https_proxy` and `no_proxy`.
+    pub environment: BTreeMap<String, String>,
+    /// Runs an InfraKit manager on each member, as the last boot step.
+    pub manager: Option<ManagerSetup>,
+}
+
+/// A processor architecture.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Architecture {
+    /// 64-bit x86.
+    Amd64,
+    /// 64-bit Arm.
+    Arm64,
+}
+
+impl Architecture {
+    /// Every architecture that the boot service supports.
+    pub const ALL: &[Self] = &[Self::Amd64, Self::Arm64];
+
+    /// The architecture with this name in a spec, or in the output of `uname -m`.
+    pub fn named(name: &str) -> Option<Self> {
+        match name {
+            "amd64" | "x86_64" => Some(Self::Amd64),
+            "arm64" | "aarch64" => Some(Self::Arm64),
+            _ => None,
+        }
+    }
+
+    /// Its name in a spec.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Amd64 => "amd64",
+            Self::Arm64 => "arm64",
+        }
+    }
+}
+
+/// The manager that runs on each member.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct ManagerSetup {
+    /// Built-in plugins to run in addition to this group's own, `vanilla` and `combo`.
+    pub plugins: BTreeSet<String>,
+    /// Options of the plugins, by names such as `aws.region`.
+    pub options: BTreeMap<String, String>,
+    /// Environment variables of the plugins, such as `HCLOUD_TOKEN: secret://hcloud`.
+    pub environment: BTreeMap<String, String>,
+    /// Files for the plugins, such as `ssh-key: secret://ssh-key`. They are written to `/etc/infrakit/files`.
+    pub files: BTreeMap<String, String>,
+}
+
+impl BootService {
+    /// Reads and checks the property, wherever it is in a flavor's properties.
+    pub fn of(properties: &Opaque) -> Result<Option<Self>, Error> {
+        let mut found = model::boot::settings_in(properties);
+        let Some(value) = found.pop() else { return Ok(None) };
+        if !found.is_empty() {
+            return Err(Error::invalid(
+                "BootService is set for several flavors; keep one, which covers all of them",
+            ));
+        }
+        let read: Self = crate::properties::read(value, &|_, _| None)
+            .map_err(|it| Error::in_properties(model::boot::PROPERTY, it))?;
+        check_names("Environment", &read.environment, "_")?;
+        if let Some(manager) = &read.manager {
+            check_names("Manager.Environment", &manager.environment, "_")?;
+            check_names("Manager.Options", &manager.options, "_-.")?;
+            check_names("Manager.Files", &manager.files, "_-.")?;
+        }
+        Ok(Some(read))
+    }
+}
+
+fn check_names(field: &str, values: &BTreeMap<String, String>, marks: &str) -> Result<(), Error> {
+    for (name, value) in values {
+        let is_valid = name.starts_with(|it: char| it.is_ascii_alphabetic() || it == '_')
+            && name.chars().all(|it| it.is_ascii_alphanumeric() || marks.contains(it));
+        let why = match () {
+            () if !is_valid => format!(
+                "is not a valid name; begin with a letter, and use only letters, digits and `{marks}`"
+            ),
+            () if value.contains('\0') => "has a NUL character in its value; remove that".to_owned(),
+            () => continue,
+        };
+        return Err(Error::invalid(format!(
+            "BootService.{field}: `{}` {why}",
+            model::problem::excerpt(name)
+        )));
+    }
+    Ok(())
+}
+
+/// What `infrakit boot` fetches from the managers.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct BootData {
+    /// The boot script, as the flavor has prepared it.
+    pub script: String,
+    /// The property, with the values of its secrets.
+    pub settings: BootService,
+    /// The plugins that the group's template names, without their types.
+    pub plugins: BTreeSet<String>,
+    /// The member's logical ID, or nothing.
+    pub logical_id: String,
+    /// The token with which the machine's manager joins, if it runs one.
+    pub join_token: String,
+}
+
+impl BootData {
+    /// Fails if `script` is boot data that only cloud-init understands.
+    pub fn new(template: &model::Template, settings: BootService, script: String) -> Result<Self, Error> {
+        if !script.is_empty() && !script.starts_with("#!") {
+            return Err(Error::invalid(
+                "BootService runs only scripts; write any cloud-config as a script, or remove BootService",
+            ));
+        }
+        let mut plugins =
+            BTreeSet::from([&template.instance, &template.flavor].map(|it| it.plugin.lookup().to_owned()));
+        let flavors: serde_json::Value =
+            serde_json::from_str(template.flavor.properties.as_json()).unwrap_or_default();
+        let children = flavors.get("Flavors").unwrap_or(&flavors).as_array().into_iter().flatten();
+        plugins.extend(
+            children.filter_map(|it| it["Plugin"].as_str()?.split(['/', '@']).next().map(str::to_owned)),
+        );
+        Ok(Self { script, settings, plugins, ..Self::default() })
+    }
+}
