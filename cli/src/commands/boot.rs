@@ -1,8 +1,10 @@
 //! `infrakit boot`: fetches a new machine's boot steps from the managers, runs them, reports each, and exits.
 
+pub(super) mod address;
 mod directory;
 mod link;
 mod log;
+pub(super) mod manager;
 mod steps;
 
 use std::path::PathBuf;
@@ -16,11 +18,16 @@ use crate::report::Failure;
 use directory::{DATA, Directory, FAILED, FINISHED};
 use link::Link;
 
+pub(super) const STATE_DIR: &str = "/var/lib/infrakit-boot";
+
 #[derive(Args)]
 pub(crate) struct BootArgs {
     /// Directory with the machine's token, its progress and its log
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/infrakit-boot")]
+    #[arg(long, value_name = "DIR", default_value = STATE_DIR)]
     state_dir: PathBuf,
+    /// Run the steps that `infrakit bootstrap` has saved, and report to no manager
+    #[arg(long, hide = true)]
+    seed: bool,
 }
 
 pub(crate) async fn run(args: BootArgs) -> Result<u8, Failure> {
@@ -28,13 +35,20 @@ pub(crate) async fn run(args: BootArgs) -> Result<u8, Failure> {
     if directory.has(FINISHED) {
         return Ok(0);
     }
+    if args.seed {
+        let failed = steps::run_all(&read_data(&directory)?, &directory, &watch::Sender::default()).await?;
+        let mut output = log::Tail::default();
+        if failed.is_some() && output.update(&directory.log()).is_ok() {
+            crate::output::raw(output.text().as_bytes())?;
+        }
+        return conclude(failed, &directory).await;
+    }
     let mut link = Link::open(&directory)?;
     if !directory.has(FAILED) {
         if !directory.has(DATA) {
             directory.write(DATA, &link.fetch().await?)?;
         }
-        let data: BootData = serde_json::from_str(&directory.read(DATA)?)
-            .map_err(|it| Failure::new("the boot data is damaged").cause(it.to_string()))?;
+        let data = read_data(&directory)?;
         let (current, watched) = watch::channel(String::new());
         let result = tokio::select! {
             biased;
@@ -62,13 +76,23 @@ pub(crate) async fn run(args: BootArgs) -> Result<u8, Failure> {
         ..Default::default()
     })
     .await;
+    conclude(failed, &directory).await
+}
+
+fn read_data(directory: &Directory) -> Result<BootData, Failure> {
+    serde_json::from_str(&directory.read(DATA)?)
+        .map_err(|it| Failure::new("the boot data is damaged").cause(it.to_string()))
+}
+
+/// `failed` is the name of the step that has failed.
+async fn conclude(failed: Option<String>, directory: &Directory) -> Result<u8, Failure> {
     let Some(step) = failed else {
         directory.write(FINISHED, "")?;
         directory.remove_secrets();
         println!("infrakit: the boot has finished");
         return Ok(0);
     };
-    steps::notify_flavors_of_failure(&directory).await;
+    steps::notify_flavors_of_failure(directory).await;
     directory.remove_secrets();
     Err(Failure::new(format!("the boot step `{step}` failed"))
         .remedy(format!("see {}", directory.log().display())))

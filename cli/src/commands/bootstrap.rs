@@ -1,6 +1,7 @@
 //! `infrakit bootstrap`: makes this machine the first manager of a cluster that makes all others.
 
 mod boot;
+mod configured;
 mod flavors;
 mod follow;
 mod growth;
@@ -8,6 +9,7 @@ mod outside;
 mod plugins;
 mod seat;
 mod secrets;
+mod seed;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -20,6 +22,7 @@ use model::{GroupSpec, InstanceId};
 use pb::member_request::Order;
 use spi::{Call, Instances, interface};
 
+use super::boot::manager as installed;
 use super::changes::Named;
 use super::{duration, named_host, plugin_of_kind, request_id, saved_client};
 use crate::files::Reading;
@@ -43,6 +46,10 @@ pub(crate) struct BootstrapArgs {
     /// address of this machine]
     #[arg(long, value_name = "ID")]
     logical_id: Option<String>,
+    /// With BootService.Manager: this machine's instance ID [default: the instance with this machine's address
+    /// and name]
+    #[arg(long, value_name = "ID", conflicts_with = "outside")]
+    instance: Option<String>,
     /// Addresses to check for an existing cluster (comma-separated)
     ///
     /// If a cluster responds at one of these addresses, no new cluster is created. By default, the command
@@ -106,18 +113,29 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
         return Err(Failure::usage("--disposable-seed cannot replace the only manager's machine")
             .remedy("list three LogicalIDs, or keep this machine; nothing was changed"));
     }
+    let is_installed = model::boot::runs_manager(&seat.group.template.flavor.properties);
+    if args.instance.is_some() && !is_installed {
+        return Err(Failure::usage(format!(
+            "--instance needs BootService.Manager in group `{}`",
+            seat.group.id
+        ))
+        .remedy("set `instance` in the manager's configuration instead; nothing was changed"));
+    }
+    let local = on_this_machine(global, is_installed);
     let mut steps = Steps::new();
 
     let boot = Boot::open(&args.state_dir, &mut steps).await?;
-    let client = on_this_machine(global)?;
+    let client = saved_client(&local)?;
     if !boot.is_done() && !has_groups(&client).await {
         steps.waits("running the boot script on this machine", "");
         // An earlier run of the script may have used generated secrets already.
         let known = boot.secrets()?.into_iter().chain(secrets.clone()).collect();
-        let flavors = LocalFlavors::start(&declared.specs, &seat, known, &args.options, global).await?;
-        flavors.validate().await?;
-        let prepared = flavors.prepare(&seat, 0).await?;
-        boot.run(&prepared, &seat.peers(&args.peers, &format!("127.0.0.1:{}", seat::PORT))).await?;
+        let prepared = prepare(&args, &declared.specs, &seat, known, global).await?;
+        let peers = seat.peers(&args.peers, &format!("127.0.0.1:{}", seat::PORT));
+        tokio::select! {
+            result = boot.run(&prepared, &peers) => result?,
+            never = boot.show_steps(&mut steps) => match never {},
+        }
         steps.done("the boot script finished");
     }
     let no_manager = || {
@@ -143,7 +161,7 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
                 .exit(report::CONFLICT)
         })?;
         steps.done(&format!("manager `{}` is the leader of cluster {:.8}", me.name, status.cluster));
-        adopt(me, &seat, &boot.tags()?, global).await?;
+        adopt(me, &seat, &boot.tags()?, if is_installed { &local } else { global }).await?;
         steps.done(&format!(
             "adopted this machine (instance {}) as a member of `{}`",
             me.instance, seat.group.id
@@ -168,12 +186,45 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
         steps.done("this machine will be replaced, and destroyed as soon as that is safe for the quorum");
     }
     drop(steps);
-    output::done(global.output, "the cluster is self-managing; check it with `infrakit status`")?;
+    let sudo = if is_installed { "sudo -u infrakit " } else { "" };
+    output::done(
+        global.output,
+        &format!("the cluster is self-managing; check it with `{sudo}infrakit status`"),
+    )?;
     Ok(0)
+}
+
+/// Checks all groups, and returns this machine's boot script.
+async fn prepare(
+    args: &BootstrapArgs,
+    specs: &[GroupSpec],
+    seat: &Seat<'_>,
+    secrets: spi::SecretValues,
+    global: &Global,
+) -> Result<boot::Prepared, Failure> {
+    let data = seed::boot_data(seat.group, &secrets)?;
+    let flavors = LocalFlavors::start(specs, seat, secrets, &args.options, data.as_ref(), global).await?;
+    flavors.validate().await?;
+    let mut prepared = flavors.prepare(seat, 0).await?;
+    if let Some(data) = data {
+        let instance = match data.settings.manager {
+            Some(_) => Some(seed::instance(seat.group, args.instance.as_deref(), &flavors.plugins).await?),
+            None => None,
+        };
+        prepared.init = seed::launcher(seat, data.settings, prepared.init, instance.as_ref(), &args.peers)?;
+    }
+    Ok(prepared)
 }
 
 /// The boot script that its flavor makes for the member of a group with this number, from 0 on.
 pub(crate) async fn init_of(group: &GroupSpec, sequence: u32, global: &Global) -> Result<String, Failure> {
+    if !model::boot::settings_in(&group.template.flavor.properties).is_empty() {
+        return Err(Failure::usage(format!(
+            "group `{}` has BootService, so only a running cluster can boot its machines",
+            group.id
+        ))
+        .remedy("remove BootService to print the script"));
+    }
     let logical_id = group.allocation.logical_ids().map(|all| {
         all.get(sequence as usize).ok_or_else(|| {
             Failure::usage(format!(
@@ -190,9 +241,18 @@ pub(crate) async fn init_of(group: &GroupSpec, sequence: u32, global: &Global) -
 }
 
 /// The manager of this machine: another cluster may be the default one of this user.
-fn on_this_machine(global: &Global) -> Result<Client, Failure> {
-    let host = Some(named_host(global).map_or_else(crate::hosts::first_local_manager, str::to_owned));
-    saved_client(&Global { host, plugins_dir: None, log_level: String::new(), ..*global })
+///
+/// A manager that `BootService.Manager` has installed runs as another user, so its sockets are not among this user's.
+fn on_this_machine(global: &Global, is_installed: bool) -> Global {
+    let default =
+        || if is_installed { installed::SOCKET.to_owned() } else { crate::hosts::first_local_manager() };
+    let host = Some(named_host(global).map_or_else(default, str::to_owned));
+    Global {
+        host,
+        plugins_dir: is_installed.then(|| installed::PLUGINS_DIR.into()),
+        log_level: String::new(),
+        ..*global
+    }
 }
 
 /// Whether this machine is a manager of a cluster that is on its way: a later one, or the first after its state was lost.

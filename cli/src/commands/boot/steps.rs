@@ -11,7 +11,8 @@ use spi::boot::BootData;
 use tokio::process::Command;
 use tokio::sync::watch;
 
-use super::directory::{Directory, SCRIPT, cannot_use};
+use super::directory::{Directory, MANAGERS, SCRIPT, cannot_use};
+use super::{address, manager};
 use crate::report::Failure;
 
 /// For a named step. Another script may not be idempotent, so it runs again only if a reboot has interrupted it.
@@ -30,6 +31,7 @@ const NOTIFY_FLAVORS: &str = r#"notify() { for it in "$INFRAKIT_BOOT_DIR"/report
 fn scripts_of(data: &BootData) -> Vec<String> {
     let steps = steps_of(&data.script).unwrap_or_else(|| vec![&data.script]);
     let mut scripts = Vec::from_iter(steps.into_iter().filter(|it| !it.is_empty()).map(str::to_owned));
+    scripts.extend(data.settings.manager.as_ref().map(|it| manager::step(data, it)));
     let notify = format!(
         "{NOTIFY_FLAVORS}\nn=0; until notify finished; do [ $((n += 1)) -lt 100 ] || exit; sleep 2; done"
     );
@@ -89,6 +91,8 @@ async fn run_step(
     for attempt in 1..=attempts {
         note(format!("step `{name}`"))?;
         let mut command = Command::new(directory.path.join(SCRIPT));
+        let own = address::in_cluster(&data.logical_id, &directory.read(MANAGERS)?);
+        command.envs(own.map(|it| ("INFRAKIT_ADDRESS", it.to_string())));
         command.envs(&data.settings.environment).env("INFRAKIT_BOOT_DIR", &directory.path).current_dir("/");
         let output = || log.try_clone().map_err(cannot_use(&path));
         let status = command.stdin(Stdio::null()).stdout(output()?).stderr(output()?).status().await;

@@ -69,6 +69,17 @@ impl Boot {
         self.directory.join("log")
     }
 
+    /// Shows the current step of the boot service, which prints the name of each.
+    pub(super) async fn show_steps(&self, steps: &mut Steps) -> std::convert::Infallible {
+        loop {
+            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+            let log = std::fs::read_to_string(self.log()).unwrap_or_default();
+            if let Some(step) = log.lines().rev().find_map(|it| it.strip_prefix("infrakit: step ")) {
+                steps.waits(&format!("running the boot step {step} on this machine"), "");
+            }
+        }
+    }
+
     /// The tags that the instance of this machine is to have.
     pub(super) fn tags(&self) -> Result<Tags, Failure> {
         let path = self.directory.join("tags.json");

@@ -17,7 +17,7 @@ use crate::report::{self, Failure};
 
 /// The flavors of the groups that are to be declared.
 pub(super) struct LocalFlavors<'a> {
-    plugins: Plugins,
+    pub(super) plugins: Plugins,
     groups: &'a [GroupSpec],
     secrets: SecretValues,
     /// Whether a cluster will store the secrets that a flavor generates.
@@ -31,10 +31,11 @@ impl<'a> LocalFlavors<'a> {
         seat: &Seat<'_>,
         secrets: SecretValues,
         options: &[String],
+        boot: Option<&spi::boot::BootData>,
         global: &Global,
     ) -> Result<Self, Failure> {
         let named: BTreeSet<&str> = groups.iter().map(|it| it.template.flavor.plugin.lookup()).collect();
-        let plugins = Plugins::serve(&Vec::from_iter(named), options, seat.logical_id, global).await?;
+        let plugins = Plugins::serve(&Vec::from_iter(named), options, seat.logical_id, boot, global).await?;
         Ok(Self { plugins, groups, secrets, can_store: true })
     }
 
@@ -46,7 +47,7 @@ impl<'a> LocalFlavors<'a> {
     ) -> Result<Self, Failure> {
         let first = seat.logical_id.filter(|_| sequence == 0);
         let plugins =
-            Plugins::serve(&[seat.group.template.flavor.plugin.lookup()], &[], first, global).await?;
+            Plugins::serve(&[seat.group.template.flavor.plugin.lookup()], &[], first, None, global).await?;
         Ok(Self {
             plugins,
             groups: std::slice::from_ref(seat.group),
@@ -150,7 +151,10 @@ impl<'a> LocalFlavors<'a> {
         let index = Index { group: group.id.clone(), sequence };
         let mut prepared =
             flavor.prepare(&properties, spec, &group.allocation, &index).await.map_err(of_flavor)?;
-        if group.template.makes_managers() && !prepared.init.contains(&stand_ins.token) {
+        if group.template.makes_managers()
+            && !model::boot::runs_manager(&part.properties)
+            && !prepared.init.contains(&stand_ins.token)
+        {
             return Err(Failure::new(format!(
                 "the boot script of group `{}` does not start a manager",
                 group.id

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,8 @@ use super::boot::Boot;
 use super::follow::{ANSWERS_WITHIN, FIRST_MANAGER, answered, declare, grown};
 use super::plugins::Plugins;
 use super::seat::{self, Seat};
-use super::secrets;
+use super::{secrets, seed};
+use crate::commands::boot::address;
 use crate::commands::changes::Declared;
 use crate::commands::{addresses, login, manager::configured, request_id, saved_client, token};
 use crate::contexts::{self, Context};
@@ -28,8 +29,6 @@ use crate::report::{self, Failure};
 
 /// The name of the manager here.
 const NAME: &str = "outside";
-/// An address that is nobody's: the way there is the way to everybody (RFC 5737).
-const ANYBODY: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 /// How long the manager may take to end after it has left.
 const ENDS_WITHIN: Duration = Duration::from_secs(15);
 
@@ -181,7 +180,8 @@ async fn made(
         Allocation::Size(_) => None,
     };
     let named: Vec<&str> = named.into_iter().collect();
-    let plugins = Plugins::serve(&named, &of.options, first, global).await?;
+    let data = seed::boot_data(seat.group, &of.secrets)?;
+    let plugins = Plugins::serve(&named, &of.options, first, data.as_ref(), global).await?;
     let (listen, advertise) = place(of.advertise.as_deref(), seat)?;
     let config = configured(&words(&[
         ("--name", NAME.as_ref()),
@@ -262,23 +262,14 @@ fn place(told: Option<&str>, seat: &Seat<'_>) -> Result<(String, String), Failur
         let listen = if is_own { told.to_owned() } else { format!("0.0.0.0:{port}") };
         return Ok((listen, told.to_owned()));
     }
-    let towards = seat.addresses().next().unwrap_or(ANYBODY);
-    let own = own_address(towards).ok_or_else(|| {
+    let towards = seat.addresses().next().unwrap_or(address::ELSEWHERE);
+    let own = address::towards(towards).ok_or_else(|| {
         Failure::usage("cannot determine the address at which the new managers can reach this machine")
             .cause(format!("this machine has no route to {towards}"))
             .remedy("pass --advertise HOST:PORT; nothing was changed")
     })?;
     let own = SocketAddr::new(own, seat::PORT).to_string();
     Ok((own.clone(), own))
-}
-
-/// The address that this machine has for another one. Nothing is sent.
-fn own_address(towards: IpAddr) -> Option<IpAddr> {
-    let any: IpAddr =
-        if towards.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { std::net::Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
-    socket.connect((towards, seat::PORT)).ok()?;
-    Some(socket.local_addr().ok()?.ip()).filter(|it| !it.is_unspecified())
 }
 
 /// Waits until at least one of the group votes, and everybody who was told to ask here has joined. The addresses of those

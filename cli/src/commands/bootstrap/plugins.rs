@@ -6,8 +6,11 @@ use std::path::Path;
 
 use model::ids::LogicalId;
 use spi::Directory;
+use spi::boot::BootData;
 use tempfile::TempDir;
 
+use super::configured::ConfiguredPlugins;
+use crate::commands::boot::manager;
 use crate::commands::{plugin_options, plugins_dir, serve_built_in, served};
 use crate::global::Global;
 use crate::report::Failure;
@@ -19,6 +22,7 @@ const FLAVORS: [&str; 4] = ["vanilla", "combo", "swarm", "kubernetes"];
 pub(super) struct Plugins {
     directory: TempDir,
     serving: Vec<spi::Running>,
+    configured: Option<ConfiguredPlugins>,
 }
 
 impl Plugins {
@@ -27,21 +31,35 @@ impl Plugins {
     ///
     /// `first`: the first member of the group of managers. Its engine is asked about a Swarm, unless the options name
     /// another one: its boot script starts it.
+    ///
+    /// `boot`: the boot data of that group, whose `BootService.Manager` configures plugins too.
     pub(super) async fn serve(
         named: &[&str],
         options: &[String],
         first: Option<&LogicalId>,
+        boot: Option<&BootData>,
         global: &Global,
     ) -> Result<Self, Failure> {
         let directory = tempfile::tempdir()
             .map_err(|error| Failure::new("cannot create a temporary directory").cause(error.to_string()))?;
         let mut all = plugin_options(options)?;
+        let setup =
+            boot.and_then(|data| data.settings.manager.as_ref().map(|it| (it, manager::plugins(data, it))));
+        if let Some((setup, entries)) = &setup {
+            let options = Vec::from_iter(setup.options.iter().map(|(key, value)| format!("{key}={value}")));
+            served::check(&Vec::from_iter(entries.values().map(|it| (*it).to_owned())), &options).map_err(
+                |it| Failure { what: it.what.replace("--set ", "BootService.Manager.Options."), ..it },
+            )?;
+        }
         if let Some(id) = first.filter(|_| !all.contains_key("host")) {
             let host = if id.as_str().contains(':') { format!("[{id}]") } else { id.to_string() };
             all.insert("host".into(), format!("tcp://{host}"));
         }
-        let mut plugins = Self { directory, serving: Vec::new() };
-        plugins.start(FLAVORS.into_iter().filter_map(builtin::kind), &all).await?;
+        let mut plugins = Self { directory, serving: Vec::new(), configured: None };
+        let mut of_flavors = setup.as_ref().map(|(it, _)| it.options.clone()).unwrap_or_default();
+        of_flavors.insert("swarm.initialize".into(), "true".into());
+        of_flavors.extend(all.clone());
+        plugins.start(FLAVORS.into_iter().filter_map(builtin::kind), &of_flavors).await?;
         let others =
             plugins_dir(global).ok().and_then(|it| Directory::new(it).list().ok()).unwrap_or_default();
         let mut known: BTreeSet<String> = FLAVORS.into_iter().map(str::to_owned).collect();
@@ -64,10 +82,17 @@ impl Plugins {
             })?;
             known.insert(other.name);
         }
-        let missing = named.iter().filter(|name| !known.contains(**name));
-        let missing: Vec<_> = missing.filter_map(|name| builtin::kind(name)).collect();
         // The engine of a flavor is not the provider of machines.
         all.remove("host");
+        if let Some((setup, mut entries)) = setup {
+            entries.retain(|name, _| known.insert((*name).to_owned()));
+            if !entries.is_empty() {
+                plugins.configured =
+                    Some(ConfiguredPlugins::start(&entries, setup, &all, plugins.directory()).await?);
+            }
+        }
+        let missing = named.iter().filter(|name| !known.contains(**name));
+        let missing: Vec<_> = missing.filter_map(|name| builtin::kind(name)).collect();
         plugins.start(missing.into_iter(), &all).await?;
         Ok(plugins)
     }

@@ -112,7 +112,7 @@ fn the_managers(specs: &[GroupSpec]) -> Result<&GroupSpec, Failure> {
     let group = groups.next().ok_or_else(|| {
         invalid("the files define no manager group".into())
             .cause(
-                "a manager group needs a boot script that starts a manager with the token \
+                "a manager group needs BootService.Manager, or a boot script that starts a manager with the token \
                  infrakit://join-token",
             )
             .remedy("see docs/swarm.md for an example; nothing was changed")

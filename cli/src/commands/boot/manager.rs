@@ -1,0 +1,110 @@
+//! The boot step for `BootService.Manager`. It installs what the Debian package installs, configures that, and starts it.
+
+use std::collections::BTreeMap;
+
+use kit::boot::named_step;
+use spi::boot::{Architecture, BootData, ManagerSetup};
+use template::shell_quote;
+
+const SCRIPT: &str = include_str!("manager.sh");
+const MANAGER_UNIT: &str = include_str!("../../../../deploy/systemd/infrakit.service");
+const PLUGINS_UNIT: &str = include_str!("../../../../deploy/systemd/infrakit-plugins.service");
+const ENVIRONMENT_FILE: &str = "/etc/infrakit/plugins.env";
+
+pub(crate) const FILES_DIR: &str = "/etc/infrakit/files";
+pub(crate) const PLUGINS_DIR: &str = "/run/infrakit/plugins";
+pub(crate) const SOCKET: &str = "/var/lib/infrakit/manager.sock";
+
+/// The `KIND[:NAME]` of each plugin to run, by its name.
+pub(crate) fn plugins<'a>(data: &'a BootData, setup: &'a ManagerSetup) -> BTreeMap<&'a str, &'a str> {
+    let named = data.plugins.iter().chain(&setup.plugins).map(String::as_str);
+    let all = ["vanilla", "combo"].into_iter().chain(named);
+    all.map(|it| (it.split_once(':').map_or(it, |(_, name)| name), it)).collect()
+}
+
+/// One argument of a command in a unit file.
+fn unit_word(text: &str) -> String {
+    let escaped = text.chars().map(|it| match it {
+        '%' | '$' => format!("{it}{it}"),
+        '\0'..' ' | '"' | '\\' => format!("\\x{:02x}", u32::from(it)),
+        _ => it.to_string(),
+    });
+    format!("\"{}\"", escaped.collect::<String>())
+}
+
+/// One entry of a systemd `EnvironmentFile`.
+fn assignment((name, value): (&String, &String)) -> String {
+    format!("{name}=\"{}\"\n", value.replace('\\', r"\\").replace('"', "\\\""))
+}
+
+pub(super) fn step(data: &BootData, setup: &ManagerSetup) -> String {
+    let plugins = plugins(data, setup);
+    let options = setup.options.iter().map(|(key, value)| unit_word(&format!("--set={key}={value}")));
+    let arguments = Vec::from_iter(plugins.values().map(|it| unit_word(it)).chain(options)).join(" ");
+    let drop_in = format!(
+        "[Service]\nEnvironmentFile={ENVIRONMENT_FILE}\nExecStart=\nExecStart=/usr/bin/infrakit plugin start {arguments}\n"
+    );
+    let put = |path: &str, text: &str, mode: &str| {
+        format!("put {} {} {mode}\n", shell_quote(path), shell_quote(text))
+    };
+    let mut files = vec![
+        put("/lib/systemd/system/infrakit.service", MANAGER_UNIT, "644"),
+        put("/lib/systemd/system/infrakit-plugins.service", PLUGINS_UNIT, "644"),
+        put("/etc/systemd/system/infrakit-plugins.service.d/boot.conf", &drop_in, "644"),
+        put(ENVIRONMENT_FILE, &String::from_iter(setup.environment.iter().map(assignment)), "600"),
+    ];
+    files.extend(
+        setup
+            .files
+            .iter()
+            .map(|(name, text)| put(&format!("{FILES_DIR}/{name}"), &file_content(text), "640")),
+    );
+
+    let others =
+        Architecture::ALL.iter().filter(|it| Some(**it) != Architecture::named(std::env::consts::ARCH));
+    let needs_docker = plugins.values().any(|it| matches!(it.split(':').next(), Some("swarm" | "docker")));
+    let variables = [
+        ("token", data.join_token.as_str()),
+        ("plugins", &Vec::from_iter(plugins.into_keys()).join(" ")),
+        ("other_architectures", &Vec::from_iter(others.map(|it| it.as_str())).join(" ")),
+        ("needs_docker", if needs_docker { "1" } else { "" }),
+    ]
+    .map(|(name, value)| format!("{name}={}\n", shell_quote(value)));
+    named_step(
+        "start the manager",
+        &format!("{}write_files() {{\n{}}}\n{SCRIPT}", variables.concat(), files.concat()),
+    )
+}
+
+/// A secret is stored without its last line ending, and OpenSSH refuses a key that lacks it.
+pub(crate) fn file_content(text: &str) -> String {
+    if text.contains('\n') && !text.ends_with('\n') { format!("{text}\n") } else { text.to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_reach_their_files_as_text() {
+        let data = serde_json::json!({"Plugins": ["east"], "Settings": {"Manager": {
+            "Plugins": ["aws:east"],
+            "Options": {"east.namespace": "a=\"%h $b\n"},
+            "Environment": {"KEY": "it's \"$x\\"},
+            "Files": {"key": "`one`\n'two'"},
+        }}});
+        let data: BootData = serde_json::from_value(data).unwrap();
+        let script = step(&data, data.settings.manager.as_ref().unwrap());
+        let script = script.replace(SCRIPT, r#"put() { printf '%s\n' "$1 $3 $2"; }; write_files"#);
+        let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+        let output = String::from_utf8(output.stdout).unwrap();
+        for part in [
+            r#"start "combo" "aws:east" "vanilla" "--set=east.namespace=a=\x22%%h $$b\x0a""#,
+            r#"plugins.env 600 KEY="it's \"$x\\""#,
+            "files/key 640 `one`\n'two'\n\n",
+            MANAGER_UNIT,
+        ] {
+            assert!(output.contains(part), "{part} is not in {output}");
+        }
+    }
+}
