@@ -19,6 +19,8 @@ pub struct Config {
     pub(crate) scripts: Scripts,
     /// Whether join tokens are replaced after use.
     pub(crate) rotate: bool,
+    /// Whether the plugin serves `infrakit bootstrap`. No other plugin creates a Swarm without `SwarmJoinIP`, so there is never a second.
+    pub(crate) initialize: bool,
 }
 
 /// Longer than the 10 s that a container has to stop by itself, and shorter than the minute after which a group destroys an
@@ -28,7 +30,13 @@ const DRAIN: Duration = Duration::from_secs(45);
 impl Default for Config {
     fn default() -> Self {
         let path = SOCKET.trim_start_matches("unix://").to_owned();
-        Self { engine: Address::Unix(path), drain: DRAIN, scripts: Scripts::default(), rotate: false }
+        Self {
+            engine: Address::Unix(path),
+            drain: DRAIN,
+            scripts: Scripts::default(),
+            rotate: false,
+            initialize: false,
+        }
     }
 }
 
@@ -53,8 +61,10 @@ pub fn configure(options: &BTreeMap<String, String>) -> Result<Config, String> {
         let span = Millis::parse_go(span).map_err(|why| format!("drain: {why}"))?;
         config.drain = Duration::from_millis(span.0);
     }
-    if let Some(rotate) = options.get("rotate") {
-        config.rotate = rotate.parse().map_err(|_| format!("rotate: `{rotate}` is not true or false"))?;
+    for (key, flag) in [("rotate", &mut config.rotate), ("initialize", &mut config.initialize)] {
+        if let Some(value) = options.get(key) {
+            *flag = value.parse().map_err(|_| format!("{key}: `{value}` is not true or false"))?;
+        }
     }
     Ok(config)
 }

@@ -135,9 +135,15 @@ impl Known {
         let address =
             instance.logical_id.as_ref().and_then(|id| id.as_str().parse().ok()).filter(|_| has_joined);
         let before = link::before(&instance.tags);
+        let succeeds_seed = has_joined
+            && has_first_slot(&instance.tags)
+            && Who::is(instance).among(nodes).iter().any(|it| it.manager.is_some())
+            && instance.tags.contains_key(tags::QUORUM);
         let was_there = |node: &&Node| {
             let by_link = node.labels.get(link::KEY).is_some_and(|link| before.contains(link));
-            by_link || address.is_some_and(|address| Who::Address(address).is_node(node))
+            // The link of a machine that ran `infrakit bootstrap` is random, and without LogicalIDs its address is not reused.
+            let is_seed = succeeds_seed && link::is_founder(&node.labels);
+            by_link || is_seed || address.is_some_and(|address| Who::Address(address).is_node(node))
         };
         // Its engine was ended as it joined, and has joined as another node since, or never.
         let never_came = |it: &Node| it.hostname.is_empty() && it.labels.is_empty() && it.manager.is_none();
@@ -199,7 +205,19 @@ fn not_yet(why: impl std::fmt::Display) -> Error {
     Error::new(Class::Unavailable, format!("swarm: {why}"))
 }
 
+/// The member in this slot of a group with a `Size` creates the Swarm. A seed is adopted into it.
+fn has_first_slot(tags: &tags::Tags) -> bool {
+    tags.get(tags::SLOT).is_some_and(|it| it == "0")
+}
+
+const NOT_INITIALIZED: &str = "waiting for the first manager to initialize the Swarm and take over";
+
 impl Nodes {
+    /// Whether the Swarm is being created. The engine on this host then has nothing to do with it.
+    fn is_initializing(&self, properties: &Properties) -> bool {
+        self.engines.config.initialize && properties.join.is_none() && properties.engine.is_none()
+    }
+
     /// The Swarm that a new instance joins; none if the instance is to make it.
     async fn to_join(
         &self,
@@ -213,14 +231,18 @@ impl Nodes {
         let membership = match engine.about().await {
             Ok(about) => about.membership,
             // It is the engine of the machine that is to be made.
-            Err(Trouble::Unreachable(_)) if is_first && address.is_at(properties.join) => Membership::None,
+            Err(Trouble::Unreachable(_))
+                if is_first && properties.join.is_some_and(|it| address.is_at(it)) =>
+            {
+                Membership::None
+            }
             Err(trouble) => return Err(trouble.into()),
         };
         match membership {
             Membership::Manager => Ok(Some((engine.swarm().await?, engine.nodes().await?))),
             Membership::None if is_first => {
                 // The engine may have left, or be the wrong one: a second Swarm would be made beside the first.
-                for other in managers(allocation).filter(|it| *it != properties.join) {
+                for other in managers(allocation).filter(|it| Some(*it) != properties.join) {
                     if engine.is_manager(other).await {
                         return Err(not_yet(format!(
                             "the configured Docker Engine is not in a Swarm, but a Swarm manager is \
@@ -231,11 +253,17 @@ impl Nodes {
                 }
                 Ok(None)
             }
-            Membership::None => Err(not_yet(format!(
-                "there is no Swarm yet: waiting for the manager {} to initialize it; the Docker Engine \
-                 in Docker.Host must be part of that Swarm",
-                properties.join
-            ))),
+            Membership::None => Err(not_yet(match properties.join {
+                Some(join) => format!(
+                    "there is no Swarm yet: waiting for the manager {join} to initialize it; the Docker Engine \
+                     in Docker.Host must be part of that Swarm"
+                ),
+                None => {
+                    "the configured Docker Engine is not in a Swarm; set Docker.Host to a Swarm manager, or \
+                         create a new cluster with `infrakit bootstrap`"
+                        .to_owned()
+                }
+            })),
             Membership::Worker => Err(not_yet(
                 "the configured Docker Engine is a Swarm worker; set Docker.Host to the address of a \
                  manager",
@@ -282,7 +310,7 @@ impl Nodes {
         let address = facts.logical_id.parse().ok();
         let entry = match joined {
             None => {
-                let others = managers(facts.allocation).filter(|it| *it != properties.join);
+                let others = managers(facts.allocation).filter(|it| Some(*it) != properties.join);
                 let pool = properties
                     .address_pool
                     .or_else(|| address_pool::avoiding(&Vec::from_iter(managers(facts.allocation))));
@@ -300,8 +328,23 @@ impl Nodes {
             }
         };
         let gpus = properties.gpus.as_ref().map(|it| it.count);
-        Ok((script::built_in(&Machine { address, labels: facts.labels, link, gpus, entry }), Vec::new()))
+        let is_assigned = self.role == Role::Manager && properties.join.is_none();
+        Ok((
+            script::built_in(&Machine { address, is_assigned, labels: facts.labels, link, gpus, entry }),
+            Vec::new(),
+        ))
     }
+}
+
+/// The boot steps around the built-in script.
+fn steps(properties: &Properties, script: String) -> Vec<String> {
+    if properties.written.boot_service.is_none() {
+        return vec![script];
+    }
+    vec![
+        properties.written.installation.clone().unwrap_or_default().step(),
+        boot::named_step("join the Swarm", &script),
+    ]
 }
 
 fn managers(allocation: &Allocation) -> impl Iterator<Item = IpAddr> {
@@ -322,6 +365,9 @@ impl Flavors for Nodes {
             let token = JoinToken::new("(the join token)");
             let facts = self.example(&read, allocation, &token);
             scripts::script(&self.engines.config.scripts, url, &facts).await?;
+        }
+        if self.is_initializing(&read) {
+            return Ok(());
         }
         match known.engine.about().await {
             Err(Trouble::Refused(why)) => Err(Error::invalid(format!("swarm: Docker.Host: {why}"))),
@@ -349,13 +395,21 @@ impl Flavors for Nodes {
         read.check(self.role, allocation)?;
         let known = self.engines.of(&read)?;
         let logical_id = spec.logical_id.as_ref().map_or("", |id| id.as_str()).to_owned();
-        if self.role == Role::Manager && !managers(allocation).any(|it| logical_id.parse() == Ok(it)) {
+        if self.role == Role::Manager
+            && read.join.is_some()
+            && !managers(allocation).any(|it| logical_id.parse() == Ok(it))
+        {
             let why = format!("swarm: the instance's logical ID `{logical_id}` is not in LogicalIDs");
             return Err(Error::invalid(why));
         }
 
         let _held = known.tokens.lock().await;
-        let joined = self.to_join(&*known.engine, &read, &logical_id, allocation).await?;
+        let is_first = has_first_slot(&spec.tags) || !spec.tags.contains_key(tags::SLOT);
+        let joined = match self.is_initializing(&read) {
+            true if self.role == Role::Manager && is_first => None,
+            true => return Err(not_yet(NOT_INITIALIZED)),
+            false => self.to_join(&*known.engine, &read, &logical_id, allocation).await?,
+        };
         let cluster = joined.as_ref().map(|(swarm, _)| swarm.id.as_str());
         let link = Link::new(&spec.tags, cluster, self.role.as_str(), jiff::Timestamp::now());
         let own = read.labels.iter().map(|(key, value)| (key.as_str(), value.as_str()));
@@ -381,8 +435,11 @@ impl Flavors for Nodes {
         spec.tags.extend(Source::tags(&sources));
         let script = match read.script {
             Some(_) => script::followed_by(&script, &spec.init),
-            None => boot::join(&[("the Swarm flavor", &boot::supervise(&[script])), ("Init", &spec.init)])
-                .map_err(|why| why.to_string()),
+            None => boot::join(&[
+                ("the Swarm flavor", &boot::supervise(&steps(&read, script))),
+                ("Init", &spec.init),
+            ])
+            .map_err(|why| why.to_string()),
         };
         spec.init = script.map_err(|why| Error::invalid(format!("swarm: {why}")))?;
         if let Some(cluster) = cluster {
@@ -411,6 +468,9 @@ impl Flavors for Nodes {
     async fn healthy(&self, properties: &Opaque, instance: &Description) -> Result<Verdict, Error> {
         let read = Properties::read(properties)?;
         let known = self.engines.of(&read)?;
+        if self.is_initializing(&read) {
+            return Ok(Verdict::new(Health::Unknown, NOT_INITIALIZED.to_owned()));
+        }
         let nodes = match known.nodes.recent(&*known.engine).await {
             Ok(nodes) => nodes,
             // That nobody can be asked says nothing about the instance.
@@ -450,7 +510,11 @@ impl Flavors for Nodes {
     }
 
     async fn drain(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
-        let known = self.engines.of(&Properties::read(properties)?)?;
+        let read = Properties::read(properties)?;
+        if self.is_initializing(&read) {
+            return Ok(());
+        }
+        let known = self.engines.of(&read)?;
         let who = Who::is(instance);
         if who == Who::Nobody {
             let left = "the instance has no link tag, so its node, if any, cannot be identified and is not \

@@ -57,7 +57,7 @@ mkdir -p /etc/docker
 file=$(readlink -f /etc/docker/daemon.json)
 [ -e "$file" ] || : >"$file"
 # An engine reports a changed label only every 20 s, so the label is left out if joining is the last thing to do.
-boot=/var/lib/infrakit-boot
+boot=${INFRAKIT_BOOT_DIR:-/var/lib/infrakit-boot}
 joins_last() { [ "$JOIN" ] && cat $boot/step-* | grep . | tail -n 1 | grep -q '# end of swarm$'; }
 if [ ! -e $boot/finished ] && ! joins_last; then
   LABELS=$(printf '"infrakit_link_boot=running"\n%s' "$LABELS")

@@ -4,7 +4,7 @@
 //!
 //! | property | meaning |
 //! |---|---|
-//! | `SwarmJoinIP` | the address of the manager that makes the Swarm; the others join it. Required |
+//! | `SwarmJoinIP` | the address of the manager that makes the Swarm; the others join it. Required without `BootService` |
 //! | `Docker` | `Host` and `TLS` of the engine to ask, which has to be a manager, or the one that becomes the first |
 //! | `EngineLabels` | labels of the engines, beside those that are there |
 //! | `Attachments` | what instances get attached, by logical id, or `*` for all |
@@ -12,7 +12,8 @@
 //!
 //! `Capacity` and `GPUs` are additions: see `hardware.rs`.
 //!
-//! The managers are a group with `LogicalIDs`, which are their addresses. An instance is told from others by its link, a
+//! The managers are a group with `LogicalIDs`, which are their addresses, or with a `Size` and `BootService`.
+//! An instance is told from others by its link, a
 //! value that is a tag of the instance and a label of its engine; host names prove nothing.
 //!
 //! Join tokens are fetched when an instance is prepared, and are in its script alone.
@@ -28,6 +29,7 @@ mod engine;
 mod fake;
 mod flavor;
 mod hardware;
+mod install;
 mod link;
 mod node_list;
 mod nodes;
@@ -83,6 +85,12 @@ pub const KIND: Kind = Kind {
             key: "rotate",
             summary: "set to true to rotate a join token once all machines that received it have joined \
                       [default: false]",
+            variable: None,
+        },
+        KindOption {
+            key: "initialize",
+            summary: "set to true to create a new Swarm for groups without SwarmJoinIP; only `infrakit bootstrap` \
+                      should set it [default: false]",
             variable: None,
         },
         KindOption {

@@ -49,6 +49,11 @@ pub(crate) fn of(tags: &Tags) -> Option<String> {
     tags.get(KEY).cloned().or_else(|| derived(tags))
 }
 
+/// Whether these are the labels of the engine that has created its Swarm.
+pub(crate) fn is_founder(labels: &std::collections::BTreeMap<String, String>) -> bool {
+    labels.get(CONTEXT).is_some_and(|it| it.starts_with("swarm::?::"))
+}
+
 /// When it was made, if its tag says so.
 pub(crate) fn created(tags: &Tags) -> Option<jiff::Timestamp> {
     tags.get(CREATED)?.parse().ok()

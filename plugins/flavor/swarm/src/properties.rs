@@ -7,16 +7,17 @@ use model::{Allocation, Opaque};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use spi::Error;
+use spi::boot::BootService;
 
 use crate::address::{Address, Written as WrittenAddress};
 use crate::engine::Role;
 use crate::hardware::{Capacity, Gpus, MISSING_LABEL, MODEL_LABEL};
+use crate::install::Installation;
 use crate::{address_pool, link};
 
 /// The settings for a group of Docker Swarm managers (`swarm/manager`) or workers (`swarm/worker`).
 #[derive(Debug, Clone, Default, Deserialize, Serialize, JsonSchema)]
 #[serde(default)]
-#[schemars(extend("required" = ["SwarmJoinIP"]))]
 pub(crate) struct Written {
     /// Resources, such as volumes, for the instance plugin to attach. Each key selects the member that gets
     /// the resources: an ID from `Allocation.LogicalIDs`, or `*` for all members.
@@ -27,7 +28,8 @@ pub(crate) struct Written {
     #[serde(rename = "InitScriptTemplateURL")]
     script: Option<String>,
     /// The IP address, without a port, of the manager that initializes the Swarm and that other nodes join.
-    /// In a manager group, the address must be listed in `Allocation.LogicalIDs`.
+    /// In a manager group, the address must be listed in `Allocation.LogicalIDs`. With `BootService`, only
+    /// managers with `LogicalIDs` need it; otherwise it is required.
     #[serde(rename = "SwarmJoinIP")]
     join_ip: Option<String>,
     /// Labels to add to Docker Engine on each machine. Existing labels are kept.
@@ -49,6 +51,12 @@ pub(crate) struct Written {
     /// Swarm is created. The default is Docker's 10.0.0.0/8 or, if that contains a manager, a /12 in its other half.
     #[serde(rename = "AddressPool", skip_serializing_if = "Option::is_none")]
     address_pool: Option<String>,
+    /// Makes new machines fetch their boot steps from the managers, and report their progress. Set it to `{}` for the defaults.
+    #[serde(rename = "BootService", skip_serializing_if = "Option::is_none")]
+    pub(crate) boot_service: Option<BootService>,
+    /// How the boot service installs and configures Docker Engine. Requires `BootService`.
+    #[serde(rename = "Engine", skip_serializing_if = "Option::is_none")]
+    pub(crate) installation: Option<Installation>,
 }
 
 /// A resource to attach to an instance.
@@ -74,7 +82,7 @@ pub(crate) struct Properties {
     /// The template of the script, unless it is the built-in one.
     pub(crate) script: Option<String>,
     /// The manager that makes the Swarm, and that others join.
-    pub(crate) join: IpAddr,
+    pub(crate) join: Option<IpAddr>,
     /// `EngineLabels`, and the label with the model of the GPUs.
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) address_pool: Option<ipnet::Ipv4Net>,
@@ -93,13 +101,20 @@ impl Properties {
             spi::properties::read_opaque::<Written>("swarm properties", &properties)?
         };
         let mut wrong = Vec::new();
-        let join = written.join_ip.as_deref().unwrap_or_default();
-        let join_ip = join.parse().map_err(|_| match join {
-            "" => "SwarmJoinIP: this field is required; write the IP address of the manager that \
-                 initializes the Swarm"
-                .to_owned(),
-            _ => format!("SwarmJoinIP: `{join}` is not an IP address; write an IP address without a port"),
-        });
+        let script = written.script.clone().filter(|url| !url.is_empty());
+        let join_ip = match written.join_ip.as_deref().unwrap_or_default() {
+            "" if written.boot_service.is_some() => Ok(None),
+            "" => Err("SwarmJoinIP: this field is required; write the IP address of the manager that \
+                 initializes the Swarm, or set BootService"
+                .to_owned()),
+            join => join.parse().map(Some).map_err(|_| {
+                format!("SwarmJoinIP: `{join}` is not an IP address; write an IP address without a port")
+            }),
+        };
+        wrong.extend(written.installation.iter().flat_map(Installation::problems));
+        if written.installation.is_some() && (written.boot_service.is_none() || script.is_some()) {
+            wrong.push("Engine: only the built-in boot steps use it; set BootService on this flavor, and no InitScriptTemplateURL".to_owned());
+        }
         let mut labels = written.labels.clone().unwrap_or_default();
         wrong.extend(labels.iter().filter_map(|(key, value)| wrong_label(key, value)));
         let (capacity, gpus) = (written.capacity.clone().unwrap_or_default(), written.gpus.clone());
@@ -113,7 +128,6 @@ impl Properties {
         let engine = engine.transpose();
         let attachments = written.attachments.clone().unwrap_or_default();
         wrong.extend(wrong_attachments(&attachments));
-        let script = written.script.clone().filter(|url| !url.is_empty());
         let address_pool = written
             .address_pool
             .as_deref()
@@ -135,13 +149,21 @@ impl Properties {
             Allocation::Size(_) => Vec::new(),
             Allocation::LogicalIds(ids) => ids.iter().map(|id| id.as_str()).collect(),
         };
-        let mut wrong = match role {
-            Role::Manager => self.wrong_managers(&ids),
-            Role::Worker if ids.iter().any(|id| self.is_first(id)) => vec![format!(
-                "SwarmJoinIP: {} is a worker in this group; write the address of a manager",
-                self.join
-            )],
-            Role::Worker => Vec::new(),
+        let mut wrong = match (role, self.join) {
+            (Role::Manager, Some(join)) => self.wrong_managers(join, &ids),
+            (Role::Manager, None) if !ids.is_empty() => {
+                vec!["SwarmJoinIP: managers with LogicalIDs need it; write one of the LogicalIDs, or use Allocation.Size".to_owned()]
+            }
+            (Role::Manager, None) if allocation.count().is_multiple_of(2) => {
+                vec![format!(
+                    "Allocation.Size: the number of managers must be odd, but is {}; write 1, 3 or 5",
+                    allocation.count()
+                )]
+            }
+            (Role::Worker, Some(join)) if ids.iter().any(|id| self.is_first(id)) => {
+                vec![format!("SwarmJoinIP: {join} is a worker in this group; write the address of a manager")]
+            }
+            (Role::Manager | Role::Worker, _) => Vec::new(),
         };
         for key in self.attachments.keys().filter(|key| *key != EVERYBODY && !ids.contains(&key.as_str())) {
             wrong.push(format!(
@@ -152,11 +174,11 @@ impl Properties {
         if wrong.is_empty() { Ok(()) } else { Err(refused(&wrong)) }
     }
 
-    fn wrong_managers(&self, ids: &[&str]) -> Vec<String> {
+    fn wrong_managers(&self, join: IpAddr, ids: &[&str]) -> Vec<String> {
         let mut wrong = Vec::new();
         if ids.is_empty() {
             let why = "LogicalIDs: required, because each manager needs a fixed address; write the IP \
-                 addresses of 1, 3 or 5 managers";
+                 addresses of 1, 3 or 5 managers, or replace SwarmJoinIP with BootService";
             return vec![why.to_owned()];
         }
         let mut seen = BTreeSet::new();
@@ -186,9 +208,8 @@ impl Properties {
         }
         if !ids.iter().any(|id| self.is_first(id)) {
             wrong.push(format!(
-                "SwarmJoinIP: {} is not in LogicalIDs, so no manager would initialize the Swarm; write \
-                 one of the LogicalIDs",
-                self.join
+                "SwarmJoinIP: {join} is not in LogicalIDs, so no manager would initialize the Swarm; write \
+                 one of the LogicalIDs"
             ));
         }
         wrong
@@ -196,13 +217,15 @@ impl Properties {
 
     /// Whether this is the manager that makes the Swarm.
     pub(crate) fn is_first(&self, logical_id: &str) -> bool {
-        logical_id.parse::<IpAddr>().is_ok_and(|address| address == self.join)
+        logical_id.parse::<IpAddr>().is_ok_and(|address| Some(address) == self.join)
     }
 
     /// Whether instances of both are alike, once they have joined.
     pub(crate) fn makes_the_same(&self, other: &Self) -> bool {
         let of = |it: &Self| (it.attachments.clone(), it.labels.clone(), it.script.clone(), it.gpus.clone());
         of(self) == of(other)
+            && self.written.boot_service == other.written.boot_service
+            && self.written.installation == other.written.installation
     }
 
     /// What an instance gets attached.

@@ -18,6 +18,8 @@ const GPU_STEP: &str = include_str!("gpus-init.sh");
 const GPU_HELPER: &str = include_str!("gpus.sh");
 /// The line of [`SCRIPT`] that follows [`GPU_STEP`]. A placeholder would change the script of machines without GPUs.
 const AFTER_GPU_STEP: &str = "new=$file.infrakit-new";
+/// What a manager without a fixed address runs first.
+const ASSIGNED_ADDRESS: &str = include_str!("assigned.sh");
 /// Where managers listen.
 pub(crate) const PORT: u16 = 2377;
 
@@ -26,6 +28,8 @@ pub(crate) const PORT: u16 = 2377;
 pub(crate) struct Machine<'a> {
     /// The address that other nodes see it at; without one, the engine finds out.
     pub(crate) address: Option<IpAddr>,
+    /// Whether it uses the address that the boot service finds instead.
+    pub(crate) is_assigned: bool,
     /// All labels of its engine, as `NAME=VALUE`.
     pub(crate) labels: &'a [String],
     /// The value of its link.
@@ -76,8 +80,9 @@ pub(crate) fn built_in(machine: &Machine<'_>) -> String {
         ("LINK", machine.link),
         ("LABELS", &labels.join("\n")),
     ];
-    let values: Vec<String> =
+    let mut values: Vec<String> =
         values.iter().map(|(name, value)| format!("{name}={}", shell_quote(value))).collect();
+    values.extend(machine.is_assigned.then(|| boot::minify(ASSIGNED_ADDRESS)));
     let script = machine.gpus.map_or_else(|| SCRIPT.to_owned(), with_gpus);
     let script = script.replace("@MERGE@", MERGE).replace("@APT@", boot::APT_INSTALL);
     let script = boot::minify(&script).replace("@VALUES@", &values.join("\n"));
@@ -93,17 +98,14 @@ fn with_gpus(count: u32) -> String {
 
 /// The addresses to join at, in the order in which they are tried: the declared one, unless it is known to be gone or is
 /// that of the machine itself, and then those of the other managers that can be reached.
-pub(crate) fn managers_to_join(declared: IpAddr, own: Option<IpAddr>, nodes: &[Node]) -> Vec<String> {
+pub(crate) fn managers_to_join(declared: Option<IpAddr>, own: Option<IpAddr>, nodes: &[Node]) -> Vec<String> {
     let place = |address: IpAddr| std::net::SocketAddr::new(address, PORT).to_string();
     let managers = || nodes.iter().filter_map(|node| node.manager.as_ref());
     let at = |address: IpAddr, it: &str| {
         it.parse::<std::net::SocketAddr>().is_ok_and(|known| known.ip() == address)
     };
-    let is_gone = managers().any(|it| at(declared, &it.address) && it.reachable == Some(false));
-    let mut all = Vec::new();
-    if !is_gone && own != Some(declared) {
-        all.push(place(declared));
-    }
+    let is_gone = |address| managers().any(|it| at(address, &it.address) && it.reachable == Some(false));
+    let mut all = Vec::from_iter(declared.filter(|it| !is_gone(*it) && own != Some(*it)).map(place));
     for it in managers().filter(|it| it.reachable != Some(false) && !it.address.is_empty()) {
         if !own.is_some_and(|own| at(own, &it.address)) && !all.contains(&it.address) {
             all.push(it.address.clone());

@@ -325,3 +325,35 @@ async fn a_swarm_that_does_not_answer_is_not_an_idle_swarm() {
     assert_eq!(workers.workloads(&properties, &[]).await.expect_err("no leader").class, Class::Unavailable);
     assert_eq!(workers.workloads(&properties, &[]).await.expect("a snapshot").nodes.len(), 1);
 }
+
+const ASSIGNED: &str = r#"{"BootService":{}}"#;
+
+#[tokio::test]
+async fn without_fixed_addresses_only_the_first_member_of_a_bootstrap_creates_a_swarm() {
+    for (initialize, membership, slot, expected) in [
+        (true, Membership::Manager, "0", Some("JOIN=''")),
+        (true, Membership::None, "2", None),
+        (false, Membership::None, "0", None),
+        (false, Membership::Manager, "0", Some("JOIN='10.0.0.7:2377'")),
+    ] {
+        let fake = Fake::of(vec![fake::manager("10.0.0.7", "m", true)]);
+        fake.world().membership = membership;
+        let engines = Engines::new(Config { initialize, ..Config::default() });
+        engines.insert(Arc::new(fake));
+        let managers = Nodes { role: Role::Manager, engines: Arc::new(engines) };
+        let index = Index { group: "g".into(), sequence: 3 };
+        let prepared = managers
+            .prepare(&Opaque::from_json(ASSIGNED), base(None, slot), &Allocation::Size(3), &index)
+            .await;
+        let script = prepared.map(|it| it.init).unwrap_or_default();
+        assert_eq!(script.lines().find(|it| it.starts_with("JOIN=")), expected, "{initialize} {slot}");
+    }
+}
+
+#[tokio::test]
+async fn a_change_of_the_installation_needs_new_machines() {
+    let workers = flavor(Role::Worker, &Arc::new(Fake::default()));
+    for other in [r#"{"SwarmJoinIP":"10.0.0.1"}"#, r#"{"BootService":{},"Engine":{"Version":"26"}}"#] {
+        assert!(!workers.can_update(&Opaque::from_json(ASSIGNED), &Opaque::from_json(other)).await.unwrap());
+    }
+}

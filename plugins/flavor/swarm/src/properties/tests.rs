@@ -26,6 +26,15 @@ fn what_is_wrong_with_managers_is_said_at_the_door() {
         (good, pets(&["10.0.0.1", "10.0.0.2", "10.0.0.2"]), "LogicalIDs: 10.0.0.2 is listed twice"),
         (good, pets(&["10.0.0.2"]), "SwarmJoinIP: 10.0.0.1 is not in LogicalIDs"),
         (good, pets(&["10.0.0.1", "b", "c"]), "LogicalIDs: `b` is not an IP address"),
+        (r#"{"BootService":{}}"#, Allocation::Size(2), "must be odd"),
+        (r#"{"BootService":{}}"#, three.clone(), "managers with LogicalIDs need it"),
+        (r#"{"BootService":{},"Engine":{"Version":"latest"}}"#, Allocation::Size(3), "is not a version"),
+        (
+            r#"{"BootService":{},"Engine":{"Config":{"live-restore":true}}}"#,
+            Allocation::Size(3),
+            "live-restore",
+        ),
+        (r#"{"SwarmJoinIP":"10.0.0.1","Engine":{}}"#, three.clone(), "set BootService"),
         ("null", three.clone(), "SwarmJoinIP: this field is required"),
         ("{}", three.clone(), "SwarmJoinIP: this field is required"),
         (

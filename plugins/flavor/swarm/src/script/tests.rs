@@ -84,7 +84,8 @@ fn the_script_begins_with_its_interpreter_and_every_shell_reads_it() {
     let labels = ["room=Ann's \"own\" \\ $HOME".to_owned(), "infrakit_link=l".to_owned()];
     let entry = Entry::Join { cluster: "c", token: &token, managers: vec!["10.0.0.1:2377".into()] };
     for entry in [Entry::First { pool: None, others: vec!["10.0.0.2".parse().expect("an address")] }, entry] {
-        let machine = Machine { address: None, labels: &labels, link: "l", gpus: None, entry };
+        let machine =
+            Machine { address: None, is_assigned: false, labels: &labels, link: "l", gpus: None, entry };
         assert!(!format!("{machine:?}").contains("SWMTKN-1"), "a token is never shown");
         let script = built_in(&machine);
         assert!(script.starts_with("#!/bin/sh\n"));
@@ -106,7 +107,7 @@ fn the_script_begins_with_its_interpreter_and_every_shell_reads_it() {
 fn only_a_machine_with_gpus_gets_the_gpu_step() {
     let of = |gpus| {
         let entry = Entry::First { pool: None, others: Vec::new() };
-        built_in(&Machine { address: None, labels: &[], link: "l", gpus, entry })
+        built_in(&Machine { address: None, is_assigned: false, labels: &[], link: "l", gpus, entry })
     };
     assert!(!of(None).to_lowercase().contains("gpu"));
     let script = of(Some(2));
@@ -149,6 +150,7 @@ fn gpus_replace_those_that_were_announced_and_nothing_else() {
 fn an_engine_from_before_swarm_is_refused_before_anything_is_changed() {
     let machine = Machine {
         address: None,
+        is_assigned: false,
         labels: &[],
         link: "l",
         gpus: None,
@@ -198,11 +200,23 @@ fn a_machine_joins_where_somebody_answers() {
         Node { manager: Some(place), ..fake::node(address, "x") }
     };
     let nodes = [manager("10.0.0.1", true), manager("10.0.0.2", false), manager("10.0.0.3", true)];
-    let ways =
-        |declared: &str, own: Option<&str>| managers_to_join(ip(declared), own.map(ip), &nodes).join(" ");
+    let ways = |declared: &str, own: Option<&str>| {
+        managers_to_join(Some(ip(declared)), own.map(ip), &nodes).join(" ")
+    };
     assert_eq!(ways("10.0.0.1", None), "10.0.0.1:2377 10.0.0.3:2377");
     assert_eq!(ways("10.0.0.1", Some("10.0.0.1")), "10.0.0.3:2377", "nobody joins himself");
     assert_eq!(ways("10.0.0.2", None), "10.0.0.1:2377 10.0.0.3:2377", "who is gone is not asked");
     assert_eq!(ways("10.0.0.9", Some("10.0.0.3")), "10.0.0.9:2377 10.0.0.1:2377", "it may be a balancer");
-    assert_eq!(managers_to_join(ip("fd00::1"), None, &[]), ["[fd00::1]:2377"]);
+    assert_eq!(managers_to_join(Some(ip("fd00::1")), None, &[]), ["[fd00::1]:2377"]);
+}
+
+#[test]
+fn an_assigned_address_gets_the_same_pool_as_a_fixed_one() {
+    for address in
+        ["10.0.1.4", "10.13.0.1", "10.127.0.1", "10.128.0.1", "10.200.0.1", "192.168.0.1", "fd00::1"]
+    {
+        let pool = crate::address_pool::avoiding(&[address.parse().unwrap()]).map(|it| it.to_string());
+        let script = format!("INFRAKIT_ADDRESS={address} POOL=\n{ASSIGNED_ADDRESS}printf %s \"$POOL\"");
+        assert_eq!(run(&["sh"], &script), (true, pool.unwrap_or_default()), "{address}");
+    }
 }

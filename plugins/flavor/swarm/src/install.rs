@@ -1,0 +1,76 @@
+//! The property `Engine`, and the boot step that installs Docker.
+
+use kit::boot;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use template::shell_quote;
+
+const SCRIPT: &str = include_str!("install.sh");
+
+/// How Docker Engine is installed and configured.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Installation {
+    /// The version of Docker, such as `"26.1"` or `26.1.5`. A machine that cannot get it fails its boot. By default, the version in the
+    /// image, or else the distribution's current one.
+    version: String,
+    /// The apt sources to install `docker.io` from, as the text of a `.sources` file. By default, those of the image.
+    apt_sources: String,
+    /// The content of `/etc/docker/daemon.json`, such as `registry-mirrors`. It replaces the image's file.
+    config: Map<String, Value>,
+}
+
+impl Installation {
+    pub(crate) fn problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        let is_number = |it: &str| !it.is_empty() && it.bytes().all(|it| it.is_ascii_digit());
+        if !self.version.is_empty() && !self.version.split('.').all(is_number) {
+            let version = model::problem::excerpt(&self.version);
+            problems.push(format!(
+                "Engine.Version: `{version}` is not a version; write numbers and dots, such as 26.1.5"
+            ));
+        }
+        if self.config.get("live-restore") == Some(&Value::Bool(true)) {
+            problems.push(
+                "Engine.Config.live-restore: Docker does not support it in a Swarm; remove it".to_owned(),
+            );
+        }
+        problems
+    }
+
+    pub(crate) fn step(&self) -> String {
+        let mut config = self.config.clone();
+        if !config.contains_key("log-driver") {
+            config.entry("log-opts").or_insert_with(|| json!({"max-size": "20m", "max-file": "5"}));
+        }
+        let config = Value::from(config).to_string();
+        let (config, default) =
+            if self.config.is_empty() { ("", config.as_str()) } else { (config.as_str(), "") };
+        let variables = [
+            ("version", self.version.as_str()),
+            ("sources", &self.apt_sources),
+            ("config", config),
+            ("default_config", default),
+        ];
+        let variables = variables.map(|(name, value)| format!("{name}={}\n", shell_quote(value))).concat();
+        boot::named_step("install Docker", &format!("{variables}{}{SCRIPT}", boot::APT_INSTALL))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prepared_image_must_have_the_pinned_version() {
+        let directory = tempfile::tempdir().unwrap();
+        let image = "docker() { echo active; }; dockerd() { echo 'Docker version 26.10.5+dfsg1, build x'; }";
+        for (version, status) in [("", 0), ("26", 0), ("26.10.5", 0), ("26.1", 78), ("27", 78)] {
+            let step = Installation { version: version.into(), ..Installation::default() }.step();
+            let mut shell = std::process::Command::new("sh");
+            shell.args(["-c", &format!("{image}\n{step}")]).env("INFRAKIT_BOOT_DIR", directory.path());
+            assert_eq!(shell.output().unwrap().status.code(), Some(status), "{version}");
+        }
+    }
+}

@@ -1,0 +1,69 @@
+# shellcheck shell=sh disable=SC2154 # install.rs sets version, sources and config.
+set -eu
+cd "$INFRAKIT_BOOT_DIR"
+unset DOCKER_HOST DOCKER_CONTEXT DOCKER_TLS_VERIFY
+has() { command -v "$1" >/dev/null; }
+give_up() { echo "$*" >&2; exit 78; }
+# Prints the first of the versions on the input that is wanted. 26.1 matches 26.1.5+dfsg1-9, and not 26.10.
+wanted() {
+  while read -r it; do
+    case ${it#*:} in "${version:-${it#*:}}" | "$version"[!0-9]*) echo "$it"; return ;; esac
+  done
+  return 1
+}
+offered() { apt-cache madison "$1" | awk '/Packages$/ {print $3}'; }
+
+configure() {
+  mkdir -p /etc/docker
+  # By default, Docker never rotates logs. A prepared image may set these options as flags, and Docker refuses to have both.
+  if [ -z "$config" ] && [ -e installing ] && [ ! -s /etc/docker/daemon.json ]; then config=$default_config; fi
+  [ -z "$config" ] || printf '%s\n' "$config" >/etc/docker/daemon.json
+  proxy=${https_proxy:-${HTTPS_PROXY:-}} plain_proxy=${http_proxy:-${HTTP_PROXY:-}}
+  if [ "$proxy$plain_proxy" ] && [ -d /run/systemd/system ]; then
+    # Docker would send the traffic between the Swarm's nodes to the proxy too.
+    printf '%s\n' "HTTPS_PROXY=$proxy" "HTTP_PROXY=$plain_proxy" "NO_PROXY=10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,fc00::/7,${no_proxy:-${NO_PROXY:-}}" |
+      sed 's/[\\"]/\\&/g' | install -m 600 /dev/stdin /etc/docker/proxy.env
+    printf '[Service]\nEnvironmentFile=/etc/docker/proxy.env\n' | install -D -m 644 /dev/stdin /etc/systemd/system/docker.service.d/infrakit-proxy.conf
+    systemctl daemon-reload
+  fi
+  if [ "$config$proxy$plain_proxy" ] && pidof dockerd >/dev/null; then systemctl restart docker || service docker restart; fi
+}
+
+install_packages() {
+  # On Ubuntu, needrestart would restart the service that runs this step.
+  export APT_CONFIG="$PWD/apt.conf" NEEDRESTART_SUSPEND=1
+  echo 'DPkg::Options { "--force-confdef"; "--force-confold"; };' >apt.conf
+  if [ "$sources" ]; then
+    printf '%s\n' "$sources" | install -D -m 600 /dev/stdin sources/docker.sources
+    echo "Dir::Etc::SourceList \"/dev/null\"; Dir::Etc::SourceParts \"$PWD/sources\";" >>apt.conf
+    apt-get indextargets >/dev/null || give_up "Engine.AptSources: apt cannot read the text; write it like a .sources file"
+  fi
+  end=$(($(date +%s) + 600))
+  # Only a complete update proves that a version does not exist. Without the option, apt ignores network errors.
+  until apt-get -qq update -o APT::Update::Error-Mode=any || offered docker.io | wanted >/dev/null; do
+    [ "$(date +%s)" -lt $end ] || exit 1
+    sleep 5
+  done
+  exact=$(offered docker.io | wanted) ||
+    give_up "apt has no docker.io $version (it has: $(offered docker.io | xargs)); change Engine.Version or Engine.AptSources"
+  set -- "docker.io${version:+=$exact}"
+  # Debian 13 has the client in a package that is only recommended.
+  if offered docker-cli | grep -qxF "$exact"; then set -- "$@" "docker-cli${version:+=$exact}"; fi
+  apt_install "$@"
+  # An unattended upgrade would restart Docker on all managers on the same day.
+  for it in "$@" containerd; do apt-mark hold "${it%%=*}"; done
+}
+
+# A power cut may leave the programs unpacked, but not set up.
+if ! has dockerd || ! has docker; then : >installing; sync .; fi
+# `infrakit bootstrap` repeats all steps, and a node must keep its labels.
+[ "$(docker info --format '{{.Swarm.LocalNodeState}}' 2>/dev/null)" = active ] || configure
+if [ -e installing ]; then
+  has apt-get || give_up "BootService installs Docker only with apt; use Debian, Ubuntu, or an image that has Docker"
+  install_packages
+  sync
+  rm installing
+fi
+present=$(dockerd --version | sed 's/^Docker version //; s/,.*//')
+echo "$present" | wanted >/dev/null || give_up "the image has Docker $present, but Engine.Version is $version; change one of them"
+echo "Docker $present is installed"
