@@ -12,7 +12,8 @@ from support import Failed, Writer, check, repeating, replaced, run, until
 LAB = str(Path(__file__).with_name("lab"))
 STATE = Path(os.environ["LAB"], os.environ.get("CLOUD", "lab"))
 ADDRESSES = ["10.0.1.11", "10.0.2.11", "10.0.3.11"]
-BOOTSTRAP = ["sudo", "/srv/infrakit", "bootstrap", "/srv/prod.yaml"]
+# The environment points the `aws` plugin at the emulator, and disables its metadata look-up.
+BOOTSTRAP = ["sudo", "-E", "/srv/infrakit", "bootstrap", "/srv/prod.yaml"]
 
 
 def on(address, *command, **options):
@@ -22,7 +23,8 @@ def on(address, *command, **options):
 def on_any(*command, **options):
     """A rollout begins with a low address, so the highest is asked first."""
     failures = []
-    for address in sorted(machines().keys() & ADDRESSES, reverse=True) or ADDRESSES:
+    hosts = [at for at, it in machines().items() if at in ADDRESSES or (STATE / it / "upper/var/lib/infrakit/manager.sock").exists()]
+    for address in sorted(hosts, reverse=True) or ADDRESSES:
         try:
             return on(address, *command, **options)
         except Failed as error:
@@ -31,7 +33,8 @@ def on_any(*command, **options):
 
 
 def infrakit(*arguments, **options):
-    return on_any("infrakit", *arguments, **options)
+    as_its_user = '[ ! -e /etc/infrakit/plugins.env ] || exec runuser -u infrakit -- "$@"; exec "$@"'
+    return on_any("sh", "-c", as_its_user, "sh", "infrakit", *arguments, **options)
 
 
 def query(*arguments):
@@ -86,8 +89,8 @@ def remove_all_machines():
 
 
 class Cluster:
-    def __init__(self):
-        self.starter = (STATE / "prod.yaml").read_text()
+    def __init__(self, file="prod.yaml"):
+        self.starter = (STATE / file).read_text()
         # With the default, each trial that breaks a running machine would wait for ten minutes.
         self.spec = self.starter.replace("  Healing:\n", "  Healing:\n    UnhealthyFor: 45s\n")
 

@@ -50,7 +50,7 @@ def interrupted(cluster):
                 until(f"{stage} exists", (disk / stage).exists, timeout=240, interval=0.1)
             check(command.poll() is None, f"the command ended with {command.returncode} before it was killed")
             script = "|/var/lib/infrakit-boot(strap/init|/)|^kubeadm" if stage else ""
-            on(ADDRESSES[0], "pkill", "-KILL", "-f", f"^(sudo )?/srv/infrakit bootstrap{script}")
+            on(ADDRESSES[0], "pkill", "-KILL", "-f", f"^(sudo -E )?/srv/infrakit bootstrap{script}")
     on(ADDRESSES[0], *BOOTSTRAP, timeout=1200)
     cluster.connect()
     return "one cluster with 3 + 2 machines after five kills"

@@ -12,8 +12,10 @@ from pathlib import Path
 
 import autoscaling
 import common_trials as common
+import kubernetes_boot_trials as kubernetes_boot
 import kubernetes_faults as faults
 import kubernetes_trials as kubernetes
+import swarm_boot_trials as swarm_boot
 import swarm_trials as swarm
 from bad_changes import busy_bad_change, changes, survive
 from clusters import LAB, Kubernetes, Swarm, machines, remove_all_machines
@@ -41,8 +43,9 @@ def host_settings():
 
 def print_diagnostics(cluster):
     status = f"infrakit why {cluster.group}; infrakit why workers; infrakit events --last 30; journalctl -u infrakit -n 15 -o cat"
+    status = f"export INFRAKIT_HOST=/var/lib/infrakit/manager.sock; {status}"
     for address in machines():
-        script = f"tail -n 15 /var/log/cloud-init-output.log /var/lib/infrakit-bootstrap/log; ! command -v infrakit || {{ {status}; }}"
+        script = f"tail -n 15 /var/log/cloud-init-output.log /var/lib/infrakit-boot*/log; ! command -v infrakit || {{ {status}; }}"
         say(f"{address}:\n" + run(LAB, "on", address, "timeout", "15", "sh", "-c", script, codes=range(256)))
 
 
@@ -50,10 +53,21 @@ def by_name(trials, cluster):
     return {it.__name__.replace("_", "-"): partial(it, cluster) for it in trials}
 
 
-def main(flavor, *words):
+def cluster_and_trials(flavor):
+    if flavor == "kubernetes-boot":
+        cluster = kubernetes_boot.StockKubernetes()
+        return cluster, by_name(kubernetes_boot.TRIALS, cluster)
+    if flavor == "swarm-boot":
+        cluster = swarm_boot.StockSwarm()
+        return cluster, by_name(swarm_boot.TRIALS, cluster)
     cluster, own = (Kubernetes(), KUBERNETES) if flavor == "kubernetes" else (Swarm(), SWARM)
     trials = by_name([common.start, *own, *COMMON], cluster)
     trials |= {name: partial(survive, cluster, *change) for name, change in changes(cluster).items()}
+    return cluster, trials
+
+
+def main(flavor, *words):
+    cluster, trials = cluster_and_trials(flavor)
     wanted = [it.partition("=")[::2] for it in words or trials]
     wanted = [(ALIASES.get(name, name), times) for name, times in wanted]
     trials |= by_name(FROM_AN_EARLIER_RELEASE, cluster)

@@ -15,7 +15,7 @@ machine_trials() ( # flavor, trials
     lab=cluster-tests/machines/lab
     $lab down
     [ -n "${INFRAKIT_BENCH_KEEP:-}" ] || trap '$lab down' EXIT
-    INFRAKIT_BIN=${FIRST_PROGRAM:-$INFRAKIT_BIN} $lab up "$1"
+    INFRAKIT_BIN=${FIRST_PROGRAM:-$INFRAKIT_BIN} $lab up "${1%-boot}"
     ln -s "$INFRAKIT_BIN" "$LAB/$CLOUD/www/infrakit-next"
     $lab inside python3 -B cluster-tests/machines/machine_trials.py "$@"
 )
@@ -27,10 +27,12 @@ suite_machines() {
 
 suite_swarm_trials() {
     machine_trials swarm
+    machine_trials swarm-boot
 }
 
 suite_kubernetes_trials() {
     machine_trials kubernetes
+    machine_trials kubernetes-boot
 }
 
 suite_machines_upgrade() {

@@ -2,7 +2,7 @@
 # docs/plugins/aws.md describes the IAM role and the security group.
 #
 # 1. Replace every value that contains REPLACE.
-# 2. Launch the first machine yourself, with the managers' settings below and the tag infrakit.cluster=prod.
+# 2. Launch the first machine yourself: in the first subnet, with the managers' settings below and the tag infrakit.cluster=prod.
 # 3. Copy this file and the `infrakit` program to that machine, and run: sudo ./infrakit bootstrap FILE
 kind: group
 metadata:
