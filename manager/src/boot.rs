@@ -2,4 +2,5 @@
 
 pub(crate) mod programs;
 pub(crate) mod progress;
+pub(crate) mod redaction;
 pub(crate) mod stub;

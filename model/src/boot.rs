@@ -4,6 +4,7 @@ use imbl::{OrdMap, OrdSet};
 use serde_json::Value;
 
 use crate::access::{BadToken, Seat, Secret, TokenId};
+use crate::ids::InstanceRef;
 use crate::part::Opaque;
 use crate::time::{Millis, Timestamp};
 
@@ -47,7 +48,7 @@ fn collect(value: Value, found: &mut Vec<Value>) {
     }
 }
 
-/// The boot of one machine. The record stays until the member is ready or gone.
+/// The boot of one machine. A member without a record counts as booted, so an unfinished one stays as long as its member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Boot {
     pub seat: Seat,
@@ -57,6 +58,10 @@ pub struct Boot {
     /// The digest of a secret that the token's first user has generated.
     pub caller: Option<TokenId>,
     pub end: Option<BootEnd>,
+    /// Known when the creation has ended.
+    pub instance: Option<InstanceRef>,
+    /// When the instance left its group. The record stays for a while, because the group may adopt the instance again.
+    pub left_at: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,7 +118,9 @@ impl Boots {
 
     pub fn insert(&mut self, token: TokenId, boot: Boot) {
         self.remove(&token);
-        self.by_seat.insert((boot.seat.clone(), token.clone()));
+        if boot.left_at.is_none() {
+            self.by_seat.insert((boot.seat.clone(), token.clone()));
+        }
         self.by_token.insert(token, boot);
     }
 

@@ -156,7 +156,7 @@ impl State {
         let answer = self.change(&mut context, &command.change);
         // Each of a thousand new machines has several such entries, and none of them changes a group.
         if !matches!(command.change, Change::Boot { .. }) {
-            self.prune_boots();
+            self.update_boots();
         }
         if !matches!(command.change, Change::Report(_) | Change::ReportObject(_)) {
             self.answers.keep(command.id, answer.clone());

@@ -54,6 +54,10 @@ fn spec(flavor: &Value) -> String {
     json!({"kind": "group", "metadata": {"name": "web"}, "properties": properties}).to_string()
 }
 
+fn spec_with(script: &str) -> String {
+    spec(&json!({"BootService": {"Environment": {"PASSWORD": "secret://db"}}, "Init": [script]}))
+}
+
 async fn with_files(managers: usize) -> (Cluster, PathBuf) {
     let mut cluster = Cluster::of(managers).await;
     let files = cluster.start_files();
@@ -65,8 +69,8 @@ async fn with_files(managers: usize) -> (Cluster, PathBuf) {
 async fn with_member(managers: usize, script: &str) -> (Cluster, String) {
     let (cluster, files) = with_files(managers).await;
     assert!(cluster.run(&["secret", "set", "db"], PASSWORD.as_bytes()).status.success());
-    let flavor = json!({"BootService": {"Environment": {"PASSWORD": "secret://db"}}, "Init": [script]});
-    cluster.commit(&spec(&flavor)).await.expect("the spec is valid");
+    assert!(cluster.run(&["secret", "set", "other"], b"0123456789abcdefghijklmnop").status.success());
+    cluster.commit(&spec_with(script)).await.expect("the spec is valid");
     shows(&cluster, "why web", "has not contacted a manager yet").await;
     let mut paths = std::fs::read_dir(files).unwrap().map(|it| it.unwrap().path());
     let stored =
@@ -89,11 +93,12 @@ async fn shows(cluster: &Cluster, command: &str, expected: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_boot_survives_a_reboot_and_a_leader_kill_and_its_token_serves_no_second_machine() {
-    let script = r#"cd "$INFRAKIT_BOOT_DIR"; echo "using $PASSWORD"; until [ -e go ]; do sleep 0.1; done; echo secret://db >>result"#;
+    let script = r#"cd "$INFRAKIT_BOOT_DIR"; echo "using $PASSWORD 0123456789abcdefghij"; until [ -e go ]; do sleep 0.1; done; echo secret://db >>result"#;
     let (mut cluster, user_data) = with_member(3, script).await;
     let machine = Machine::boot(&cluster, "stock", &user_data);
     shows(&cluster, "why web", "its boot step `script 1` is running").await;
-    shows(&cluster, "instance logs web/0", "using [secret db]").await;
+    // A right guess at a secret that the machine was not given looks like any other text.
+    shows(&cluster, "instance logs web/0", "using [secret db] 0123456789abcdefghij").await;
 
     let mut copy = Machine::boot(&cluster, "copy", &user_data);
     assert!(!copy.succeeds().await && !copy.dir.join("data").exists());
@@ -113,20 +118,21 @@ async fn a_boot_survives_a_reboot_and_a_leader_kill_and_its_token_serves_no_seco
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_step_is_named_with_its_last_lines_also_by_the_next_leader() {
-    let script = "#!/bin/sh\n# infrakit step: install\necho >>\"$INFRAKIT_BOOT_DIR/runs\"; printf \"error: $PASSWORD is wrong\"; exit 7";
+    let script = "#!/bin/sh\n# infrakit step: install\necho >>\"$INFRAKIT_BOOT_DIR/runs\"; printf \"$PASSWORD is wrong\"; exit 7";
     let (mut cluster, user_data) = with_member(1, script).await;
     let mut machine = Machine::boot(&cluster, "prepared", &user_data);
     assert!(!machine.succeeds().await);
     assert_eq!(std::fs::read(machine.dir.join("runs")).unwrap().len(), 3);
     cluster.kill(0);
     cluster.start(0);
-    shows(
-        &cluster,
-        "why web",
-        "its boot step `install` failed; its log ends with: error: [secret db] is wrong",
-    )
-    .await;
+    shows(&cluster, "why web", "its boot step `install` failed; its log ends with: [secret db] is wrong")
+        .await;
     shows(&cluster, "instance logs web/0", "exit status: 7").await;
+
+    cluster.expect(0, "group free web --yes");
+    until("the group is released", async || cluster.describe("web").await.is_none().then_some(())).await;
+    cluster.commit(&spec_with(script)).await.expect("the spec is valid");
+    shows(&cluster, "why web", "its boot step `install` failed").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use model::access::TokenId;
 use model::boot::Boots;
+use model::redaction::Redactor;
 
 /// Its texts are redacted.
 pub(crate) struct Progress {
@@ -14,6 +15,8 @@ pub(crate) struct Progress {
     /// The number of lines that the boot has printed so far.
     pub(crate) lines: u64,
     pub(crate) at: Instant,
+    /// For the machine's next report.
+    pub(crate) redactor: Option<Arc<Redactor>>,
 }
 
 #[derive(Default)]

@@ -4,8 +4,10 @@ umask 077
 d=${INFRAKIT_BOOT_DIR:-/var/lib/infrakit-boot}
 mkdir -p "$d"
 cd "$d"
+has_systemd() { [ -d /run/systemd/system ] && [ -z "${INFRAKIT_BOOT_DIR:-}" ]; }
 # Google runs user data at every boot, and an image may have the files of the machine that it was taken from.
 if [ "$(cat token 2>/dev/null)" != "$token" ]; then
+  ! has_systemd || systemctl -q stop infrakit-boot 2>/dev/null || :
   rm -f finished failed data log infrakit step-* report-*
   od -An -N16 -tx1 /dev/urandom | tr -d ' \n' >caller
   echo "$ca" >ca.pem
@@ -28,7 +30,7 @@ download() {
   rm -f new
   if old=$(command -v infrakit) && valid "$old" 2>/dev/null; then ln -s "$old" new
   else call $from -H @header -o new && valid new && chmod 755 new && sync new || return; fi
-  error=$(./new version 2>&1) || { report "$error" true; return 1; }
+  error=$(./new version 2>&1) || { echo "$error"; [ $n -lt 2 ] || report "$error" true; return 1; }
   mv new infrakit
 }
 n=0
@@ -44,10 +46,11 @@ done
 umask 022
 exec ./infrakit boot --state-dir "$PWD"
 END
+  sync ./*
   echo "$token" >token
 fi
 [ ! -e finished ] || exit 0
-[ -d /run/systemd/system ] && [ -z "${INFRAKIT_BOOT_DIR:-}" ] || exec sh run
+has_systemd || exec sh run
 umask 022
 unit=/etc/systemd/system/infrakit-boot.service
 # KillMode spares the daemons that a step starts.
@@ -60,12 +63,12 @@ ConditionPathExists=!$d/finished
 User=root
 WorkingDirectory=$d
 ExecStart=/bin/sh run
-Restart=on-abnormal
+OOMPolicy=continue
 KillMode=process
 StandardOutput=journal+console
 [Install]
 WantedBy=multi-user.target
 END
 systemctl -q enable infrakit-boot
-sync ./* $unit
+sync token . .. $unit /etc/systemd/system /etc/systemd/system/multi-user.target.wants
 systemctl --no-block start infrakit-boot

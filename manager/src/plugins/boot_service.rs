@@ -8,7 +8,7 @@ use spi::boot::{BootData, BootService};
 use spi::{Class, Error, InstanceSpec};
 
 use super::Plugins;
-use super::joining::{JOINS_WITHIN, seat_of, store_token};
+use super::joining::{seat_of, store_token, token_lifetime};
 use crate::boot::{programs, stub};
 use crate::world::Work;
 
@@ -35,15 +35,16 @@ impl Plugins {
         spec: &mut InstanceSpec,
     ) -> Result<(), Error> {
         let (template, state) = (&work.known.template, self.state());
-        if self.check_boot_service(template)?.is_none() {
+        // The properties that stand in for the flavor of an owned group may contain a provider's text.
+        if super::no_flavor::is_none(&template.flavor) || self.check_boot_service(template)?.is_none() {
             return Ok(());
         }
         let settings = BootService::of(&self.properties(&template.flavor)?)?.unwrap_or_default();
         let (token, mut data) = replace_by_stub(&state, template, settings, spec)?;
-        if data.settings.manager.is_some() {
+        if model::boot::runs_manager(&template.flavor.properties) {
             data.join_token = self.token_for(work, &state).await?.expose();
         }
-        let lasts = JOINS_WITHIN.max(work.spec.healing.boots_within());
+        let lasts = token_lifetime(work);
         let change = BootChange::Issue { seat: seat_of(work)?, lasts, data: encode(&data)? };
         store_token(work, &state, Change::Boot { token: token.id(), change }).await
     }

@@ -19,7 +19,13 @@ impl Plugins {
         let state = self.state();
         let (token, boot) = state.boot_of(group, member)?;
         let describe = |step: &str, how: &str, output: &str| {
-            let log = excerpt(output).map(|it| format!("; {it}")).unwrap_or_default();
+            // The notes of `infrakit boot` would hide the step's own last line.
+            let own = output.rsplit("infrakit: step `").next().unwrap_or_default();
+            let own = if own.len() < output.len() { own.split_once('\n').unwrap_or_default().1 } else { own };
+            let log = excerpt(own.split("\ninfrakit: exit status").next().unwrap_or_default())
+                .or_else(|| excerpt(own))
+                .map(|it| format!("; {it}"))
+                .unwrap_or_default();
             format!("its boot step `{}` {how}{log}", printable(step))
         };
         let message = match (&boot.end, self.boot_reports.get(token)) {
@@ -34,6 +40,9 @@ impl Plugins {
             (None, None) if boot.caller.is_some() => {
                 "it has not reported its boot step to this leader yet".to_owned()
             }
+            (None, None) if boot.data.is_none() => {
+                "its boot token has ended before it contacted a manager".to_owned()
+            }
             (None, None) => {
                 let managers = Vec::from_iter(state.managers.values().map(|it| it.address.as_str()));
                 format!(
@@ -45,8 +54,8 @@ impl Plugins {
         Some(Verdict::new(Health::Unknown, message))
     }
 
-    /// The output that a member has reported, until the member is ready.
-    pub(super) fn boot_output(&self, member: &InstanceRef, cursor: &str) -> Option<LogChunk> {
+    /// The output that a member has reported, until the member is ready. It is already redacted.
+    pub(crate) fn boot_output(&self, member: &InstanceRef, cursor: &str) -> Option<LogChunk> {
         let state = self.state();
         let (token, boot) = state.groups.values().find_map(|group| state.boot_of(group, member))?;
         let progress = self.boot_reports.get(token);

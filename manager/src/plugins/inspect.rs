@@ -1,6 +1,9 @@
 //! Read-only calls that users make through the API: the plugins, their instances, and logs.
 
+use std::sync::Arc;
+
 use api::{Code, proto as pb};
+use model::redaction::Redactor;
 use model::tags::Tags;
 use model::{Description, GroupSpec, InstanceRef, PluginName};
 use spi::{Error, Flavors, Instances, Location, LogChunk, Source, interface};
@@ -39,18 +42,19 @@ impl Plugins {
 
     /// The next chunk of a member's log. Its text must go through [`redact_log`](Self::redact_log).
     pub(crate) async fn logs(&self, member: &InstanceRef, cursor: &str) -> Result<LogChunk, Error> {
-        if let Some(chunk) = self.boot_output(member, cursor) {
-            return Ok(chunk);
-        }
         let cursor = if cursor.starts_with(super::boot_status::BOOT_CURSOR) { "" } else { cursor };
         let session = self.able(&member.plugin, interface::INSTANCE, interface::LOGS).await?;
         let chunk = session.client.instances(member.plugin.subtype()).logs(&member.id, cursor).await;
         chunk.map_err(|it| self.redact_error(it))
     }
 
-    /// Searching a full chunk in all its encodings takes too long for a thread that also serves requests.
     pub(crate) async fn redact_log(&self, text: String) -> String {
-        let (permit, redactor) = (self.redacting.clone().acquire_owned().await, self.redactor());
+        self.redact_with(self.redactor(), text).await
+    }
+
+    /// Searching a full chunk in all its encodings takes too long for a thread that also serves requests.
+    pub(crate) async fn redact_with(&self, redactor: Arc<Redactor>, text: String) -> String {
+        let permit = self.redacting.clone().acquire_owned().await;
         let redact = move || {
             let _permit = permit;
             redactor.redacted(&text)

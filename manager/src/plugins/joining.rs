@@ -14,8 +14,13 @@ use super::resolve::unresolved;
 use super::{Plugins, no_flavor};
 use crate::world::Work;
 
-/// How long after it was made a manager may join: a machine that takes longer to boot has failed.
-pub(super) const JOINS_WITHIN: Millis = Millis::seconds(3600);
+/// A machine may wait in the queue for this long, before the deadlines of its boot begin.
+const MAX_QUEUE_TIME: Millis = Millis::seconds(3600);
+
+/// How long a new machine's tokens are valid.
+pub(super) fn token_lifetime(work: &Work) -> Millis {
+    MAX_QUEUE_TIME + work.spec.healing.boots_within().max(work.spec.updating.healthy_within())
+}
 
 impl Plugins {
     /// See [`text::stand_ins`].
@@ -72,7 +77,7 @@ impl Plugins {
         let new = NewToken {
             id: token.id(),
             role: Role::Manager,
-            lasts: Some(JOINS_WITHIN),
+            lasts: Some(token_lifetime(work)),
             once: true,
             instance: None,
             seat: Some(seat_of(work)?),

@@ -15,9 +15,7 @@ impl Plugins {
         let secrets = self.secrets.borrow().state.secrets.clone();
         let mut cached = self.redaction.lock().expect("the lock is not poisoned");
         if !cached.0.ptr_eq(&secrets) && cached.0 != secrets {
-            let values = secrets.iter().flat_map(|(name, stored)| {
-                stored.former.iter().map(|it| &it.value).chain([&stored.value]).map(move |it| (name, it))
-            });
+            let values = secrets.iter().flat_map(|(name, stored)| stored.values().map(move |it| (name, it)));
             cached.1 = Arc::new(Redactor::of(values));
         }
         cached.0 = secrets;

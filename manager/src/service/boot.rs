@@ -1,5 +1,6 @@
 //! The calls of booting machines.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use api::proto::boots_server::Boots;
@@ -11,11 +12,12 @@ use tonic::{Request, Response};
 
 use super::{Answered, Service};
 use crate::boot::progress::{Progress, last_lines};
+use crate::boot::redaction::redactor_for;
 
 /// How much output the leader keeps for each machine, and how much of a failure's output is replicated.
 const MAX_OUTPUT_BYTES: usize = 32 << 10;
 const MAX_FAILURE_BYTES: usize = 4 << 10;
-const MAX_STEP_CHARS: usize = 100;
+const MAX_STEP_BYTES: usize = 200;
 
 /// An authenticated machine.
 struct Machine {
@@ -38,8 +40,20 @@ impl Boots for Service {
         let report = request.into_inner();
         let machine = self.authenticate_machine(&report.credential.unwrap_or_default()).await?;
         let lines = report.skipped_lines.saturating_add(report.output.lines().count() as u64);
-        let step: String = self.world.redact(&report.step).chars().take(MAX_STEP_CHARS).collect();
-        let output = self.world.redact_log(last_lines(&report.output, MAX_OUTPUT_BYTES).to_owned()).await;
+        let state = self.replica.published().state;
+        let redactor = self.world.boot_reports.get(&machine.token).and_then(|it| it.redactor.clone());
+        let redactor =
+            redactor.or_else(|| machine.boot.data.as_ref().map(|it| Arc::new(redactor_for(&state, it))));
+        let (step, output) = match &redactor {
+            Some(it) => (
+                it.redacted(if report.step.len() > MAX_STEP_BYTES { "(a long name)" } else { &report.step }),
+                self.world
+                    .redact_with(it.clone(), last_lines(&report.output, MAX_OUTPUT_BYTES).to_owned())
+                    .await,
+            ),
+            // The token has expired, and its secrets are no longer known.
+            None => ("(unknown)".to_owned(), String::new()),
+        };
         let end = match report.failed {
             true => Some(BootEnd::Failed {
                 step: step.clone(),
@@ -48,11 +62,10 @@ impl Boots for Service {
             false => report.finished.then_some(BootEnd::Finished),
         };
         self.record_boot(&machine, end).await?;
-        let state = self.replica.published().state;
         if machine.boot.end.is_none() {
             self.world.boot_reports.insert(
                 machine.token,
-                Progress { step, output, lines, at: Instant::now() },
+                Progress { step, output, lines, at: Instant::now(), redactor },
                 &state.boots,
             );
         }

@@ -20,6 +20,15 @@ impl Service {
         // Every manager has this key, so a cursor survives a change of leader.
         let key = state.authorities.as_ref().map_or(&[][..], |it| it.signing.key.expose());
         let cursor = verified(key, member, given);
+        if let Some(chunk) = self.world.boot_output(member, cursor) {
+            let cursor = signed(key, member, &chunk.cursor);
+            return Ok(pb::LogsReply {
+                instance: member.id.to_string(),
+                text: chunk.text,
+                cursor,
+                ..Default::default()
+            });
+        }
         let chunk = self.world.logs(member, cursor).await.map_err(|error| {
             let code = match error.class {
                 Class::NotFound => Code::NotFound,

@@ -2,29 +2,36 @@
 
 use super::State;
 use super::group::GroupState;
-use super::slot::Verdict;
+use super::slot::{Occupied, Verdict};
 use crate::access::{BadToken, Seat, TokenId};
-use crate::boot::{Boot, BootChange};
+use crate::boot::{Boot, BootChange, BootEnd};
 use crate::ids::{GroupId, InstanceRef};
+use crate::time::Millis;
+
+/// How long an unfinished boot is remembered after its instance has left the group.
+const RETENTION: Millis = Millis::seconds(24 * 3600);
 
 impl State {
     /// The boot of a member that uses the boot service and is not ready yet.
     /// `group` may be ahead of this state: the leader checks a new member's health before the log has its creation.
     pub fn boot_of(&self, group: &GroupState, member: &InstanceRef) -> Option<(&TokenId, &Boot)> {
-        let (slot, generation) = (group.roster.slot_of(member)?.clone(), group.occupied(member)?.generation);
-        self.boots.of_seat(&Seat { group: group.spec.id.clone(), slot, generation })
+        self.boots.of_seat(&seat_of(group, member)?)
     }
 
     pub(super) fn change_boot(&mut self, token: &TokenId, change: &BootChange) -> Result<(), BadToken> {
         let boot = match (change, self.boots.get(token)) {
             (BootChange::Issue { .. }, Some(_)) => return Err(BadToken::Used),
-            (BootChange::Issue { seat, .. }, None) if !self.is_booting(seat) => return Err(BadToken::Gone),
+            (BootChange::Issue { seat, .. }, None) if self.on_seat(seat) == Err(BadToken::Gone) => {
+                return Err(BadToken::Gone);
+            }
             (BootChange::Issue { seat, lasts, data }, None) => Boot {
                 seat: seat.clone(),
                 expires: self.time + *lasts,
                 data: Some(data.clone()),
                 caller: None,
                 end: None,
+                instance: None,
+                left_at: None,
             },
             (BootChange::Report { .. }, None) => return Err(BadToken::Unknown),
             (BootChange::Report { caller, end }, Some(boot)) => {
@@ -43,25 +50,60 @@ impl State {
     }
 
     /// A terminating member counts too, because it stays if its destruction is refused.
-    fn is_booting(&self, seat: &Seat) -> bool {
-        let slot = self.groups.get(&seat.group).and_then(|it| it.roster.get(&seat.slot));
-        match slot.and_then(|it| it.instances().find(|it| it.generation == seat.generation)) {
-            Some(member) => member.health == Verdict::Booting,
-            None => self.on_seat(seat) == Err(BadToken::Early),
+    fn member_on(&self, seat: &Seat) -> Option<&Occupied> {
+        self.groups
+            .get(&seat.group)?
+            .roster
+            .get(&seat.slot)?
+            .instances()
+            .find(|it| it.generation == seat.generation)
+    }
+
+    /// Brings the boots in line with the groups and the time.
+    pub(super) fn update_boots(&mut self) {
+        let before = self.boots.clone();
+        for (token, boot) in before.iter() {
+            let updated = match boot.left_at {
+                None => before
+                    .of_seat(&boot.seat)
+                    .and_then(|(best, it)| self.seated_boot(boot, best == token, it)),
+                Some(at) if self.time >= at + RETENTION => None,
+                Some(_) => {
+                    let group = self.groups.get(&boot.seat.group).zip(boot.instance.as_ref());
+                    let Some(seat) = group.and_then(|(group, it)| seat_of(group, it)) else { continue };
+                    Some(Boot { seat, left_at: None, ..boot.clone() })
+                }
+            };
+            match updated {
+                Some(updated) if updated == *boot => {}
+                Some(updated) => self.boots.insert(token.clone(), updated),
+                None => self.boots.remove(token),
+            }
         }
     }
 
-    /// One expired boot of each seat stays, without its data. Otherwise a machine that never called would become ready.
-    pub(super) fn prune_boots(&mut self) {
-        let before = self.boots.clone();
-        for (token, boot) in before.iter() {
-            let is_expired = self.time >= boot.expires;
-            let is_spare = || before.of_seat(&boot.seat).is_some_and(|(kept, _)| kept != token);
-            if !self.is_booting(&boot.seat) || is_expired && is_spare() {
-                self.boots.remove(token);
-            } else if is_expired && boot.data.is_some() {
-                self.boots.insert(token.clone(), Boot { data: None, ..boot.clone() });
+    /// What remains of a boot. `best` is the boot that counts for its seat.
+    fn seated_boot(&self, boot: &Boot, is_best: bool, best: &Boot) -> Option<Boot> {
+        let (is_expired, is_finished) = (self.time >= boot.expires, best.end == Some(BootEnd::Finished));
+        let kept = Boot { data: boot.data.clone().filter(|_| !is_expired), ..boot.clone() };
+        match self.member_on(&boot.seat) {
+            _ if is_expired && !is_best => None,
+            Some(member) if is_finished && member.health != Verdict::Booting => None,
+            Some(member) => Some(Boot { instance: Some(member.instance.clone()), ..kept }),
+            None if self.on_seat(&boot.seat) == Err(BadToken::Early) => Some(kept),
+            None => {
+                let instance = boot.instance.as_ref().filter(|_| is_best && !is_finished)?;
+                let is_destroyed =
+                    self.groups.get(&boot.seat.group).is_some_and(|it| it.destroyed.get(instance).is_some());
+                (!is_destroyed).then_some(Boot { data: None, left_at: Some(self.time), ..kept })
             }
+        }
+    }
+
+    /// After a recovery, the entry that ended a boot may be lost, and the machine does not report its end again.
+    pub(super) fn forget_running_boots(&mut self) {
+        for (token, _) in self.boots.clone().iter().filter(|(_, it)| it.end.is_none()) {
+            self.boots.remove(token);
         }
     }
 
@@ -79,4 +121,9 @@ impl State {
             }
         }
     }
+}
+
+fn seat_of(group: &GroupState, member: &InstanceRef) -> Option<Seat> {
+    let (slot, generation) = (group.roster.slot_of(member)?.clone(), group.occupied(member)?.generation);
+    Some(Seat { group: group.spec.id.clone(), slot, generation })
 }

@@ -53,3 +53,10 @@ pub struct Prune {
     pub successors: OrdMap<ObjectKey, Revision>,
     pub allows_data_loss: bool,
 }
+
+impl StoredSecret {
+    /// The former values and the current one.
+    pub fn values(&self) -> impl Iterator<Item = &Secret> {
+        self.former.iter().map(|it| &it.value).chain([&self.value])
+    }
+}

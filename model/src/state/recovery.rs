@@ -47,8 +47,7 @@ impl State {
             }
             state.pause_deletions_of_data();
         }
-        // The entries that ended these boots may be lost, and a machine does not report its end again.
-        state.boots = Default::default();
+        state.forget_running_boots();
         state.tokens =
             self.tokens.iter().filter(|(_, it)| !it.once).map(|(id, it)| (id.clone(), it.clone())).collect();
         state

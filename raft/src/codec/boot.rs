@@ -2,7 +2,7 @@
 
 use model::access::{Seat, Secret, TokenId};
 use model::boot::{Boot, BootChange, BootEnd};
-use model::{Change, Millis, Timestamp};
+use model::{Change, InstanceRef, Millis, Timestamp};
 
 use super::Corrupt;
 use super::access::{from_seat, seat};
@@ -41,6 +41,9 @@ pub(super) fn state((token, it): (&TokenId, &Boot)) -> pb::Boot {
         data: it.data.as_ref().map(|it| it.expose().to_vec().into()),
         caller: it.caller.as_ref().map(|it| it.as_str().to_owned()),
         end: it.end.as_ref().map(end),
+        instance: it.instance.as_ref().map(|it| it.id.to_string()),
+        plugin: it.instance.as_ref().map(|it| it.plugin.to_string()).unwrap_or_default(),
+        left_at: it.left_at.map(|it| it.0),
     }
 }
 
@@ -51,6 +54,8 @@ pub(super) fn from_state(it: pb::Boot) -> Result<Boot, Corrupt> {
         data: it.data.map(|it| Secret::new(&it[..])),
         caller: it.caller.map(TokenId::new),
         end: it.end.map(from_end),
+        instance: it.instance.map(|id| InstanceRef::new(&it.plugin.into(), &id.into())),
+        left_at: it.left_at.map(Timestamp),
     })
 }
 

@@ -71,13 +71,27 @@ fn an_expired_token_loses_its_data_but_its_member_still_counts_as_booting() {
 }
 
 #[test]
-fn the_tokens_end_when_the_member_is_ready_or_gone() {
-    let slot = Slot::Ordinal(0);
-    for fact in
-        [Fact::Ready { slot: slot.clone(), instance: member() }, Fact::Gone { slot, instance: member() }]
-    {
-        let mut machine = booting();
-        machine.apply(Change::Report(machine.report().with_facts([fact])));
-        assert_eq!(machine.state.boots, Default::default());
-    }
+fn the_tokens_end_when_the_member_has_booted_and_is_ready() {
+    let mut machine = booting();
+    report(&mut machine, "first", "a", Some(BootEnd::Finished));
+    machine.apply(Change::Report(
+        machine.report().with_facts([Fact::Ready { slot: Slot::Ordinal(0), instance: member() }]),
+    ));
+    assert_eq!(machine.state.boots, Default::default());
+}
+
+#[test]
+fn a_lost_member_gets_no_data_and_has_not_booted_when_it_is_adopted_again() {
+    let mut machine = booting();
+    machine.apply(Change::Report(
+        machine.report().with_facts([Fact::Gone { slot: Slot::Ordinal(0), instance: member() }]),
+    ));
+    assert!(machine.state.boots.iter().all(|(_, it)| it.data.is_none()));
+    let adoption = crate::report::Adoption {
+        slot: Slot::Ordinal(0),
+        instance: member().id,
+        template: crate::Revision(1),
+    };
+    machine.apply(Change::Report(machine.report().with_facts([Fact::Adopted(adoption)])));
+    assert_eq!(boot(&machine).end, None);
 }

@@ -70,6 +70,8 @@ fn boots() -> Vec<Change> {
         let report = BootChange::Report { caller: TokenId::new("machine"), end };
         changes.extend([issue, report].map(|change| Change::Boot { token: TokenId::new(token), change }));
     }
+    // The next entry records the instance.
+    changes.push(Change::Resize { group: "new".into(), size: 2, if_revision: None });
     changes
 }
 
