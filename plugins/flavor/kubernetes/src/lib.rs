@@ -14,6 +14,7 @@ mod etcd;
 mod flavor;
 mod gpus;
 mod health;
+mod install;
 mod inventory;
 mod keys;
 mod kubeadm;

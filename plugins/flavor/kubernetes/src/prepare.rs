@@ -9,6 +9,7 @@ use model::{Allocation, tags};
 use spi::{Attachment, Error, InstanceSpec};
 
 use crate::cluster::{Cluster, not_yet};
+use crate::install::Installation;
 use crate::keys::KeyKind;
 use crate::kubeadm::{DIRECTORY, Registration};
 use crate::machine::{
@@ -65,7 +66,7 @@ impl Cluster<'_> {
             &Registration { role: self.role, properties: &self.properties, node: &node, address, labels },
         )?;
         let init = kit::boot::join(&[
-            ("the Kubernetes flavor", &kit::boot::supervise(&[script])),
+            ("the Kubernetes flavor", &kit::boot::supervise(&self.steps(step, &node, script))),
             ("Init", &spec.init),
         ]);
         spec.init = init.map_err(|why| Error::invalid(format!("kubernetes: {why}")))?;
@@ -85,6 +86,25 @@ impl Cluster<'_> {
         }
         spec.share_attachments(allocation);
         Ok(spec)
+    }
+
+    fn steps(&self, last: Step, node: &str, script: String) -> Vec<String> {
+        let properties = &self.properties;
+        if properties.fields.boot_service.is_none() {
+            return vec![script];
+        }
+        let image_repository = match self.role {
+            Role::ControlPlane => properties.image_repository(),
+            Role::Worker => self.topology.control_plane().and_then(|it| it.image_repository.as_deref()),
+        };
+        Installation {
+            properties,
+            node,
+            network: self.network(),
+            control_plane: self.addresses(),
+            image_repository,
+        }
+        .steps(last, &script)
     }
 
     fn network(&self) -> &Network {

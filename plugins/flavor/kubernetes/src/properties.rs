@@ -1,6 +1,7 @@
 //! The properties of a group.
 
 mod check;
+mod install;
 mod kubeadm_settings;
 
 use std::collections::BTreeMap;
@@ -36,9 +37,14 @@ pub(crate) struct Fields {
     /// The name of the cluster: up to 32 lower-case letters, digits and `-`. Groups with the same name form one cluster.
     #[serde(rename = "KubeClusterID")]
     cluster: Option<String>,
-    /// The Kubernetes release, such as `1.34.3`; 1.31 or later. The machines must have kubeadm and the kubelet in this release.
-    /// Changing the version upgrades the group by replacing its machines.
+    /// The Kubernetes release, such as `1.34.3`; 1.31 or later. Without `BootService`, the machines must have kubeadm and the
+    /// kubelet in this release. Changing the version upgrades the group by replacing its machines.
     version: Option<String>,
+    /// Makes new machines fetch their boot steps and keys from the managers, and install containerd and Kubernetes on Debian or
+    /// Ubuntu. Set it to `{}` for the defaults.
+    pub(crate) boot_service: Option<spi::boot::BootService>,
+    /// With `BootService`: mirrors and checksums for the installation.
+    pub(crate) install: install::Install,
     /// For the control plane: the address of a load balancer or a DNS name for the API servers, as `HOST:PORT`. By default, each
     /// machine runs HAProxy on 127.0.0.1:7443 as a local proxy to all API servers. The endpoint cannot be changed later.
     endpoint: Option<String>,
@@ -219,6 +225,10 @@ impl Properties {
 
     pub(crate) fn gpu_count(&self) -> Option<u64> {
         self.fields.gpus.as_ref()?.count.map(u64::from)
+    }
+
+    pub(crate) fn image_repository(&self) -> Option<&str> {
+        self.fields.kubeadm.cluster_configuration.get("imageRepository")?.as_str()
     }
 
     /// `Taints`, or else kubeadm's default.

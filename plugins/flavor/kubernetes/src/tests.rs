@@ -3,6 +3,7 @@
 mod boot_script;
 mod founding;
 mod gpus;
+mod installation;
 mod inventory;
 mod keys;
 mod membership;

@@ -19,6 +19,8 @@ struct Summary {
     version: Version,
     #[serde(default)]
     settings: ClusterSettings,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    image_repository: Option<String>,
 }
 
 pub(crate) fn scope_name(cluster: &str) -> String {
@@ -30,6 +32,7 @@ pub(crate) fn scope(role: Role, properties: &Properties) -> Scope {
         role,
         version: properties.version,
         settings: ClusterSettings::of(properties),
+        image_repository: properties.image_repository().map(str::to_owned),
     })
     .unwrap_or_default();
     Scope::new(scope_name(&properties.cluster), summary)
@@ -50,6 +53,7 @@ pub(crate) struct Group {
     /// The versions of its members, oldest first.
     running: Vec<Version>,
     pub(crate) addresses: Vec<IpAddr>,
+    pub(crate) image_repository: Option<String>,
     pub(crate) rolling: bool,
     pub(crate) destroying: bool,
 }
@@ -94,7 +98,7 @@ impl Topology {
                 summaries(&peer.running, Some(&name)).map(|(_, it)| it.version).collect();
             running.sort();
             // A group that moves to another cluster counts as long as it has members in this one.
-            let (_, Summary { role, version, .. }) =
+            let (_, Summary { role, version, image_repository, .. }) =
                 summaries(&peer.target, Some(&name)).chain(summaries(&peer.running, Some(&name))).next()?;
             let (addresses, rolling, destroying) =
                 (addresses(&peer.allocation), peer.rolling, peer.destroying);
@@ -104,6 +108,7 @@ impl Topology {
                 target: version,
                 running,
                 addresses,
+                image_repository,
                 rolling,
                 destroying,
             })

@@ -327,6 +327,7 @@ impl Fields {
             ));
         }
         problems.extend(self.kubeadm.problems());
+        problems.extend(self.install.problems(version.ok(), self.boot_service.as_ref()));
         problems.extend(self.gpus.iter().flat_map(|it| it.problems(&self.labels)));
         let capacity = self.capacity.parse(&mut problems);
         let node_deadline =

@@ -1,0 +1,44 @@
+# shellcheck shell=sh disable=SC2154,SC2086 # common.sh and install.rs set the variables.
+[ -d /run/systemd/system ] || refuse "the installation needs systemd; use an image of Debian or Ubuntu"
+if [ ! -e $state/started ] && { [ -e /etc/kubernetes/kubelet.conf ] || [ -e /var/lib/etcd/member ]; }; then
+  refuse "this machine has been a Kubernetes node before; use a new machine, or run 'kubeadm reset'"
+fi
+packaged() { dpkg-query -W -f '${Version}' "$1" 2>/dev/null || :; }
+# With the first package of Ubuntu 24.04, AppArmor blocks runc's signals, and no pod can stop.
+broken=1.7.12-0ubuntu4
+
+# After an interrupted installation, a program may exist although its package is incomplete.
+missing=$(cat $state/installing 2>/dev/null || :)
+for pair in curl ip:iproute2 modprobe:kmod iptables $programs; do
+  has "${pair%:*}" || missing="$missing ${pair#*:}"
+done
+[ -e /etc/ssl/certs/ca-certificates.crt ] || ! has apt-get || missing="$missing ca-certificates"
+[ -e /opt/cni/bin/loopback ] || [ -e /usr/lib/cni/loopback ] || missing="$missing containernetworking-plugins"
+has containerd && [ "$(packaged containerd)" != $broken ] || missing="$missing containerd"
+# containerd starts no container if the kernel has AppArmor and its parser is missing.
+! grep -qs Y /sys/module/apparmor/parameters/enabled || [ ! -d /sys/kernel/security/apparmor ] || has apparmor_parser || missing="$missing apparmor"
+
+if [ -n "$missing" ]; then
+  has apt-get || refuse "the machine has no apt; add these packages to its image:$missing"
+  echo "$missing" | put $state/installing
+  echo "installing$missing"
+  # dpkg must not ask about configuration files, and Ubuntu's needrestart must not restart this boot.
+  export DPKG_FORCE=security-mac,downgrade,confold NEEDRESTART_SUSPEND=1
+  apt_install --no-install-recommends $missing
+  # The local proxy has a unit of its own.
+  case $missing in *haproxy*) systemctl -q disable --now haproxy.service ;; esac
+fi
+if [ "$(packaged containerd)" = $broken ]; then
+  echo "kubernetes: containerd $broken cannot stop pods; add Ubuntu's updates to apt's sources" >&2
+  exit 1
+fi
+
+# Unattended upgrades would restart the runtime of all nodes on the same day. They may hold dpkg's lock now.
+for package in containerd containerd.io runc; do
+  tries=0
+  until [ -z "$(packaged $package)" ] || apt-mark hold $package; do
+    [ $((tries += 1)) -lt 60 ] || exit 1
+    sleep 5
+  done
+done
+rm -f $state/installing

@@ -1,0 +1,21 @@
+# shellcheck shell=sh disable=SC2154,SC2086 # common.sh and install.rs set the variables.
+if ! $allows_swap; then
+  [ ! -e /etc/fstab ] || sed -i -E 's/^\s*[^#[:space:]]\S*\s+\S+\s+swap(\s|$)/#&/' /etc/fstab
+  ! grep -qs '^/' /proc/swaps || swapoff -a
+  # systemd also turns on swap partitions and zram devices that fstab does not list.
+  printf '[Service]\nExecStartPre=-/sbin/swapoff -a\n' | put $units/kubelet.service.d/20-swap.conf
+fi
+
+printf 'overlay\nbr_netfilter\n' | put /etc/modules-load.d/kubernetes.conf
+grep -qw overlay /proc/filesystems || modprobe overlay
+[ -d /proc/sys/net/bridge ] || modprobe br_netfilter
+# The last file wins, and hardened images turn forwarding off in 99-sysctl.conf.
+settings=/etc/sysctl.d/zz-kubernetes.conf
+{
+  printf 'net.%s = 1\n' ipv4.ip_forward bridge.bridge-nf-call-iptables bridge.bridge-nf-call-ip6tables
+  case $subnets in *:*) printf 'net.ipv6.conf.%s.forwarding = 1\n' all default ;; esac
+} | put $settings
+/lib/systemd/systemd-sysctl $settings
+
+# When an upgrade restarts systemd-networkd, it would delete the routes and rules of the CNI plugin.
+printf '[Network]\nManageForeignRoutes=no\nManageForeignRoutingPolicyRules=no\n' | put /etc/systemd/networkd.conf.d/kubernetes.conf

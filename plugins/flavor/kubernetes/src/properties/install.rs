@@ -1,0 +1,123 @@
+//! The property `Install`: where machines get Kubernetes and its images.
+
+use std::collections::BTreeMap;
+
+use model::Problem;
+use model::problem::excerpt;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use spi::boot::{Architecture, BootService};
+
+use super::problem;
+use crate::version::Version;
+
+const DEFAULT_MIRROR: &str = "https://dl.k8s.io/release";
+const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
+
+/// Where the machines get Kubernetes and container images.
+#[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Install {
+    /// The URL below which the programs are, as in `v1.34.3/bin/linux/amd64/kubeadm`. An `http` URL needs `Checksums`.
+    #[schemars(extend("default" = DEFAULT_MIRROR))]
+    mirror: Option<String>,
+    /// The SHA-256 of kubeadm, kubelet and kubectl, by keys such as `1.34.3/amd64/kubeadm`. By default, each machine reads the
+    /// `.sha256` files on the mirror, which detects a damaged download but not a compromised mirror.
+    pub(crate) checksums: BTreeMap<String, String>,
+    /// For each container registry, the URL of a mirror that containerd tries first.
+    pub(crate) registry_mirrors: BTreeMap<String, String>,
+}
+
+/// `infrakit validate` sees the reference to a secret, and a plan sees its value.
+fn is_url(text: &str) -> bool {
+    let is_plain = text.chars().all(|it| it.is_ascii_graphic() && !"\"\\?#".contains(it));
+    is_plain
+        && text
+            .parse::<http::Uri>()
+            .is_ok_and(|it| matches!(it.scheme_str(), Some("http" | "https" | "secret")))
+}
+
+fn is_checksum_key(key: &str) -> bool {
+    let [version, architecture, program] = key.split('/').collect::<Vec<_>>()[..] else { return false };
+    version.parse::<Version>().is_ok_and(|it| it.to_string() == format!("v{version}"))
+        && Architecture::ALL.iter().any(|it| it.as_str() == architecture)
+        && PROGRAMS.contains(&program)
+}
+
+impl Install {
+    pub(crate) fn mirror(&self) -> &str {
+        self.mirror.as_deref().unwrap_or(DEFAULT_MIRROR).trim_end_matches('/')
+    }
+
+    pub(super) fn problems(&self, version: Option<Version>, service: Option<&BootService>) -> Vec<Problem> {
+        if *self == Self::default() {
+            return Vec::new();
+        }
+        let Some(service) = service else {
+            let remedy = "add `BootService: {}` next to it, or remove Install";
+            return vec![problem("Install", "the flavor installs nothing without BootService", remedy)];
+        };
+        let mut problems = self.checksum_problems();
+        if let Some(version) = version.filter(|_| problems.is_empty() && !self.checksums.is_empty()) {
+            problems.extend(self.missing_checksums(version, service.architecture));
+        }
+        let bad_url = |path| {
+            problem(path, "this is not the URL of a mirror", "write an http or https URL without a query")
+        };
+        if !is_url(self.mirror()) {
+            problems.push(bad_url("Install.Mirror".to_owned()));
+        } else if self.mirror().to_ascii_lowercase().starts_with("http:") && self.checksums.is_empty() {
+            let what = "nothing would authenticate the programs from an http URL";
+            problems.push(problem("Install.Mirror", what, "use https, or set Install.Checksums"));
+        }
+        for (registry, url) in &self.registry_mirrors {
+            let path = format!("Install.RegistryMirrors.{}", excerpt(registry));
+            let is_host = registry.starts_with(|it: char| it.is_ascii_alphanumeric())
+                && registry.chars().all(|it| it.is_ascii_alphanumeric() || "-.:".contains(it));
+            if !is_host {
+                problems.push(problem(
+                    path,
+                    "the key is not a registry",
+                    "write HOST or HOST:PORT, as in the names of its images",
+                ));
+            } else if !is_url(url) {
+                problems.push(bad_url(path));
+            }
+        }
+        problems
+    }
+
+    fn checksum_problems(&self) -> Vec<Problem> {
+        let check = |(key, sum): (&String, &String)| {
+            let (what, remedy) = if !is_checksum_key(key) {
+                (
+                    "the key does not name a program",
+                    "write VERSION/ARCHITECTURE/PROGRAM, such as 1.34.3/amd64/kubeadm",
+                )
+            } else if sum.len() != 64 || !sum.chars().all(|it| it.is_ascii_hexdigit()) {
+                ("this is not a SHA-256", "write 64 hexadecimal digits")
+            } else {
+                return None;
+            };
+            Some(problem(format!("Install.Checksums.{}", excerpt(key)), what, remedy))
+        };
+        self.checksums.iter().filter_map(check).collect()
+    }
+
+    /// A new `Version` must not silently end the pinning. If the spec names no architecture, any complete one will do.
+    fn missing_checksums(&self, version: Version, architecture: Option<Architecture>) -> Option<Problem> {
+        let missing_for = |architecture: &Architecture| {
+            let keys = PROGRAMS
+                .map(|it| format!("1.{}.{}/{}/{it}", version.minor, version.patch, architecture.as_str()));
+            Vec::from_iter(keys.into_iter().filter(|it| !self.checksums.contains_key(it)))
+        };
+        let candidates = architecture.as_ref().map_or(Architecture::ALL, std::slice::from_ref);
+        let missing = candidates.iter().map(missing_for).min_by_key(Vec::len).filter(|it| !it.is_empty())?;
+        let what = format!("there is no checksum for {}", missing.join(", "));
+        Some(problem(
+            "Install.Checksums",
+            what,
+            "add the missing entries, or remove Checksums to trust the mirror",
+        ))
+    }
+}

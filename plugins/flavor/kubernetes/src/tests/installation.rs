@@ -1,0 +1,179 @@
+//! Runs the installation steps in a temporary directory, which also holds the mirror. The `kubernetes-boot` trials run them for real.
+
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use kit::boot::{step_name, steps_of};
+use sha2::{Digest, Sha256};
+
+use super::*;
+
+const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
+const PROGRAM: &str = "#!/bin/sh\necho v1.34.3; echo ${7:-default}/pause:3";
+const RELEASE: &str = "mirror/v1.34.3/bin/linux/amd64";
+/// Replaces every command that would change the host.
+const SANDBOX: &str = r#"PATH=$ROOT/usr/local/bin:$ROOT/bin:$PATH
+systemctl() { :; }; sync() { :; }; modprobe() { :; }; swapoff() { :; }; containerd() { :; }; uname() { echo x86_64; }
+ip() { if [ $3 = 192.0.2.1 ]; then echo "x src 203.0.113.7"; else echo "x src 10.0.0.7 uid 0"; fi; }
+sleep() { exit 99; }"#;
+
+fn sum(text: &str) -> String {
+    data_encoding::HEXLOWER.encode(&Sha256::digest(text))
+}
+
+fn checksums(text: &str) -> Value {
+    PROGRAMS.iter().map(|it| (format!("1.34.3/amd64/{it}"), sum(text))).collect()
+}
+
+struct Worker {
+    root: tempfile::TempDir,
+    init: String,
+}
+
+impl Worker {
+    /// Its image has an older Kubernetes.
+    async fn new(mut changes: Value) -> Self {
+        let mut managers = Managers::new().established().await;
+        let own =
+            properties(json!({"Kubeadm": {"ClusterConfiguration": {"imageRepository": "images.test"}}}));
+        managers.peers[0].target =
+            vec![crate::topology::scope(Role::ControlPlane, &Properties::read(&own).unwrap())];
+        changes["BootService"] = json!({});
+        changes["SkipManagerValidation"] = json!(true);
+        changes["Install"]["Mirror"] = json!("https://mirror.test/");
+        let init = managers.prepare(Role::Worker, "0", "a", changes).await.unwrap().init;
+        let worker = Self { root: tempfile::tempdir().unwrap(), init };
+        for name in PROGRAMS {
+            worker.write(&format!("bin/{name}"), "#!/bin/sh\necho v1.34.30");
+            worker.write(&format!("{RELEASE}/{name}"), PROGRAM);
+            worker.write(&format!("{RELEASE}/{name}.sha256"), &sum(PROGRAM));
+        }
+        worker.write("lib/systemd/systemd-sysctl", "#!/bin/sh");
+        worker
+    }
+
+    fn write(&self, path: &str, text: &str) {
+        let path = self.root.path().join(path);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(&path, text).unwrap();
+        std::fs::set_permissions(path, PermissionsExt::from_mode(0o755)).unwrap();
+    }
+
+    fn read(&self, path: &str) -> String {
+        std::fs::read_to_string(self.root.path().join(path)).unwrap_or_default()
+    }
+
+    fn run(&self, name: &str) -> Result<(), String> {
+        let root = self.root.path().to_str().unwrap();
+        let step = steps_of(&self.init).unwrap().into_iter().find(|it| step_name(it) == Some(name)).unwrap();
+        let moved = ["/var/", "/etc/", "/run/", "/usr/", "/opt/", "/lib/systemd/"]
+            .iter()
+            .fold(step.replace("https://mirror.test", "file://@ROOT@/mirror"), |text, it| {
+                text.replace(it, &format!("@ROOT@{it}"))
+            });
+        let output = Command::new("sh")
+            .args(["-c", &format!("{SANDBOX}\n{}", moved.replace("@ROOT@", root))])
+            .env_clear()
+            .envs([("ROOT", root), ("PATH", "/usr/bin:/bin"), ("https_proxy", "http://a:$\"%40@127.0.0.1:1")])
+            .output()
+            .unwrap();
+        if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into()) }
+    }
+}
+
+#[tokio::test]
+async fn only_boot_service_adds_steps_and_only_the_last_has_keys() {
+    let named =
+        "install packages, prepare the system, install Kubernetes, configure containerd, kubeadm init";
+    for (changes, names) in [(json!({}), ""), (json!({"BootService": {}}), named)] {
+        let init =
+            Managers::new().prepare(Role::ControlPlane, ADDRESSES[0], "a", changes).await.unwrap().init;
+        let steps = steps_of(&init).unwrap();
+        assert_eq!(
+            Vec::from_iter(steps.iter().map(|it| step_name(it).unwrap_or_default())).join(", "),
+            names
+        );
+        assert_eq!(steps.iter().position(|it| it.contains("PRIVATE KEY")), Some(steps.len() - 1));
+    }
+}
+
+#[tokio::test]
+async fn another_version_is_replaced_and_the_right_one_needs_no_mirror() {
+    for install in [json!({}), json!({"Checksums": checksums(PROGRAM)})] {
+        let worker = Worker::new(json!({"Install": install})).await;
+        worker.run("install Kubernetes").unwrap();
+        let unit = worker.read("etc/systemd/system/kubelet.service.d/10-kubeadm.conf");
+        assert!(unit.contains("/usr/local/bin/kubelet ") && unit.contains("--node-ip=10.0.0.7 "), "{unit}");
+        std::fs::remove_dir_all(worker.root.path().join("mirror")).unwrap();
+        worker.run("install Kubernetes").unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_program_with_another_checksum_is_not_installed() {
+    let damaged = Worker::new(json!({})).await;
+    damaged.write(&format!("{RELEASE}/kubeadm"), "damaged");
+    let pinned = Worker::new(json!({"Install": {"Checksums": checksums("other")}})).await;
+    for (worker, expected) in [(damaged, "the mirror lists"), (pinned, "Install.Checksums lists")] {
+        let error = worker.run("install Kubernetes").unwrap_err();
+        assert!(error.contains(expected) && worker.read("usr/local/bin/kubeadm").is_empty(), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn swap_stays_only_if_the_kubelet_allows_it() {
+    for (fails, comment) in [(true, "#"), (false, "")] {
+        let worker = Worker::new(json!({"Kubeadm": {"KubeletConfiguration": {"failSwapOn": fails}}})).await;
+        worker.write("etc/fstab", "a /swap ext4 rw\n/swap.img\tnone\tswap\tsw\n");
+        for _ in 0..2 {
+            worker.run("prepare the system").unwrap();
+        }
+        assert_eq!(
+            worker.read("etc/fstab"),
+            format!("a /swap ext4 rw\n{comment}/swap.img\tnone\tswap\tsw\n")
+        );
+    }
+}
+
+#[tokio::test]
+async fn containerd_gets_the_clusters_settings_unless_the_image_is_prepared() {
+    let worker = Worker::new(json!({"Install": {"RegistryMirrors": {"a.test": "https://b.test/$x"}}})).await;
+    let (config, stock, prepared) =
+        ("etc/containerd/config.toml", "disabled_plugins = ['cri']", " SystemdCgroup = true");
+    worker.write("bin/kubeadm", PROGRAM);
+    worker.write(config, stock);
+    for _ in 0..2 {
+        worker.run("configure containerd").unwrap();
+    }
+    assert!(worker.read(config).contains("sandbox_image = \"images.test/pause:3\""));
+    assert_eq!(worker.read(&format!("{config}.before-infrakit")), stock);
+    assert!(worker.read("etc/containerd/certs.d/a.test/hosts.toml").contains("\"https://b.test/$x\""));
+    let proxy = worker.read("etc/containerd/proxy.env");
+    assert!(
+        proxy.contains(r#"="http://a:\$\"%40@127.0.0.1:1""#) && proxy.contains("10.96.0.0/12"),
+        "{proxy}"
+    );
+    worker.write(config, prepared);
+    worker.run("configure containerd").unwrap();
+    assert_eq!(worker.read(config), prepared);
+}
+
+#[test]
+fn unusable_sources_are_refused() {
+    let with = |install| json!({"BootService": {}, "Install": install});
+    let pinned = json!({"Checksums": checksums("")});
+    for (changes, expected) in [
+        (json!({"Install": pinned}), "installs nothing without BootService"),
+        (json!({"BootService": {}, "Install": pinned, "Version": "1.34.4"}), "for 1.34.4/amd64/kubeadm"),
+        (json!({"BootService": {"Architecture": "arm64"}, "Install": pinned}), "for 1.34.3/arm64/kubeadm"),
+        (with(json!({"Mirror": "mirror.test"})), "not the URL"),
+        (with(json!({"Mirror": "http://mirror.test"})), "nothing would authenticate"),
+        (with(json!({"Checksums": {"kubeadm": sum("")}})), "does not name a program"),
+        (with(json!({"Checksums": {"1.34.3/amd64/kubeadm": "abc"}})), "not a SHA-256"),
+        (with(json!({"RegistryMirrors": {"../a": "https://b.test"}})), "not a registry"),
+        (with(json!({"RegistryMirrors": {"a.test": "https://b.test/\""}})), "not the URL"),
+    ] {
+        let error = Properties::read(&properties(changes)).unwrap_err().message;
+        assert!(error.contains(expected), "{error}");
+    }
+}
