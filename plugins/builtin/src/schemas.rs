@@ -193,6 +193,7 @@ fn cases(kind: &str) -> Option<Case> {
         ),
         "maas" => ("maas", &[r#"{"DistroSeries": "noble", "Tags": ["a"], "MinMemory": 1}"#], NOT_PROPERTIES),
         "redfish" => ("redfish", &[r#"{"boot": {"prefix": "/a"}, "pool": "b"}"#], NOT_PROPERTIES),
+        "ssh" => ("ssh", &["null", "{}", r#"{"Pool": "", "Reset": ["true"]}"#], NOT_PROPERTIES),
         "aliyun" => (
             "aliyun",
             &[
@@ -234,7 +235,10 @@ async fn every_kind_accepts_and_refuses_what_its_schema_does() {
     let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     std::fs::set_permissions(path("program"), executable).expect("it can be run");
     std::fs::write(path("machines.yaml"), "[]").expect("a file");
+    let hosts = "- {name: a, address: 127.0.0.1, port: 9, host_key: ssh-ed25519 AAAAC3NzaC1lZDI1NTE5}";
+    std::fs::write(path("hosts.yaml"), hosts).expect("a file");
     let options = [
+        ("ssh", "hosts", path("hosts.yaml")),
         ("file", "dir", path("files")),
         ("forward", "from", "time/streams/hr/1".to_owned()),
         ("forward", "to", "http://127.0.0.1:9/".to_owned()),

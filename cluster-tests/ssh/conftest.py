@@ -1,0 +1,17 @@
+import pytest
+from hosts import Host, SshPlugin
+
+
+@pytest.fixture
+def take(tmp_path):
+    """Returns the first hosts, and releases them after the test."""
+    taken = []
+
+    def first(count):
+        taken[:] = [Host(number + 1) for number in range(count)]
+        return list(taken)
+
+    yield first
+    with SshPlugin(tmp_path / "cleanup", taken) as plugin:
+        for instance in plugin.listed():
+            plugin.release(instance)

@@ -1,0 +1,54 @@
+"""Logins, host keys and the hosts file."""
+
+from contextlib import nullcontext
+
+import pytest
+from hosts import STATE, SshPlugin, new_key
+from plugin import PluginError
+
+
+def login(host, **changes):
+    return {key: value for key, value in host.declaration(**changes).items() if key != "name"}
+
+
+@pytest.mark.parametrize("through_jump", [False, True])
+@pytest.mark.parametrize("error", ["key was refused", "host key has changed", "sudo needs a password", "timed out", "no connection"])
+def test_each_failure_has_its_own_error(take, tmp_path, error, through_jump):
+    host, jump = take(2)
+    changes = {
+        "key was refused": {"user": "unknown"},
+        "host key has changed": {"host_key": jump.host_key},
+        "sudo needs a password": {"user": "prompted"},
+        "no connection": {"port": 2222},
+    }.get(error, {})
+    declared = host.declaration(jump=login(jump) if through_jump else None, **changes)
+    outage = host.unreachable() if error == "timed out" else nullcontext()
+    with outage, SshPlugin(tmp_path, [declared]) as plugin:
+        with pytest.raises(PluginError, match=f"`h1`: .*{error}"):
+            plugin.provision()
+        assert error in plugin.findings()[1]["What"]
+
+
+def test_a_host_behind_a_jump_host_with_pinned_keys_of_any_type(take, tmp_path):
+    host, jump = take(2)
+    rsa = host.sh("cat /etc/ssh/ssh_host_rsa_key.pub")
+    with SshPlugin(tmp_path, [host.declaration(user="root", host_key=rsa, jump=login(jump))]) as plugin:
+        plugin.claim()
+        assert jump.address in host.sh("ss -Htn sport = 22")
+    with SshPlugin(tmp_path, [host.declaration(jump=login(jump, host_key=host.host_key))]) as plugin:
+        assert "update jump.host_key" in pytest.raises(PluginError, plugin.provision).value.args[0]
+
+
+@pytest.mark.parametrize("field", ["name", "address", "user", "host_key", "port", "private_address", "colour"])
+def test_a_wrong_declaration_names_its_field(tmp_path, field):
+    host = {"name": "h1", "address": "10.0.9.1", "host_key": new_key(STATE / "other"), field: "-o x"}
+    assert field in SshPlugin(tmp_path, [host]).refusal().partition("hosts.json")[2]
+
+
+def test_a_host_under_two_names_is_claimed_once(take, tmp_path):
+    host, jump = take(2)
+    with SshPlugin(tmp_path, [host, host.declaration(name="again", jump=login(jump))]) as plugin:
+        instance = plugin.claim("one")
+        with pytest.raises(PluginError, match="claimed under the name"):
+            plugin.provision("two")
+        plugin.release(instance)

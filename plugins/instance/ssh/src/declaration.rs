@@ -1,0 +1,127 @@
+//! Reads and checks the file that declares the hosts.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroU16;
+
+use model::Opaque;
+use model::problem::excerpt;
+use serde::Deserialize;
+use spi::{Location, NotMade};
+
+/// Every host stores a copy of every record, and each session needs four file descriptors.
+const MAX_HOSTS: usize = 100;
+
+#[derive(Clone, Deserialize)]
+pub(crate) struct DeclaredHost {
+    pub(crate) name: String,
+    pub(crate) address: String,
+    port: Option<NonZeroU16>,
+    user: Option<String>,
+    host_key: String,
+    pub(crate) jump: Option<Login>,
+    pub(crate) private_address: Option<String>,
+    #[serde(default)]
+    pub(crate) zone: String,
+    #[serde(default)]
+    pub(crate) pool: String,
+}
+
+/// An account on an SSH server.
+#[derive(Clone, Deserialize)]
+pub(crate) struct Login {
+    pub(crate) address: String,
+    port: Option<NonZeroU16>,
+    user: Option<String>,
+    host_key: String,
+}
+
+impl Login {
+    pub(crate) fn port(&self) -> u16 {
+        self.port.map_or(22, NonZeroU16::get)
+    }
+
+    pub(crate) fn user(&self) -> &str {
+        self.user.as_deref().unwrap_or("root")
+    }
+
+    /// The type and the key, without the comment.
+    pub(crate) fn host_key(&self) -> (&str, &str) {
+        let mut words = self.host_key.split_whitespace();
+        (words.next().unwrap_or_default(), words.next().unwrap_or_default())
+    }
+
+    fn problem(&self) -> Option<&'static str> {
+        let (kind, key) = self.host_key();
+        // A key begins with its type, after a length of four bytes.
+        let key = data_encoding::BASE64.decode(key.as_bytes()).unwrap_or_default();
+        if !is_address(&self.address) {
+            Some("address is not valid; write an IP address or a DNS name, without a user or a port")
+        } else if !is_name(self.user()) {
+            Some("user is not valid; use letters, digits and `-_.`")
+        } else if !is_name(kind) || !key.get(4..).is_some_and(|it| it.starts_with(kind.as_bytes())) {
+            Some(
+                "host_key is not a public key; copy the line in the host's /etc/ssh/ssh_host_ed25519_key.pub",
+            )
+        } else {
+            None
+        }
+    }
+}
+
+impl DeclaredHost {
+    pub(crate) fn login(&self) -> Login {
+        let Self { address, port, user, host_key, .. } = self.clone();
+        Login { address, port, user, host_key }
+    }
+
+    pub(crate) fn is_called(&self, logical_id: &str) -> bool {
+        self.name == logical_id
+            || self.address == logical_id
+            || self.private_address.as_deref() == Some(logical_id)
+    }
+
+    fn problem(&self) -> Option<String> {
+        if !is_name(&self.name) {
+            return Some("name is not valid; use at most 63 letters, digits and `-_.`".to_owned());
+        }
+        if self.private_address.as_deref().is_some_and(|it| !is_address(it)) {
+            return Some("private_address is not valid; write an IP address or a DNS name".to_owned());
+        }
+        let of_jump = self.jump.as_ref().and_then(Login::problem).map(|it| format!("jump.{it}"));
+        self.login().problem().map(str::to_owned).or(of_jump)
+    }
+}
+
+/// Whether the text is safe as a file name and as an argument of `ssh`.
+fn is_name(text: &str) -> bool {
+    (1..64).contains(&text.len())
+        && !text.starts_with(['-', '.'])
+        && text.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it))
+}
+
+fn is_address(text: &str) -> bool {
+    !Location::new([text], "").addresses.is_empty()
+}
+
+pub(crate) fn read(file: &str) -> Result<Vec<DeclaredHost>, NotMade> {
+    let invalid = |why: String| NotMade::Options(format!("hosts: {why}"));
+    let bytes = std::fs::read(file).map_err(|it| invalid(format!("cannot read {file}: {it}")))?;
+    let parsed = model::draft::to_json(file, &bytes, model::draft::Yaml::Unsaid);
+    let json = Opaque::from_json(parsed.map_err(|it| invalid(it.to_string()))?.json);
+    let hosts: Vec<DeclaredHost> =
+        spi::properties::read_opaque(file, &json).map_err(|it| invalid(it.message))?;
+    if !(1..=MAX_HOSTS).contains(&hosts.len()) {
+        return Err(invalid(format!("{file} has {} hosts; declare from 1 to {MAX_HOSTS}", hosts.len())));
+    }
+    let (mut names, mut servers) = (BTreeSet::new(), BTreeSet::new());
+    for host in &hosts {
+        let server = (&host.address, host.login().port(), host.jump.as_ref().map(|it| &it.address));
+        let is_repeated = !names.insert(&host.name) || !servers.insert(server);
+        let repeated =
+            || "another host has the same name, or address and port; declare each host once".to_owned();
+        if let Some(why) = host.problem().or(is_repeated.then(repeated)) {
+            return Err(invalid(format!("{file}: `{}`: {why}", excerpt(&host.name))));
+        }
+    }
+    Ok(hosts)
+}

@@ -1,0 +1,142 @@
+# shellcheck shell=bash
+# The functions that the plugin calls on a host, as root and with `set -e`. This file and reset.sh only define things.
+#
+#   record    VERSION JOB HOST JSON, where JOB is free, boot or reset
+#   copies/   the records of all hosts
+#   member/   the scripts and the log of the current claim, and the host's state before it
+state=/var/lib/infrakit-ssh
+member=$state/member
+export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/snap/bin
+
+# Locks the state until the request ends, and sets `record`, `version` and `job`.
+lock() {
+    umask 077
+    [ -d $state/copies ] || { mkdir -p $state/copies; sync $state /var/lib; }
+    exec 9>$state/lock
+    flock -w 6 9 || { echo "$state/lock is held"; return 1; }
+    read_record
+}
+
+read_record() {
+    record='' version=0 job=free
+    [ -e $state/record ] || return 0
+    read -r record <$state/record || record=damaged
+    read -r version job _ <<<"$record"
+}
+
+write_durably() { # file, line
+    # A member that has filled its disk must still be destroyed.
+    cat <<<"$2" >$state/new || { rm -f $member/reserve; cat <<<"$2" >$state/new; }
+    sync $state/new
+    mv $state/new "$1"
+    sync "${1%/*}"
+}
+
+docker_root() {
+    local pattern='"data-root"[[:space:]]*:[[:space:]]*"([^"]+)"'
+    if [[ -e /etc/docker/daemon.json && $(</etc/docker/daemon.json) =~ $pattern ]]; then echo "${BASH_REMATCH[1]}"; else echo /var/lib/docker; fi
+}
+
+# Prints why the host cannot be claimed. Files also reveal a cluster whose daemons are stopped.
+obstacle() {
+    local path
+    [ -d /run/systemd/system ] || { echo "obstacle it does not run systemd; remove it from the hosts file"; return; }
+    for path in {"$(docker_root)",/var/snap/docker/common/var-lib-docker}/swarm/docker-state.json \
+        /etc/kubernetes/{kubelet.conf,admin.conf} /var/lib/kubelet/{kubeconfig,pki/kubelet-client-current.pem} /var/lib/etcd/{,*/}member \
+        /var/lib/rancher/{k3s,rke2}/agent /var/lib/k0s/bin /var/snap/microk8s/current /var/lib/infrakit{,-boot}/*; do
+        [ -e "$path" ] || continue
+        echo "obstacle it already belongs to a cluster, because $path exists; remove it from that cluster, or from the hosts file"
+        return
+    done
+}
+
+# Runs a job in a unit, which outlives the session. systemd refuses a second unit of one name.
+start_job() { # options of systemd-run
+    # The job may be reading the old file.
+    { declare -p state member; declare -f; echo "run_$job"; } >$state/new
+    mv "$state/new" "$member/$job.job"
+    systemd-run --quiet --collect --no-block --unit "infrakit-ssh-$job" --uid root "$@" bash "$member/$job.job" 2>"$member/error" ||
+        [ -e "/run/systemd/transient/infrakit-ssh-$job.service" ] || { cat "$member/error"; return 1; }
+}
+
+# As with cloud-init, the script runs once. The built-in flavors continue after a reboot by themselves.
+run_boot() {
+    mv $member/boot $member/boot.started && sync $member || return
+    $member/boot.started >>$member/log 2>&1
+    echo $? >$member/boot.exit
+    rm $member/boot.started
+}
+
+run_reset() {
+    (set -e -o pipefail; reset_host) 2>&1 | tee -a $member/log | tail -n 1 >$member/reset.last
+    local status=${PIPESTATUS[0]}
+    # Without the lock, a request could find neither a result nor the unit, and start a reset that outlasts the claim.
+    lock || return
+    mv $member/reset.last $member/reset.error
+    echo "$status" >$member/reset.exit
+}
+
+# Starts the job that the record calls for, and prints the host's state.
+resume() {
+    local file line status=''
+    [ -z "$record" ] || echo "record $record"
+    [ ! -s "$member/$job.exit" ] || { read -r status <"$member/$job.exit"; echo "$job-exit $status"; }
+    case $job in
+        free)
+            [ ! -e $member ] || rm -rf --one-file-system $member
+            obstacle ;;
+        boot) [ ! -s $member/boot ] || start_job --remain-after-exit -p TimeoutStopSec=10 ;;
+        reset)
+            if [ "${status:-0}" != 0 ]; then echo "reset-error exit status $status: $(<$member/reset.error)"; fi
+            if [[ -z $status || $status != 0 && -z $(find $member/reset.exit -newermt '10 seconds ago') ]]; then
+                [ -e /run/systemd/transient/infrakit-ssh-reset.service ] || start_job -p RuntimeMaxSec=30min
+            fi ;;
+    esac
+    for file in "$state"/copies/*; do
+        if [ -s "$file" ] && read -r line <"$file"; then echo "copy $line"; fi
+    done
+}
+
+report() {
+    lock
+    resume
+}
+
+swap() { # expected version, record, boot script, reset script
+    local next
+    lock
+    [ "$version" = "$1" ] || { resume; return; }
+    read -r _ next _ <<<"$2"
+    [ "$next" != reset ] || rm -f $member/reserve
+    if [[ $job = free && $next = boot ]]; then
+        [ -z "$(obstacle)" ] || { resume; return; }
+        rm -rf --one-file-system $member
+        mkdir $member
+        printf %s "$3" >$member/boot
+        printf %s "$4" >$member/reset
+        chmod 700 $member/boot
+        : >$member/log
+        head -c 1M /dev/zero >$member/reserve
+        record_baseline
+        find $member ! -type l -exec sync {} +
+    fi
+    write_durably $state/record "$2"
+    read_record
+    resume
+}
+
+store_copies() { # records
+    local copy host new old
+    lock
+    for copy; do
+        read -r new _ host _ <<<"$copy"
+        old=0
+        [ ! -s "$state/copies/$host" ] || read -r old _ <"$state/copies/$host"
+        [ "$new" -le "$old" ] || write_durably "$state/copies/$host" "$copy"
+    done
+    resume
+}
+
+print_log() {
+    tail -c 262144 $member/log | base64 -w 0
+}

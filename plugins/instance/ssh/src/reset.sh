@@ -1,0 +1,200 @@
+# shellcheck shell=bash disable=SC2154,SC2016 # host.sh sets the variables. Other programs expand the quoted ones.
+# Undoes what the built-in flavors and the boot service install. Something is removed only if this file names it, and the host lacked
+# it at the claim. Every step can be repeated, because a reset starts again after a failure or a reboot.
+
+# Sets `paths`, `units`, `packages` and `links` to what a part installs.
+select_part() {
+    local unit
+    case $1 in
+        boot)
+            units=(infrakit-boot infrakit infrakit-plugins) packages=() links=
+            paths=(/var/lib/infrakit{,-boot,-plugins} /{etc,run,usr/lib}/infrakit /usr/bin/infrakit{,.new}
+                /lib/systemd/system/infrakit{,-plugins}.service) ;;
+        swarm)
+            units=(infrakit-gpus) packages=(docker.io docker-cli containerd) links='docker_gwbridge'
+            paths=(/etc/docker /etc/infrakit-gpus /etc/systemd/system/docker.service.d) ;;
+        kubernetes)
+            units=(kubelet kubernetes-proxy) packages=(containerd containernetworking-plugins conntrack haproxy)
+            links='cni0|flannel.*|cilium_.*|vxlan.*calico|kube-.*'
+            paths=(/etc/{kubernetes,cni,containerd} /opt/cni /var/lib/{kubelet,etcd,cni,infrakit-kubernetes} /var/log/{pods,containers}
+                /run/flannel /usr/local/bin/{kube{adm,let,ctl},.kube{adm,let,ctl}.new} /etc/sysctl.d/zz-kubernetes.conf
+                /etc/{modules-load.d,systemd/networkd.conf.d,systemd/system/containerd.service.d}/kubernetes.conf) ;;
+    esac
+    for unit in "${units[@]}"; do paths+=(/etc/systemd/system/{"$unit".service{,.d},multi-user.target.wants/"$unit".service}); done
+}
+
+has() { command -v "$1" >/dev/null; }
+had() { grep -qxF -- "$2" "$member/before/$1"; } # list, entry
+only_new() { grep -vxFf "$member/before/$1" || [ $? = 1 ]; }
+list_mounts() { findmnt -rno TARGET; }
+list_packages() { ! has dpkg-query || dpkg-query -Wf '${db:Status-Status} ${Package}\n' | sed -n '/^not-installed /!s/.* //p'; }
+list_holds() { ! has dpkg-query || dpkg-query -Wf '${db:Status-Want} ${Package}\n' | sed -n 's/^hold //p'; }
+
+record_baseline() {
+    local part path before=$member/before
+    mkdir "$before"
+    for part in boot swarm kubernetes; do
+        select_part $part
+        for path in "${paths[@]}"; do [[ ! -e $path && ! -L $path ]] || find -H "$path" -xdev -print0; done
+    done >"$before/paths"
+    # A runtime's data is too large to list, so all of it stays if there was any.
+    for path in /var/lib/{docker,containerd}; do
+        if [ -e "$path" ]; then printf '%s\0' "$path"{,/lost+found} >>"$before/paths"; fi
+        [ ! -e "$path" ] || find -H "$path" -mindepth 1 ! -name lost+found -printf '%H\n' -quit
+    done >"$before/data"
+    for path in /etc/{docker/daemon.json,containerd/config.toml,fstab,hosts} /etc/systemd/system/kubelet.service.d/10-kubeadm.conf; do
+        [ ! -e "$path" ] || cp --parents "$path" "$before"
+    done
+    list_mounts >"$before/mounts"
+    list_packages >"$before/packages"
+    list_holds >"$before/holds"
+    ls /sys/class/net >"$before/links"
+}
+
+restore() {
+    [ ! -e "$member/before$1" ] || cmp -s "$member/before$1" "$1" || cat "$member/before$1" >"$1"
+}
+
+stop_units() {
+    local unit
+    for unit; do systemctl stop "$unit" 2>/dev/null || ! systemctl -q is-active "$unit" || { echo "cannot stop $unit"; return 1; }; done
+}
+
+# Deletes what is new at or below a path. New mounts below the path are unmounted first, and no other mount is entered.
+remove_new() {
+    local root=$1 real mounts listed mount skip=()
+    [[ -e $root || -L $root ]] || return 0
+    if [ -L "$root" ] && ! grep -qzxF "$root" "$member/before/paths"; then rm "$root"; return; fi
+    real=$(realpath -m "$root")
+    mounts=$(list_mounts | sort -r)
+    while read -r listed; do
+        printf -v mount %b "$listed"
+        if [[ $mount = "$real"/* ]] && had mounts "$listed"; then
+            # shellcheck disable=SC2001
+            skip+=(-path "$(sed 's/[][*?\]/\\&/g' <<<"$root${mount#"$real"}")" -prune -o)
+        elif [[ $mount = "$real"/* ]]; then
+            # Propagation may have unmounted it already.
+            umount "$mount" || ! list_mounts | grep -xF -- "$listed" >/dev/null || return
+        elif [[ $real/ = "$mount"/* && $(grep -cxF "$listed" <<<"$mounts") -gt $(grep -cxF "$listed" "$member/before/mounts") ]]; then
+            echo "keeping $root, which was mounted after the claim"
+            return
+        fi
+    done <<<"$mounts"
+    # A package that stays needs its files.
+    { grep -shF "$root" /var/lib/dpkg/info/*.list || :; } | tr '\n' '\0' | sort -z - "$member/before/paths" >"$member/kept"
+    find -H "$root" -xdev "${skip[@]}" -print0 | sort -z | comm -z -23 - "$member/kept" | sort -zr | xargs -0r rm -df --
+}
+
+# Prints the parts that the boot has begun to install. The answer is stored, because the reset deletes its evidence.
+installed_parts() {
+    local parts=
+    if [ ! -e "$member/parts" ]; then
+        if grep -qrsI 'infrakit_swarm\|infrakit_link=' /etc/docker/daemon.json /var/lib/infrakit-boot; then parts+=' swarm'; fi
+        if [ -e /var/lib/infrakit-kubernetes ] || grep -qrsI infrakit-kubernetes /var/lib/infrakit-boot; then parts+=' kubernetes'; fi
+        [ ! -e /var/lib/infrakit-boot ] || parts+=' boot'
+        (lock && write_durably "$member/parts" "$parts")
+    fi
+    cat "$member/parts"
+}
+
+leave_swarm() {
+    local root
+    root=$(docker_root)
+    if [ -e "$root/swarm/docker-state.json" ] && ! timeout 60 docker swarm leave --force; then
+        # A broken engine, or a manager without a quorum, cannot leave.
+        stop_units docker.socket docker
+        remove_new "$root/swarm"
+    fi
+    if had packages docker.io || ! list_packages | grep -x docker.io >/dev/null; then
+        had links docker_gwbridge || timeout 60 docker network rm docker_gwbridge 2>/dev/null || :
+    else
+        stop_units docker.socket docker
+        had data /var/lib/docker || remove_new /var/lib/docker
+        links+='|docker0'
+    fi
+    restore /etc/docker/daemon.json
+}
+
+leave_kubernetes() {
+    local tasks id tool line
+    # Stopping containerd would leave the pods running.
+    if has ctr && systemctl start containerd; then
+        # containerd deletes the tasks itself. `ctr tasks delete --force` can hang.
+        for _ in {1..30}; do
+            tasks=$(timeout 30 ctr -n k8s.io tasks list -q)
+            [ -n "$tasks" ] || break
+            for id in $tasks; do timeout 10 ctr -n k8s.io tasks kill --signal KILL "$id" 2>/dev/null || :; done
+            sleep 1
+        done
+        ctr -n k8s.io containers list -q | xargs -r ctr -n k8s.io containers delete
+    fi
+    stop_units kubepods.slice
+    for id in /run/netns/cni-*; do [ ! -e "$id" ] || had mounts "$id" || ip netns delete "${id##*/}"; done
+    for tool in iptables ip6tables; do
+        if has $tool-save && $tool-save | grep KUBE- >/dev/null; then $tool-save | grep -vE 'KUBE-|FLANNEL|CILIUM|cali[-:]' | $tool-restore; fi
+    done
+    restore /etc/containerd/config.toml
+    restore /etc/systemd/system/kubelet.service.d/10-kubeadm.conf
+    # Only the flavor's own changes are undone in these two files: swap that it has commented out, and the Node's name.
+    if [ -s "$member/before/etc/fstab" ]; then
+        edit /etc/fstab awk 'NR == FNR { if ($3 == "swap") old["#" $0] = $0; next } { print ($0 in old) ? old[$0] : $0 }' "$member/before/etc/fstab"
+    fi
+    if [ -s /var/lib/infrakit-kubernetes/done ]; then
+        line="127.0.1.1 $(</var/lib/infrakit-kubernetes/done)"
+        had etc/hosts "$line" || edit /etc/hosts grep -vxF "$line"
+    fi
+}
+
+edit() { # file, filter
+    "${@:2}" "$1" >"$member/edited"
+    cmp -s "$member/edited" "$1" || cat "$member/edited" >"$1"
+}
+
+# Purges the part's packages, and the new packages that only they need.
+remove_packages() {
+    local named all others
+    has apt-get || return 0
+    list_holds | only_new holds | sed -nE '/^(docker.io|docker-cli|containerd|containerd.io|runc)$/p' | xargs -r apt-mark unhold
+    mapfile -t named < <(list_packages | only_new packages | grep -xFf <(printf '%s\n' "${packages[@]}"))
+    [ ${#named[@]} -gt 0 ] || return 0
+    if [[ " ${named[*]} " = *' containerd '* ]]; then
+        stop_units containerd
+        remove_new /run/containerd
+        had data /var/lib/containerd || remove_new /var/lib/containerd
+    fi
+    # The boot may have been stopped in the middle of an installation.
+    dpkg --configure -a || :
+    others=$(apt-get -s autoremove | awk '/^Remv/ { print $2 }') || :
+    mapfile -t all < <(apt-get -s autoremove "${named[@]}" | awk '/^Remv/ { print $2 }' | only_new packages | grep -vxF "$others" |
+        grep -xFf <(apt-mark showauto))
+    # Unlike apt, dpkg never removes a package that depends on these. A purge of docker.io deletes /var/lib/docker, so that is hidden.
+    unshare --mount sh -ec '[ ! -d /var/lib/docker ] || mount -rt tmpfs none /var/lib/docker; dpkg --force-remove-reinstreq --purge "$@"' \
+        - "${named[@]}" "${all[@]}"
+}
+
+reset_host() {
+    local parts part path link
+    export DEBIAN_FRONTEND=noninteractive
+    echo "infrakit: resetting the host"
+    # Stopping infrakit-boot spares its children.
+    systemctl kill infrakit-boot 2>/dev/null || :
+    stop_units infrakit-ssh-boot infrakit-boot
+    rm -f /etc/systemd/system/multi-user.target.wants/infrakit-boot.service
+    parts=$(installed_parts)
+    [ ! -e "$member/reset" ] || { sh -e "$member/reset"; rm "$member/reset"; }
+    for part in $parts; do
+        select_part "$part"
+        stop_units "${units[@]}"
+        [ "$part" = boot ] || { "leave_$part"; remove_packages; }
+        for path in "${paths[@]}"; do remove_new "$path"; done
+        for link in /sys/class/net/*; do
+            [[ ! -e $link || ! ${link##*/} =~ ^($links)$ ]] || had links "${link##*/}" || ip link delete "${link##*/}"
+        done
+    done
+    systemctl daemon-reload
+    # A runtime that was there before reads its own settings again. Neither command stops its containers.
+    if [[ $parts = *kubernetes* ]]; then systemctl try-restart containerd 2>/dev/null || :; fi
+    if [[ $parts = *swarm* ]]; then systemctl reload-or-restart docker 2>/dev/null || :; fi
+    sync -f /etc /usr /var/lib
+    echo "infrakit: the host is reset"
+}

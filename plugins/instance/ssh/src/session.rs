@@ -1,0 +1,171 @@
+//! A root shell on a host, which runs the functions of `host.sh`.
+//!
+//! The shell stays open, because a login for each listing would load the host and fill its logs. It ends with its input, and
+//! therefore with the plugin. Requests go through that input, so no boot script appears in a command line.
+
+use std::io;
+use std::process::Stdio;
+use std::time::Duration;
+
+use spi::NotMade;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use crate::declaration::{DeclaredHost, Login};
+use crate::failure::{HostFailure, JUMP_ALIAS};
+
+const FUNCTIONS: &str = concat!(include_str!("host.sh"), include_str!("reset.sh"));
+/// Begins the last line of a reply, before the exit status.
+const END: &str = "infrakit-end ";
+/// sshd and sudo can each wait ten seconds for DNS.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// A plugin call has time to wait for one host that has just failed.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_REPLY: u64 = 4 << 20;
+const MAX_STDERR: usize = 2000;
+/// By default, sshd drops connections while ten others are logging in.
+const MAX_JUMP_LOGINS: usize = 8;
+
+const OPTIONS: [&str; 8] = [
+    "BatchMode=yes",
+    "ConnectTimeout=5",
+    "ServerAliveInterval=15",
+    "StrictHostKeyChecking=yes",
+    "UserKnownHostsFile=/dev/null",
+    "GlobalKnownHostsFile=/dev/null",
+    "UpdateHostKeys=no",
+    "PreferredAuthentications=publickey",
+];
+
+pub(crate) struct Connector {
+    key_file: Option<String>,
+    jump_logins: Semaphore,
+}
+
+impl Connector {
+    pub(crate) fn new(key_file: Option<String>) -> Result<Self, NotMade> {
+        if let Some(file) = &key_file {
+            let invalid = |why: String| NotMade::Options(format!("key-file: {why}"));
+            let key = std::fs::read(file).map_err(|it| invalid(format!("cannot read {file}: {it}")))?;
+            if file.contains(['%', '$']) {
+                return Err(invalid(format!("ssh would expand the `%` or `$` in {file}; use another path")));
+            }
+            if key.ends_with(b"OPENSSH PRIVATE KEY-----") {
+                return Err(invalid(format!("ssh cannot read {file} without a final line break; add one")));
+            }
+        }
+        Ok(Self { key_file, jump_logins: Semaphore::new(MAX_JUMP_LOGINS) })
+    }
+
+    /// No configuration file is read, so that every manager connects in the same way.
+    fn arguments(&self, login: &Login, alias: &str) -> Vec<String> {
+        let (kind, key) = login.host_key();
+        let mut all = Vec::from(["-T", "-F", "none", "-l", login.user()].map(str::to_owned));
+        all.extend(OPTIONS.map(|it| format!("-o{it}")));
+        // Otherwise the server may present a key of another type.
+        all.push(format!("-oHostKeyAlgorithms={}", kind.replace("ssh-rsa", "rsa-sha2-512,rsa-sha2-256")));
+        all.push(format!("-oHostKeyAlias={alias}"));
+        all.push(format!("-oKnownHostsCommand=/bin/echo {alias} {kind} {key}"));
+        if let Some(file) = &self.key_file {
+            all.extend(["-oIdentitiesOnly=yes".to_owned(), format!("-i{file}")]);
+        }
+        all.extend([format!("-p{}", login.port()), login.address.clone()]);
+        all
+    }
+
+    pub(crate) async fn open(&self, host: &DeclaredHost) -> Result<Session, HostFailure> {
+        let (mut command, login) = (Command::new("ssh"), host.login());
+        let _turn = self.jump_logins.acquire_many(host.jump.is_some().into()).await;
+        if let Some(jump) = &host.jump {
+            // ProxyJump would not pass the options on.
+            command.arg(format!(
+                "-oProxyCommand=ssh -W '[%h]:%p' {}",
+                quoted(&self.arguments(jump, JUMP_ALIAS))
+            ));
+        }
+        let mut child = command
+            .args(self.arguments(&login, "infrakit-host"))
+            .arg(if login.user() == "root" { "bash --norc" } else { "sudo -n bash --norc" })
+            // ssh runs the ProxyCommand with this shell, and that of a service's user is nologin.
+            .env("SHELL", "/bin/sh")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .map_err(|it| HostFailure::Client(it.to_string()))?;
+        let piped = "all three streams are piped";
+        let mut session = Session {
+            input: child.stdin.take().expect(piped),
+            output: BufReader::new(child.stdout.take().expect(piped)),
+            errors: tokio::spawn(read_errors(child.stderr.take().expect(piped))),
+            child,
+        };
+        session.send(&format!("{FUNCTIONS}\n:"), LOGIN_TIMEOUT).await?;
+        Ok(session)
+    }
+}
+
+pub(crate) struct Session {
+    child: Child,
+    input: ChildStdin,
+    output: BufReader<ChildStdout>,
+    errors: JoinHandle<String>,
+}
+
+pub(crate) struct ShellReply {
+    pub(crate) is_success: bool,
+    pub(crate) text: String,
+}
+
+impl Session {
+    /// Calls a function with arguments. After an error, the function may have run, and the session must be dropped.
+    pub(crate) async fn call(&mut self, words: &[&str]) -> Result<ShellReply, HostFailure> {
+        // With the parentheses, a request that is cut off is a syntax error.
+        self.send(&format!("(set -e; {}) </dev/null 2>&1", quoted(words)), REQUEST_TIMEOUT).await
+    }
+
+    async fn send(&mut self, script: &str, limit: Duration) -> Result<ShellReply, HostFailure> {
+        let error = match timeout(limit, self.exchange(script)).await {
+            Ok(Ok(reply)) => return Ok(reply),
+            Ok(Err(error)) => error,
+            Err(_) => return Err(HostFailure::TimedOut),
+        };
+        let exit = async { (self.child.wait().await, (&mut self.errors).await) };
+        Err(match timeout(EXIT_TIMEOUT, exit).await {
+            Ok((Ok(status), Ok(stderr))) => HostFailure::of_exit(status.code(), &stderr),
+            _ => HostFailure::Disconnected(error.to_string()),
+        })
+    }
+
+    async fn exchange(&mut self, script: &str) -> io::Result<ShellReply> {
+        self.input.write_all(format!("{script}; printf '\\n{END}%s\\n' $?\n").as_bytes()).await?;
+        let (mut output, mut bytes) = ((&mut self.output).take(MAX_REPLY), Vec::new());
+        loop {
+            let start = bytes.len();
+            if output.read_until(b'\n', &mut bytes).await? == 0 {
+                return Err(io::Error::other("the reply is incomplete or too long"));
+            }
+            if let Some(status) = bytes[start..].strip_prefix(END.as_bytes()) {
+                let text = String::from_utf8_lossy(&bytes[..start]).trim().to_owned();
+                return Ok(ShellReply { is_success: status == b"0\n", text });
+            }
+        }
+    }
+}
+
+async fn read_errors(stderr: ChildStderr) -> String {
+    let mut bytes = Vec::new();
+    // What was read before an error is still useful.
+    let _ = stderr.take(MAX_REPLY).read_to_end(&mut bytes).await;
+    kit::process::tail(&bytes, MAX_STDERR)
+}
+
+fn quoted(words: &[impl AsRef<str>]) -> String {
+    let words: Vec<_> = words.iter().map(|it| format!("'{}'", it.as_ref().replace('\'', r"'\''"))).collect();
+    words.join(" ")
+}
