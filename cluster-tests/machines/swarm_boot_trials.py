@@ -9,7 +9,22 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from clusters import ADDRESSES, BOOTSTRAP, LAB, STATE, Swarm, docker, infrakit, kill_leader, machines, on, query, remove_all_machines, tags, why
+from clusters import (
+    ADDRESSES,
+    BOOTSTRAP,
+    LAB,
+    STATE,
+    Swarm,
+    docker,
+    infrakit,
+    kill_leader,
+    machines,
+    on,
+    query,
+    remove_all_machines,
+    tags,
+    why,
+)
 from support import check, repeating, replaced, run, say, until
 
 BOOT = "upper/var/lib/infrakit-boot"
@@ -98,11 +113,20 @@ def reinstall(cluster: StockSwarm) -> str:
 
 
 def outside(cluster: StockSwarm) -> str:
+    """The temporary manager leaves before the first machine has reported the end of its boot."""
     remove_all_machines()
     environment = (STATE.parent / "root/etc/environment").read_text().split()
     with tempfile.TemporaryDirectory() as home:
         Path(home, "key").write_text(CREDENTIAL)
-        program = ["env", "-i", "PATH=/usr/bin:/bin", f"HOME={home}", f"INFRAKIT_RUNTIME_DIR={home}", *environment, str(STATE / "www/infrakit")]
+        program = [
+            "env",
+            "-i",
+            "PATH=/usr/bin:/bin",
+            f"HOME={home}",
+            f"INFRAKIT_RUNTIME_DIR={home}",
+            *environment,
+            str(STATE / "www/infrakit"),
+        ]
         options = ["--outside", "--advertise=10.0.0.1:7701", f"--state-dir={home}/state", f"--secret=cloud={home}/key"]
         say(run(*program, "bootstrap", "-", *options, f"--set=swarm.host=unix://{home}/none", text=cluster.spec, timeout=900))
     cluster.connect()
@@ -114,9 +138,16 @@ def secrecy(_: StockSwarm) -> str:
     for address, instance in machines().items():
         user_data = (STATE / instance / "upper/var/lib/cloud/seed/nocloud/user-data").read_text()
         sizes.append(len(user_data))
-        texts += [user_data, str(tags(instance)), boot_log(instance), on(address, "sh", "-c", "journalctl -o cat; cat /var/log/cloud-init*")]
+        texts += [
+            user_data,
+            str(tags(instance)),
+            boot_log(instance),
+            on(address, "sh", "-c", "journalctl -o cat; cat /var/log/cloud-init*"),
+        ]
         files = on(address, "sh", "-c", "grep -rls dummy-credential /etc /var/lib/infrakit-boot* | xargs -r stat -c %a:%n").split()
-        check(sorted(files) == (["600:/etc/infrakit/plugins.env", "640:/etc/infrakit/files/key"] if address in managers else []), str(files))
+        check(
+            sorted(files) == (["600:/etc/infrakit/plugins.env", "640:/etc/infrakit/files/key"] if address in managers else []), str(files)
+        )
     for address in managers:
         environment = on(address, "sh", "-c", "cat /proc/$(systemctl show -p MainPID --value infrakit-plugins)/environ")
         check(f"AWS_SECRET_ACCESS_KEY={CREDENTIAL}" in environment.split("\0"), "the plugins lack the credential")
@@ -202,7 +233,9 @@ def at_each_step(cluster: StockSwarm, fault: Callable[[str, str], object]) -> st
     duration = cluster.until_replaced(old)
     OUTAGE.unlink()
     check(machines().get(address) == new, "the machine was replaced")
-    return f"the same machine joined once, {duration} after the fifth fault; its steps: {', '.join(re.findall('step `(.*)`', boot_log(new)))}"
+    return (
+        f"the same machine joined once, {duration} after the fifth fault; its steps: {', '.join(re.findall('step `(.*)`', boot_log(new)))}"
+    )
 
 
 def power_cuts(cluster: StockSwarm) -> str:

@@ -37,11 +37,11 @@ pub(crate) async fn run(args: BootArgs) -> Result<u8, Failure> {
     }
     if args.seed {
         let failed = steps::run_all(&read_data(&directory)?, &directory, &watch::Sender::default()).await?;
-        let mut output = log::Tail::default();
-        if failed.is_some() && output.update(&directory.log()).is_ok() {
-            crate::output::raw(output.text().as_bytes())?;
-        }
-        return conclude(failed, &directory).await;
+        let Err(failure) = conclude(failed, &directory).await else { return Ok(0) };
+        // `infrakit bootstrap` shows the last of these lines, with a remedy of its own.
+        crate::output::raw(&std::fs::read(directory.log()).unwrap_or_default())?;
+        return crate::output::line(format!("infrakit: {} {}", failure.what, failure.cause).trim_end())
+            .map(|()| 1);
     }
     let mut link = Link::open(&directory)?;
     if !directory.has(FAILED) {

@@ -12,6 +12,8 @@ pub(super) const DATA: &str = "data";
 pub(super) const SCRIPT: &str = "step-script";
 /// The managers' addresses, separated by spaces.
 pub(super) const MANAGERS: &str = "managers";
+/// The address of this machine's own manager, once manager.sh has installed that.
+pub(super) const OWN_MANAGER: &str = "step-own-manager";
 /// Has the name of the step that failed.
 pub(super) const FAILED: &str = "failed";
 pub(super) const FINISHED: &str = "finished";

@@ -6,7 +6,7 @@ use api::{Addresses, Client, Code, JoinToken, proto as pb, tls};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::directory::{Directory, MANAGERS};
+use super::directory::{Directory, MANAGERS, OWN_MANAGER};
 use super::log::Tail;
 use crate::report::Failure;
 
@@ -74,6 +74,13 @@ impl<'a> Link<'a> {
     }
 
     async fn report(&mut self, mut report: pb::BootReport) -> Result<(), api::Error> {
+        // The temporary manager of `bootstrap --outside` leaves as soon as this machine's has joined, even between two reports.
+        if let Ok(own) = self.directory.read(OWN_MANAGER)
+            && !self.managers.split(' ').any(|it| it == own)
+            && let Ok(client) = connect(&format!("{} {own}", self.managers), &self.credential.token)
+        {
+            self.client = client;
+        }
         // The log does not exist before the first step.
         let _ = self.output.update(&self.directory.log());
         report.output.insert_str(0, &self.output.text());

@@ -47,7 +47,7 @@ plugins_listen() { for it in $plugins; do [ -S "/run/infrakit/plugins/$it" ] || 
 
 set -f
 managers=$(cat managers)
-[ "$token" = bootstrap ] || for architecture in $other_architectures; do
+[ "$token" = bootstrap ] || [ -e step-own-manager ] || for architecture in $other_architectures; do
   copy_program "$architecture" || { echo "cannot copy the program for $architecture from the managers" >&2; exit 1; }
 done
 
@@ -80,6 +80,8 @@ join: ['$(echo "$managers" | sed "s/ /', '/g")']
 token-file: /etc/infrakit/token
 $([ "$token" != bootstrap ] || cat seed.yaml)
 "
+sync
+echo "$host:7701" >step-own-manager
 systemctl daemon-reload
 systemctl stop infrakit infrakit-plugins
 for it in $plugins; do rm -f "/run/infrakit/plugins/$it"; done
