@@ -48,9 +48,7 @@ grep -qF " $node" /etc/hosts || echo "127.0.1.1 $node" >>/etc/hosts || :
 if has_systemd; then systemctl enable kubelet.service; fi
 
 # The Node registers with the label `running`. The kubelet's flags keep the result, in case the Node has to register again.
-# The boot service gives every step the user's proxy, which need not reach the API.
-cat >"${INFRAKIT_BOOT_DIR:-/var/lib/infrakit-boot}/report-kubernetes" <<END
-${INFRAKIT_BOOT_DIR:+export NO_PROXY=*}
+cat >/var/lib/infrakit-boot/report-kubernetes <<END
 sed -i "s|infrakit.io/boot=[a-z]*|infrakit.io/boot=\$1|" /var/lib/kubelet/kubeadm-flags.env
 $(command -v kubectl) --kubeconfig /etc/kubernetes/kubelet.conf --cache-dir $state --request-timeout 9s label --overwrite node $node infrakit.io/boot=\$1
 END

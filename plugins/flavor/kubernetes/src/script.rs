@@ -12,6 +12,10 @@ use crate::properties::{PROXY_PORT, Properties};
 const BODY: &str = include_str!("boot.sh");
 const INIT: &str = include_str!("init.sh");
 const JOIN: &str = include_str!("join.sh");
+/// Where [`BODY`] begins to write the script that reports the end of the boot.
+const REPORT: &str = "/var/lib/infrakit-boot/report-kubernetes <<END\n";
+/// The boot service runs that script with the user's proxy, which need not reach the API. User data has no room for both forms.
+const BOOT_SERVICE_REPORT: &str = "\"$INFRAKIT_BOOT_DIR/report-kubernetes\" <<END\nexport NO_PROXY=*\n";
 /// The ConfigMap in `kube-system` that the first machine creates last. It proves that `kubeadm init` has completed.
 pub(crate) const ESTABLISHED_MARKER: &str = "infrakit-established";
 
@@ -86,6 +90,7 @@ impl Script<'_> {
         // The script's `--skip-phases` overrides the list in the configuration.
         let skipped = settings.get("skipPhases").and_then(Value::as_array);
         let skipped: Vec<&str> = skipped.into_iter().flatten().filter_map(Value::as_str).collect();
+        let report = if fields.boot_service.is_some() { BOOT_SERVICE_REPORT } else { REPORT };
         format!(
             "#!/bin/sh\n(\nnode={} version={} command={command} skipped={}\nproxy={}\nwrite_files() {{\n{}}}\nfinish() {{\n:\n{finish}}}\n{})\n[ $? = 0 ] || exit 1\n",
             shell_quote(self.node),
@@ -93,7 +98,7 @@ impl Script<'_> {
             shell_quote(&skipped.join(",")),
             shell_quote(&self.proxy.unwrap_or_default()),
             self.files.iter().map(write).collect::<String>(),
-            kit::boot::minify(&[functions, BODY].concat()),
+            kit::boot::minify(&[functions, BODY].concat().replace(REPORT, report)),
         )
     }
 }

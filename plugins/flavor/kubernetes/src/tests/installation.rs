@@ -88,6 +88,7 @@ async fn only_boot_service_adds_steps_and_only_the_last_has_keys() {
     for (changes, names) in [(json!({}), ""), (json!({"BootService": {}}), named)] {
         let init =
             Managers::new().prepare(Role::ControlPlane, ADDRESSES[0], "a", changes).await.unwrap().init;
+        assert_eq!(init.contains("export NO_PROXY=*"), !names.is_empty());
         let steps = steps_of(&init).unwrap();
         assert_eq!(
             Vec::from_iter(steps.iter().map(|it| step_name(it).unwrap_or_default())).join(", "),
