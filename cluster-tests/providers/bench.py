@@ -27,7 +27,12 @@ def running(kind, options, hardware):
     with tempfile.TemporaryDirectory(prefix="cloud-") as directory, kind(Path(directory), 48) as front, Cluster(size=1) as cluster:
         front.size = hardware
         with Plugin(front, cluster.dir / "plugins", options) as plugin:
-            yield front, cluster, plugin
+            try:
+                yield front, cluster, plugin
+            except AssertionError as error:
+                machines = [(it.name, it.state) for it in front.cloud.own()]
+                error.add_note(f"machines: {machines}\nleftovers: {front.leftovers()}\n{cluster.attempt('why', 'web').stdout}")
+                raise
         assert not front.defects, front.defects[0]
         assert not cluster.panics()
 

@@ -2,7 +2,7 @@
 
 import pytest
 from bench import spec
-from fronts import Azure, Maas
+from fronts import Azure, Maas, OneView
 from lab import Cluster, until
 from plugin import Plugin
 from test_driver import at, refuse
@@ -44,3 +44,16 @@ def test_a_blocked_step_is_shown_and_resumed_by_a_new_process(front):
         is_blocked.clear()
         cluster.apply(spec(front, 1), "--timeout", "60s")
         assert (len(front.cloud.created), [it.state for it in front.cloud.own()]) == (1, ["running"])
+
+
+@at(OneView)
+def test_the_creation_that_survives_a_scale_in_is_resumed(front):
+    front.cloud.faults.boot = 3600
+    with Cluster(size=1) as cluster, Plugin(front, cluster.dir / "plugins") as plugin:
+        cluster.apply(spec(front, 2), wait=False)
+        until("both are ordered", lambda: len(front.cloud.own()) == 2)
+        cluster.run("group", "scale", "web", 1)
+        until("the surplus is recorded", lambda: "InstanceProvisioned" in cluster.run("events"))
+        plugin.restart()
+        front.cloud.faults.boot = 0.2
+        until("the other machine runs", lambda: [it.state for it in front.cloud.own()] == ["running"], timeout=120)

@@ -443,12 +443,13 @@ impl GroupState {
         self.roster.present()
     }
 
-    /// Whether a new instance in this slot would stay.
+    /// Whether a new instance in this slot would stay. Only ready members displace a low slot: the others may have been recorded
+    /// unfinished, in order to be destroyed.
     pub fn keeps_slot(&self, slot: &Slot) -> bool {
         let is_surplus = match slot {
             Slot::Ordinal(number) => {
                 self.present() > self.desired()
-                    && (*number as usize >= self.desired() || self.running() >= self.desired())
+                    && (*number as usize >= self.desired() || self.roster.ready() >= self.desired())
             }
             Slot::Logical(_) => !self.wants(slot),
         };

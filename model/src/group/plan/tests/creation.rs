@@ -80,5 +80,10 @@ fn a_creation_in_a_low_slot_is_not_awaited_when_the_other_members_suffice() {
     story.perform(intents[1].id);
     assert!(story.group().awaits_creation(&intents[0]));
     story.resize(1);
+    assert!(story.group().awaits_creation(&intents[0]), "the other member may be unfinished");
+    let slot = Slot::Ordinal(1);
+    let instance = story.held_by(&slot).expect("it was created").instance.clone();
+    let report = Report::new(ObjectKey::group(&web()), story.group().revision, story.report().term);
+    story.apply(Change::Report(report.with_facts([Fact::Ready { slot, instance }])));
     assert!(!story.group().awaits_creation(&intents[0]));
 }
