@@ -89,7 +89,7 @@ async fn conclude(failed: Option<String>, directory: &Directory) -> Result<u8, F
     let Some(step) = failed else {
         directory.write(FINISHED, "")?;
         directory.remove_secrets();
-        println!("infrakit: the boot has finished");
+        crate::output::line_of_work("infrakit: the boot has finished");
         return Ok(0);
     };
     steps::notify_flavors_of_failure(directory).await;

@@ -389,7 +389,10 @@ mod tests {
         all.extend(["/".to_owned(), format!("/infrakit.Mux/at{}", own[0]), similar]);
         let admin = Principal::new("user:root".into(), Role::Admin);
         for path in &all {
-            let may = own.contains(path) || path.ends_with("/Login") || path.ends_with("Sessions/Open");
+            let may = own.contains(path)
+                || ["/Login", "Sessions/Open", "Boots/Fetch", "Boots/Report"]
+                    .iter()
+                    .any(|it| path.ends_with(it));
             assert_eq!(admit(&resizer, path, not_forwarded()).is_ok(), may, "{path}");
             assert_eq!(
                 admit(&resizer, path, forwarded_for(&admin)).is_ok(),

@@ -47,7 +47,9 @@ impl<'a> Link<'a> {
             match self.client.call(async |it| it.boots().fetch(self.credential.clone()).await).await {
                 Ok(data) => return Ok(data.document),
                 Err(error) if is_refusal(&error) => return Err(error.into()),
-                Err(error) => println!("infrakit: cannot fetch the boot steps yet: {error}"),
+                Err(error) => crate::output::line_of_work(&format!(
+                    "infrakit: cannot fetch the boot steps yet: {error}"
+                )),
             }
             sleep(RETRY_INTERVAL).await;
         }
@@ -68,7 +70,7 @@ impl<'a> Link<'a> {
     /// The managers forget the token when the member is ready, so a repeated report may be refused.
     pub(super) async fn report_end(&mut self, end: pb::BootReport) {
         while let Some(error) = self.report(end.clone()).await.err().filter(|it| !is_refusal(it)) {
-            println!("infrakit: cannot report the end of the boot yet: {error}");
+            crate::output::line_of_work(&format!("infrakit: cannot report the end of the boot yet: {error}"));
             sleep(RETRY_INTERVAL).await;
         }
     }

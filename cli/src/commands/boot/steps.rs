@@ -79,7 +79,7 @@ async fn run_step(
         OpenOptions::new().create(true).append(true).mode(0o600).open(&path).map_err(cannot_use(&path))?;
     // The console gets only these lines. Its readers need no role in the cluster, and nothing redacts it.
     let note = |text: String| {
-        println!("infrakit: {text}");
+        crate::output::line_of_work(&format!("infrakit: {text}"));
         writeln!(&log, "\ninfrakit: {text}").map_err(cannot_use(&path))
     };
     if boots > MAX_BOOTS {

@@ -3,6 +3,9 @@
 mod check;
 mod install;
 mod kubeadm_settings;
+mod problems;
+
+pub(crate) use problems::problem;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -195,14 +198,6 @@ pub(crate) struct Properties {
     pub(crate) taints: Option<Vec<Value>>,
     pub(crate) capacity: Amounts,
     pub(crate) node_deadline: Duration,
-}
-
-pub(crate) fn problem(
-    path: impl Into<String>,
-    what: impl Into<String>,
-    remedy: impl Into<String>,
-) -> Problem {
-    Problem { place: None, path: path.into(), what: what.into(), remedy: remedy.into() }
 }
 
 /// An error with all these problems, if there are any.

@@ -18,6 +18,7 @@ use crate::{address_pool, link};
 /// The settings for a group of Docker Swarm managers (`swarm/manager`) or workers (`swarm/worker`).
 #[derive(Debug, Clone, Default, Deserialize, Serialize, JsonSchema)]
 #[serde(default)]
+#[schemars(extend("if" = {"required": ["BootService"]}, "else" = {"required": ["SwarmJoinIP"]}))]
 pub(crate) struct Written {
     /// Resources, such as volumes, for the instance plugin to attach. Each key selects the member that gets
     /// the resources: an ID from `Allocation.LogicalIDs`, or `*` for all members.

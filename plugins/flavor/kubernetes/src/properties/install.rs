@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use spi::boot::{Architecture, BootService};
 
-use super::problem;
+use super::problems::problem;
 use crate::version::Version;
 
 const DEFAULT_MIRROR: &str = "https://dl.k8s.io/release";
