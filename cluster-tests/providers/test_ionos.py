@@ -99,3 +99,36 @@ def test_a_new_process_lists_the_rest_of_a_failed_creation_as_failed_and_removes
     plugin.wait_for(instance, "Failed")
     assert plugin.create()["Status"] == "Failed"
     until("nothing is left", lambda: not front.cloud.own() and not front.leftovers())
+
+
+def fail_unwatched(front, plugin, fate):
+    """The managers do not resume the creation of a member that has become surplus. They destroy it."""
+    vars(front.cloud.faults).update(late=(fate,), boot=3600)
+    instance = plugin.begin()["ID"]
+    plugin.wait_for(instance, "Starting")
+    plugin.kill()
+    front.attach_foreign_disk(front.cloud.own()[0])
+    front.cloud.faults.boot = 0
+    front.cloud.own()
+    plugin.start()
+    return instance
+
+
+def test_an_unwatched_failure_is_listed_while_its_volume_exists(front, plugin):
+    instance = fail_unwatched(front, plugin, "gone")
+    assert plugin.wait_for(instance, "Failed")["Tags"] == plugin.spec()["Tags"]
+
+
+@pytest.mark.parametrize("fate", Ionos.LATE_FAILURES)
+def test_destroying_an_unwatched_failure_removes_its_volume(front, plugin, fate):
+    plugin.destroy(fail_unwatched(front, plugin, fate))
+    assert (front.cloud.own(), front.leftovers(), front.cloud.lost_disks, plugin.instances()) == ([], [], [], {})
+
+
+@pytest.mark.parametrize("fate", ["error", "gone"])
+@pytest.mark.parametrize("change", [{"name": "infrakit @g=db @i=another-member"}, {"server": 99}])
+def test_the_volume_of_an_unwatched_failure_is_kept_once_someone_uses_it(front, plugin, fate, change):
+    instance = fail_unwatched(front, plugin, fate)
+    front.volumes[instance] |= change
+    plugin.destroy(instance)
+    assert (front.cloud.own(), front.leftovers()) == ([], [instance])

@@ -202,7 +202,8 @@ class Ionos(Front):
     def volume(self, _, key):
         if key not in self.volumes:
             raise Refusal("missing", "Resource does not exist")
-        return {"id": key, "properties": {"name": self.volumes[key]["name"]}}
+        server = self.volumes[key]["server"]
+        return {"id": key, "properties": {"name": self.volumes[key]["name"], "bootServer": server and str(server)}}
 
     @route("PATCH", CENTER + "/volumes/([^/]+)")
     def rename_volume(self, request, key):

@@ -30,7 +30,7 @@ pub const KIND: Kind = Kind {
 };
 
 /// The rate limit depends on the contract.
-const PROFILE: Profile = Profile::new(PluginClass::C, 30, 5.0, 11);
+const PROFILE: Profile = Profile::new(PluginClass::C, 30, 5.0, 12);
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     let settings = Settings::new(setup, OPTIONS);

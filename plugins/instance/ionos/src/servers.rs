@@ -1,6 +1,7 @@
 //! The calls of the IONOS Cloud API. Every change waits in a queue of the data center.
 
 mod deletion;
+mod remains;
 
 use std::time::Duration;
 
@@ -39,6 +40,8 @@ pub(crate) struct Servers {
     settings: Settings,
     /// Where the status of the latest step of each server's deletion is.
     deletion_steps: Memo<String>,
+    /// The volumes of failed creations that need no deletion.
+    cleared: Memo<()>,
 }
 
 /// The names of the boot volume, with the tags that identify the member, and of the network interface, with the others.
@@ -110,6 +113,10 @@ fn status_path(reply: &Reply) -> Option<String> {
     reply.header("location").split_once("/requests/").map(|it| format!("/requests/{}", it.1))
 }
 
+fn status_of(request: &Value) -> &Value {
+    &request["metadata"]["requestStatus"]["metadata"]
+}
+
 /// The ID of the server or volume in the status of a creation.
 fn target(status: &Value, kind: &str) -> Option<String> {
     items(&status["targets"])
@@ -153,7 +160,12 @@ fn machine(server: Value) -> Machine {
 
 impl Servers {
     pub(crate) fn new(api: Api, settings: Settings) -> Self {
-        Self { api, settings, deletion_steps: Memo::new(Duration::from_secs(3600)) }
+        Self {
+            api,
+            settings,
+            deletion_steps: Memo::new(Duration::from_secs(3600)),
+            cleared: Memo::new(Duration::from_secs(24 * 3600)),
+        }
     }
 
     async fn read(&self, path: &str) -> Result<Option<Value>, Error> {
@@ -166,6 +178,14 @@ impl Servers {
 
     fn of_server(&self, id: &str, rest: &str) -> Result<String, Error> {
         self.path(&format!("servers/{}{rest}", segment(id)))
+    }
+
+    async fn server(&self, id: &str) -> Result<Option<Machine>, Error> {
+        Ok(self
+            .api
+            .item(Request::get(self.of_server(id, "")?).query("depth", DEPTH), "", "id")
+            .await?
+            .map(machine))
     }
 
     /// The filter also matches a part of a name.
@@ -181,20 +201,30 @@ impl Servers {
             .find(|it| it.phase != Phase::Deleting))
     }
 
-    /// The statuses of the requests that create a server with this name.
-    async fn creations(&self, name: &str, status: &str) -> Result<Vec<Value>, Error> {
+    /// The requests that create a server, and have this text in their body.
+    async fn creation_requests(&self, part: &str, status: &str) -> Result<Vec<Value>, Error> {
         let request = Request::get("/requests")
             .query("depth", 2)
             .query("filter.method", "POST")
             .query("filter.status", status)
-            .query("filter.body", name);
-        let (path, quoted) = (self.path("servers")?, json!(name).to_string());
+            .query("filter.body", part);
+        let path = self.path("servers")?;
         // The filter also matches other requests, such as one that attaches a volume with a similar name.
         Ok(array(&self.api.json(request).await?, "/items")?
-            .iter()
+            .into_iter()
             .filter(|it| text(&it["properties"]["url"]).ends_with(&path))
+            .collect())
+    }
+
+    /// The statuses of the requests that create a server with this name.
+    async fn creations(&self, name: &str, status: &str) -> Result<Vec<Value>, Error> {
+        let quoted = json!(name).to_string();
+        Ok(self
+            .creation_requests(name, status)
+            .await?
+            .iter()
             .filter(|it| text(&it["properties"]["body"]).contains(&quoted))
-            .map(|it| it["metadata"]["requestStatus"]["metadata"].clone())
+            .map(|it| status_of(it).clone())
             .collect())
     }
 
@@ -220,7 +250,7 @@ impl Servers {
         }
         for status in self.creations(&name, "FAILED").await? {
             let Some(id) = target(&status, "server") else { continue };
-            if self.get(&id).await?.is_some() || self.created_volume(order, &status).await?.is_some() {
+            if self.server(&id).await?.is_some() || self.created_volume(order, &status).await?.is_some() {
                 return Ok(Some(id));
             }
         }
@@ -311,20 +341,16 @@ impl Provider for Servers {
             .query("depth", DEPTH)
             .query("orderBy", "createdDate")
             .query("limit", SERVERS.size);
-        Ok(SERVERS
-            .read(&self.api, |page| first.clone().query("offset", page * SERVERS.size))
-            .await?
-            .into_iter()
-            .map(machine)
-            .collect())
+        let servers =
+            SERVERS.read(&self.api, |page| first.clone().query("offset", page * SERVERS.size)).await?;
+        self.with_remains(servers.into_iter().map(machine).collect()).await
     }
 
     async fn get(&self, id: &str) -> Result<Option<Machine>, Error> {
-        Ok(self
-            .api
-            .item(Request::get(self.of_server(id, "")?).query("depth", DEPTH), "", "id")
-            .await?
-            .map(machine))
+        match self.server(id).await? {
+            None => Ok(self.remains_of(id).await?.map(|(_, machine)| machine)),
+            found => Ok(found),
+        }
     }
 
     async fn label(&self, machine: &Machine, added: &Tags) -> Result<(), Error> {

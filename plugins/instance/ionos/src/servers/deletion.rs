@@ -5,7 +5,7 @@
 //! stays listed until the last step.
 
 use cloud::json::{items, text};
-use cloud::{Machine, Order, Progress, Provider, Request, segment, unless_missing};
+use cloud::{Machine, Order, Progress, Request, segment, unless_missing};
 use model::tags;
 use serde_json::{Value, json};
 use spi::Error;
@@ -33,7 +33,7 @@ fn own_volume(server: &Value) -> Result<Option<&Value>, Error> {
 }
 
 impl Servers {
-    fn of_volume(&self, id: &str) -> Result<String, Error> {
+    pub(super) fn of_volume(&self, id: &str) -> Result<String, Error> {
         self.path(&format!("volumes/{}", segment(id)))
     }
 
@@ -62,7 +62,12 @@ impl Servers {
             volume if is_busy(server) || volume.is_some_and(is_busy) => return Ok(Progress::Pending),
             Some(volume) if is_marked(server) => Request::delete(self.of_volume(&text(&volume["id"]))?),
             Some(volume) => Request::patch(path).json(&json!({"name": volume["properties"]["name"]})),
-            None => Request::delete(path),
+            None if is_marked(server) => Request::delete(path),
+            None => match self.remains_of(&machine.id).await? {
+                Some((volume, _)) if is_busy(&volume) => return Ok(Progress::Pending),
+                Some((volume, _)) => Request::delete(self.of_volume(&text(&volume["id"]))?),
+                None => Request::delete(path),
+            },
         };
         self.enqueue(&machine.id, request).await
     }
@@ -79,7 +84,7 @@ impl Servers {
     pub(super) async fn end_failed_creation(&self, order: &Order, status: &Value) -> Result<Progress, Error> {
         let failed = Progress::Failed(DIALECT.failure("the creation", "", &text(&status["message"])));
         let Some(id) = target(status, "server") else { return Ok(failed) };
-        let (part, path) = match (self.get(&id).await?, self.created_volume(order, status).await?) {
+        let (part, path) = match (self.server(&id).await?, self.created_volume(order, status).await?) {
             (Some(server), _) if server.has_token(&order.token) => return Ok(failed),
             (None, None) => return Ok(failed),
             (Some(server), None) => (server.raw, self.of_server(&id, "")?),
