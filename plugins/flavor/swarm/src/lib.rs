@@ -13,8 +13,8 @@
 //! `Capacity` and `GPUs` are additions: see `hardware.rs`.
 //!
 //! The managers are a group with `LogicalIDs`, which are their addresses, or with a `Size` and `BootService`.
-//! An instance is told from others by its link, a
-//! value that is a tag of the instance and a label of its engine; host names prove nothing.
+//! An instance is matched to its node by a *link*: a value that is both a tag of the instance and a label of its engine.
+//! Host names need not be unique, so they are not used.
 //!
 //! Join tokens are fetched when an instance is prepared, and are in its script alone.
 

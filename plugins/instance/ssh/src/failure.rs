@@ -1,4 +1,4 @@
-//! Why a host cannot be used. `ssh` has one exit code for all its errors, so they are told apart by its messages.
+//! Why a host cannot be used. `ssh` has one exit code for all its errors, so its messages are parsed to find the cause.
 
 /// The name under which a jump host's key is pinned. `ssh` prints it when that key has changed.
 pub(crate) const JUMP_ALIAS: &str = "infrakit-jump";
