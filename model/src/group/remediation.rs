@@ -87,6 +87,9 @@ pub enum Asked {
     Activate,
     /// Its provider is about to take it away. It goes now, even if the group cannot spare it.
     Interrupted,
+    /// The group stopped waiting for its creation, which may therefore never end. It goes now, unless it becomes ready first. Since
+    /// feature level 4.
+    Abandoned,
 }
 
 impl Asked {
@@ -97,7 +100,7 @@ impl Asked {
 
     /// Whether the member goes at once.
     pub fn ends(self) -> bool {
-        matches!(self, Asked::Destroy | Asked::Shrink | Asked::Interrupted)
+        matches!(self, Asked::Destroy | Asked::Shrink | Asked::Interrupted | Asked::Abandoned)
     }
 }
 

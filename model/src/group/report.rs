@@ -29,6 +29,8 @@ pub struct Report {
 pub enum Fact {
     /// The outcome of an attempt.
     Outcome(IntentId, Outcome),
+    /// The instance was recorded before its creation had ended, because the group no longer wanted it.
+    Abandoned { instance: InstanceRef },
     /// It was destroyed without its drain, for this reason.
     NotDrained { instance: InstanceRef, message: String },
     /// Its plugin lists it as failed; the message has the last output of an Init that ended badly.
@@ -190,6 +192,7 @@ impl Report {
     pub fn level(&self) -> u32 {
         let fact = |fact: &Fact| match fact {
             Fact::DrainingForRestart { .. }
+            | Fact::Abandoned { .. }
             | Fact::Rollout { finding: Finding::CreationsFailed { .. }, .. } => 4,
             Fact::StopFirst(_)
             | Fact::Unreachable(_)

@@ -16,6 +16,7 @@ use crate::event::{Kind, Sentence};
 use crate::failpoints::{Protection, is_left_out};
 use crate::group::bounds::Bounds;
 use crate::group::intent::{Intent, Outcome, Reason, Task};
+use crate::group::remediation::Asked;
 use crate::group::report::{Adoption, Fact, Report};
 use crate::group::took::Took;
 use crate::ids::{GroupId, InstanceId, InstanceRef, IntentId, Revision, Slot};
@@ -118,6 +119,11 @@ impl GroupState {
     ) {
         match fact {
             Fact::Outcome(intent, outcome) => self.close(context, id, *intent, outcome, held),
+            Fact::Abandoned { instance } => {
+                if self.occupied(instance).is_some_and(|it| it.recorded == context.log.index) {
+                    self.care.update(instance, |it| it.asked = Some(Asked::Abandoned));
+                }
+            }
             Fact::NotDrained { instance, message } => {
                 let what = format!("destroying {instance} without draining it: {message}");
                 let what = Sentence::about(what, None, Some(&instance.id));
@@ -363,6 +369,9 @@ impl GroupState {
         let has_work = |it: &Occupied| self.care.mark(&it.instance).drained.is_none();
         if let Some(healthy) = self.in_slot(slot, healthy).filter(|it| !it.is_ready() && has_work(it)) {
             self.roster.update_instance(&healthy.instance, |it| it.health = Verdict::Ready);
+            if self.care.mark(&healthy.instance).asked == Some(Asked::Abandoned) {
+                self.care.update(&healthy.instance, |it| it.asked = None);
+            }
             if context.level >= 2 && healthy.health == Verdict::Booting {
                 Took::learn(&mut self.took.booting, context.at.since(healthy.since));
             }

@@ -70,6 +70,7 @@ pub(super) fn mark(of: &InstanceRef, it: &Mark) -> pb::Mark {
             Some(Asked::Drain) => pb::mark::Asked::Drain,
             Some(Asked::Activate) => pb::mark::Asked::Activate,
             Some(Asked::Interrupted) => pb::mark::Asked::Interrupted,
+            Some(Asked::Abandoned) => pb::mark::Asked::Abandoned,
         }
         .into(),
         restarted: it.restarted.map(|at| at.0),
@@ -90,6 +91,7 @@ pub(super) fn from_mark(it: pb::Mark) -> Result<(InstanceRef, Mark), Corrupt> {
         pb::mark::Asked::Drain => Some(Asked::Drain),
         pb::mark::Asked::Activate => Some(Asked::Activate),
         pb::mark::Asked::Interrupted => Some(Asked::Interrupted),
+        pb::mark::Asked::Abandoned => Some(Asked::Abandoned),
     };
     let instance = InstanceRef { id: it.instance.into(), plugin: it.plugin.into() };
     let mark = Mark {

@@ -138,6 +138,10 @@ fn fact(fact: &Fact) -> pb::Fact {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
             }),
+            Fact::Abandoned { instance } => Wire::Abandoned(pb::Started {
+                instance: instance.id.to_string(),
+                plugin: instance.plugin.to_string(),
+            }),
             Fact::Drained { instance } => Wire::Drained(pb::Started {
                 instance: instance.id.to_string(),
                 plugin: instance.plugin.to_string(),
@@ -196,6 +200,9 @@ fn from_fact(read: pb::Fact) -> Result<Fact, Corrupt> {
         Wire::DrainingForRestart(it) => Fact::DrainingForRestart {
             instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() },
         },
+        Wire::Abandoned(it) => {
+            Fact::Abandoned { instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() } }
+        }
         Wire::Drained(it) => {
             Fact::Drained { instance: InstanceRef { id: it.instance.into(), plugin: it.plugin.into() } }
         }
@@ -330,6 +337,7 @@ pub(super) fn round(report: &Report) -> pb::Round {
             | Fact::Started { .. }
             | Fact::Restarted { .. }
             | Fact::DrainingForRestart { .. }
+            | Fact::Abandoned { .. }
             | Fact::Drained { .. }
             | Fact::Activated { .. }
             | Fact::Updating { .. }

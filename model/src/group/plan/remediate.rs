@@ -85,6 +85,7 @@ impl<'a> Planner<'a> {
         let is_restarting = mark.needs_activation && !member.is_ready();
         let back_at = mark.restarted.unwrap_or_default() + RESTART_GRACE;
         match mark.order()? {
+            Asked::Abandoned if member.is_ready() => None,
             // A restarted member gets work again when it is back, or after a while, because its health may depend on that work.
             Asked::Activate if is_restarting && self.now < back_at => {
                 self.wake(back_at);
@@ -95,7 +96,7 @@ impl<'a> Planner<'a> {
             Asked::Restart if self.has_refused(member) && !member.is_ready() => None,
             Asked::Restart => Some(Remedy::Restart),
             Asked::Replace => Some(Remedy::Replace),
-            Asked::Destroy | Asked::Shrink | Asked::Interrupted => Some(Remedy::Destroy),
+            Asked::Destroy | Asked::Shrink | Asked::Interrupted | Asked::Abandoned => Some(Remedy::Destroy),
             Asked::Drain => Some(Remedy::Drain),
             Asked::Activate => Some(Remedy::Activate),
         }
@@ -432,6 +433,10 @@ impl<'a> Planner<'a> {
         let incoming = self.running.iter().filter(|it| it.incoming && !going.contains(it.slot));
         for new in incoming.cloned().collect::<Vec<_>>() {
             let Some(old) = self.running_in(new.slot).find(|it| !it.incoming).cloned() else { continue };
+            if self.mark_of(&new).asked == Some(Asked::Abandoned) && !new.is_ready() {
+                self.destroy(&new, Reason::Remediation);
+                continue;
+            }
             let retry_at = self.has_crashed(&new).then(|| self.retry_after_crash_at(&new));
             if let Some(at) = retry_at.filter(|at| *at > self.now) {
                 self.wake(at);

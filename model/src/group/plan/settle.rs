@@ -119,6 +119,10 @@ impl Planner<'_> {
                 return None;
             }
             if counts || is_left_out(Protection::LateEvidence) {
+                if self.abandons_creation(intent, instance, view) {
+                    let instance = InstanceRef::new(self.plugin_of(intent.task.template()), instance);
+                    self.plan.abandoned.push(instance);
+                }
                 return Some(Outcome::Done(instance.clone()));
             }
             // One that knows the token is asked again, and its answer counts at once.
@@ -186,6 +190,16 @@ impl Planner<'_> {
             && self.group.awaits_creation(intent)
             && (has_failed || !is_overdue)
             && !is_left_out(Protection::OpenCreation)
+    }
+
+    /// Whether the instance is recorded only in order to be destroyed. It must go even if its slot is wanted again, because nothing
+    /// would resume its creation after a restart of the plugin.
+    fn abandons_creation(&self, intent: &Intent, instance: &InstanceId, view: &View) -> bool {
+        self.observed.bounds.level >= 4
+            && self.group.lifecycle == Lifecycle::Managed
+            && view.guarantees.resumes
+            && view.seen.get(instance).is_some_and(|it| it.not_running().is_some())
+            && !self.group.awaits_creation(intent)
     }
 
     /// An intent of a group that is released is not attempted again: it ends when its call can no longer take effect.

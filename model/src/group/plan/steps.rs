@@ -17,6 +17,8 @@ use crate::time::Timestamp;
 pub struct Plan {
     /// Open intents that a listing has settled.
     pub outcomes: Vec<(IntentId, Outcome)>,
+    /// The instances among `outcomes` whose creation has not ended, and will not be resumed.
+    pub abandoned: Vec<InstanceRef>,
     /// Members that no longer exist.
     pub gone: Vec<(Slot, InstanceRef)>,
     /// Members that are healthy for the first time, or again.
@@ -153,6 +155,7 @@ impl Plan {
         report.size = self.size;
         let outcomes = self.outcomes.iter().cloned().chain(outcomes);
         report.facts.extend(outcomes.map(|(intent, outcome)| Fact::Outcome(intent, outcome)));
+        report.facts.extend(self.abandoned.iter().cloned().map(|instance| Fact::Abandoned { instance }));
         // A member that failed by disappearing must still be in its slot when the failure is recorded.
         let findings = self.findings.iter().cloned();
         let (failures, findings): (Vec<_>, Vec<_>) =
@@ -214,6 +217,7 @@ impl Plan {
             Outcome::Refused { message, .. } | Outcome::Unsure { message } => message.len(),
         };
         fit(&mut self.outcomes, |(_, outcome)| said(outcome));
+        fit(&mut self.abandoned, named);
         fit(&mut self.gone, |(_, instance)| named(instance));
         self.bound_ready();
         fit(&mut self.unhealthy, |(_, instance, _)| named(instance));

@@ -52,7 +52,16 @@ pub(super) fn changes() -> Vec<Change> {
     .chain(takeovers())
     .chain([failed_creations()])
     .chain(boots())
+    .chain([abandoned_creation()])
     .collect()
+}
+
+fn abandoned_creation() -> Change {
+    let adopted = Adoption { slot: Slot::Ordinal(1), instance: "i-8".into(), template: Revision(1) };
+    let report = Report::new(ObjectKey::group(&"new".into()), Revision(1), Term(1));
+    Change::Report(
+        report.with_facts([Fact::Adopted(adopted), Fact::Abandoned { instance: of_compute("i-8") }]),
+    )
 }
 
 fn boots() -> Vec<Change> {
@@ -199,6 +208,7 @@ fn the_changes_set_the_new_fields() {
     assert!(state.objects.values().any(|it| it.imports.len() == 1 && it.renamed_groups.len() == 1));
     assert!(state.groups.values().any(|it| it.inherited.len() == 1 && it.allows_data_loss));
     assert_eq!(state.boots.iter().count(), 3);
+    assert!(state.group(&"new".into()).expect("the group").care.mark(&of_compute("i-8")).asked.is_some());
     assert_eq!((state.data_types.len(), state.tombstones[0].reserved_generations.0), (1, 101));
     assert_eq!(
         state.groups[&model::GroupId::new("web")].desired(),

@@ -87,3 +87,34 @@ fn a_creation_in_a_low_slot_is_not_awaited_when_the_other_members_suffice() {
     story.apply(Change::Report(report.with_facts([Fact::Ready { slot, instance }])));
     assert!(!story.group().awaits_creation(&intents[0]));
 }
+
+/// A scale-in has recorded the unfinished instance, and the group has grown again before it was destroyed.
+fn abandoned() -> Story {
+    let (mut story, _) = interrupted(PluginClass::A);
+    story.resize(0);
+    story.look();
+    story.apply(Change::Report(story.report()));
+    story.resize(1);
+    story.look();
+    story
+}
+
+#[test]
+fn an_abandoned_creation_is_replaced_although_its_slot_is_wanted_again() {
+    let mut story = abandoned();
+    story.steps(6);
+    assert_eq!((story.made, story.provider.len()), (1, 1));
+}
+
+#[test]
+fn an_abandoned_creation_that_becomes_ready_is_kept() {
+    let mut story = abandoned();
+    story.states.clear();
+    let slot = Slot::Ordinal(0);
+    let instance = story.held_by(&slot).expect("it was recorded").instance.clone();
+    assert!(!story.group().care.marks.is_empty());
+    let report = Report::new(ObjectKey::group(&web()), story.group().revision, story.report().term);
+    story.apply(Change::Report(report.with_facts([Fact::Ready { slot, instance }])));
+    story.steps(6);
+    assert_eq!((story.made, story.provider.len(), story.group().care.marks.len()), (0, 1, 0));
+}
