@@ -16,7 +16,8 @@ pub(crate) fn render(token: &JoinToken, managers: &[&str], authority: &[u8]) -> 
         "token={} managers='{managers}' ca='-----BEGIN CERTIFICATE-----\n{certificate}-----END CERTIFICATE-----'",
         token.expose()
     );
-    ["#!/bin/sh", &values].into_iter().chain(code).flat_map(|it| [it, "\n"]).collect()
+    // `kit::boot::join` recognizes the stub by its first two lines.
+    ["#!/bin/sh", "# infrakit stub", &values].into_iter().chain(code).flat_map(|it| [it, "\n"]).collect()
 }
 
 #[cfg(test)]

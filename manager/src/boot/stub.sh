@@ -35,7 +35,7 @@ download() {
 }
 n=0
 until [ -e infrakit ]; do
-  command -v curl >/dev/null || { dpkg --configure -a; apt-get -qq update; apt-get -qq install -y curl; }
+  command -v curl >/dev/null || (export NEEDRESTART_SUSPEND=1; dpkg --configure -a; apt-get -qq update; apt-get -qq install -y curl)
   for m in $(cat managers); do
     error=$(download 2>&1) && break 2
     echo "infrakit: cannot download the program from $m: $error"

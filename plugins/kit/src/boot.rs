@@ -15,6 +15,9 @@ pub const APT_INSTALL: &str = include_str!("boot/apt.sh");
 /// What plain lines are run with.
 pub const DEFAULT_SHEBANG: &str = "#!/bin/sh";
 
+/// How the managers begin the user data of a machine that uses the boot service.
+const STUB: &str = "#!/bin/sh\n# infrakit stub\n";
+
 /// Appends lists to those of earlier parts and merges maps. Without it, the last part replaces them.
 const MERGE_HEADER: &str = "Merge-Type: list(append)+dict(recurse_array)\n";
 
@@ -156,7 +159,7 @@ pub fn meta_data(instance: &str, hostname: &str) -> String {
 pub struct JoinError(String, String);
 
 /// Joins parts, each given with the name of its source. Plain lines continue the script before them, and so does a script
-/// for the same interpreter. A [`named_step`] stays apart.
+/// for the same interpreter. A [`named_step`] stays apart. The boot service's stub runs however the script before it ends.
 pub fn join(parts: &[(&str, &str)]) -> Result<String, JoinError> {
     let mut joined: Vec<Piece<'_>> = Vec::new();
     for piece in parts
@@ -178,7 +181,11 @@ pub fn join(parts: &[(&str, &str)]) -> Result<String, JoinError> {
             (Format::Lines, Format::Script(second)) => second == DEFAULT_SHEBANG,
             _ => false,
         };
-        if continues && step_name(&before.text).or(step_name(&piece.text)).is_none() {
+        if continues && piece.text.starts_with(STUB) {
+            // An archive would separate them too, but an image without cloud-init can run only a script.
+            let quoted = before.text.replace('\'', r"'\''");
+            before.text = format!("{DEFAULT_SHEBANG}\n(eval '{quoted}')\n{}", piece.text);
+        } else if continues && step_name(&before.text).or(step_name(&piece.text)).is_none() {
             before.text = format!("{}\n{}", before.text, piece.text);
             before.is_supervised |= piece.is_supervised;
         } else {

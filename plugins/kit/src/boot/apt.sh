@@ -1,7 +1,9 @@
 # shellcheck shell=sh
 # apt's own lock timeout does not cover its lists, and its own retries end within seconds.
 apt_install() (
-  export DEBIAN_FRONTEND=noninteractive
+  # needrestart could restart the unit that runs this script. Without confold, dpkg fails at a configuration file that the image has
+  # changed. DPKG_FORCE replaces dpkg's defaults, which are the first two.
+  export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 DPKG_FORCE=security-mac,downgrade,confold
   end=$(($(date +%s) + 600))
   until
     # A reboot may have interrupted dpkg.

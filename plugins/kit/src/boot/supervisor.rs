@@ -8,11 +8,17 @@ use std::sync::LazyLock;
 
 const SCRIPT: &str = include_str!("supervisor.sh");
 
+// A flavor, a `combo` and `infrakit boot` may be of different versions. They recognize the steps by these three texts, which must not
+// change. The rest of the supervisor may.
+const BEGIN: &str = "#!/bin/sh\n# infrakit supervisor\n";
+const SAVE_STEP: &str = "cat >$d/step-";
+const END: &str = "# infrakit supervisor end\n";
+
 /// The text before the steps, and the text after them.
 static FRAME: LazyLock<(String, String)> = LazyLock::new(|| {
     let script = minify(SCRIPT);
     let (head, tail) = script.split_once(": @STEPS@\n").expect("the script has a place for the steps");
-    (format!("#!/bin/sh\n{head}"), tail.to_owned())
+    (format!("{BEGIN}{head}"), format!("{tail}{END}"))
 });
 
 /// One of our own shell scripts without its comment lines and indentation, because EC2 takes only 16 KiB of user data.
@@ -29,7 +35,7 @@ pub fn supervise(steps: &[impl AsRef<str>]) -> String {
     for (number, step) in steps.iter().map(AsRef::as_ref).enumerate() {
         let end =
             (0..).map(|n| format!("__STEP_{n}")).find(|it| !step.contains(it.as_str())).unwrap_or_default();
-        let _ = write!(script, "cat >$d/step-{number:02} <<'{end}' || exit\n{step}\n{end}\n");
+        let _ = write!(script, "{SAVE_STEP}{number:02} <<'{end}' || exit\n{step}\n{end}\n");
     }
     script + tail
 }
@@ -49,19 +55,23 @@ pub fn step_name(script: &str) -> Option<&str> {
 
 /// Whether boot data contains the result of [`supervise`].
 pub fn is_supervised(text: &str) -> bool {
-    text.contains(&FRAME.0)
+    text.contains(BEGIN)
 }
 
 /// The reverse of [`supervise`]. `None` for any other text.
 pub fn steps_of(script: &str) -> Option<Vec<&str>> {
-    let (head, tail) = &*FRAME;
-    let (mut rest, mut steps) = (script.strip_prefix(head)?.strip_suffix(tail)?, Vec::new());
-    while let Some((command, text)) = rest.split_once('\n') {
-        let (step, after) = text.split_once(&format!("\n{}\n", command.split('\'').nth(1)?))?;
-        steps.push(step);
-        rest = after;
+    let (mut rest, mut steps) = (script.strip_prefix(BEGIN)?, Vec::new());
+    while !rest.starts_with(END) {
+        let (line, text) = rest.split_once('\n')?;
+        rest = text;
+        if line.starts_with(SAVE_STEP) {
+            let (step, after) = text.split_once(&format!("\n{}\n", line.split('\'').nth(1)?))?;
+            steps.push(step);
+            rest = after;
+        }
     }
-    Some(steps)
+    // Commands that were appended are in no step, and would be lost.
+    (rest == END).then_some(steps)
 }
 
 #[cfg(test)]
@@ -142,6 +152,16 @@ mod tests {
             Vec::from_iter(steps_of(&script).unwrap().into_iter().map(step_name)),
             [None, Some("install"), None]
         );
+    }
+
+    #[test]
+    fn the_steps_of_another_version_are_found_and_no_command_is_dropped() {
+        let other = "#!/bin/sh\n# infrakit supervisor\nnew\ncat >$d/step-00 <<'E'\none\nE\nnew\n# infrakit supervisor end\n";
+        assert_eq!(steps_of(other).unwrap(), ["one"]);
+        assert_eq!(steps_of(&supervise(&[other, "two"])).unwrap(), [other, "two"]);
+        for text in [format!("{other}echo"), other.repeat(2), other.replace(END, "")] {
+            assert_eq!(steps_of(&text), None, "{text}");
+        }
     }
 
     #[test]

@@ -103,3 +103,28 @@ fn an_instance_without_cloud_init_refuses_what_it_cannot_run() {
     let results = [&archive, "#cloud-config\na: 1", "echo a", "#!/bin/bash"].map(require_script);
     assert_eq!(results, [Err(NotAScript), Err(NotAScript), Ok(()), Ok(())]);
 }
+
+fn output_of(script: &str) -> String {
+    let output = std::process::Command::new("sh").args(["-c", script]).output().expect("it runs");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[test]
+fn the_stub_runs_however_the_instances_own_script_ends() {
+    for end in ["exit 0", "exec true", "set -e; false", "exit\n) payload '", "cat <<END", "x=1 # comment"] {
+        for first in ["", "#!/bin/sh\n"] {
+            let parts = [format!("{first}echo 'own $x'\n{end}"), format!("{STUB}echo stub$x")];
+            assert_eq!(
+                output_of(&joined(&[&parts[0], &parts[1]]).expect("joined")),
+                "own $x\nstub\n",
+                "{end}"
+            );
+        }
+    }
+}
+
+#[test]
+fn apt_keeps_configuration_files_and_restarts_no_service() {
+    let dpkg = r#"dpkg() { sh -c 'echo "${DPKG_FORCE##*,} $NEEDRESTART_SUSPEND"'; exit; }"#;
+    assert_eq!(output_of(&format!("{dpkg}\n{APT_INSTALL}apt_install")), "confold 1\n");
+}
