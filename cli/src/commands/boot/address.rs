@@ -15,8 +15,28 @@ pub(crate) fn towards(other: IpAddr) -> Option<IpAddr> {
 }
 
 /// The address at which the cluster reaches this machine: its logical ID, or else the one with a route to the managers.
-pub(super) fn in_cluster(logical_id: &str, managers: &str) -> Option<IpAddr> {
+///
+/// The managers' order changes during a boot, and they may be on several networks. The address of the `previous` step therefore stays
+/// while it has the route to any manager.
+pub(super) fn in_cluster(logical_id: &str, managers: &str, previous: &str) -> Option<IpAddr> {
     let fixed = logical_id.parse().ok().filter(|it: &IpAddr| UdpSocket::bind((*it, 0)).is_ok());
-    let mut managers = managers.split(' ').filter_map(|it| it.to_socket_addrs().ok()).flatten();
-    fixed.or_else(|| managers.find_map(|it| towards(it.ip())))
+    let managers = managers.split(' ').filter_map(|it| it.to_socket_addrs().ok()).flatten();
+    fixed.or_else(|| choose(managers.filter_map(|it| towards(it.ip())), previous))
+}
+
+fn choose(sources: impl Iterator<Item = IpAddr>, previous: &str) -> Option<IpAddr> {
+    sources.min_by_key(|it| it.to_string() != previous)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_does_not_depend_on_the_order_of_the_managers_after_the_first_step() {
+        let sources = [1, 2].map(|it| IpAddr::from([127, 0, 0, it]));
+        for (previous, expected) in [("", 0), ("127.0.0.2", 1), ("127.0.0.9", 0)] {
+            assert_eq!(choose(sources.into_iter(), previous), Some(sources[expected]));
+        }
+    }
 }

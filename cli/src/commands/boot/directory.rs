@@ -14,6 +14,8 @@ pub(super) const SCRIPT: &str = "step-script";
 pub(super) const MANAGERS: &str = "managers";
 /// The address of this machine's own manager, once manager.sh has installed that.
 pub(super) const OWN_MANAGER: &str = "step-own-manager";
+/// The `INFRAKIT_ADDRESS` of the latest step.
+pub(super) const ADDRESS: &str = "step-address";
 /// Has the name of the step that failed.
 pub(super) const FAILED: &str = "failed";
 pub(super) const FINISHED: &str = "finished";

@@ -11,7 +11,7 @@ use spi::boot::BootData;
 use tokio::process::Command;
 use tokio::sync::watch;
 
-use super::directory::{Directory, MANAGERS, SCRIPT, cannot_use};
+use super::directory::{ADDRESS, Directory, MANAGERS, SCRIPT, cannot_use};
 use super::{address, manager};
 use crate::report::Failure;
 
@@ -91,8 +91,11 @@ async fn run_step(
     for attempt in 1..=attempts {
         note(format!("step `{name}`"))?;
         let mut command = Command::new(directory.path.join(SCRIPT));
-        let own = address::in_cluster(&data.logical_id, &directory.read(MANAGERS)?);
-        command.envs(own.map(|it| ("INFRAKIT_ADDRESS", it.to_string())));
+        let previous = directory.read(ADDRESS).unwrap_or_default();
+        if let Some(own) = address::in_cluster(&data.logical_id, &directory.read(MANAGERS)?, &previous) {
+            directory.write(ADDRESS, &own.to_string())?;
+            command.env("INFRAKIT_ADDRESS", own.to_string());
+        }
         command.envs(&data.settings.environment).env("INFRAKIT_BOOT_DIR", &directory.path).current_dir("/");
         let output = || log.try_clone().map_err(cannot_use(&path));
         let status = command.stdin(Stdio::null()).stdout(output()?).stderr(output()?).status().await;
