@@ -1,6 +1,7 @@
 //! `infrakit boot`: fetches a new machine's boot steps from the managers, runs them, reports each, and exits.
 
 pub(super) mod address;
+pub(super) mod check;
 mod directory;
 mod link;
 mod log;

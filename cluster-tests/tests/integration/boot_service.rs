@@ -78,6 +78,7 @@ async fn with_member(managers: usize, script: &str) -> (Cluster, String) {
             .unwrap();
     let user_data = spi::instance_spec_from_json(&stored).unwrap().init;
     assert!(user_data.len() < 4096 && !stored.contains(PASSWORD), "{stored}");
+    assert!(user_data.starts_with("#!/bin/sh\n# infrakit stub\n"), "`kit::boot::join` relies on these lines");
     (cluster, user_data)
 }
 
@@ -149,4 +150,26 @@ async fn a_spec_that_cannot_boot_is_refused() {
         let error = format!("{:?}", cluster.commit(&spec(&flavor)).await.expect_err(expected));
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_plugins_and_options_of_a_manager_are_checked_before_a_machine_is_created() {
+    let (cluster, _) = with_files(1).await;
+    let run = |command: &str, manager: &Value, code: i32, expected: &str| {
+        let output =
+            cluster.run(&[command, "-"], spec(&json!({"BootService": {"Manager": manager}})).as_bytes());
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            output.status.code() == Some(code) && error.contains(expected),
+            "{command} {manager}: {output:?}"
+        );
+    };
+    for command in ["validate", "plan", "apply"] {
+        run(command, &json!({"Options": {"file.typo": "x"}}), 65, "Manager.Options.file.typo");
+        run(command, &json!({"Plugins": ["simulator/compute"]}), 65, "Manager.Plugins");
+    }
+    assert!(cluster.describe("web").await.is_none());
+    run("validate", &json!({"Plugins": ["file:east"], "Options": {"east.dir": "x", "dir": "y"}}), 0, "");
+    run("validate", &json!({"Plugins": ["own"], "Options": {"own.any": "x"}}), 0, "infrakit-plugin-own");
+    run("validate", &json!({"Options": {"dir": "secret://db"}}), 0, "can read this secret");
 }

@@ -45,12 +45,6 @@ impl Plugins {
         let mut all = plugin_options(options)?;
         let setup =
             boot.and_then(|data| data.settings.manager.as_ref().map(|it| (it, manager::plugins(data, it))));
-        if let Some((setup, entries)) = &setup {
-            let options = Vec::from_iter(setup.options.iter().map(|(key, value)| format!("{key}={value}")));
-            served::check(&Vec::from_iter(entries.values().map(|it| (*it).to_owned())), &options).map_err(
-                |it| Failure { what: it.what.replace("--set ", "BootService.Manager.Options."), ..it },
-            )?;
-        }
         if let Some(id) = first.filter(|_| !all.contains_key("host")) {
             let host = if id.as_str().contains(':') { format!("[{id}]") } else { id.to_string() };
             all.insert("host".into(), format!("tcp://{host}"));

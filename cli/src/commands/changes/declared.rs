@@ -11,7 +11,7 @@ use model::objects::takeover::Takeover;
 use model::{GroupSpec, Revision};
 
 use super::prune::ApplySet;
-use crate::commands::request_id;
+use crate::commands::{boot, request_id};
 use crate::files::{self, Reading};
 use crate::lint::{self, Findings};
 use crate::report::{self, Failure};
@@ -142,7 +142,20 @@ impl Declared {
                 }
             }
         }
-        problems.map_or(Ok(declared), Err)
+        problems.map_or_else(|| declared.check_managers(), Err)?;
+        Ok(declared)
+    }
+
+    fn check_managers(&self) -> Result<(), Failure> {
+        for (spec, (file, [_, flavor])) in self.specs.iter().zip(&self.parts) {
+            let placed =
+                |text: &str| format!("{file}:{}: {text}", flavor.of_property(model::boot::PROPERTY).0);
+            let warnings = boot::check::manager_setup(&spec.template).map_err(|it| {
+                api::Error::new(api::Code::Invalid, placed(&it.what)).cause(it.cause).remedy(it.remedy)
+            })?;
+            warnings.iter().for_each(|it| report::warn(&placed(it)));
+        }
+        Ok(())
     }
 
     /// What the checks that need no cluster find in each group.
