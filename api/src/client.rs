@@ -88,7 +88,8 @@ impl std::fmt::Display for Addresses {
 /// one.
 #[derive(Clone)]
 pub struct Client {
-    managers: Vec<Manager>,
+    /// Shared by clones. A call keeps the list that it began with.
+    managers: Arc<Mutex<Arc<[Manager]>>>,
     deadline: Duration,
     side_by_side: Duration,
     /// Whether all addresses were found to be of one cluster.
@@ -112,6 +113,36 @@ impl Client {
         Self::connecting(addresses, Some(tls_of(credentials)?), false)
     }
 
+    /// As [`Client::as_user`], for network addresses that may be outdated or on another network. Put the likeliest address first.
+    ///
+    /// A later address that does not connect is treated like a closed port, so it does not prolong a failing call. A manager of another
+    /// cluster fails the TLS handshake and is skipped.
+    pub fn with_fallbacks(addresses: &Addresses, credentials: &Credentials) -> Result<Self, Error> {
+        let mut managers = Self::as_user(addresses, credentials)?.managers().to_vec();
+        managers.iter_mut().skip(1).for_each(|it| it.is_fallback = true);
+        Ok(Self { is_one_cluster: Arc::new(OnceCell::new_with(Some(()))), ..Self::of(managers) })
+    }
+
+    /// Sends later calls of this client and its clones to the addresses of `other`, which must have the same credentials. Connections
+    /// to the addresses that remain are reused.
+    pub fn switch_to(&self, other: &Client) {
+        let (old, new) = (self.managers(), other.managers());
+        let merged = new.iter().map(|new| {
+            let kept = old.iter().find(|it| it.address == new.address).unwrap_or(new);
+            Manager { is_fallback: new.is_fallback, ..kept.clone() }
+        });
+        *self.managers.lock().expect("the lock is not poisoned") = merged.collect();
+    }
+
+    /// The first address whose latest connection attempt has succeeded.
+    pub fn connected_address(&self) -> Option<String> {
+        self.managers().iter().find(|it| it.is_connected.load(Ordering::Relaxed)).map(|it| it.address.clone())
+    }
+
+    fn managers(&self) -> Arc<[Manager]> {
+        self.managers.lock().expect("the lock is not poisoned").clone()
+    }
+
     /// As [`Client::new`], with this TLS configuration.
     pub fn with_tls(addresses: &Addresses, tls: Option<Arc<ClientConfig>>) -> Result<Self, Error> {
         Self::connecting(addresses, tls, true)
@@ -129,7 +160,7 @@ impl Client {
                 let is_connected = Arc::new(AtomicBool::new(false));
                 let services =
                     Services::over(channel(address, tls.clone(), prefers_socket, is_connected.clone())?);
-                Ok(Manager { address: address.clone(), services, is_connected })
+                Ok(Manager { address: address.clone(), services, is_connected, is_fallback: false })
             })
             .collect::<Result<_, Error>>()?;
         Ok(Self::of(managers))
@@ -138,12 +169,12 @@ impl Client {
     /// A client of the one manager behind this channel. `name` stands for its address in errors.
     pub fn over(name: &str, channel: Channel) -> Self {
         let (address, services) = (name.to_owned(), Services::over(channel));
-        Self::of(vec![Manager { address, services, is_connected: Arc::default() }])
+        Self::of(vec![Manager { address, services, is_connected: Arc::default(), is_fallback: false }])
     }
 
     fn of(managers: Vec<Manager>) -> Self {
         Self {
-            managers,
+            managers: Arc::new(Mutex::new(managers.into())),
             deadline: Self::DEADLINE,
             side_by_side: SIDE_BY_SIDE,
             is_one_cluster: Arc::default(),
@@ -171,10 +202,11 @@ impl Client {
         call: impl AsyncFn(Services) -> Result<tonic::Response<T>, tonic::Status>,
     ) -> Result<T, Error> {
         self.check_clusters_once().await?;
-        let mut attempts =
-            Attempts::new(&self.managers, self.deadline, self.side_by_side, &self.has_answered);
+        let managers = self.managers();
+        let managers = &managers[..];
+        let mut attempts = Attempts::new(managers, self.deadline, self.side_by_side, &self.has_answered);
         let call = &call;
-        let ask = move |at: usize| async move { call(self.managers[at].services.clone()).await };
+        let ask = move |at: usize| async move { call(managers[at].services.clone()).await };
         let mut open = Vec::new();
         poll_fn(|context| {
             let mut index = 0;
@@ -203,7 +235,8 @@ impl Client {
     /// Fails if managers at these addresses say that they are of different clusters: a change could go to the wrong one.
     /// Whoever says nothing within [`SIDE_BY_SIDE`] is passed over.
     async fn check_clusters(&self) -> Result<(), Error> {
-        let remote = self.managers.iter().filter(|it| !it.address.contains('/'));
+        let managers = self.managers();
+        let remote = managers.iter().filter(|it| !it.address.contains('/'));
         if remote.clone().count() < 2 {
             return Ok(());
         }

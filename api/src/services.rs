@@ -23,6 +23,16 @@ use crate::proto::variables_client::VariablesClient;
 /// The largest request and the largest reply: a group of 100,000 with its slots.
 pub const LARGEST_MESSAGE: usize = 64 << 20;
 
+/// A request header with which `Cluster.Status` leaves out the groups. A manager before 0.5.0 ignores it.
+pub const WITHOUT_GROUPS: &str = "infrakit-without-groups";
+
+/// Asks `Cluster.Status` for the leader's list of managers, at a cost that does not grow with the groups.
+pub fn managers_request() -> tonic::Request<crate::proto::StatusRequest> {
+    let mut request = tonic::Request::new(crate::proto::StatusRequest::default());
+    request.metadata_mut().insert(WITHOUT_GROUPS, tonic::metadata::MetadataValue::from_static("true"));
+    request
+}
+
 /// Clients of the services of one manager, over one connection.
 #[derive(Debug, Clone)]
 pub struct Services(Channel);

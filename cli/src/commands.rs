@@ -62,6 +62,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::contexts;
+use crate::following;
 use crate::global::{Global, LogFormat, PluginsFlag};
 use crate::input::read_file;
 use crate::output;
@@ -144,16 +145,21 @@ pub(crate) async fn client(global: &Global) -> Result<Client, Failure> {
 /// Like [`client`], without `INFRAKIT_TOKEN`: where a manager is started, that variable holds its join token.
 pub(crate) fn saved_client(global: &Global) -> Result<Client, Failure> {
     let (addresses, context) = managers(global)?;
-    match context.map(|it| it.credentials()).transpose()? {
-        Some(credentials) if named_host(global).is_some_and(|it| !is_address(it)) => {
-            if addresses.iter().any(|it| it.contains('/')) {
-                report::warn(
-                    "the context names a local socket, which ignores the context's role; log in at HOST:PORT instead",
-                );
-            }
-            Ok(Client::as_user(&addresses, &credentials)?)
+    let Some(context) = context else { return Ok(Client::new(&addresses, None)?) };
+    let is_local = |it: &str| it.contains('/') || api::local::socket_of(it).is_some_and(|it| it.exists());
+    match named_host(global) {
+        Some(name) if !is_address(name) && context.has_socket() => {
+            report::warn(
+                "the context names a local socket, which ignores the context's role; log in at HOST:PORT instead",
+            );
+            Ok(Client::as_user(&addresses, &context.credentials()?)?)
         }
-        credentials => Ok(Client::new(&addresses, credentials.as_ref())?),
+        Some(name) if !is_address(name) => following::client(name, context),
+        // On a manager's host, a user who names no context is the local admin.
+        None if !addresses.iter().any(is_local) && contexts::load(contexts::DEFAULT)?.is_some() => {
+            following::client(contexts::DEFAULT, context)
+        }
+        _ => Ok(Client::new(&addresses, Some(&context.credentials()?))?),
     }
 }
 

@@ -1,10 +1,12 @@
 //! Saved logins: the addresses of a remote cluster and the certificate issued by it.
 
+use std::collections::BTreeSet;
+use std::fs::{File, TryLockError};
 use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use api::{Addresses, Credentials};
+use api::{Addresses, Client, Credentials};
 use serde::{Deserialize, Serialize};
 
 use crate::report::Failure;
@@ -13,18 +15,51 @@ use crate::report::Failure;
 pub(crate) const DEFAULT: &str = "default";
 
 /// A saved login.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Context {
-    /// HOST:PORT[,HOST:PORT...]
+    /// HOST:PORT[,HOST:PORT...], as the user gave them. Only the user removes one.
     pub(crate) managers: String,
     /// The user name in the certificate.
     pub(crate) user: String,
     pub(crate) role: String,
     /// The private key, the certificate and the trusted authorities, in PEM.
     pub(crate) credentials: String,
+    #[serde(default)]
+    pub(crate) discovered: Discovered,
+}
+
+/// The part of a context that commands keep up to date.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Discovered {
+    /// The advertised addresses of the current managers. This machine may have no route to them.
+    pub(crate) managers: Vec<String>,
+    pub(crate) last_used: Option<String>,
+}
+
+/// Joins addresses with commas, without repetitions.
+pub(crate) fn join<'a>(addresses: impl IntoIterator<Item = &'a str>) -> String {
+    let mut seen = BTreeSet::new();
+    Vec::from_iter(addresses.into_iter().filter(|it| seen.insert(*it))).join(",")
 }
 
 impl Context {
+    /// Every address, in the order in which they are tried.
+    pub(crate) fn addresses(&self) -> Result<Addresses, Failure> {
+        let given = Addresses::parse(&self.managers)?;
+        let mut all = Vec::from_iter(given.iter().chain(self.discovered.managers.iter().map(String::as_str)));
+        all.sort_by_key(|it| Some(*it) != self.discovered.last_used.as_deref());
+        Ok(Addresses::parse(&join(all))?)
+    }
+
+    pub(crate) fn has_socket(&self) -> bool {
+        self.addresses().is_ok_and(|all| all.iter().any(|it| it.contains('/')))
+    }
+
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
+        Ok(Client::with_fallbacks(&self.addresses()?, &self.credentials()?)?)
+    }
+
     pub(crate) fn credentials(&self) -> Result<Credentials, Failure> {
         Credentials::from_pem(&self.credentials).map_err(|error| {
             Failure::new("cannot read the context's saved certificate").cause(error.to_string())
@@ -102,9 +137,48 @@ pub(crate) fn of(addresses: &Addresses) -> Result<Option<Context>, Failure> {
 /// Saves a context, readable by this user only, and returns its path.
 pub(crate) fn save(name: &str, context: &Context) -> Result<PathBuf, Failure> {
     let path = path(name)?;
-    let text = serde_json::to_string_pretty(context).map_err(|error| failed(&path, &error))?;
-    write_privately(&path, &text)?;
+    let _lock = lock();
+    write(&path, context)?;
     Ok(path)
+}
+
+/// Changes a context, unless it has been removed or replaced by another login since `loaded` was read.
+pub(crate) fn update(name: &str, loaded: &Context, change: impl FnOnce(&mut Context)) -> Result<(), Failure> {
+    let _lock = lock();
+    let (path, mut context) = reload(name, loaded)?;
+    change(&mut context);
+    write(&path, &context)
+}
+
+/// Like [`update`], for a change that the user has not asked for. It never waits, and leaves a file that is not writable as it is.
+pub(crate) fn save_discovered(name: &str, loaded: &Context, discovered: &Discovered) -> Option<()> {
+    let lock = File::open(dir().ok()?).ok()?;
+    if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
+        return None;
+    }
+    let (path, context) = reload(name, loaded).ok().filter(|(_, it)| it.discovered != *discovered)?;
+    // Under `sudo -E`, the new file would belong to root, and its user could no longer read it.
+    let user = rustix::process::geteuid().as_raw();
+    path.metadata().ok().filter(|it| it.uid() == user && !it.permissions().readonly())?;
+    write(&path, &Context { discovered: discovered.clone(), ..context }).ok()
+}
+
+/// Serializes the changes of contexts. On a file system without locks, each write is still atomic.
+fn lock() -> Option<File> {
+    File::open(dir().ok()?).ok().filter(|it| it.lock().is_ok())
+}
+
+/// The current content of a context, and its file. A symbolic link is resolved, so that a write keeps the link.
+fn reload(name: &str, loaded: &Context) -> Result<(PathBuf, Context), Failure> {
+    let context = load(name)?.filter(|it| it.credentials == loaded.credentials);
+    let context = context
+        .ok_or_else(|| Failure::new(format!("another command has removed or replaced context `{name}`")))?;
+    let path = path(name)?;
+    Ok((path.canonicalize().map_err(|error| failed(&path, &error))?, context))
+}
+
+fn write(path: &Path, context: &Context) -> Result<(), Failure> {
+    write_privately(path, &serde_json::to_string_pretty(context).map_err(|error| failed(path, &error))?)
 }
 
 /// Writes a file that only this user can read, in a directory that is created.
@@ -113,12 +187,10 @@ pub(crate) fn write_privately(path: &Path, text: &str) -> Result<(), Failure> {
         let dir = path.parent().unwrap_or(Path::new("."));
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         // Written to a temporary file and renamed, so that it is never incomplete.
-        let unfinished = path.with_extension("new");
-        let mut file = std::fs::File::options();
-        let mut file = file.create(true).truncate(true).write(true).mode(0o600).open(&unfinished)?;
+        let mut file = tempfile::NamedTempFile::new_in(dir)?;
         file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        std::fs::rename(unfinished, path)
+        file.as_file().sync_all()?;
+        file.persist(path).map(drop).map_err(|it| it.error)
     };
     written().map_err(|error| failed(path, &error))
 }
@@ -126,6 +198,7 @@ pub(crate) fn write_privately(path: &Path, text: &str) -> Result<(), Failure> {
 /// Removes a context; false if there was none.
 pub(crate) fn remove(name: &str) -> Result<bool, Failure> {
     let path = path(name)?;
+    let _lock = lock();
     match std::fs::remove_file(&path) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),

@@ -122,6 +122,7 @@ const EXAMPLES: &[&str] = &[
     "login m1.example.com:7701 --token-file token",
     "context ls",
     "context export certs",
+    "context update default 10.0.0.7:7701",
     "context rm default",
     "ca show",
     "ca rotate",

@@ -11,6 +11,7 @@ mod examples;
 mod fields;
 mod file_url;
 mod files;
+mod following;
 mod global;
 mod hosts;
 mod input;
@@ -90,7 +91,7 @@ pub fn main() -> ExitCode {
             return report::print(&failure, format);
         }
     };
-    let result = runtime.block_on(run(cli));
+    let result = runtime.block_on(following::during(Box::pin(run(cli))));
     // A task that hangs in a call must not hold the program.
     runtime.shutdown_background();
     match result {

@@ -29,6 +29,8 @@ pub(super) struct Manager {
     pub(super) services: Services,
     /// Whether it has said something on the present connection.
     pub(super) is_connected: Arc<AtomicBool>,
+    /// Whether the address may well be unreachable, so that a connection timeout is no reason to keep trying.
+    pub(super) is_fallback: bool,
 }
 
 /// The attempts of one call. Each round asks the managers in order. The next one is asked when the earlier ones have failed, or
@@ -102,7 +104,9 @@ impl<'a> Attempts<'a> {
 
     /// Fails if further attempts are pointless.
     pub(super) fn record_failure(&mut self, at: usize, status: tonic::Status) -> Result<(), Error> {
-        let is_gone = is_refused(&status);
+        let manager = &self.managers[at];
+        let is_gone =
+            is_refused(&status) || manager.is_fallback && !manager.is_connected.load(Ordering::Relaxed);
         let is_rejection = is_unauthenticated(&status) || is_not_supported(&status);
         let mut error = Error::from(status);
         if !is_rejection && error.code != Code::Unavailable {
@@ -212,8 +216,18 @@ mod tests {
         assert_eq!(run(client(), &replies).await, (vec![0, 300], Some(1)));
         assert_eq!(run(client().one_at_a_time(), &replies).await, (vec![0], Some(0)));
         let connected = client();
-        connected.managers[0].is_connected.store(true, Ordering::Relaxed);
+        connected.managers()[0].is_connected.store(true, Ordering::Relaxed);
         assert_eq!(run(connected, &replies).await, (vec![0], Some(0)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unreachable_fallback_does_not_hide_a_rejection() {
+        let mut managers = client().managers().to_vec();
+        managers[1].is_fallback = true;
+        let replies = [(1, tonic::Code::Unimplemented), (1, tonic::Code::Unavailable), (1, tonic::Code::Ok)];
+        assert_eq!(run(Client::of(managers.clone()), &replies).await.1, None);
+        managers[1].is_connected.store(true, Ordering::Relaxed);
+        assert_eq!(run(Client::of(managers), &replies).await.1, Some(2));
     }
 
     #[tokio::test(start_paused = true)]

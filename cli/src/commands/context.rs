@@ -24,6 +24,20 @@ pub(crate) enum ContextVerb {
         /// Context name
         name: String,
     },
+    /// Add manager addresses to a saved context, and keep its login
+    ///
+    /// A context follows the managers' addresses whenever you use it. Run this command if every address has
+    /// changed since then. One current address is enough. Nothing is saved unless a manager of the context's
+    /// cluster answers there.
+    Update {
+        /// Context name
+        name: String,
+        /// Manager addresses, as HOST:PORT[,HOST:PORT...]
+        managers: String,
+        /// Remove the addresses that you gave earlier
+        #[arg(long)]
+        replace: bool,
+    },
     /// Name a remote plugin proxy, so that `infrakit local` can call the plugins on another machine
     ///
     /// A plugin proxy gives HTTP access to the plugins on another machine; start a proxy with `manager start
@@ -61,18 +75,27 @@ pub(crate) async fn run(verb: ContextVerb, global: &Global) -> Result<u8, Failur
             }
             known.extend(hosts::all()?.into_iter().map(|(name, it)| {
                 let (user, role) = ("-".to_owned(), "mux".to_owned());
-                (name, Context { managers: it.endpoints, user, role, credentials: String::new() })
+                (name, Context { managers: it.endpoints, user, role, ..Context::default() })
             }));
-            let item = |(name, it): &(String, Context)| json!({ "name": name, "managers": it.managers, "user": it.user, "role": it.role });
+            let item = |(name, it): &(String, Context)| json!({ "name": name, "managers": it.managers, "discoveredManagers": it.discovered.managers, "user": it.user, "role": it.role });
             let items: Vec<Value> = known.iter().map(item).collect();
             if !output::object(global.output, "ContextList", json!({ "items": items }))? {
-                let row = |(name, it): (String, Context)| vec![name, it.user, it.role, it.managers];
+                let row = |(name, it): (String, Context)| {
+                    let all = contexts::join(
+                        it.managers.split(',').chain(it.discovered.managers.iter().map(String::as_str)),
+                    );
+                    vec![name, it.user, it.role, all]
+                };
                 output::table(
                     global.output,
                     &["NAME", "USER", "ROLE", "MANAGERS"],
                     known.into_iter().map(row),
                 )?;
             }
+        }
+        ContextVerb::Update { name, managers, replace } => {
+            update(&name, &managers, replace).await?;
+            output::done(global.output, &format!("updated the addresses of context `{name}`"))?;
         }
         ContextVerb::Set { name, endpoints } => {
             addresses(&endpoints)?;
@@ -102,14 +125,36 @@ pub(crate) async fn run(verb: ContextVerb, global: &Global) -> Result<u8, Failur
         }
         ContextVerb::Rm { name } => {
             if !contexts::remove(&name)? {
-                return Err(Failure::new(format!("context `{name}` not found"))
-                    .exit(NOT_FOUND)
-                    .remedy("run `infrakit context ls` to list the contexts"));
+                return Err(not_found(&name));
             }
             output::done(global.output, &format!("removed context `{name}` and its certificate"))?;
         }
     }
     Ok(0)
+}
+
+fn not_found(name: &str) -> Failure {
+    Failure::new(format!("context `{name}` not found"))
+        .exit(NOT_FOUND)
+        .remedy("run `infrakit context ls` to list the contexts")
+}
+
+async fn update(name: &str, managers: &str, replace: bool) -> Result<(), Failure> {
+    let (given, loaded) = (addresses(managers)?, contexts::load(name)?.ok_or_else(|| not_found(name))?);
+    if given.iter().any(|it| it.contains('/')) {
+        return Err(Failure::usage("a local socket cannot be added to a context").remedy("use HOST:PORT"));
+    }
+    let client = api::Client::as_user(&given, &loaded.credentials()?)?;
+    let status = client.status().await.map_err(|error| {
+        Failure::from(error).remedy(
+            "give the address of a running manager of this context's cluster, or run `infrakit login` if the login has ended; nothing was changed",
+        )
+    })?;
+    contexts::update(name, &loaded, |context| {
+        context.managers =
+            contexts::join(given.iter().chain(context.managers.split(',').filter(|_| !replace)));
+        context.discovered = crate::following::discovered(&client, &status);
+    })
 }
 
 /// Returns a confirmation. A saved context is exported without calling the cluster.

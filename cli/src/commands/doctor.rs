@@ -25,6 +25,7 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let diagnosis = cluster(global, is_remote || is_elsewhere).await;
     let is_remote = is_remote || is_elsewhere && diagnosis.is_ok();
     let mut findings = diagnosis.unwrap_or_else(|failure| {
+        let failure = Failure { what: failure.what.clone(), ..crate::following::explain(failure) };
         let remedy = if failure.remedy.is_empty() {
             "start a majority of the managers, or pass the addresses of running managers with --host"
         } else {

@@ -52,6 +52,7 @@ pub(crate) async fn run(login: Login, global: &Global) -> Result<u8, Failure> {
     // The token may have a name. If it has none, the managers refuse the empty one.
     let name = login.name.or(user).unwrap_or_default();
     let (context, file) = log_in(&login.managers, &token, &name, &login.context).await?;
+    crate::following::discover(&login.context).await;
     output::done(
         global.output,
         &format!(

@@ -36,10 +36,13 @@ pub(crate) async fn run(args: UiArgs, global: &Global) -> Result<u8, Failure> {
     let lifetime_ms = Some(duration(&args.expires)?.as_millis() as u64);
     let chosen = args.address.as_deref().map(network_address).transpose()?;
     let request = pb::CreateLinkRequest { role: args.role.unwrap_or_default(), lifetime_ms };
-    let link = client(global).await?.call(async |c| c.sessions().create_link(request.clone()).await).await?;
-    let address = match chosen {
+    let (client, given) = (client(global).await?, managers(global)?.0);
+    let link = client.call(async |c| c.sessions().create_link(request.clone()).await).await?;
+    // A context uses a discovered address only after the given ones have failed.
+    let discovered = client.connected_address().filter(|used| given.iter().all(|it| it != used));
+    let address = match chosen.or(discovered) {
         Some(address) => address,
-        None => best_address(&managers(global)?.0, &link.managers).await,
+        None => best_address(&given, &link.managers).await,
     };
     let url = format!("https://{address}/ui/#login={}", link.secret);
     let value = json!({

@@ -7,6 +7,7 @@ mod bootstrap;
 mod clouds;
 mod command_line;
 mod compatibility;
+mod contexts;
 mod disk;
 mod external_grpc;
 mod failover;

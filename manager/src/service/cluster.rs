@@ -30,6 +30,9 @@ impl Cluster for Service {
         let or_stale = request.get_ref().or_stale;
         let of_leader = async {
             match self.forward.leader(request.metadata().as_ref())? {
+                None if request.metadata().contains_key(api::WITHOUT_GROUPS) => {
+                    Ok(Response::new(self.managers_at(&self.read().await?, None)))
+                }
                 None => Ok(Response::new(self.cluster_status().await?)),
                 Some(leader) => Services::over(leader).cluster().status(marked(request)).await,
             }

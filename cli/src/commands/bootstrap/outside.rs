@@ -20,7 +20,7 @@ use super::seat::{self, Seat};
 use super::{secrets, seed};
 use crate::commands::boot::address;
 use crate::commands::changes::Declared;
-use crate::commands::{addresses, login, manager::configured, request_id, saved_client, token};
+use crate::commands::{login, manager::configured, request_id, saved_client, token};
 use crate::contexts::{self, Context};
 use crate::global::Global;
 use crate::output;
@@ -84,6 +84,7 @@ impl Outside {
         secrets::store(&self.secrets, &client).await?;
         declare(&declared.without(&there), &client, &mut steps).await?;
         let grown = grown(&client, &seat, until, &mut steps).await?;
+        crate::following::discover(&context).await;
         steps.done(&grown);
         drop(steps);
         let host = if context == contexts::DEFAULT { String::new() } else { format!("--host {context} ") };
@@ -106,7 +107,7 @@ impl LocalFiles {
     /// The cluster that has this group, if it does without this machine.
     async fn without_us(&self, seat: &Seat<'_>) -> Option<(Client, String)> {
         let login = self.read()?;
-        let client = client_of(&contexts::load(&login.context).ok()??).ok()?;
+        let client = contexts::load(&login.context).ok()??.client().ok()?;
         let status = client.clone().with_deadline(ANSWERS_WITHIN).status().await.ok()?;
         let has_group = status.groups.iter().any(|group| group.id == seat.group.id.as_str());
         let has_left = status.nodes.iter().all(|node| node.id != FIRST_MANAGER);
@@ -147,10 +148,6 @@ impl LocalFiles {
         })?;
         Ok((name, context))
     }
-}
-
-fn client_of(context: &Context) -> Result<Client, Failure> {
-    Ok(Client::new(&addresses(&context.managers)?, Some(&context.credentials()?))?)
 }
 
 /// Runs a manager here until one of the group has taken its place; gives the way to that one.
@@ -220,7 +217,7 @@ async fn made(
             contexts::save(&name, &context)
         };
         joined(&here, seat, save, until, steps).await?;
-        let client = client_of(&context)?;
+        let client = context.client()?;
         is_leaving.set(true);
         leave(&client, until, steps).await?;
         steps.done("the temporary manager has left the cluster");
