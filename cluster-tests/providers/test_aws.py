@@ -70,6 +70,14 @@ def test_the_token_of_a_failed_spot_instance_creates_one_on_demand_instance(fron
     assert len(front.cloud.created) == 2
 
 
+def test_another_tier_in_the_zone_does_not_inherit_a_failure(front):
+    for tier, late, status in [(1, ("capacity",), "Failed"), (2, (), "Done")] * 2:
+        front.cloud.faults.late = late
+        with Plugin(front, options=FAST_LISTINGS | {"namespace": f"tier={tier}"}) as plugin:
+            assert plugin.create()["Status"] == status
+    assert len(front.cloud.created) == 2
+
+
 def test_a_full_reservation_is_a_shortage(front, plugin):
     front.cloud.faults.shortage = "ReservationCapacityExceeded"
     assert "(out of capacity" in str(failure(plugin.provision))

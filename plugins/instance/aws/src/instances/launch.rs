@@ -15,6 +15,7 @@ use std::net::Ipv4Addr;
 use kit::operations;
 use model::tags::{self as names, Tags};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use spi::{Call, Class, Error, InstanceSpec, Placement, Shortage};
 
 use super::listing::has_ended;
@@ -209,10 +210,11 @@ impl Ec2 {
             if let Some(volume) = volumes.first().filter(|_| offering.subnet.is_none()) {
                 input["Placement"]["AvailabilityZone"] = volume.zone.clone().into();
             }
-            input["ClientToken"] = match searches && index > 0 {
-                true => format!("{}-{index}", spec.name(call)).into(),
-                false => client_token.into(),
+            let of_offering = match searches && index > 0 {
+                true => format!("{}-{index}", spec.name(call)),
+                false => client_token.to_owned(),
             };
+            input["ClientToken"] = self.in_namespace(of_offering).into();
             let result = self.account.api.call_until("ec2:RunInstances", &input, until).await;
             let failure = match result {
                 Err(it) if matches!(it.error.shortage(), Some(Shortage::Capacity | Shortage::Quota)) => it,
@@ -228,6 +230,16 @@ impl Ec2 {
                 shortage.filter(|it| it.shortage() == Some(Shortage::Capacity)).or(Some(failure.error));
         }
         Err(shortage.expect("there is at least one candidate"))
+    }
+
+    /// A selector gives all its choices the same token. With one `ClientToken` for all, EC2 would repeat the first choice's failure.
+    /// If a release before 0.5.0 began the creation, a repeat finds the instance by its tag.
+    fn in_namespace(&self, client_token: String) -> String {
+        if self.account.namespace.is_empty() {
+            return client_token;
+        }
+        let scoped = json!([client_token, self.account.namespace]).to_string();
+        data_encoding::HEXLOWER.encode(&Sha256::digest(scoped)[..16])
     }
 
     /// The outcome of a `RunInstances` request that was not refused for a shortage.
@@ -335,7 +347,8 @@ impl Ec2 {
 
     /// The instance that was created with a token, even if it is terminated. An instance of this type is preferred.
     async fn find_by_token(&self, kind: InstanceType, token: &str) -> Result<Option<Value>, Error> {
-        let wanted = Tags::from([(names::INTENT.to_owned(), token.to_owned())]);
+        let mut wanted = self.account.namespace.clone();
+        wanted.insert(names::INTENT.to_owned(), token.to_owned());
         let found = self.instances(json!({"Filters": tags::filters(&wanted)})).await?;
         let own = found.into_iter().filter(|it| kit::tags::has_all(&tags::read(&it["TagSet"]), &wanted));
         Ok(own.min_by_key(|it| (!has_type(it, kind), has_ended(it))))
