@@ -51,7 +51,14 @@ impl Installation<'_> {
         let subnets = format!("{},{}", network.pod_subnet, network.service_subnet);
         let direct = format!("{},{},{subnets}", network.api_address(), servers.join(","));
         vec![
-            step("install packages", &[("programs", &programs.join(" "))], &[COMMON, APT_INSTALL, PACKAGES]),
+            step(
+                "install packages",
+                &[
+                    ("programs", &programs.join(" ")),
+                    ("pinned", install.containerd_version.as_deref().unwrap_or_default()),
+                ],
+                &[COMMON, APT_INSTALL, PACKAGES],
+            ),
             step(
                 "prepare the system",
                 &[("allows_swap", &allows_swap), ("subnets", &subnets)],

@@ -11,11 +11,14 @@ if grep -qsE '^\s*SystemdCgroup\s*=\s*true' $config && ! grep -qxF "$mark" $conf
 else
   pause=$(kubeadm config images list --kubernetes-version "$version" ${repository:+--image-repository "$repository"} | grep /pause:)
   [ ! -e $config ] || grep -qxF "$mark" $config || mv $config $config.before-infrakit
+  # With other directories, containerd would lose the images and containers that the machine has, including Docker's.
+  directories=$([ ! -e $config.before-infrakit ] || sed -nE '/^\s*\[/q; /^\s*(root|state)\s*=/p' $config.before-infrakit)
   # containerd 1 and 2 both read this format.
   cri='plugins."io.containerd.grpc.v1.cri"'
   put $config <<END
 $mark
 version = 2
+$directories
 [$cri]
 sandbox_image = "$pause"
 [$cri.cni]
@@ -30,7 +33,10 @@ SystemdCgroup = true
 END
 fi
 printf %s "$registries" | while read -r registry url; do
-  printf '[host."%s"]\ncapabilities = ["pull", "resolve"]\n' "$url" | put "/etc/containerd/certs.d/$registry/hosts.toml" 600
+  # containerd appends /v2 to the path, but a project of Harbor or ECR is below /v2.
+  case ${url#*://} in */v2/?*) is_complete=true ;; *) is_complete=false ;; esac
+  printf '[host."%s"]\ncapabilities = ["pull", "resolve"]\noverride_path = %s\n' "$url" $is_complete |
+    put "/etc/containerd/certs.d/$registry/hosts.toml" 600
 done
 
 # A proxy's URL may contain a password, and every user can read a unit. CNI plugins inherit these variables, and call the API.

@@ -3,7 +3,11 @@
 if [ ! -e $state/started ] && { [ -e /etc/kubernetes/kubelet.conf ] || [ -e /var/lib/etcd/member ]; }; then
   refuse "this machine has been a Kubernetes node before; use a new machine, or run 'kubeadm reset'"
 fi
-packaged() { dpkg-query -W -f '${Version}' "$1" 2>/dev/null || :; }
+# dpkg also remembers the version of a removed package.
+packaged() { dpkg-query -W -f '${db:Status-Status} ${Version}' "$1" 2>/dev/null | sed -n '/^config-files /!s/.* //p'; }
+offered() { apt-cache madison containerd | awk '/Packages$/ {print $3}'; }
+# 1.7.2 matches 1.7.2~ds1-6, and not 1.7.24.
+first_pinned() { grep -m 1 -E "^([0-9]+:|v)?$(echo "$pinned" | sed 's/\./[.]/g')([^0-9]|\$)"; }
 # With the first package of Ubuntu 24.04, AppArmor blocks runc's signals, and no pod can stop.
 broken=1.7.12-0ubuntu4
 
@@ -22,8 +26,20 @@ if [ -n "$missing" ]; then
   has apt-get || refuse "the machine has no apt; add these packages to its image:$missing"
   echo "$missing" | put $state/installing
   echo "installing$missing"
-  # dpkg must not ask about configuration files, and Ubuntu's needrestart must not restart this boot.
-  export DPKG_FORCE=security-mac,downgrade,confold NEEDRESTART_SUSPEND=1
+  # apt would resolve a conflict, or repair another package's dependencies, by removing the machine's own software.
+  export APT_CONFIG=$state/apt.conf
+  echo 'APT::Get::Remove "false";' | put $APT_CONFIG
+  if [ -n "$pinned" ] && echo "$missing" | grep -qw containerd; then
+    end=$(($(date +%s) + 600))
+    # Only a complete update proves that a version does not exist. Without the option, apt ignores network errors.
+    until apt-get -qq update -o APT::Update::Error-Mode=any || offered | first_pinned; do
+      [ "$(date +%s)" -lt $end ] || exit 1
+      sleep 5
+    done
+    exact=$(offered | first_pinned) ||
+      refuse "apt has no containerd $pinned (it has: $(offered | xargs)); change Install.ContainerdVersion or apt's sources"
+    missing=$(echo "$missing" | sed "s/ containerd/&=$exact/g")
+  fi
   apt_install --no-install-recommends $missing
   # The local proxy has a unit of its own.
   case $missing in *haproxy*) systemctl -q disable --now haproxy.service ;; esac
@@ -31,6 +47,11 @@ fi
 if [ "$(packaged containerd)" = $broken ]; then
   echo "kubernetes: containerd $broken cannot stop pods; add Ubuntu's updates to apt's sources" >&2
   exit 1
+fi
+if [ -n "$pinned" ]; then
+  present=$(containerd --version | cut -d ' ' -f 3)
+  echo "$present" | first_pinned >/dev/null ||
+    refuse "the image has containerd $present, but Install.ContainerdVersion is $pinned; change one of them"
 fi
 
 # Unattended upgrades would restart the runtime of all nodes on the same day. They may hold dpkg's lock now.

@@ -13,7 +13,14 @@ grep -qw overlay /proc/filesystems || modprobe overlay
 settings=/etc/sysctl.d/zz-kubernetes.conf
 {
   printf 'net.%s = 1\n' ipv4.ip_forward bridge.bridge-nf-call-iptables bridge.bridge-nf-call-ip6tables
-  case $subnets in *:*) printf 'net.ipv6.conf.%s.forwarding = 1\n' all default ;; esac
+  case $subnets in *:*)
+    # With forwarding, the kernel drops the default route of a router advertisement, unless accept_ra is 2. It is 0 where a network
+    # manager handles the advertisements.
+    for device in $(ip -6 route show default | sed -n 's/.* dev \([^ ]*\) proto ra .*/\1/p'); do
+      grep -qx 0 /proc/sys/net/ipv6/conf/$device/accept_ra || echo "net/ipv6/conf/$device/accept_ra = 2"
+    done
+    printf 'net.ipv6.conf.%s.forwarding = 1\n' all default ;;
+  esac
 } | put $settings
 /lib/systemd/systemd-sysctl $settings
 

@@ -26,6 +26,9 @@ pub(crate) struct Install {
     pub(crate) checksums: BTreeMap<String, String>,
     /// For each container registry, the URL of a mirror that containerd tries first.
     pub(crate) registry_mirrors: BTreeMap<String, String>,
+    /// The version of containerd, such as `"1.7"` or `1.7.24`. A machine that cannot get it fails its boot. By default, the version in
+    /// the image, or else the distribution's current one.
+    pub(crate) containerd_version: Option<String>,
 }
 
 /// `infrakit validate` sees the reference to a secret, and a plan sees its value.
@@ -60,6 +63,11 @@ impl Install {
         let mut problems = self.checksum_problems();
         if let Some(version) = version.filter(|_| problems.is_empty() && !self.checksums.is_empty()) {
             problems.extend(self.missing_checksums(version, service.architecture));
+        }
+        let is_number = |it: &str| !it.is_empty() && it.bytes().all(|it| it.is_ascii_digit());
+        if self.containerd_version.as_ref().is_some_and(|it| !it.split('.').all(is_number)) {
+            let remedy = "write numbers and dots, such as 1.7.24";
+            problems.push(problem("Install.ContainerdVersion", "this is not a version", remedy));
         }
         let bad_url = |path| {
             problem(path, "this is not the URL of a mirror", "write an http or https URL without a query")

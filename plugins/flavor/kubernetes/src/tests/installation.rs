@@ -13,7 +13,8 @@ const PROGRAM: &str = "#!/bin/sh\necho v1.34.3; echo ${7:-default}/pause:3";
 const RELEASE: &str = "mirror/v1.34.3/bin/linux/amd64";
 /// Replaces every command that would change the host.
 const SANDBOX: &str = r#"PATH=$ROOT/usr/local/bin:$ROOT/bin:$PATH
-systemctl() { :; }; sync() { :; }; modprobe() { :; }; swapoff() { :; }; containerd() { :; }; uname() { echo x86_64; }
+systemctl() { :; }; sync() { :; }; modprobe() { :; }; swapoff() { :; }; uname() { echo x86_64; }
+containerd() { echo containerd containerd.io v1.7.24 abc; }
 ip() { if [ $3 = 192.0.2.1 ]; then echo "x src 203.0.113.7"; else echo "x src 10.0.0.7 uid 0"; fi; }
 sleep() { exit 99; }"#;
 
@@ -159,6 +160,47 @@ async fn containerd_gets_the_clusters_settings_unless_the_image_is_prepared() {
     assert_eq!(worker.read(config), prepared);
 }
 
+#[tokio::test]
+async fn containerd_keeps_its_directories() {
+    let (worker, config) = (Worker::new(json!({})).await, "etc/containerd/config.toml");
+    worker.write("bin/kubeadm", PROGRAM);
+    worker.write(config, "root = '/data'\n#state = '/unused'\n[plugins.other]\nroot = '/unused'\n");
+    for _ in 0..2 {
+        worker.run("configure containerd").unwrap();
+        let written = worker.read(config);
+        assert!(written.contains("version = 2\nroot = '/data'\n["), "{written}");
+    }
+}
+
+#[tokio::test]
+async fn the_path_of_a_registry_mirror_gets_no_second_v2() {
+    for (url, is_complete) in [("https://b.test/v2/hub", true), ("https://b.test/hub", false)] {
+        let worker = Worker::new(json!({"Install": {"RegistryMirrors": {"a.test": url}}})).await;
+        worker.write("bin/kubeadm", PROGRAM);
+        worker.run("configure containerd").unwrap();
+        let hosts = worker.read("etc/containerd/certs.d/a.test/hosts.toml");
+        assert_eq!(hosts.contains("override_path = true"), is_complete, "{hosts}");
+    }
+}
+
+#[tokio::test]
+async fn a_prepared_image_must_have_the_pinned_containerd() {
+    for (version, matches) in [("1.7", true), ("1.7.24", true), ("1.7.2", false), ("2", false)] {
+        let worker = Worker::new(json!({"Install": {"ContainerdVersion": version}})).await;
+        for program in ["iptables", "haproxy", "apparmor_parser", "dpkg", "dpkg-query", "apt-get", "apt-mark"]
+        {
+            worker.write(&format!("bin/{program}"), "#!/bin/sh");
+        }
+        for file in ["run/systemd/system/unit", "etc/ssl/certs/ca-certificates.crt", "opt/cni/bin/loopback"] {
+            worker.write(file, "");
+        }
+        match worker.run("install packages") {
+            Ok(()) => assert!(matches, "{version}"),
+            Err(error) => assert!(!matches && error.contains("has containerd v1.7.24"), "{error}"),
+        }
+    }
+}
+
 #[test]
 fn unusable_sources_are_refused() {
     let with = |install| json!({"BootService": {}, "Install": install});
@@ -167,6 +209,7 @@ fn unusable_sources_are_refused() {
         (json!({"Install": pinned}), "installs nothing without BootService"),
         (json!({"BootService": {}, "Install": pinned, "Version": "1.34.4"}), "for 1.34.4/amd64/kubeadm"),
         (json!({"BootService": {"Architecture": "arm64"}, "Install": pinned}), "for 1.34.3/arm64/kubeadm"),
+        (with(json!({"ContainerdVersion": "1.*"})), "not a version"),
         (with(json!({"Mirror": "mirror.test"})), "not the URL"),
         (with(json!({"Mirror": "http://mirror.test"})), "nothing would authenticate"),
         (with(json!({"Checksums": {"kubeadm": sum("")}})), "does not name a program"),
