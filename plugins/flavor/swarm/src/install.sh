@@ -13,12 +13,31 @@ wanted() {
 }
 offered() { apt-cache madison "$1" | awk '/Packages$/ {print $3}'; }
 
+# Marks an engine that has settings from this step. The ssh plugin restarts such an engine when it resets the host.
+configured=/etc/docker/infrakit-configured
+
+# The machine's engine may already run containers, so a harmful Engine.Config must not reach it.
+check_config() {
+  printf '%s\n' "$config" >daemon.json
+  for key in data-root storage-driver userns-remap containerd-snapshotter; do
+    if [ ! -e $configured ] && grep -qsF "\"$key\"" /etc/docker/daemon.json && ! grep -qF "\"$key\"" daemon.json; then
+      give_up "the machine's /etc/docker/daemon.json sets $key, without which Docker may not find its data; add it to Engine.Config"
+    fi
+  done
+  if dockerd --help 2>/dev/null | grep -q -e --validate; then
+    dockerd --validate --config-file daemon.json || give_up "Docker rejects Engine.Config; correct it"
+  fi
+  rm daemon.json
+}
+
 configure() {
   mkdir -p /etc/docker
+  proxy=${https_proxy:-${HTTPS_PROXY:-}} plain_proxy=${http_proxy:-${HTTP_PROXY:-}}
+  [ -z "$config" ] || check_config
+  [ -z "$config$proxy$plain_proxy" ] || : >$configured
   # By default, Docker never rotates logs. A prepared image may set these options as flags, and Docker refuses to have both.
   if [ -z "$config" ] && [ -e installing ] && [ ! -s /etc/docker/daemon.json ]; then config=$default_config; fi
   [ -z "$config" ] || printf '%s\n' "$config" >/etc/docker/daemon.json
-  proxy=${https_proxy:-${HTTPS_PROXY:-}} plain_proxy=${http_proxy:-${HTTP_PROXY:-}}
   if [ "$proxy$plain_proxy" ] && [ -d /run/systemd/system ]; then
     # Docker would send the traffic between the Swarm's nodes to the proxy too.
     printf '%s\n' "HTTPS_PROXY=$proxy" "HTTP_PROXY=$plain_proxy" "NO_PROXY=10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,fc00::/7,${no_proxy:-${NO_PROXY:-}}" |
@@ -30,9 +49,8 @@ configure() {
 }
 
 install_packages() {
-  # On Ubuntu, needrestart would restart the service that runs this step.
-  export APT_CONFIG="$PWD/apt.conf" NEEDRESTART_SUSPEND=1
-  echo 'DPkg::Options { "--force-confdef"; "--force-confold"; };' >apt.conf
+  export APT_CONFIG="$PWD/apt.conf"
+  : >apt.conf
   if [ "$sources" ]; then
     printf '%s\n' "$sources" | install -D -m 600 /dev/stdin sources/docker.sources
     echo "Dir::Etc::SourceList \"/dev/null\"; Dir::Etc::SourceParts \"$PWD/sources\";" >>apt.conf
@@ -49,6 +67,10 @@ install_packages() {
   set -- "docker.io${version:+=$exact}"
   # Debian 13 has the client in a package that is only recommended.
   if offered docker-cli | grep -qxF "$exact"; then set -- "$@" "docker-cli${version:+=$exact}"; fi
+  # apt would resolve a conflict, or repair another package's dependencies, by removing the machine's own software.
+  removed=$(apt-get -s install "$@" 2>/dev/null | awk '/^Remv/ {print $2}' | xargs)
+  [ -z "$removed" ] || give_up "installing docker.io would remove $removed; remove that yourself, or install Docker in the image"
+  echo 'APT::Get::Remove "false";' >>apt.conf
   apt_install "$@"
   # An unattended upgrade would restart Docker on all managers on the same day.
   for it in "$@" containerd; do apt-mark hold "${it%%=*}"; done
