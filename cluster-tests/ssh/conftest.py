@@ -15,3 +15,11 @@ def take(tmp_path):
     with SshPlugin(tmp_path / "cleanup", taken) as plugin:
         for instance in plugin.listed():
             plugin.release(instance)
+
+
+@pytest.fixture
+def scratch_host():
+    """A new host, for a test that changes it for good."""
+    host = Host(99)
+    yield host
+    host.remove()

@@ -21,6 +21,12 @@ def new_key(path):
     return path.with_suffix(".pub").read_text()
 
 
+def build_package(name, relation):
+    """A script that builds and installs an empty package."""
+    control = f"Package: {name}\nVersion: 1\nArchitecture: all\nMaintainer: lab\nDescription: lab\n{relation}"
+    return f"cd /run; mkdir -p {name}/DEBIAN; echo '{control}' >{name}/DEBIAN/control; dpkg-deb -b {name}; dpkg -i {name}.deb"
+
+
 class Host:
     def __init__(self, number):
         self.name, self.address, self.id = f"h{number}", f"10.0.9.{number}", f"i-ssh-host-{number:02}"
@@ -51,6 +57,9 @@ class Host:
     def power_cycle(self):
         run(MACHINE, "start", self.id, self.address)
         until(f"{self.name} has booted", lambda: self.sh("systemctl is-active multi-user.target"), 120)
+
+    def remove(self):
+        run(MACHINE, "remove", self.id)
 
     def declaration(self, **changes):
         return {"name": self.name, "address": self.address, "user": "deploy", "host_key": self.host_key} | changes

@@ -39,6 +39,21 @@ def test_a_host_behind_a_jump_host_with_pinned_keys_of_any_type(take, tmp_path):
         assert "update jump.host_key" in pytest.raises(PluginError, plugin.provision).value.args[0]
 
 
+def test_a_jump_host_without_forwarding_has_its_own_error(take, scratch_host, tmp_path):
+    [host] = take(1)
+    scratch_host.sh("echo AllowTcpForwarding no >>/etc/ssh/sshd_config.d/lab.conf; systemctl restart ssh")
+    with SshPlugin(tmp_path, [host.declaration(jump=login(scratch_host))]) as plugin, pytest.raises(PluginError, match="AllowTcpForwarding"):
+        plugin.provision()
+
+
+def test_a_domain_user_whose_login_shell_prints_text_and_has_no_posix_syntax(scratch_host, tmp_path):
+    shell = '#!/usr/bin/python3\nimport os, sys\nos.write(1, b"record of logins"); words = sys.argv[2].split(); os.execvp(words[0], words)'
+    scratch_host.sh(f"""echo '{shell}' | install /dev/stdin /usr/bin/other-shell; usermod -s /usr/bin/other-shell deploy
+        sed -i 's/^deploy/&@corp.test/' /etc/passwd /etc/shadow /etc/sudoers.d/lab""")
+    with SshPlugin(tmp_path, [scratch_host.declaration(user="deploy@corp.test")]) as plugin:
+        plugin.release(plugin.claim())
+
+
 @pytest.mark.parametrize("field", ["name", "address", "user", "host_key", "port", "private_address", "colour"])
 def test_a_wrong_declaration_names_its_field(tmp_path, field):
     host = {"name": "h1", "address": "10.0.9.1", "host_key": new_key(STATE / "other"), field: "-o x"}

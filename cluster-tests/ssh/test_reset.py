@@ -1,17 +1,30 @@
 """What a reset leaves alone."""
 
 import pytest
-from hosts import SshPlugin, eventually
+from hosts import INSTALL, SshPlugin, eventually
 from plugin import PluginError
 
 
-@pytest.mark.parametrize("file", ["/etc/kubernetes/kubelet.conf", "/var/lib/docker/swarm/docker-state.json", "/var/lib/infrakit/db"])
+@pytest.mark.parametrize(
+    "file", ["/etc/kubernetes/kubelet.conf", "/var/lib/kubelet/pods/a", "/var/lib/docker/swarm/docker-state.json", "/var/lib/infrakit/db"]
+)
 def test_a_host_of_another_cluster_is_refused(take, tmp_path, file):
     [host] = take(1)
     host.sh(f"install -D /dev/null {file}")
     with SshPlugin(tmp_path, [host]) as plugin, pytest.raises(PluginError, match=f"already belongs to a cluster, because {file}"):
         plugin.provision()
     host.sh(f"rm -d {file} $(dirname {file})")
+
+
+def test_a_swarm_node_with_its_data_directory_in_a_flag_is_refused(scratch_host, tmp_path):
+    unit = "[Service]\nExecStart=\n# --data-root /old\nExecStart=/usr/sbin/dockerd -H fd:// --data-root /var/lib/docker/own"
+    scratch_host.sh(f"""echo '{unit}' | install -D -m 644 /dev/stdin /etc/systemd/system/docker.service.d/own.conf
+        {INSTALL} docker.io docker-cli; docker swarm init --default-addr-pool 10.192.0.0/12""")
+    with SshPlugin(tmp_path, [scratch_host]) as plugin:
+        for action in "start", "stop":
+            scratch_host.sh(f"systemctl {action} docker.socket docker")
+            with pytest.raises(PluginError, match="because /var/lib/docker/own/swarm"):
+                plugin.provision()
 
 
 def test_a_reset_keeps_older_files_and_never_deletes_through_a_mount(take, tmp_path):

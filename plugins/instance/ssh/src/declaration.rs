@@ -56,8 +56,8 @@ impl Login {
         let key = data_encoding::BASE64.decode(key.as_bytes()).unwrap_or_default();
         if !is_address(&self.address) {
             Some("address is not valid; write an IP address or a DNS name, without a user or a port")
-        } else if !is_name(self.user()) {
-            Some("user is not valid; use letters, digits and `-_.`")
+        } else if !self.user().split('@').all(is_name) {
+            Some("user is not valid; use letters, digits and `-_.@`")
         } else if !is_name(kind) || !key.get(4..).is_some_and(|it| it.starts_with(kind.as_bytes())) {
             Some(
                 "host_key is not a public key; copy the line in the host's /etc/ssh/ssh_host_ed25519_key.pub",

@@ -14,6 +14,8 @@ pub(crate) enum HostFailure {
         "sudo needs a password or is not allowed ({0}); give the user NOPASSWD in sudoers, or connect as root"
     )]
     Sudo(String),
+    #[error("the jump host refuses to forward the connection; check its AllowTcpForwarding and PermitOpen")]
+    ForwardingRefused,
     #[error(
         "the connection timed out; check that the host and any jump host are running, and their firewalls"
     )]
@@ -41,6 +43,8 @@ impl HostFailure {
             Self::HostKeyChanged(if stderr.contains(JUMP_ALIAS) { "jump.host_key" } else { "host_key" })
         } else if let Some(denied) = line("Permission denied (").or_else(|| line("Too many authentication")) {
             Self::KeyRefused(line("Load key").unwrap_or(denied))
+        } else if stderr.contains("open failed: administratively prohibited") {
+            Self::ForwardingRefused
         } else if let Some(option) = line("Bad configuration option") {
             Self::Client(option)
         } else if stderr.contains("timed out") || stderr.contains("not responding") {

@@ -32,9 +32,17 @@ write_durably() { # file, line
     sync "${1%/*}"
 }
 
+# The engine is not asked, because it may be stopped or hang, and a request would start it.
 docker_root() {
-    local pattern='"data-root"[[:space:]]*:[[:space:]]*"([^"]+)"'
-    if [[ -e /etc/docker/daemon.json && $(</etc/docker/daemon.json) =~ $pattern ]]; then echo "${BASH_REMATCH[1]}"; else echo /var/lib/docker; fi
+    local key='"data-root"[[:space:]]*:[[:space:]]*"([^"]+)"' flag=' (--data-root|--graph|-g)[= ]+(/[^[:space:]]+)' flags
+    local files=(/etc/systemd/system/docker.service{.d/*.conf,} /etc/default/docker /lib/systemd/system/docker.service)
+    if [[ -s /run/docker.pid && -d /proc/$(</run/docker.pid) ]]; then files=("/proc/$(</run/docker.pid)/cmdline"); fi
+    flags=$(grep -ahsv '^[[:space:]]*#' "${files[@]}" | tr "\\0\\t\"'" ' ') || :
+    if [[ -e /etc/docker/daemon.json && $(</etc/docker/daemon.json) =~ $key || $flags =~ $flag ]]; then
+        echo "${BASH_REMATCH[-1]}"
+    else
+        echo /var/lib/docker
+    fi
 }
 
 # Prints why the host cannot be claimed. Files also reveal a cluster whose daemons are stopped.
@@ -42,8 +50,9 @@ obstacle() {
     local path
     [ -d /run/systemd/system ] || { echo "obstacle it does not run systemd; remove it from the hosts file"; return; }
     for path in {"$(docker_root)",/var/snap/docker/common/var-lib-docker}/swarm/docker-state.json \
-        /etc/kubernetes/{kubelet.conf,admin.conf} /var/lib/kubelet/{kubeconfig,pki/kubelet-client-current.pem} /var/lib/etcd/{,*/}member \
-        /var/lib/rancher/{k3s,rke2}/agent /var/lib/k0s/bin /var/snap/microk8s/current /var/lib/infrakit{,-boot}/*; do
+        /etc/kubernetes/{kubelet.conf,admin.conf,ssl/kube-node.pem} /var/lib/kubelet/{kubeconfig,pki/kubelet-client-current.pem,pods/*} \
+        /var/lib/etcd/{,*/}member /var/lib/rancher/{k3s,rke2}/{agent,server/db} /var/lib/k0s/bin /var/snap/microk8s/current \
+        /var/lib/infrakit{,-boot}/*; do
         [ -e "$path" ] || continue
         echo "obstacle it already belongs to a cluster, because $path exists; remove it from that cluster, or from the hosts file"
         return

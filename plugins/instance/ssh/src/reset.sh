@@ -14,7 +14,7 @@ select_part() {
             units=(infrakit-gpus) packages=(docker.io docker-cli containerd) links='docker_gwbridge'
             paths=(/etc/docker /etc/infrakit-gpus /etc/systemd/system/docker.service.d) ;;
         kubernetes)
-            units=(kubelet kubernetes-proxy) packages=(containerd containernetworking-plugins conntrack haproxy)
+            units=(kubelet kubernetes-proxy-update kubernetes-proxy) packages=(containerd containernetworking-plugins conntrack haproxy)
             links='cni0|flannel.*|cilium_.*|vxlan.*calico|kube-.*'
             paths=(/etc/{kubernetes,cni,containerd} /opt/cni /var/lib/{kubelet,etcd,cni,infrakit-kubernetes} /var/log/{pods,containers}
                 /run/flannel /usr/local/bin/{kube{adm,let,ctl},.kube{adm,let,ctl}.new} /etc/sysctl.d/zz-kubernetes.conf
@@ -35,6 +35,7 @@ record_baseline() {
     mkdir "$before"
     for part in boot swarm kubernetes; do
         select_part $part
+        printf '%s\n' "${paths[@]}" >>"$before/roots"
         for path in "${paths[@]}"; do [[ ! -e $path && ! -L $path ]] || find -H "$path" -xdev -print0; done
     done >"$before/paths"
     # A runtime's data is too large to list, so all of it stays if there was any.
@@ -42,8 +43,13 @@ record_baseline() {
         if [ -e "$path" ]; then printf '%s\0' "$path"{,/lost+found} >>"$before/paths"; fi
         [ ! -e "$path" ] || find -H "$path" -mindepth 1 ! -name lost+found -printf '%H\n' -quit
     done >"$before/data"
-    for path in /etc/{docker/daemon.json,containerd/config.toml,fstab,hosts} /etc/systemd/system/kubelet.service.d/10-kubeadm.conf; do
-        [ ! -e "$path" ] || cp --parents "$path" "$before"
+    for path in /etc/{docker/daemon.json,containerd/{config,certs.d/*/hosts}.toml,modules-load.d/kubernetes.conf,fstab,hosts} \
+        /etc/systemd/system/kubelet.service.d/10-kubeadm.conf; do
+        [ ! -e "$path" ] || cp -p --parents "$path" "$before"
+    done
+    # The programs are large, and are replaced by renaming, so a hard link preserves them.
+    for path in /usr/local/bin/kube{adm,let,ctl}; do
+        [ ! -e "$path" ] || cp -al --parents "$path" "$before" 2>/dev/null || cp -a --parents "$path" "$before"
     done
     list_mounts >"$before/mounts"
     list_packages >"$before/packages"
@@ -51,8 +57,18 @@ record_baseline() {
     ls /sys/class/net >"$before/links"
 }
 
-restore() {
-    [ ! -e "$member/before$1" ] || cmp -s "$member/before$1" "$1" || cat "$member/before$1" >"$1"
+# A full disk or a power cut must not leave half of a file such as /etc/fstab.
+replace() { # source, destination
+    ! cmp -s "$1" "$2" || return 0
+    mkdir -p "${2%/*}"
+    cp -a --remove-destination "$1" "$2.infrakit-new"
+    [ -L "$1" ] || sync "$2.infrakit-new"
+    mv "$2.infrakit-new" "$2"
+}
+
+restore() { # copies in the baseline
+    local copy
+    for copy; do [ ! -e "$copy" ] || replace "$copy" "$(realpath -m "${copy#"$member/before"}")"; done
 }
 
 stop_units() {
@@ -73,8 +89,8 @@ remove_new() {
             # shellcheck disable=SC2001
             skip+=(-path "$(sed 's/[][*?\]/\\&/g' <<<"$root${mount#"$real"}")" -prune -o)
         elif [[ $mount = "$real"/* ]]; then
-            # Propagation may have unmounted it already.
-            umount "$mount" || ! list_mounts | grep -xF -- "$listed" >/dev/null || return
+            # Propagation may have unmounted it already. Without -c and -i, umount waits for a volume's server, which may be gone.
+            timeout -v -k 5 120 umount -ci "$mount" || ! list_mounts | grep -xF -- "$listed" >/dev/null || return
         elif [[ $real/ = "$mount"/* && $(grep -cxF "$listed" <<<"$mounts") -gt $(grep -cxF "$listed" "$member/before/mounts") ]]; then
             echo "keeping $root, which was mounted after the claim"
             return
@@ -105,18 +121,19 @@ leave_swarm() {
         stop_units docker.socket docker
         remove_new "$root/swarm"
     fi
-    if had packages docker.io || ! list_packages | grep -x docker.io >/dev/null; then
+    if ! is_purged docker.io; then
+        [ ! -e /etc/docker/infrakit-configured ] || : >"$member/restart-docker"
         had links docker_gwbridge || timeout 60 docker network rm docker_gwbridge 2>/dev/null || :
     else
         stop_units docker.socket docker
         had data /var/lib/docker || remove_new /var/lib/docker
         links+='|docker0'
     fi
-    restore /etc/docker/daemon.json
+    restore "$member/before/etc/docker/daemon.json"
 }
 
 leave_kubernetes() {
-    local tasks id tool line
+    local tasks id tool line copy
     # Stopping containerd would leave the pods running.
     if has ctr && systemctl start containerd; then
         # containerd deletes the tasks itself. `ctr tasks delete --force` can hang.
@@ -129,12 +146,14 @@ leave_kubernetes() {
         ctr -n k8s.io containers list -q | xargs -r ctr -n k8s.io containers delete
     fi
     stop_units kubepods.slice
+    # A volume whose server is behind a Service needs kube-proxy's rules to write its last data.
+    remove_new /var/lib/kubelet
     for id in /run/netns/cni-*; do [ ! -e "$id" ] || had mounts "$id" || ip netns delete "${id##*/}"; done
     for tool in iptables ip6tables; do
         if has $tool-save && $tool-save | grep KUBE- >/dev/null; then $tool-save | grep -vE 'KUBE-|FLANNEL|CILIUM|cali[-:]' | $tool-restore; fi
     done
-    restore /etc/containerd/config.toml
-    restore /etc/systemd/system/kubelet.service.d/10-kubeadm.conf
+    restore "$member"/before/etc/{containerd/{config,certs.d/*/hosts}.toml,modules-load.d/*,systemd/system/kubelet.service.d/*}
+    for copy in "$member"/before/usr/local/bin/*; do [[ ! -e $copy && ! -L $copy ]] || replace "$copy" "${copy#"$member/before"}"; done
     # Only the flavor's own changes are undone in these two files: swap that it has commented out, and the Node's name.
     if [ -s "$member/before/etc/fstab" ]; then
         edit /etc/fstab awk 'NR == FNR { if ($3 == "swap") old["#" $0] = $0; next } { print ($0 in old) ? old[$0] : $0 }' "$member/before/etc/fstab"
@@ -146,30 +165,43 @@ leave_kubernetes() {
 }
 
 edit() { # file, filter
+    cp -p "$1" "$member/edited"
     "${@:2}" "$1" >"$member/edited"
-    cmp -s "$member/edited" "$1" || cat "$member/edited" >"$1"
+    replace "$member/edited" "$(realpath "$1")"
 }
 
-# Purges the part's packages, and the new packages that only they need.
-remove_packages() {
+# Sets `purged` to the part's new packages, and the new packages that only they need.
+select_packages() {
     local named all others
+    purged=()
     has apt-get || return 0
     list_holds | only_new holds | sed -nE '/^(docker.io|docker-cli|containerd|containerd.io|runc)$/p' | xargs -r apt-mark unhold
     mapfile -t named < <(list_packages | only_new packages | grep -xFf <(printf '%s\n' "${packages[@]}"))
     [ ${#named[@]} -gt 0 ] || return 0
-    if [[ " ${named[*]} " = *' containerd '* ]]; then
-        stop_units containerd
-        remove_new /run/containerd
-        had data /var/lib/containerd || remove_new /var/lib/containerd
-    fi
     # The boot may have been stopped in the middle of an installation.
     dpkg --configure -a || :
     others=$(apt-get -s autoremove | awk '/^Remv/ { print $2 }') || :
     mapfile -t all < <(apt-get -s autoremove "${named[@]}" | awk '/^Remv/ { print $2 }' | only_new packages | grep -vxF "$others" |
         grep -xFf <(apt-mark showauto))
+    if [[ $(dpkg --dry-run --force-remove-reinstreq --purge "${named[@]}" "${all[@]}" 2>&1) = *'dependency problems prevent'* ]]; then
+        echo "keeping ${named[*]} with their data, because another package depends on them"
+    else
+        purged=("${named[@]}" "${all[@]}")
+    fi
+}
+
+is_purged() { [[ " ${purged[*]} " = *" $1 "* ]]; }
+
+remove_packages() {
+    [ ${#purged[@]} -gt 0 ] || return 0
+    if is_purged containerd; then
+        stop_units containerd
+        remove_new /run/containerd
+        had data /var/lib/containerd || remove_new /var/lib/containerd
+    fi
     # Unlike apt, dpkg never removes a package that depends on these. A purge of docker.io deletes /var/lib/docker, so that is hidden.
     unshare --mount sh -ec '[ ! -d /var/lib/docker ] || mount -rt tmpfs none /var/lib/docker; dpkg --force-remove-reinstreq --purge "$@"' \
-        - "${named[@]}" "${all[@]}"
+        - "${purged[@]}"
 }
 
 reset_host() {
@@ -185,8 +217,9 @@ reset_host() {
     for part in $parts; do
         select_part "$part"
         stop_units "${units[@]}"
-        [ "$part" = boot ] || { "leave_$part"; remove_packages; }
-        for path in "${paths[@]}"; do remove_new "$path"; done
+        [ "$part" = boot ] || { select_packages; "leave_$part"; remove_packages; }
+        # An older plugin may have made the claim. What is new is unknown for a path that it did not record.
+        for path in "${paths[@]}"; do ! had roots "$path" || remove_new "$path"; done
         for link in /sys/class/net/*; do
             [[ ! -e $link || ! ${link##*/} =~ ^($links)$ ]] || had links "${link##*/}" || ip link delete "${link##*/}"
         done
@@ -195,6 +228,11 @@ reset_host() {
     # A runtime that was there before reads its own settings again. Neither command stops its containers.
     if [[ $parts = *kubernetes* ]]; then systemctl try-restart containerd 2>/dev/null || :; fi
     if [[ $parts = *swarm* ]]; then systemctl reload-or-restart docker 2>/dev/null || :; fi
+    # A reload does not undo a proxy, or settings such as data-root. The flavor has restarted this engine too.
+    if [ -e "$member/restart-docker" ] && has dockerd; then
+        systemctl reset-failed docker docker.socket 2>/dev/null || :
+        systemctl restart docker
+    fi
     sync -f /etc /usr /var/lib
     echo "infrakit: the host is reset"
 }
