@@ -20,6 +20,7 @@ mod redact;
 mod redacted_listing;
 mod resolve;
 mod review;
+mod scope_members;
 mod scope_types;
 mod scopes;
 mod tend;

@@ -37,6 +37,11 @@ impl RedactedListing {
         all
     }
 
+    /// An item of the latest listing, with its state message as the plugin has sent it.
+    pub(super) fn original(&self, id: &model::InstanceId) -> Option<Arc<Item>> {
+        self.original.get(id).cloned()
+    }
+
     /// None if the item has no secret.
     fn redact(&self, item: &Item) -> Option<Arc<Item>> {
         let state = item.state.as_deref()?;

@@ -134,6 +134,10 @@ impl Plugins {
             purpose.read_only,
         );
         context.incomplete = all.iter().any(Result::is_err);
+        for peer in context.peers.iter_mut().filter(|peer| peer.target.iter().any(|it| it.wants_members)) {
+            let group = state.group(&GroupId::from(peer.group.as_str()));
+            peer.members = group.and_then(|it| self.peer_members(&state, it));
+        }
         Ok(Some(Arc::new(context)))
     }
 

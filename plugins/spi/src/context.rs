@@ -26,12 +26,15 @@ pub struct Scope {
     pub name: String,
     /// What the other groups in the scope need to know about these properties. The managers do not read it.
     pub summary: Value,
+    /// Asks for [`Peer::members`] of the groups with these properties.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub wants_members: bool,
 }
 
 impl Scope {
     /// A scope with its summary.
     pub fn new(name: impl Into<String>, summary: Value) -> Self {
-        Self { name: name.into(), summary }
+        Self { name: name.into(), summary, wants_members: false }
     }
 
     /// Whether the secret belongs to this scope.
@@ -60,6 +63,27 @@ pub struct Peer {
     pub rolling: bool,
     /// It is being destroyed.
     pub destroying: bool,
+    /// All its members, each directly before its successor. `None` unless a scope in `target` [wants them](Scope::wants_members), and
+    /// the group is stored and has at most 64.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub members: Option<Vec<PeerMember>>,
+}
+
+/// A member of a [`Peer`], from the decision to create it until it is known to be gone.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct PeerMember {
+    /// Its slot, which it shares with its successor.
+    pub slot: String,
+    /// The ID of its instance. `None` while that is being created.
+    pub instance: Option<String>,
+    /// Empty if the latest listing lacks the instance. During the creation, only `infrakit.intent` and `infrakit.slot`.
+    pub tags: Tags,
+    /// Its addresses in the latest listing, the preferred one first.
+    pub addresses: Vec<String>,
+    /// It has finished booting, and the managers have not found it unhealthy.
+    pub ready: bool,
 }
 
 impl Peer {
@@ -73,6 +97,7 @@ impl Peer {
             submitted: true,
             rolling: false,
             destroying: false,
+            members: None,
         }
     }
 }
