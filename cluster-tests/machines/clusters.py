@@ -158,9 +158,13 @@ def etcd_members(address):
 class Kubernetes(Cluster):
     group = "control-plane"
 
+    def servers(self):
+        """The addresses of the control plane."""
+        return ADDRESSES
+
     def connect(self):
         config = until("a kubeconfig is issued", lambda: infrakit("kubeconfig", self.group, "--expires", "4h"))
-        self.api = Api(json.loads(config), ADDRESSES)
+        self.api = Api(json.loads(config), self.servers)
         super().connect()
 
     def with_setting(self, line):
@@ -182,7 +186,7 @@ class Kubernetes(Cluster):
         pods = self.api.call("/api/v1/namespaces/kube-system/pods?labelSelector=tier%3Dcontrol-plane")["items"]
         check([is_ready(it) for it in pods if it["spec"]["nodeName"] in nodes] == [True] * 12, "not all static pods are ready")
         voters = {(it, None) for it in nodes if it.startswith(self.group)}
-        for members in map(etcd_members, ADDRESSES):
+        for members in map(etcd_members, self.servers()):
             check({(it.get("name"), it.get("isLearner")) for it in members} == voters, f"the etcd members are {members}")
 
 

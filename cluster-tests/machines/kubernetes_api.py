@@ -5,7 +5,7 @@ import json
 import ssl
 import tempfile
 import urllib.request
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from http.client import HTTPException
 from typing import Any
 
@@ -17,7 +17,7 @@ Object = dict[str, Any]
 class Api:
     """The Kubernetes API, with credentials from `infrakit kubeconfig`. Like a load balancer, it moves on from a server that fails."""
 
-    def __init__(self, config: Object, addresses: Sequence[str]) -> None:
+    def __init__(self, config: Object, addresses: Callable[[], Sequence[str]]) -> None:
         user = config["users"][0]["user"]
         self.tls = ssl.create_default_context(
             cadata=base64.b64decode(config["clusters"][0]["cluster"]["certificate-authority-data"]).decode()
@@ -32,14 +32,16 @@ class Api:
     def call(self, path: str, body: object = None, method: str | None = None, timeout: float = 15) -> Any:
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         data = None if body is None else json.dumps(body).encode()
-        for _ in self.addresses:
-            server = self.current
-            request = urllib.request.Request(f"https://{self.addresses[server]}:6443{path}", data, {"Content-Type": kind}, method=method)
+        addresses = self.addresses()
+        last: object = "there is no server"
+        for _ in addresses:
+            server = self.current % len(addresses)
+            request = urllib.request.Request(f"https://{addresses[server]}:6443{path}", data, {"Content-Type": kind}, method=method)
             try:
                 with self.opener.open(request, timeout=timeout) as response:
                     return json.load(response)
             except (OSError, ValueError, HTTPException) as error:
-                last, self.current = error, (server + 1) % len(self.addresses)
+                last, self.current = error, server + 1
         raise Failed(f"{path}: {last}")
 
     def nodes(self) -> dict[str, Object]:

@@ -1,4 +1,4 @@
-"""The trials of deploy/examples/aws-kubernetes.yaml, whose machines install Kubernetes. The cluster starts with one machine."""
+"""The trials of deploy/examples/aws-kubernetes.yaml with fixed addresses: the installation. The cluster starts with one machine."""
 
 import json
 import re
@@ -32,6 +32,7 @@ class StockKubernetes(Kubernetes):
         # Only the mirrors are exempt from this dead proxy, so the boot fails if a call to the API uses it.
         environment = json.dumps({"https_proxy": f"http://lab:{PASSWORD}@127.0.0.1:1", "no_proxy": ".test,.io"})
         spec = replaced(self.starter, "        Manager:", f"        Environment: {environment}\n        Manager:")
+        spec = replaced(spec, "Size: 3", f"LogicalIDs: [{', '.join(ADDRESSES)}]")
         self.control_plane, pool = spec.replace(NEW, OLD).split("---\n")
         self.worker = replaced(pool, "Size: 2", "Size: 1")
         self.spec = replaced(self.control_plane, ", ".join(ADDRESSES), ADDRESSES[0]) + "---\n" + replaced(pool, "Size: 2", "Size: 0")

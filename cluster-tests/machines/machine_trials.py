@@ -12,6 +12,7 @@ from pathlib import Path
 
 import autoscaling
 import common_trials as common
+import kubernetes_assigned_trials as assigned
 import kubernetes_boot_trials as kubernetes_boot
 import kubernetes_faults as faults
 import kubernetes_trials as kubernetes
@@ -31,7 +32,7 @@ KUBERNETES = [kubernetes.pods, faults.wiped_founder, faults.deleted_node, faults
 KUBERNETES += [faults.failed_join, faults.quorum, faults.recover, kubernetes.roll_workers, kubernetes.certificates]
 KUBERNETES += [autoscaling.autoscale, autoscaling.warm_pool, kubernetes.outside, kubernetes.upgrade]
 FROM_AN_EARLIER_RELEASE = [common.upgrade_by_rollout, common.upgraded_managers, faults.wiped_old_founder]
-BUILD_THEIR_OWN_CLUSTER = ["start", "interrupted", "outside", "upgrade", "upgraded-managers"]
+BUILD_THEIR_OWN_CLUSTER = ["start", "assigned-start", "interrupted", "outside", "upgrade", "upgraded-managers"]
 # The names of the Swarm trials in 0.4.0.
 ALIASES = {"killed": "interrupted", "lost": "lose-each", "seed": "lose-each", "struck": "roll-with-kill", "cut": "partition"}
 ALIASES |= {"service": "roll-workers", "away": "removed-worker"}
@@ -56,7 +57,7 @@ def by_name(trials, cluster):
 def cluster_and_trials(flavor):
     if flavor == "kubernetes-boot":
         cluster = kubernetes_boot.StockKubernetes()
-        return cluster, by_name(kubernetes_boot.TRIALS, cluster)
+        return cluster, by_name(kubernetes_boot.TRIALS, cluster) | by_name(assigned.TRIALS, assigned.AssignedKubernetes())
     if flavor == "swarm-boot":
         cluster = swarm_boot.StockSwarm()
         return cluster, by_name(swarm_boot.TRIALS, cluster)
@@ -76,6 +77,7 @@ def main(flavor, *words):
     settings, failed, is_damaged = host_settings(), [], False
     for name in (name for name, times in wanted for _ in range(int(times or 1))):
         say(name)
+        cluster = trials[name].args[0]
         try:
             if is_damaged:
                 remove_all_machines()

@@ -1,8 +1,8 @@
 # A Kubernetes cluster on AWS that manages itself, from a stock image. Its machines install what they need, and get the `infrakit`
 # program and the cluster's keys from the managers. docs/kubernetes.md describes the ports, and docs/plugins/aws.md the IAM role.
 #
-# 1. Replace every value that contains REPLACE. If your subnets have other ranges, change the control plane's addresses too.
-# 2. Launch the first machine yourself: with the address 10.0.1.11, the settings below, and the tag infrakit.cluster=prod.
+# 1. Replace every value that contains REPLACE.
+# 2. Launch the first machine yourself: in the first subnet, with the settings below and the tag infrakit.cluster=prod.
 # 3. Copy this file and the `infrakit` program to that machine, and run: sudo infrakit bootstrap FILE
 #
 # To upgrade Kubernetes, change `Version` in both groups, and apply this file.
@@ -11,7 +11,7 @@ metadata:
   name: control-plane
 properties:
   Allocation:
-    LogicalIDs: [10.0.1.11, 10.0.2.11, 10.0.3.11]
+    Size: 3
   Instance:
     Plugin: aws/ec2-instance
     Properties:

@@ -169,6 +169,23 @@ impl ApiServer {
         Ok(timed(Api::<ConfigMap>::namespaced(self.client.clone(), SYSTEM).get_opt(name)).await?.is_some())
     }
 
+    /// Creates or updates an object in `kube-system` with these fields.
+    pub(crate) async fn apply<K>(&self, name: &str, mut fields: Value) -> Result<(), String>
+    where
+        K: kube::Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
+            + Clone
+            + std::fmt::Debug
+            + serde::de::DeserializeOwned,
+    {
+        fields["apiVersion"] = K::api_version(&()).into();
+        fields["kind"] = K::kind(&()).into();
+        fields["metadata"] = json!({"name": name});
+        let objects = Api::<K>::namespaced(self.client.clone(), SYSTEM);
+        timed(objects.patch(name, &PatchParams::apply("infrakit").force(), &Patch::Apply(fields)))
+            .await
+            .map(drop)
+    }
+
     /// Creates the binding that `kubeadm upgrade apply` would, because the flavor upgrades with `kubeadm join`. Since May 2026,
     /// kubeadm's releases put the API server's kubelet certificate in no group, and `kubectl logs` fails without this binding.
     pub(crate) async fn create_role_bindings(&self) -> Result<(), String> {

@@ -16,8 +16,9 @@ use crate::inventory::{Inventories, Inventory};
 use crate::keys::{Credential, KeyKind};
 use crate::machine::short_hash;
 use crate::membership::Membership;
-use crate::properties::{Properties, Role};
+use crate::properties::{Network, Properties, Role};
 use crate::record::{self, Record, Turn};
+use crate::roster::Roster;
 use crate::topology::{Topology, scope_name};
 
 /// The health checks of a large group share one probe of the API servers for this long.
@@ -33,6 +34,8 @@ pub(crate) struct Shared {
     pub(crate) suspects: Mutex<BTreeMap<String, BTreeMap<u64, Instant>>>,
     /// The clusters whose Nodes were tidied recently.
     pub(crate) tidied: Memo<()>,
+    /// The version of the addresses that were published recently, by cluster.
+    pub(crate) published: Memo<String>,
     pub(crate) absent_urls: Memo<Option<http::StatusCode>>,
     /// The zones of the Nodes that lack a zone label, by cluster and Node. A health check knows the zone, but may change nothing.
     pub(crate) missing_zones: Mutex<BTreeMap<String, BTreeMap<String, String>>>,
@@ -47,6 +50,7 @@ impl Default for Shared {
             changing: Default::default(),
             suspects: Mutex::default(),
             tidied,
+            published: Memo::new(Duration::from_secs(8)),
             absent_urls: Memo::new(Duration::from_secs(30)),
             missing_zones: Mutex::default(),
             inventories: Inventories::default(),
@@ -112,8 +116,26 @@ impl<'a> Cluster<'a> {
         self.record.as_ref()?.turn.as_ref()
     }
 
-    /// The addresses that the control plane is to have.
+    pub(crate) fn network(&self) -> &Network {
+        self.record.as_ref().filter(|it| it.established).map_or(&self.properties.network, |it| &it.network)
+    }
+
+    /// The machines of the control plane, if the provider assigns their addresses.
+    pub(crate) fn roster(&self) -> Option<&Roster> {
+        self.topology.control_plane()?.roster.as_ref()
+    }
+
+    /// How many members etcd must have before the healthy member of this Node leaves.
+    pub(crate) fn members_needed(&self, node: &str) -> usize {
+        self.topology.control_plane().map_or(0, |it| it.size)
+            + usize::from(self.roster().is_some_and(|it| it.may_have_successor(node)))
+    }
+
+    /// The fixed addresses that the control plane is to have, or else the assigned ones that it has.
     pub(crate) fn addresses(&self) -> &[IpAddr] {
+        if self.roster().is_some() {
+            return self.last_voters();
+        }
         self.topology.control_plane().map_or(&[], |it| &it.addresses)
     }
 
@@ -123,6 +145,12 @@ impl<'a> Cluster<'a> {
 
     /// The addresses at which a control-plane machine may be running.
     fn known_addresses(&self) -> Vec<IpAddr> {
+        if let Some(roster) = self.roster() {
+            return match self.is_established() {
+                true => [self.last_voters().to_vec(), roster.addresses_beside(self.last_voters())].concat(),
+                false => self.turn().map(|it| roster.addresses_of(&it.node)).unwrap_or_default(),
+            };
+        }
         let voters = self.last_voters().iter().filter(|it| !self.addresses().contains(it));
         self.addresses().iter().chain(voters).copied().collect()
     }

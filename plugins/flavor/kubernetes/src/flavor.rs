@@ -81,7 +81,10 @@ impl Cluster<'_> {
         }
         problems.extend(self.missing_add_ons().await);
         let voters = self.last_voters();
-        if !voters.is_empty() && !properties::addresses(allocation).iter().any(|it| voters.contains(it)) {
+        if allocation.logical_ids().is_some()
+            && !voters.is_empty()
+            && !properties::addresses(allocation).iter().any(|it| voters.contains(it))
+        {
             let remedy = format!(
                 "keep one of the addresses {voters:?} in Allocation.LogicalIDs, and change the others first"
             );

@@ -98,7 +98,10 @@ impl Cluster<'_> {
 
     async fn check(&self, machine: &Machine) -> Result<Verdict, String> {
         if !self.is_established() {
-            return Err("waiting for `kubeadm init` to complete".into());
+            let is_hidden = self.roster().is_some_and(|it| it.addresses_of(&machine.node).is_empty());
+            let note =
+                if is_hidden { "; the instance plugin reports no IP address of the machine" } else { "" };
+            return Err(format!("waiting for `kubeadm init` to complete{note}"));
         }
         let name = &machine.node;
         let age = machine.created.map(|at| Timestamp::now().duration_since(at).unsigned_abs());
@@ -114,12 +117,14 @@ impl Cluster<'_> {
         if status != "True" {
             return unhealthy(format!("the Node {name} is not Ready: {message}"));
         }
-        let Some(address) = machine.address.filter(|_| self.role == Role::ControlPlane) else {
+        if self.role == Role::Worker {
             let of_gpus = || self.properties.gpu_count().map(|it| gpu_health(&node, it, is_new));
             return Ok(unfinished_boot(&node).or_else(of_gpus).unwrap_or_else(Verdict::healthy));
-        };
+        }
         let clients = self.clients()?;
-        let (server, membership) = tokio::join!(clients.api.at(address), self.membership());
+        let fixed = machine.address.filter(|_| self.roster().is_none());
+        let at_fixed = async { Some(clients.api.at(fixed?).await) };
+        let (server, membership) = tokio::join!(at_fixed, self.membership());
         let membership = membership?;
         let Some(member) = membership.of(name, None) else {
             return unhealthy("the machine is not a member of etcd".into());
@@ -127,6 +132,11 @@ impl Cluster<'_> {
         if let Some(trouble) = &member.trouble {
             return unhealthy(format!("{member} is unhealthy: {trouble}"));
         }
+        let address = fixed.or(member.address).ok_or("its etcd member has no address")?;
+        let server = match server {
+            Some(server) => server,
+            None => clients.api.at(address).await,
+        };
         let server = match server {
             Ok(server) => server,
             Err(why) => {

@@ -1,7 +1,5 @@
 //! The configuration that kubeadm gets on a machine. kubeadm reads YAML, of which JSON is a subset.
 
-use std::net::IpAddr;
-
 use serde_json::{Map, Value, json};
 
 use crate::properties::{Properties, Role};
@@ -15,7 +13,8 @@ pub(crate) struct Registration<'a> {
     pub(crate) role: Role,
     pub(crate) properties: &'a Properties,
     pub(crate) node: &'a str,
-    pub(crate) address: Option<IpAddr>,
+    /// An IP address, or its placeholder.
+    pub(crate) address: Option<String>,
     /// The plugin's own labels.
     pub(crate) labels: Vec<(&'static str, String)>,
 }
@@ -127,7 +126,7 @@ impl Registration<'_> {
             ),
             ("provider-id", Some(format!("infrakit:///{}/{}", self.properties.cluster, self.node))),
             ("register-with-taints", self.taint_flag()),
-            ("node-ip", self.address.map(|it| it.to_string())),
+            ("node-ip", self.address.clone()),
         ];
         // A merge patch would replace the whole list, so the user's arguments are extended instead.
         let mut arguments = registration["kubeletExtraArgs"].as_array().cloned().unwrap_or_default();

@@ -24,9 +24,11 @@ mod membership;
 mod node_labels;
 mod prepare;
 mod properties;
+mod proxies;
 mod quantity;
 mod record;
 mod review;
+mod roster;
 mod script;
 #[cfg(test)]
 mod tests;

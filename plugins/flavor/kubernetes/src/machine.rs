@@ -41,12 +41,21 @@ pub(crate) fn proxy_hash(addresses: &[IpAddr]) -> String {
     addresses.iter().map(|it| short_hash(&it.to_string())[..8].to_owned()).collect::<Vec<_>>().join(".")
 }
 
-/// Whether the proxy with this [`PROXY_LABEL`] knows all the addresses. In 0.4.0, the label was one hash of the sorted list.
-pub(crate) fn proxy_knows(label: &str, addresses: &[IpAddr]) -> bool {
+/// The [`PROXY_LABEL`] of a proxy that follows the control plane, which has up to eight addresses during a replacement.
+pub(crate) fn proxy_version(addresses: &[IpAddr]) -> String {
     let mut sorted = addresses.to_vec();
     sorted.sort();
-    label == short_hash(&format!("{sorted:?}"))
-        || addresses.iter().all(|it| label.contains(&proxy_hash(&[*it])))
+    short_hash(&format!("{sorted:?}"))
+}
+
+/// Stands for an address that only the machine knows. A user's text cannot contain it, because the Node's name is new.
+pub(crate) fn address_placeholder(node: &str) -> String {
+    format!("@address-of-{node}@")
+}
+
+/// Whether the proxy with this [`PROXY_LABEL`] knows all the addresses. In 0.4.0, the label was one hash of the sorted list.
+pub(crate) fn proxy_knows(label: &str, addresses: &[IpAddr]) -> bool {
+    label == proxy_version(addresses) || addresses.iter().all(|it| label.contains(&proxy_hash(&[*it])))
 }
 
 /// A name that no earlier or later machine has, so that a late cleanup cannot hit a successor. It is the same each time that one

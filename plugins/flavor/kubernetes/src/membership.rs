@@ -41,6 +41,12 @@ pub(crate) enum Admission<'a> {
     Wait(String),
 }
 
+impl Admission<'_> {
+    pub(crate) fn wait_for(other: impl fmt::Display) -> Self {
+        Self::Wait(format!("control-plane machines join one at a time, and {other} is joining"))
+    }
+}
+
 impl Membership {
     pub(crate) fn healthy(&self) -> impl Iterator<Item = &Member> {
         self.0.iter().filter(|it| it.trouble.is_none())
@@ -50,12 +56,18 @@ impl Membership {
         self.0.iter().filter(|it| !it.is_learner)
     }
 
-    /// The member of a Node. A member without a name belongs to the machine whose turn it is to join at that address.
+    pub(crate) fn voter_addresses(&self) -> Vec<IpAddr> {
+        let mut addresses: Vec<_> = self.voters().filter_map(|it| it.address).collect();
+        addresses.sort();
+        addresses
+    }
+
+    /// The member of a Node. A member without a name belongs to the machine whose turn it is to join, unless that has another address.
     pub(crate) fn of(&self, node: &str, turn: Option<&Turn>) -> Option<&Member> {
         let joins_at = turn.filter(|it| it.node == node).map(|it| it.address);
-        self.0
-            .iter()
-            .find(|it| it.name == node || it.name.is_empty() && joins_at.is_some() && it.address == joins_at)
+        let is_joining =
+            |it: &&Member| it.name.is_empty() && joins_at.is_some_and(|at| at.is_none() || it.address == at);
+        self.0.iter().find(|it| it.name == node).or_else(|| self.0.iter().find(is_joining))
     }
 
     pub(crate) fn has_joined(&self, turn: &Turn) -> bool {
@@ -68,7 +80,7 @@ impl Membership {
         if self.of(&new.node, turn).is_some() {
             return Admission::Join(turn.cloned().unwrap_or(new));
         }
-        if let Some(before) = self.0.iter().find(|it| it.address == Some(new.address)) {
+        if let Some(before) = self.0.iter().find(|it| it.address == new.address) {
             return match before.trouble {
                 Some(_) => Admission::Remove(before),
                 None => {
@@ -80,26 +92,29 @@ impl Membership {
         if let Some(stray) = self.0.iter().find(|it| it.is_learner && it.name.is_empty() && !is_wanted(it)) {
             return Admission::Remove(stray);
         }
-        let pending = turn.filter(|it| !self.has_joined(it) && wanted.contains(&it.address));
-        if let Some(other) =
-            pending.filter(|it| it.address != new.address && new.since - it.since < JOIN_TIMEOUT)
+        let pending =
+            turn.filter(|it| !self.has_joined(it) && it.address.is_some_and(|at| wanted.contains(&at)));
+        if let Some(other) = pending
+            .filter(|it| it.address != new.address && new.since - it.since < JOIN_TIMEOUT)
+            .and_then(|it| it.address)
         {
-            return Admission::Wait(format!(
-                "control-plane machines join one at a time, and {} is joining",
-                other.address
-            ));
-        }
-        if let Some((member, trouble)) = self.0.iter().find_map(|it| Some((it, it.trouble.as_ref()?))) {
-            return Admission::Wait(format!(
-                "etcd accepts no new member while {member} is unhealthy: {trouble}"
-            ));
+            return Admission::wait_for(other);
         }
         // An address whose machines keep failing does not get a new timeout each time.
         let since = pending.filter(|it| it.address == new.address).map_or(new.since, |it| it.since);
-        Admission::Join(Turn { since, ..new })
+        self.admit_if_healthy(Turn { since, ..new })
     }
 
-    /// Checks that the cluster can do without the member. `wanted` is the size of the control plane.
+    pub(crate) fn admit_if_healthy(&self, new: Turn) -> Admission<'_> {
+        match self.0.iter().find_map(|it| Some((it, it.trouble.as_ref()?))) {
+            Some((member, trouble)) => {
+                Admission::Wait(format!("etcd accepts no new member while {member} is unhealthy: {trouble}"))
+            }
+            None => Admission::Join(new),
+        }
+    }
+
+    /// Checks that the cluster can do without the member. `wanted` is how many members must exist before a healthy one leaves.
     pub(crate) fn check_removal(&self, member: &Member, wanted: usize) -> Result<(), String> {
         // With a quorum that does not include the member, removing it only makes the quorum easier to reach.
         if member.trouble.is_some() {

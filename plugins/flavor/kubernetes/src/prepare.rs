@@ -1,6 +1,6 @@
 //! Decides whether a new machine initializes the cluster, joins it, or has to wait, and writes its boot script.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -17,7 +17,7 @@ use crate::machine::{
     short_hash,
 };
 use crate::membership::Admission;
-use crate::properties::{Network, Role};
+use crate::properties::Role;
 use crate::record::{Record, Turn};
 use crate::script::{self, Script, Step};
 use crate::{connect, kubeconfig};
@@ -25,8 +25,12 @@ use crate::{connect, kubeconfig};
 /// How long a machine can use its boot data to join.
 const JOIN_LIFETIME: Duration = Duration::from_secs(3600);
 
+fn slot(spec: &InstanceSpec) -> &str {
+    spec.tags.get(tags::SLOT).map_or("", String::as_str)
+}
+
 fn slot_label(spec: &InstanceSpec) -> String {
-    short_hash(spec.tags.get(tags::SLOT).map_or("", String::as_str))
+    short_hash(slot(spec))
 }
 
 impl Cluster<'_> {
@@ -46,12 +50,16 @@ impl Cluster<'_> {
         let step = match (self.role, address) {
             (Role::Worker, _) if is_dry_run => Step::JoinWorker,
             (Role::Worker, _) => self.admit_worker().await?,
-            (Role::ControlPlane, None) => {
+            (Role::ControlPlane, None) if allocation.logical_ids().is_some() => {
                 return Err(Error::invalid("kubernetes: the instance's logical ID is not an IP address"));
             }
             (Role::ControlPlane, _) if is_dry_run => Step::JoinControlPlane,
-            (Role::ControlPlane, Some(address)) => {
-                let turn = Turn { node: node.clone(), address, since: Timestamp::now().as_second() };
+            (Role::ControlPlane, None) if self.roster().is_none() => {
+                return Err(not_yet("the members of the control plane are unknown"));
+            }
+            (Role::ControlPlane, _) => {
+                let is_seed = address.is_none() && !spec.tags.contains_key(tags::INTENT);
+                let turn = Turn { node: node.clone(), address, is_seed, since: Timestamp::now().as_second() };
                 match self.record.as_ref().filter(|it| it.established) {
                     Some(record) => self.admit_control_plane(turn, record, group, &spec).await?,
                     None => self.admit_founder(turn).await?,
@@ -60,7 +68,10 @@ impl Cluster<'_> {
         };
         let mut labels = vec![(GROUP_LABEL, group_label(group).to_owned()), (SLOT_LABEL, slot_label(&spec))];
         labels.push((BOOT_LABEL, "running".to_owned()));
-        labels.extend(self.network().endpoint.is_none().then(|| (PROXY_LABEL, proxy_hash(self.addresses()))));
+        let hash = if self.proxies_follow() { machine::proxy_version } else { proxy_hash };
+        labels.extend(self.network().endpoint.is_none().then(|| (PROXY_LABEL, hash(self.addresses()))));
+        let assigned = (self.role == Role::ControlPlane).then(|| machine::address_placeholder(&node));
+        let address = address.map(|it| it.to_string()).or(assigned);
         let script = self.script(
             step,
             &Registration { role: self.role, properties: &self.properties, node: &node, address, labels },
@@ -107,10 +118,6 @@ impl Cluster<'_> {
         .steps(last, &script)
     }
 
-    fn network(&self) -> &Network {
-        self.record.as_ref().filter(|it| it.established).map_or(&self.properties.network, |it| &it.network)
-    }
-
     fn generate_missing_keys(&self) -> Result<(), Error> {
         for kind in KeyKind::ALL {
             let name = self.secret_name(kind.secret());
@@ -122,8 +129,10 @@ impl Cluster<'_> {
     }
 
     async fn admit_founder(&self, turn: Turn) -> Result<Step, Error> {
-        if let Some(founder) =
-            self.record.as_ref().and_then(|it| it.other_founder(turn.address, self.addresses()))
+        if let Some(roster) = self.roster() {
+            roster.check_founding(&turn, self.turn()).map_err(not_yet)?;
+        } else if let Some(founder) =
+            self.record.as_ref().and_then(|it| it.other_founder(turn.address?, self.addresses()))
         {
             return Err(not_yet(format!("waiting for the machine {founder} to initialize the cluster")));
         }
@@ -135,7 +144,7 @@ impl Cluster<'_> {
         let servers = self.addresses().iter().map(|it| SocketAddr::new(*it, self.properties.network.port));
         let probe = |at| async move { connect::is_listening(at).await.then_some(at) };
         // The first machine of `infrakit bootstrap` exists already, and may be running an earlier, unfinished attempt.
-        let others = servers.filter(|it| it.ip() != turn.address);
+        let others = servers.filter(|it| Some(it.ip()) != turn.address);
         if let Some(server) = join_all(others.map(probe)).await.into_iter().flatten().next() {
             return Err(not_yet(format!(
                 "a server that is not part of this cluster listens at {server}; remove that machine, or use other addresses"
@@ -165,7 +174,11 @@ impl Cluster<'_> {
             not_yet(format!("cluster `{}` exists, but {why}; run `infrakit doctor`", self.properties.cluster))
         })?;
         let turn = loop {
-            match membership.admit(new.clone(), record.turn.as_ref(), self.addresses()) {
+            let admission = match self.roster() {
+                Some(roster) => roster.admit(&membership, slot(spec), new.clone(), record.turn.as_ref()),
+                None => membership.admit(new.clone(), record.turn.as_ref(), self.addresses()),
+            };
+            match admission {
                 Admission::Join(turn) => break turn,
                 Admission::Wait(why) => return Err(not_yet(why)),
                 Admission::Remove(member) => {
@@ -183,7 +196,8 @@ impl Cluster<'_> {
         for before in
             api.nodes_with(&in_slot).await.map_err(not_yet)?.into_iter().filter_map(|it| it.metadata.name)
         {
-            if before != new.node {
+            // With assigned addresses, the predecessor may still be running.
+            if before != new.node && self.roster().is_none() {
                 api.delete_node(&before).await.map_err(not_yet)?;
             }
         }
@@ -247,8 +261,9 @@ impl Cluster<'_> {
                 kubeconfig::render(&[server], &authority, &own).to_string(),
             ));
         }
-        let proxy =
-            network.endpoint.is_none().then(|| script::proxy_configuration(self.addresses(), network.port));
-        Ok(Script { properties: &self.properties, node, step, proxy, files }.render())
+        let (follows, local) = (self.proxies_follow(), [IpAddr::from(Ipv4Addr::LOCALHOST)]);
+        let servers = if follows && step == Step::Init { &local[..] } else { self.addresses() };
+        let proxy = network.endpoint.is_none().then(|| script::proxy_configuration(servers, network.port));
+        Ok(Script { properties: &self.properties, node, step, proxy, follows, files }.render())
     }
 }

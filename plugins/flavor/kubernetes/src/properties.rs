@@ -32,7 +32,7 @@ pub(crate) enum Role {
 }
 
 /// The settings for the control plane of a Kubernetes cluster (`kubernetes/manager`), or for a group of its workers
-/// (`kubernetes/worker`). The control plane's `LogicalIDs` must be 1, 3, 5 or 7 IP addresses.
+/// (`kubernetes/worker`). The control plane has 1, 3, 5 or 7 machines: a `Size` with `BootService`, or IP addresses as `LogicalIDs`.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase")]
 #[schemars(extend("required" = ["KubeClusterID", "Version"]))]

@@ -29,7 +29,11 @@ pub(crate) struct Record {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Turn {
     pub(crate) node: String,
-    pub(crate) address: IpAddr,
+    /// `None` if the provider assigns it.
+    pub(crate) address: Option<IpAddr>,
+    /// It is the machine of `infrakit bootstrap`. Only set without an address.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_seed: bool,
     /// In seconds since the Unix epoch.
     pub(crate) since: i64,
 }
@@ -49,6 +53,6 @@ impl Record {
     /// A group has one machine per address, so a new machine at the founder's address proves that the founder is gone. A founder
     /// whose address has left the group is being destroyed, and no machine can join it.
     pub(crate) fn other_founder(&self, address: IpAddr, control_plane: &[IpAddr]) -> Option<IpAddr> {
-        self.turn.as_ref().map(|it| it.address).filter(|it| *it != address && control_plane.contains(it))
+        self.turn.as_ref().and_then(|it| it.address).filter(|it| *it != address && control_plane.contains(it))
     }
 }

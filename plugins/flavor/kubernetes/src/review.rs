@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::drain::{DRAINED, DRAINING, MAINTAINED, undo_drain};
 use crate::keys::{self, DAY, KeyKind};
 use crate::machine::{
-    CONTROL_PLANE_LABEL, GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, proxy_knows, readiness,
+    CONTROL_PLANE_LABEL, GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, group_label, proxy_knows, readiness,
 };
 use crate::membership::{JOIN_TIMEOUT, Member, Membership};
 use crate::node_labels::restore_role;
@@ -84,12 +84,13 @@ impl Cluster<'_> {
                 self.review_control_plane(record, &mut review).await
             }
             (Role::ControlPlane, Some(record)) => {
-                let is_complete = async { self.api().await?.has_config_map(ESTABLISHED_MARKER).await };
-                if is_complete.await == Ok(true) {
+                if let Ok(api) = self.api().await
+                    && api.has_config_map(ESTABLISHED_MARKER).await == Ok(true)
+                {
                     self.store(&Record {
                         established: true,
                         turn: None,
-                        voters: record.turn.iter().map(|it| it.address).collect(),
+                        voters: record.turn.iter().map(|it| it.address.unwrap_or(api.address)).collect(),
                         ..record.clone()
                     });
                 }
@@ -130,7 +131,9 @@ impl Cluster<'_> {
         };
         let members: Vec<_> = membership.0.iter().map(|it| (it.id, it.trouble.is_none())).collect();
         review.stage = format!("{members:?}");
-        if let [only] = &membership.0[..] {
+        if let [only] = &membership.0[..]
+            && self.roster().is_none()
+        {
             review.hold = membership
                 .check_removal(only, 1)
                 .err()
@@ -142,16 +145,25 @@ impl Cluster<'_> {
             review.hold = problem.to_string();
         }
         let turn = record.turn.clone().filter(|it| !membership.has_joined(it));
-        let mut voters: Vec<_> = membership.voters().filter_map(|it| it.address).collect();
-        voters.sort();
+        let voters = membership.voter_addresses();
+        // A plan can check this only for fixed addresses.
+        for conflict in record.network.conflicts_with(&voters) {
+            review.findings.push(Finding::bad(
+                conflict.what,
+                "create a new cluster with a range outside the machines' network",
+            ));
+        }
         self.store(&Record { turn, voters, ..record.clone() });
         self.check_certificates(&membership, review).await;
         self.check_can_replace(review).await;
+        let followed =
+            if self.proxies_follow() { self.review_proxies(&membership, review).await } else { Ok(()) };
         let result = match self.context.read_only {
+            true if self.proxies_follow() => Ok(()),
             true => self.check_proxies(review).await,
             false => self.tidy(&membership).await,
         };
-        if let Err(why) = result {
+        if let Err(why) = followed.and(result) {
             review
                 .findings
                 .push(Finding::bad(why, "check the API servers with `infrakit why` and the machines' logs"));
@@ -211,7 +223,7 @@ impl Cluster<'_> {
         }
     }
 
-    /// A local proxy knows only the addresses that the control plane had when its machine was created.
+    /// With logical IDs, a local proxy knows only the addresses that the control plane had when its machine was created.
     async fn check_proxies(&self, review: &mut Review) -> Result<(), String> {
         // A single control-plane machine cannot be replaced, and its proxy knows the machine's own address.
         let is_alone =
@@ -246,6 +258,17 @@ impl Cluster<'_> {
             }
         }
         tidy_nodes(&api, &nodes).await?;
+        // `Lost` is missed when the leader's own machine is lost, and the first machine's Node has no slot by which to find a successor.
+        for node in &nodes {
+            let name = node.name_any();
+            if node.labels().contains_key(CONTROL_PLANE_LABEL)
+                && node.labels().get(GROUP_LABEL).is_some_and(|it| it == group_label(&self.context.group))
+                && membership.of(&name, None).is_none()
+                && self.roster().is_some_and(|it| !it.may_have(&name))
+            {
+                api.delete_node(&name).await?;
+            }
+        }
         api.create_role_bindings().await?;
         // kube-proxy must not be newer than any API server.
         match self.topology.control_plane().filter(|it| !it.rolling && !it.is_upgrading()) {
@@ -256,7 +279,10 @@ impl Cluster<'_> {
 
     /// A failed join leaves a learner behind, and a lost machine whose address left the group leaves a voter. Both block all joins.
     async fn remove_abandoned_member(&self, membership: &Membership) -> Result<(), String> {
-        let is_wanted = |it: &Member| it.address.is_some_and(|address| self.addresses().contains(&address));
+        let is_wanted = |it: &Member| match self.roster() {
+            Some(roster) => roster.may_own(it),
+            None => it.address.is_some_and(|address| self.addresses().contains(&address)),
+        };
         let suspects =
             membership.0.iter().filter(|it| it.is_learner || it.trouble.is_some() && !is_wanted(it));
         let abandoned = {
@@ -271,7 +297,7 @@ impl Cluster<'_> {
         };
         let Some(member) = membership.0.iter().find(|it| Some(it.id) == abandoned) else { return Ok(()) };
         let _changing = self.shared.changing.lock().await;
-        membership.check_removal(member, self.addresses().len())?;
+        membership.check_removal(member, self.members_needed(&member.name))?;
         self.clients()?.etcd.remove(member, membership).await
     }
 }

@@ -7,11 +7,15 @@ use serde_json::Value;
 use template::shell_quote;
 
 use crate::kubeadm::DIRECTORY;
+use crate::machine::address_placeholder;
 use crate::properties::{PROXY_PORT, Properties};
 
 const BODY: &str = include_str!("boot.sh");
 const INIT: &str = include_str!("init.sh");
 const JOIN: &str = include_str!("join.sh");
+pub(crate) const FOLLOW: &str = include_str!("follow.sh");
+const START_FOLLOWING: &str = include_str!("start_following.sh");
+const OWN_ADDRESS: &str = "\"${INFRAKIT_ADDRESS:?this machine has no route to a manager}\"";
 /// Where [`BODY`] begins to write the script that reports the end of the boot.
 const REPORT: &str = "/var/lib/infrakit-boot/report-kubernetes <<END\n";
 /// The boot service runs that script with the user's proxy, which need not reach the API. User data has no room for both forms.
@@ -33,6 +37,8 @@ pub(crate) struct Script<'a> {
     pub(crate) step: Step,
     /// The configuration of the local proxy, if the cluster uses one.
     pub(crate) proxy: Option<String>,
+    /// Whether that proxy follows the addresses of the control plane.
+    pub(crate) follows: bool,
     /// Paths and contents.
     pub(crate) files: Vec<(String, String)>,
 }
@@ -65,6 +71,10 @@ impl Script<'_> {
             self.files.push((format!("{DIRECTORY}/patches/kubeletconfiguration-infrakit+merge.json"), patch));
         }
         let mut finish = String::new();
+        if self.follows {
+            self.files.push((format!("{DIRECTORY}/follow.sh"), kit::boot::minify(FOLLOW)));
+            finish = kit::boot::minify(START_FOLLOWING);
+        }
         for (number, add_on) in
             fields.kube_add_ons.iter().enumerate().filter(|_| self.step != Step::JoinWorker)
         {
@@ -81,8 +91,11 @@ impl Script<'_> {
             self.files.push((marker.clone(), object.to_string()));
             let _ = writeln!(finish, "apply {ESTABLISHED_MARKER} {marker}");
         }
-        let write =
-            |(path, text): &(String, String)| format!("file {} {}\n", shell_quote(path), shell_quote(text));
+        let placeholder = address_placeholder(self.node);
+        let write = |(path, text): &(String, String)| {
+            let parts: Vec<_> = text.split(placeholder.as_str()).map(shell_quote).collect();
+            format!("file {} {}\n", shell_quote(path), parts.join(OWN_ADDRESS))
+        };
         let (command, settings, functions) = match self.step {
             Step::Init => ("init", &fields.kubeadm.init_configuration, INIT),
             Step::JoinControlPlane | Step::JoinWorker => ("join", &fields.kubeadm.join_configuration, JOIN),

@@ -1,6 +1,8 @@
 //! Tests that need no cluster. `cluster-tests/machines` has those with real kubeadm.
 
+mod assigned;
 mod boot_script;
+mod following;
 mod founding;
 mod gpus;
 mod installation;

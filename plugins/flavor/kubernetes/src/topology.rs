@@ -8,6 +8,7 @@ use spi::{Peer, Scope};
 
 use crate::cluster_settings::ClusterSettings;
 use crate::properties::{Properties, Role, addresses, problem};
+use crate::roster::Roster;
 use crate::version::Version;
 
 /// How many minor versions a kubelet may be older than the API servers.
@@ -35,7 +36,9 @@ pub(crate) fn scope(role: Role, properties: &Properties) -> Scope {
         image_repository: properties.image_repository().map(str::to_owned),
     })
     .unwrap_or_default();
-    Scope::new(scope_name(&properties.cluster), summary)
+    let mut scope = Scope::new(scope_name(&properties.cluster), summary);
+    scope.wants_members = role == Role::ControlPlane && properties.fields.boot_service.is_some();
+    scope
 }
 
 fn summaries<'a>(scopes: &'a [Scope], name: Option<&'a str>) -> impl Iterator<Item = (&'a str, Summary)> {
@@ -53,6 +56,9 @@ pub(crate) struct Group {
     /// The versions of its members, oldest first.
     running: Vec<Version>,
     pub(crate) addresses: Vec<IpAddr>,
+    pub(crate) size: usize,
+    /// `None` if the group has logical IDs.
+    pub(crate) roster: Option<Roster>,
     pub(crate) image_repository: Option<String>,
     pub(crate) rolling: bool,
     pub(crate) destroying: bool,
@@ -108,6 +114,8 @@ impl Topology {
                 target: version,
                 running,
                 addresses,
+                size: peer.allocation.count(),
+                roster: Roster::of(peer),
                 image_repository,
                 rolling,
                 destroying,

@@ -366,7 +366,9 @@ impl Properties {
     pub(crate) fn check(&self, role: Role, allocation: &Allocation) -> Result<(), Error> {
         let ids: Vec<&str> = allocation.logical_ids().into_iter().flatten().map(|id| id.as_str()).collect();
         let mut problems = match role {
-            Role::ControlPlane => self.control_plane_problems(&ids, &addresses(allocation)),
+            Role::ControlPlane => {
+                self.control_plane_problems(&ids, &addresses(allocation), allocation.count())
+            }
             Role::Worker => self.worker_problems(),
         };
         for key in self.fields.attachments.keys().filter(|key| *key != "*" && !ids.contains(&key.as_str())) {
@@ -380,17 +382,28 @@ impl Properties {
         refuse(problems)
     }
 
-    fn control_plane_problems(&self, ids: &[&str], machines: &[IpAddr]) -> Vec<Problem> {
+    fn control_plane_problems(&self, ids: &[&str], machines: &[IpAddr], size: usize) -> Vec<Problem> {
         let mut problems = self.network.conflicts_with(machines);
-        if ids.is_empty() || machines.iter().collect::<BTreeSet<_>>().len() != ids.len() {
+        if ids.is_empty() && self.fields.boot_service.is_none() {
+            let remedy =
+                "set `BootService: {}`, or list an IP address for each machine in Allocation.LogicalIDs";
+            problems.push(problem(
+                "",
+                "without BootService, control-plane machines need fixed IP addresses",
+                remedy,
+            ));
+        } else if machines.iter().collect::<BTreeSet<_>>().len() != ids.len() {
             let remedy = "list a different IP address for each machine in Allocation.LogicalIDs";
             problems.push(problem("", "control-plane machines need fixed IP addresses", remedy));
-        } else if ids.len().is_multiple_of(2) || ids.len() > MAX_CONTROL_PLANE {
+        } else if size.is_multiple_of(2) || size > MAX_CONTROL_PLANE {
             let what = format!(
-                "the control plane has {} machines, but etcd needs a small odd number for its quorum",
-                ids.len()
+                "the control plane has {size} machines, but etcd needs a small odd number for its quorum"
             );
-            problems.push(problem("", what, "list 1, 3, 5 or 7 addresses in Allocation.LogicalIDs"));
+            let remedy = match ids.is_empty() {
+                true => "set Allocation.Size to 1, 3, 5 or 7",
+                false => "list 1, 3, 5 or 7 addresses in Allocation.LogicalIDs",
+            };
+            problems.push(problem("", what, remedy));
         }
         if self.fields.gpus.is_some() {
             let remedy = "put the machines with GPUs in a group with the flavor kubernetes/worker";

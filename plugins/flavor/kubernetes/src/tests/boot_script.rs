@@ -56,6 +56,7 @@ fn boot(step: Step, kubeadm: &str) -> Output {
         node: "n",
         step,
         proxy: None,
+        follows: false,
         files: vec![("etc/kubernetes/infrakit/kubeadm.yaml".into(), String::new())],
     }
     .render();

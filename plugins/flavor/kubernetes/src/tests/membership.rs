@@ -3,12 +3,12 @@ use std::net::IpAddr;
 use crate::membership::{Admission, JOIN_TIMEOUT, Member, Membership};
 use crate::record::Turn;
 
-fn address(number: usize) -> IpAddr {
+pub(super) fn address(number: usize) -> IpAddr {
     IpAddr::from([10, 0, 0, number as u8])
 }
 
 /// One letter per address: `h` a healthy voter, `d` a dead voter, `l` a learner that has not started, `-` no member.
-fn membership(letters: &str) -> Membership {
+pub(super) fn membership(letters: &str) -> Membership {
     let member = |(number, letter): (usize, char)| Member {
         id: number as u64,
         name: if letter == 'l' { String::new() } else { format!("old-{number}") },
@@ -21,11 +21,11 @@ fn membership(letters: &str) -> Membership {
 }
 
 fn turn(node: &str, number: usize, since: i64) -> Turn {
-    Turn { node: node.into(), address: address(number), since }
+    Turn { node: node.into(), address: Some(address(number)), is_seed: false, since }
 }
 
 /// All clusters of up to five members that have a quorum.
-fn all_with_quorum() -> impl Iterator<Item = Membership> {
+pub(super) fn all_with_quorum() -> impl Iterator<Item = Membership> {
     let letters =
         |code: usize| (0..5).map(|at| ['h', 'd', 'l', '-'][code >> (2 * at) & 3]).collect::<String>();
     (0..1 << 10)
