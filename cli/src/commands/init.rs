@@ -101,7 +101,7 @@ fn spec(
         }
         (_, Flavor::Kubernetes | Flavor::Zookeeper) if provider.refuses_addresses() => {
             return Err(Failure::usage(
-                "this flavor needs fixed IP addresses, which this provider's plugin cannot assign",
+                "this starter needs fixed IP addresses, which this provider's plugin cannot assign",
             )
             .remedy("use a provider that can, such as aws, google or openstack"));
         }
