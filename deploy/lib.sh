@@ -60,9 +60,9 @@ print(next(p["manifest_path"] for p in json.load(sys.stdin)["packages"] if p["na
 
 # Builds RocksDB once. Its headers are most of what the compiler reads, so many files are compiled as one piece. Tests and the
 # quickstart use an unoptimised build, which takes a quarter of the time. Releases optimise what reads and writes pass through.
-need_rocksdb() { # optimisation, number of concurrent compilers
-    local level=${1:--O0} jobs=${2:-$(nproc)}
-    locate_rocksdb "$level"
+need_rocksdb() { # optimisation, number of concurrent compilers; to cross-compile also the target's name and the compiler's command
+    local level=${1:--O0} jobs=${2:-$(nproc)} target=${3:-} compiler=("${@:4}")
+    locate_rocksdb "$level${target:+-$target}"
     local source=$rocksdb_source dir=$ROCKSDB_LIB_DIR
     [ ! -f "$dir/librocksdb.a" ] || return 0
     say "building RocksDB once ($level), into $dir"
@@ -84,7 +84,7 @@ need_rocksdb() { # optimisation, number of concurrent compilers
             }'
         cp "$source/build_version.cc" idle_version.cc
         local cpu=()
-        [ "$(uname -m)" != x86_64 ] || cpu=(-msse4.2 -mpclmul)
+        [[ ${target:-$(uname -m)} != x86_64* ]] || cpu=(-msse4.2 -mpclmul)
         local flags=(-std=c++20 -fPIC -fno-rtti -ffunction-sections -fdata-sections -w "${cpu[@]}"
             -DNDEBUG -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX
             -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT
@@ -97,7 +97,8 @@ need_rocksdb() { # optimisation, number of concurrent compilers
         # Each with its optimisation.
         printf '%s\n' ./*.cc | sed "/busy_/s/$/ $level/; /idle_/s/$/ -O0/" \
             | xargs -P "$jobs" -L1 sh -c \
-                'clang++ -c "$@" && printf "   RocksDB: %s of %s pieces\n" "$(ls ./*.o | wc -l)" "$0" >&2' "$total" "${flags[@]}"
+                '"$@" && printf "   RocksDB: %s of %s pieces\n" "$(ls ./*.o | wc -l)" "$0" >&2' "$total" \
+                "${compiler[@]:-clang++}" -c "${flags[@]}"
         ar crs librocksdb.a ./*.o
     )
     mv "$work/librocksdb.a" "$dir/librocksdb.a"

@@ -37,6 +37,8 @@ is_installed() { # package
         golang-go) has_program go ;;
         iproute2) has_program ip ;;
         ipxe-qemu) has_file /usr/{lib/ipxe/qemu,share/qemu}/pxe-virtio.rom /usr/share/ipxe/1af41000.rom ;;
+        libc6-amd64-cross) has_file /usr/x86_64-linux-gnu/lib/libc.so.6 ;;
+        libc6-arm64-cross) has_file /usr/aarch64-linux-gnu/lib/libc.so.6 ;;
         libclang-dev) has_file {"${LIBCLANG_PATH:-/usr/lib}",/usr/lib64,/usr/local/lib,'/usr/lib/llvm*/lib'}/'libclang.so*' ;;
         libvirt-clients) has_program virsh ;;
         libvirt-dev) pkg-config --exists libvirt 2>/dev/null ;;
@@ -45,6 +47,8 @@ is_installed() { # package
         procps) has_program ps ;;
         python3-venv) python3 -c 'import ensurepip' 2>/dev/null ;;
         python3-*) /usr/bin/python3 -c "import ${1#python3-}" 2>/dev/null ;;
+        qemu-user) has_program qemu-aarch64 ;;
+        xz-utils) has_program xz ;;
         *) has_program "$1" ;;
     esac
 }

@@ -56,3 +56,22 @@ suite_package() {
     done
     INFRAKIT_BIN=$root/usr/bin/infrakit deploy/walk
 }
+
+suite_installer() {
+    run_pytest "$cache/vendor-sdks" cluster-tests/dist/test_install.py
+}
+
+# The build installs its toolchain, so it runs before the suite is isolated.
+need_downloads() {
+    has_program micromamba || cannot_run "needs micromamba, to install glibc 2.28 and actionlint from conda-forge"
+    export INFRAKIT_TEST_SYSROOTS=$cache/dist-checks INFRAKIT_TEST_DOWNLOADS=$CARGO_TARGET_DIR/downloads
+    need_conda_packages "$cache/dist-checks" sysroot_linux-64=2.28 sysroot_linux-aarch64=2.28 actionlint=1.7.12
+    env -u RUSTC_WORKSPACE_WRAPPER deploy/release dist
+}
+
+suite_dist() {
+    "$cache/dist-checks/bin/actionlint" .github/workflows/*.yml
+    run_pytest "$cache/vendor-sdks" cluster-tests/dist/test_downloads.py
+    "$INFRAKIT_TEST_DOWNLOADS/install.sh" "$INFRAKIT_TEST_DOWNLOADS" "$results/dist/bin"
+    INFRAKIT_BIN=$results/dist/bin/infrakit deploy/walk
+}

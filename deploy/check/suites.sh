@@ -18,6 +18,7 @@ suite simulation        sim
 suite tests             rust    'faketime bsdutils'
 suite cloud-plugins     scripts 'python3-venv openssl' vendor-sdks
 suite docs              scripts
+suite installer         scripts 'python3-venv openssl xz-utils' vendor-sdks
 suite smoke             scripts "haproxy $BROWSER_PACKAGES" 'moto browser'
 
 suite web               all "ansible-core $BROWSER_PACKAGES" 'browser prometheus'
@@ -30,6 +31,7 @@ suite upgrade           all git releases
 suite public-api        all git 'releases cargo-semver-checks'
 suite install           all git
 suite package           all dpkg-dev cargo-deb
+suite dist              all 'dpkg-dev python3-venv' 'vendor-sdks downloads'
 suite chaos             all 'iproute2 faketime'
 suite docker            all busybox-static 'docker busybox-image'
 suite haproxy           all 'busybox-static haproxy openssl' 'docker busybox-image'
