@@ -19,22 +19,22 @@ apply() {
   retry kube apply --server-side --force-conflicts --field-manager=infrakit --filename="$2" || fail "cannot apply the add-on $1"
 }
 
-[ "$(cat $state/done 2>/dev/null || :)" != "$node" ] || exit 0
+[ "$(cat $state/done 2>/dev/null)" != "$node" ] || exit 0
 if [ -s $state/done ] || { [ ! -e $state/started ] && { [ -e /etc/kubernetes/kubelet.conf ] || [ -e /var/lib/etcd/member ]; }; }; then
   fail "this machine has been a Kubernetes node before; use a new machine, or run 'kubeadm reset' and remove $state"
 fi
-for program in kubeadm kubelet kubectl ${proxy:+haproxy}; do
-  command -v "$program" >/dev/null || fail "$program is not installed; add it to the image, or install it in an earlier flavor"
+for it in kubeadm kubelet kubectl ${proxy:+haproxy}; do
+  command -v "$it" >/dev/null || fail "$it is not installed; install it in the image or in an earlier flavor"
 done
-for found in "$(kubeadm version -o short)" "$(kubelet --version | cut -d' ' -f2)"; do
-  [ "${found%%[-+]*}" = "$version" ] || fail "the group's Version is $version, but the machine has $found; change the image or Version"
+for it in "$(kubeadm version -o short)" "$(kubelet --version | cut -d' ' -f2)"; do
+  [ "${it%%[-+]*}" = "$version" ] || fail "the group's Version is $version, but the machine has $it; change the image or Version"
 done
 
 start_proxy() {
   file $dir/haproxy.cfg "$proxy"
   if ! has_systemd; then
     # shellcheck disable=SC2046 # There may be no earlier process.
-    haproxy -D -f $dir/haproxy.cfg -p /run/kubernetes-proxy.pid -sf $(cat /run/kubernetes-proxy.pid 2>/dev/null || :)
+    haproxy -D -f $dir/haproxy.cfg -p /run/kubernetes-proxy.pid -sf $(cat /run/kubernetes-proxy.pid 2>/dev/null)
     return
   fi
   printf '[Unit]\nBefore=kubelet.service\n[Service]\nExecStart=%s -db -f %s\nRestart=always\nRestartSec=1\n[Install]\nWantedBy=multi-user.target\n' \
@@ -45,7 +45,7 @@ start_proxy() {
 # kubeadm and the kubelet look up the Node's name, which takes ten seconds each time where no DNS server answers.
 grep -qF " $node" /etc/hosts || echo "127.0.1.1 $node" >>/etc/hosts || :
 [ -z "$proxy" ] || start_proxy
-if has_systemd; then systemctl enable kubelet.service; fi
+! has_systemd || systemctl enable kubelet.service
 
 # The Node registers with the label `running`. The kubelet's flags keep the result, in case the Node has to register again.
 cat >/var/lib/infrakit-boot/report-kubernetes <<END
@@ -74,9 +74,9 @@ joined=$state/joined-$(cksum <$dir/kubeadm.yaml | tr ' ' -)
 if [ ! -e "$joined" ]; then
   rm -f $state/joined-*
   (while sleep 15 >/dev/null 2>&1 && kill -0 $$; do explain || :; done) &
-  watcher=$!
-  retry "$command" || { kill $watcher || :; explain; fail "kubeadm $command failed"; }
-  kill $watcher || :
+  pid=$!
+  retry "$command" || { kill $pid || :; explain; fail "kubeadm $command failed"; }
+  kill $pid || :
   sync -f $dir || sync
   : >"$joined"
   sync -f $state || sync
