@@ -5,6 +5,8 @@
 write_documents() { # directory, Rust target, command that runs the program
     rm -rf "${1:?}/man"
     "${@:3}" man "$1/man" >/dev/null
+    # cargo-deb does not compress files from the target directory.
+    gzip --best --no-name --keep "$1"/man/*.1
     "${@:3}" completion bash >"$1/man/infrakit.bash"
     python3 deploy/dist/notices.py "$2" >"$1/THIRD-PARTY-NOTICES"
 }
