@@ -170,7 +170,7 @@ impl Cluster<'_> {
         let membership = self.membership().await?;
         // Without an etcd member, the machine's kubelet has no API server and cannot end its pods.
         let Some(member) = membership.of(&machine.node, self.turn()) else { return Ok(()) };
-        membership.check_removal(member, self.members_needed(&machine.node))?;
+        membership.check_removal(member, self.members_needed(&machine.node)?)?;
         // A predecessor that misses one request under load may still be the only server that a proxy knows.
         let is_succeeded = self.roster().is_some_and(|it| it.may_have_successor(&machine.node));
         if (member.trouble.is_none() || is_succeeded) && self.proxies_follow() {
@@ -199,7 +199,7 @@ impl Cluster<'_> {
         let _changing = self.shared.changing.lock().await;
         let membership = self.membership().await?;
         let Some(member) = membership.of(&machine.node, self.turn()) else { return Ok(()) };
-        membership.check_removal(member, self.members_needed(&machine.node))?;
+        membership.check_removal(member, self.members_needed(&machine.node)?)?;
         self.clients()?
             .etcd
             .remove(member, &membership)

@@ -14,6 +14,8 @@ use sha2::{Digest, Sha256};
 pub(crate) const NODE_TAG: &str = "infrakit.kubernetes.node";
 /// The tag with the time at which the instance was prepared, in seconds since the Unix epoch.
 pub(crate) const CREATED_TAG: &str = "infrakit.kubernetes.created";
+/// The tag of an instance with an assigned address that was allowed to run `kubeadm init`.
+pub(crate) const FOUNDER_TAG: &str = "infrakit.kubernetes.founder";
 
 pub(crate) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 pub(crate) const GROUP_LABEL: &str = "infrakit.io/group";

@@ -13,8 +13,8 @@ use crate::install::Installation;
 use crate::keys::KeyKind;
 use crate::kubeadm::{DIRECTORY, Registration};
 use crate::machine::{
-    self, BOOT_LABEL, CREATED_TAG, GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, group_label, proxy_hash,
-    short_hash,
+    self, BOOT_LABEL, CREATED_TAG, FOUNDER_TAG, GROUP_LABEL, NODE_TAG, PROXY_LABEL, SLOT_LABEL, group_label,
+    proxy_hash, short_hash,
 };
 use crate::membership::Admission;
 use crate::properties::Role;
@@ -85,6 +85,9 @@ impl Cluster<'_> {
         spec.tags.insert(CREATED_TAG.to_owned(), Timestamp::now().as_second().to_string());
         if self.role == Role::ControlPlane {
             spec.tags.insert(tags::QUORUM.to_owned(), "true".to_owned());
+        }
+        if step == Step::Init && self.roster().is_some() {
+            spec.tags.insert(FOUNDER_TAG.to_owned(), "true".to_owned());
         }
         if self.properties.gpu_count().is_some() {
             spec.tags.entry(tags::SCARCE.to_owned()).or_insert_with(|| "true".to_owned());

@@ -297,7 +297,7 @@ impl Cluster<'_> {
         };
         let Some(member) = membership.0.iter().find(|it| Some(it.id) == abandoned) else { return Ok(()) };
         let _changing = self.shared.changing.lock().await;
-        membership.check_removal(member, self.members_needed(&member.name))?;
+        membership.check_removal(member, self.members_needed(&member.name)?)?;
         self.clients()?.etcd.remove(member, membership).await
     }
 }

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use spi::{Peer, PeerMember};
 
-use crate::machine::{NODE_TAG, node_name};
+use crate::machine::{FOUNDER_TAG, NODE_TAG, node_name};
 use crate::membership::{Admission, JOIN_TIMEOUT, Member, Membership};
 use crate::record::Turn;
 
@@ -20,6 +20,7 @@ struct Entry {
     node: Option<String>,
     addresses: Vec<IpAddr>,
     is_ready: bool,
+    is_founder: bool,
 }
 
 /// A machine comes before its successor. `None` if the managers have not listed the members.
@@ -38,6 +39,7 @@ impl Roster {
             },
             addresses: member.addresses.iter().filter_map(|it| it.parse().ok()).collect(),
             is_ready: member.ready,
+            is_founder: member.tags.contains_key(FOUNDER_TAG),
         };
         let entries = || peer.members.as_ref().map(|it| it.iter().map(entry).collect());
         peer.allocation.logical_ids().is_none().then(|| Self(entries()))
@@ -63,10 +65,16 @@ impl Roster {
         machine.map(|it| it.addresses.clone()).unwrap_or_default()
     }
 
-    /// All addresses of the machines that have none of these. A server's certificate is valid only for the right one.
-    pub(crate) fn addresses_beside(&self, known: &[IpAddr]) -> Vec<IpAddr> {
-        let others = self.entries().filter(|it| !it.addresses.iter().any(|it| known.contains(it)));
-        others.flat_map(|it| it.addresses.iter().copied()).collect()
+    /// Where the cluster may answer, apart from its recorded voters. etcd's certificate is valid for only one address of a machine.
+    pub(crate) fn addresses_beside(&self, voters: &[IpAddr]) -> Vec<IpAddr> {
+        let is_candidate = |machine: &&Entry| match machine.addresses.iter().any(|it| voters.contains(it)) {
+            // The first record has the address at which the founder's API server answered. With `certSANs`, that may be a public one.
+            true => machine.is_founder && voters.len() == 1,
+            // A founder that was given up and has returned runs another cluster with the same keys.
+            false => !machine.is_founder,
+        };
+        let addresses = self.entries().filter(is_candidate).flat_map(|it| it.addresses.iter().copied());
+        addresses.filter(|it| !voters.contains(it)).collect()
     }
 
     /// Whether another machine may be taking over from this Node.
@@ -87,7 +95,7 @@ impl Roster {
             }
             Some(founder) if !new.is_seed && self.may_have(&founder.node) => {
                 return Err(format!(
-                    "waiting for the machine {} to initialize the cluster; if it has failed, remove it with `infrakit instance destroy`",
+                    "waiting for the machine {} to initialize the cluster; if it has failed, remove it with `infrakit instance destroy MEMBER --keep-size`",
                     founder.node
                 ));
             }

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use spi::PeerMember;
 
-use super::membership::{all_with_quorum, membership};
+use super::membership::{address, all_with_quorum, membership};
 use super::*;
 use crate::machine::NODE_TAG;
 use crate::membership::{Admission, JOIN_TIMEOUT};
@@ -40,6 +40,13 @@ fn roster(members: impl IntoIterator<Item = PeerMember>) -> Roster {
 
 fn turn(node: &str, since: i64) -> Turn {
     Turn { node: node.into(), address: None, is_seed: false, since }
+}
+
+fn members_needed(peers: &[Peer], node: &str) -> Result<usize, String> {
+    let context = Context::new("control", SecretValues::new(), peers.to_vec(), false);
+    let (properties, shared) = (Properties::read(&properties(json!({}))).unwrap(), Default::default());
+    let cluster = crate::cluster::Cluster::new(Role::ControlPlane, properties, &context, &shared).unwrap();
+    cluster.members_needed(node)
 }
 
 /// Without `others`, the managers do not report the members.
@@ -185,12 +192,49 @@ fn a_turn_ends_with_its_machine_or_its_timeout() {
 #[test]
 fn a_voter_waits_for_its_successor_but_a_failed_successor_waits_for_none() {
     let members = vec![listed(0, "old-0", true), listed(0, "new", false), listed(1, "old-1", true)];
-    let context = Context::new("control", SecretValues::new(), vec![group(Some(members))], false);
-    let (properties, shared) = (Properties::read(&properties(json!({}))).unwrap(), Default::default());
-    let cluster = crate::cluster::Cluster::new(Role::ControlPlane, properties, &context, &shared).unwrap();
-    assert_eq!(["old-0", "new", "old-1"].map(|it| cluster.members_needed(it)), [4, 3, 3]);
+    let peers = [group(Some(members))];
+    assert_eq!(["old-0", "new", "old-1"].map(|it| members_needed(&peers, it).unwrap()), [4, 3, 3]);
     for letters in ["hhh", "hhhl", "hhhd", "hhhh"] {
         let etcd = membership(letters);
         assert_eq!(etcd.check_removal(&etcd.0[0], 4).is_ok(), letters == "hhhh");
     }
+}
+
+#[test]
+fn a_working_voter_that_is_reported_as_lost_stays_until_it_is_replaced() {
+    let peers = [group(Some(vec![listed(1, "old-1", true), listed(2, "old-2", true)]))];
+    let needed = members_needed(&peers, "old-0").unwrap();
+    for (letters, leaves) in [("hhh", false), ("dhh", true), ("hhhh", true)] {
+        let etcd = membership(letters);
+        assert_eq!(etcd.check_removal(&etcd.0[0], needed).is_ok(), leaves, "{letters}");
+    }
+    assert_eq!(members_needed(&Managers::new().peers, "old-0"), Ok(3), "a logical ID has no second machine");
+}
+
+#[test]
+fn no_voter_leaves_while_the_size_of_its_group_is_unknown() {
+    assert!(members_needed(&[], "old-0").is_err());
+}
+
+/// A machine that was allowed to initialize the cluster, with these addresses.
+async fn founder(addresses: &[usize]) -> PeerMember {
+    let mut member = unlisted(0);
+    member.tags = prepare(&mut Managers::new(), pending(0, "a"), Some(vec![])).await.unwrap().tags;
+    member.addresses = addresses.iter().map(|it| address(*it).to_string()).collect();
+    member
+}
+
+#[tokio::test]
+async fn an_earlier_founder_that_returns_is_not_taken_for_the_cluster() {
+    let mut joining = listed(2, "new", false);
+    joining.addresses = vec![address(2).to_string()];
+    let machines = roster([founder(&[0]).await, founder(&[1]).await, joining]);
+    assert_eq!(machines.addresses_beside(&[address(1)]), [address(2)]);
+}
+
+#[tokio::test]
+async fn etcd_is_found_if_the_first_api_server_answered_at_another_address() {
+    let machines = roster([founder(&[0, 9]).await]);
+    assert_eq!(machines.addresses_beside(&[address(9)]), [address(0)]);
+    assert!(machines.addresses_beside(&[address(0), address(1)]).is_empty());
 }
