@@ -7,7 +7,7 @@ use kit::boot::{APT_INSTALL, named_step};
 use serde_json::Value;
 use template::shell_quote;
 
-use crate::properties::{Network, Properties};
+use crate::properties::{BUILT_IN_CHECKSUMS, Network, Properties};
 use crate::script::Step;
 
 const COMMON: &str = include_str!("install/common.sh");
@@ -70,6 +70,7 @@ impl Installation<'_> {
                     ("version", &version),
                     ("mirror", install.mirror()),
                     ("checksums", &lines(&install.checksums).to_ascii_lowercase()),
+                    ("built_in", BUILT_IN_CHECKSUMS),
                     ("node", self.node),
                     ("control_plane", servers.first().map_or("", String::as_str)),
                 ],

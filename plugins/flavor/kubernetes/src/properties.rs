@@ -5,6 +5,7 @@ mod install;
 mod kubeadm_settings;
 mod problems;
 
+pub(crate) use install::BUILT_IN_CHECKSUMS;
 pub(crate) use problems::problem;
 
 use std::collections::BTreeMap;
@@ -250,6 +251,8 @@ impl Properties {
                 "try this release on a cluster that you can afford to lose first",
             ));
         }
+        let service = self.fields.boot_service.as_ref();
+        warnings.extend(service.and_then(|it| self.fields.install.unpinned(self.version, it)));
         let unused = |_| {
             problem("KubeJoinIP", "this field has no effect", "remove it; machines join through `Endpoint`")
         };

@@ -34,8 +34,11 @@ for program in kubeadm kubelet kubectl; do
     if has $program && [ "$(sum_of "$(command -v $program)")" = "$expected" ]; then continue; fi
   else
     if has $program && [ "$(version_of $program)" = "$version" ]; then continue; fi
-    download "$path.sha256" $new
-    origin="the mirror" expected=$(head -c 64 $new | tr -cd 0-9a-f)
+    origin=InfraKit expected=$(echo "$built_in" | sed -n "s|^$key ||p")
+    if [ -z "$expected" ]; then
+      download "$path.sha256" $new
+      origin="the mirror" expected=$(head -c 64 $new | tr -cd 0-9a-f)
+    fi
   fi
   download "$path" $new
   found=$(sum_of $new)

@@ -13,6 +13,8 @@ use crate::version::Version;
 
 const DEFAULT_MIRROR: &str = "https://dl.k8s.io/release";
 const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
+/// The SHA-256 of Kubernetes' own builds, with the keys of `Install.Checksums`.
+pub(crate) const BUILT_IN_CHECKSUMS: &str = include_str!("checksums.txt");
 
 /// Where the machines get Kubernetes and container images.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
@@ -21,8 +23,9 @@ pub(crate) struct Install {
     /// The URL below which the programs are, as in `v1.34.3/bin/linux/amd64/kubeadm`. An `http` URL needs `Checksums`.
     #[schemars(extend("default" = DEFAULT_MIRROR))]
     mirror: Option<String>,
-    /// The SHA-256 of kubeadm, kubelet and kubectl, by keys such as `1.34.3/amd64/kubeadm`. By default, each machine reads the
-    /// `.sha256` files on the mirror, which detects a damaged download but not a compromised mirror.
+    /// The SHA-256 of kubeadm, kubelet and kubectl, by keys such as `1.34.3/amd64/kubeadm`. By default, the built-in checksums. For a
+    /// release without those, each machine reads the `.sha256` files on the mirror, which detects a damaged download but not a
+    /// compromised mirror.
     pub(crate) checksums: BTreeMap<String, String>,
     /// For each container registry, the URL of a mirror that containerd tries first.
     pub(crate) registry_mirrors: BTreeMap<String, String>,
@@ -93,6 +96,19 @@ impl Install {
             }
         }
         problems
+    }
+
+    /// A warning if the machines may have to take the checksums from the mirror.
+    pub(super) fn unpinned(&self, version: Version, service: &BootService) -> Option<Problem> {
+        let is_built_in = |it: &Architecture| {
+            BUILT_IN_CHECKSUMS.contains(&format!("1.{}.{}/{}/", version.minor, version.patch, it.as_str()))
+        };
+        let candidates = service.architecture.as_ref().map_or(Architecture::ALL, std::slice::from_ref);
+        let missing = candidates.iter().find(|it| self.checksums.is_empty() && !is_built_in(it))?.as_str();
+        let what = format!(
+            "InfraKit has no checksums for {version} on {missing}, so such machines trust the mirror"
+        );
+        Some(problem("Version", what, "set Install.Checksums"))
     }
 
     fn checksum_problems(&self) -> Vec<Problem> {

@@ -7,6 +7,7 @@ use kit::boot::{step_name, steps_of};
 use sha2::{Digest, Sha256};
 
 use super::*;
+use crate::properties::BUILT_IN_CHECKSUMS;
 
 const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
 const PROGRAM: &str = "#!/bin/sh\necho v1.34.3; echo ${7:-default}/pause:3";
@@ -51,6 +52,11 @@ impl Worker {
         }
         worker.write("lib/systemd/systemd-sysctl", "#!/bin/sh");
         worker
+    }
+
+    /// As for a release that InfraKit does not know.
+    fn without_built_in_checksums(self) -> Self {
+        Self { init: self.init.replace("1.34.3/amd64/", "1.34.0/amd64/"), ..self }
     }
 
     fn write(&self, path: &str, text: &str) {
@@ -101,8 +107,8 @@ async fn only_boot_service_adds_steps_and_only_the_last_has_keys() {
 
 #[tokio::test]
 async fn another_version_is_replaced_and_the_right_one_needs_no_mirror() {
-    for install in [json!({}), json!({"Checksums": checksums(PROGRAM)})] {
-        let worker = Worker::new(json!({"Install": install})).await;
+    let pinned = Worker::new(json!({"Install": {"Checksums": checksums(PROGRAM)}})).await;
+    for worker in [Worker::new(json!({})).await.without_built_in_checksums(), pinned] {
         worker.run("install Kubernetes").unwrap();
         let unit = worker.read("etc/systemd/system/kubelet.service.d/10-kubeadm.conf");
         assert!(unit.contains("/usr/local/bin/kubelet ") && unit.contains("--node-ip=10.0.0.7 "), "{unit}");
@@ -113,13 +119,37 @@ async fn another_version_is_replaced_and_the_right_one_needs_no_mirror() {
 
 #[tokio::test]
 async fn a_program_with_another_checksum_is_not_installed() {
-    let damaged = Worker::new(json!({})).await;
+    let damaged = Worker::new(json!({})).await.without_built_in_checksums();
     damaged.write(&format!("{RELEASE}/kubeadm"), "damaged");
     let pinned = Worker::new(json!({"Install": {"Checksums": checksums("other")}})).await;
-    for (worker, expected) in [(damaged, "the mirror lists"), (pinned, "Install.Checksums lists")] {
+    // The mirror's own checksums match its programs.
+    let forged = Worker::new(json!({})).await;
+    for (worker, expected) in [
+        (damaged, "the mirror lists"),
+        (forged, "InfraKit lists f9ce2654"),
+        (pinned, "Install.Checksums lists"),
+    ] {
         let error = worker.run("install Kubernetes").unwrap_err();
         assert!(error.contains(expected) && worker.read("usr/local/bin/kubeadm").is_empty(), "{error}");
     }
+}
+
+#[test]
+fn the_built_in_checksums_cover_the_example_on_both_architectures() {
+    let all: Value = BUILT_IN_CHECKSUMS.lines().map(|it| it.split_once(' ').unwrap()).collect();
+    for architecture in ["amd64", "arm64"] {
+        let changes = json!({"BootService": {"Architecture": architecture}, "Install": {"Checksums": all}});
+        Properties::read(&properties(changes)).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_prepared_image_may_have_another_build_of_the_release() {
+    let worker = Worker::new(json!({})).await;
+    for name in PROGRAMS {
+        worker.write(&format!("bin/{name}"), PROGRAM);
+    }
+    worker.run("install Kubernetes").unwrap();
 }
 
 #[tokio::test]
@@ -219,5 +249,19 @@ fn unusable_sources_are_refused() {
     ] {
         let error = Properties::read(&properties(changes)).unwrap_err().message;
         assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_download_without_pinned_checksums_gets_a_warning() {
+    let own: Value = PROGRAMS.iter().map(|it| (format!("1.34.0/amd64/{it}"), sum(""))).collect();
+    for (changes, count) in [
+        (json!({"BootService": {}}), 0),
+        (json!({"Version": "1.34.0"}), 0),
+        (json!({"Version": "1.34.0", "BootService": {}}), 1),
+        (json!({"Version": "1.34.0", "BootService": {}, "Install": {"Checksums": own}}), 0),
+    ] {
+        let warnings = Properties::read(&properties(changes)).unwrap().lint().unwrap();
+        assert_eq!(warnings.len(), count, "{warnings:?}");
     }
 }
