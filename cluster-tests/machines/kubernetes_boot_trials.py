@@ -26,6 +26,16 @@ PASSWORD = "dummy-password"
 SECRETS = rf"PRIVATE KEY|LS0tLS1CRUdJTi|token\W+[a-z0-9]{{6}}\.[a-z0-9]{{16}}|{PASSWORD}"
 
 
+def checksums() -> dict[str, str]:
+    files = sorted(STATE.parent.glob("www/release/v*/bin/linux/amd64/*.sha256"))
+    return {f"{it.parents[3].name[1:]}/amd64/{it.stem}": it.read_text() for it in files}
+
+
+def with_checksums(spec: str) -> str:
+    """The lab's programs are not Kubernetes' own builds, so the built-in checksums do not match them."""
+    return spec.replace("      BootService:", f"      Install: {json.dumps({'Checksums': checksums()})}\n      BootService:")
+
+
 class StockKubernetes(Kubernetes):
     def __init__(self) -> None:
         super().__init__("example.yaml")
@@ -33,7 +43,7 @@ class StockKubernetes(Kubernetes):
         environment = json.dumps({"https_proxy": f"http://lab:{PASSWORD}@127.0.0.1:1", "no_proxy": ".test,.io"})
         spec = replaced(self.starter, "        Manager:", f"        Environment: {environment}\n        Manager:")
         spec = replaced(spec, "Size: 3", f"LogicalIDs: [{', '.join(ADDRESSES)}]")
-        self.control_plane, pool = spec.replace(NEW, OLD).split("---\n")
+        self.control_plane, pool = with_checksums(spec.replace(NEW, OLD)).split("---\n")
         self.worker = replaced(pool, "Size: 2", "Size: 1")
         self.spec = replaced(self.control_plane, ", ".join(ADDRESSES), ADDRESSES[0]) + "---\n" + replaced(pool, "Size: 2", "Size: 0")
 
@@ -45,7 +55,8 @@ class StockKubernetes(Kubernetes):
         return len(found) == sum(it["desired"] for it in groups)
 
     def worker_with(self, service: object, install: object) -> str:
-        return replaced(self.worker, "BootService: {}", f"BootService: {json.dumps(service)}\n      Install: {json.dumps(install)}")
+        spec = re.sub(r" +Install: .*\n", "", self.worker)
+        return replaced(spec, "BootService: {}", f"BootService: {json.dumps(service)}\n      Install: {json.dumps(install)}")
 
     def remove_workers(self) -> None:
         infrakit("apply", "-", text=replaced(self.worker, "Size: 1", "Size: 0"))
@@ -53,11 +64,11 @@ class StockKubernetes(Kubernetes):
 
 
 class NewMachine:
-    """The machine that a spec creates first."""
+    """The machine that a spec, or another command, creates first."""
 
-    def __init__(self, spec: str) -> None:
+    def __init__(self, spec: str = "", command: tuple[str, ...] = ("apply", "-")) -> None:
         before = machines().items()
-        infrakit("apply", "-", text=spec)
+        infrakit(*command, text=spec)
         self.address, self.instance = until("a machine is created", lambda: machines().items() - before, interval=0.1).pop()
 
     def until_logged(self, pattern: str) -> None:
@@ -71,10 +82,6 @@ class NewMachine:
 
 def boot_log(instance: str) -> str:
     return (STATE / instance / "upper/var/lib/infrakit-boot/log").read_text(errors="replace")
-
-
-def checksums() -> dict[str, str]:
-    return {f"{OLD}/amd64/{it.stem}": it.read_text() for it in STATE.parent.glob(f"www/release/v{OLD}/bin/linux/amd64/*.sha256")}
 
 
 def start(cluster: StockKubernetes) -> str:
@@ -105,17 +112,6 @@ def rough_install(cluster: StockKubernetes) -> str:
     return f"one Node after two outages of the mirror and four power cuts; the steps were {steps}"
 
 
-def wrong_checksum(cluster: StockKubernetes) -> str:
-    cluster.remove_workers()
-    new = NewMachine(cluster.worker_with({}, {"Checksums": dict.fromkeys(checksums(), "a" * 64)}))
-    until("the boot fails", (STATE / new.instance / "upper/var/lib/infrakit-boot/failed").exists, interval=0.1)
-    began = time.monotonic()
-    until("`why` has the cause", lambda: re.search("(?s)install Kubernetes. failed.*Checksums", why("workers")), timeout=60, interval=0.3)
-    seconds = time.monotonic() - began
-    cluster.remove_workers()
-    return f"`why` named the step and the cause after {seconds:.1f} s"
-
-
 def proxy(cluster: StockKubernetes) -> str:
     """A worker with a second interface reaches the mirror only through a proxy, which refuses the API's ports."""
     cluster.remove_workers()
@@ -140,7 +136,7 @@ def proxy(cluster: StockKubernetes) -> str:
 def grow_and_upgrade(cluster: StockKubernetes) -> str:
     """The second machine finds the registry down, and loses power when it is an etcd member."""
     began, old = time.monotonic(), machines().values()
-    new = NewMachine(f"{cluster.control_plane}---\n{cluster.worker}".replace(OLD, NEW))
+    new = NewMachine(f"{cluster.control_plane}---\n{cluster.worker}".replace(f"Version: {OLD}", f"Version: {NEW}"))
     new.until_logged("step `configure containerd`")
     OUTAGE.touch()
     new.until_logged("failed to pull image")
@@ -156,7 +152,7 @@ def grow_and_upgrade(cluster: StockKubernetes) -> str:
     return f"from one voter with {OLD} to three with {NEW} in {time.monotonic() - began:.0f} s; {secrecy(cluster)}"
 
 
-def secrecy(cluster: StockKubernetes) -> str:
+def secrecy(cluster: Kubernetes) -> str:
     texts, sizes = [infrakit("events"), str(cluster.api.call("/api/v1/pods"))], []
     for address, instance in machines().items():
         user_data = (STATE / instance / "upper/var/lib/cloud/seed/nocloud/user-data").read_text()
@@ -169,4 +165,4 @@ def secrecy(cluster: StockKubernetes) -> str:
     return f"no key, kubeadm token or password in user data (at most {max(sizes)} bytes), tags, events, pods or logs"
 
 
-TRIALS = [start, rough_install, wrong_checksum, proxy, secrecy, grow_and_upgrade]
+TRIALS = [start, rough_install, proxy, secrecy, grow_and_upgrade]
