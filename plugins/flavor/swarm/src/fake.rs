@@ -40,6 +40,7 @@ pub(crate) struct World {
     pub(crate) rotated: Vec<Role>,
     /// Where managers listen that the engine does not know.
     pub(crate) strangers: Vec<IpAddr>,
+    pub(crate) contacted: Vec<IpAddr>,
     slow: Duration,
     away: bool,
     lists: usize,
@@ -60,6 +61,7 @@ impl Default for World {
             membership: Membership::Manager,
             rotated: Vec::new(),
             strangers: Vec::new(),
+            contacted: Vec::new(),
             slow: Duration::ZERO,
             away: false,
             lists: 0,
@@ -250,6 +252,7 @@ impl Engine for Fake {
     }
 
     async fn is_manager(&self, address: IpAddr) -> bool {
+        self.world().contacted.push(address);
         self.world().strangers.contains(&address)
     }
 }

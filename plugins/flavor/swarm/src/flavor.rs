@@ -26,7 +26,7 @@ use crate::script::{self, Entry, Machine};
 use crate::scripts::{self, Facts, Join};
 use crate::token::JoinToken;
 use crate::verdict::{Past, Who, judge};
-use crate::{address_pool, hardware, workloads};
+use crate::{address_pool, hardware, reconnect, workloads};
 
 /// What both flavors share.
 pub(crate) struct Engines {
@@ -334,17 +334,22 @@ impl Nodes {
             Vec::new(),
         ))
     }
-}
 
-/// The boot steps around the built-in script.
-fn steps(properties: &Properties, script: String) -> Vec<String> {
-    if properties.written.boot_service.is_none() {
-        return vec![script];
+    /// Whether the members run the script of [`reconnect`].
+    fn reconnects(&self, properties: &Properties) -> bool {
+        self.role == Role::Worker && properties.written.boot_service.is_some()
     }
-    vec![
-        properties.written.installation.clone().unwrap_or_default().step(),
-        boot::named_step("join the Swarm", &script),
-    ]
+
+    /// The boot steps around the built-in script.
+    fn steps(&self, properties: &Properties, script: String) -> Vec<String> {
+        if properties.written.boot_service.is_none() {
+            return vec![script];
+        }
+        let mut steps = vec![properties.written.installation.clone().unwrap_or_default().step()];
+        steps.extend(self.reconnects(properties).then(reconnect::step));
+        steps.push(boot::named_step("join the Swarm", &script));
+        steps
+    }
 }
 
 fn managers(allocation: &Allocation) -> impl Iterator<Item = IpAddr> {
@@ -436,7 +441,7 @@ impl Flavors for Nodes {
         let script = match read.script {
             Some(_) => script::followed_by(&script, &spec.init),
             None => boot::join(&[
-                ("the Swarm flavor", &boot::supervise(&steps(&read, script))),
+                ("the Swarm flavor", &boot::supervise(&self.steps(&read, script))),
                 ("Init", &spec.init),
             ])
             .map_err(|why| why.to_string()),
@@ -478,6 +483,9 @@ impl Flavors for Nodes {
         };
         known.bury(instance, &nodes, self.engines.config.drain);
         let who = Who::is(instance);
+        if self.reconnects(&read) {
+            reconnect::contact(&known.engine, &who, &nodes);
+        }
         let age = link::created(&instance.tags).map(|at| jiff::Timestamp::now().duration_since(at));
         let past = Past {
             age: age.and_then(|age| Duration::try_from(age).ok()),
@@ -540,9 +548,22 @@ impl Flavors for Nodes {
     }
 
     async fn leave_maintenance(&self, properties: &Opaque, instance: &Description) -> Result<(), Error> {
-        let known = self.engines.of(&Properties::read(properties)?)?;
+        let read = Properties::read(properties)?;
+        let known = self.engines.of(&read)?;
         let who = Who::is(instance);
-        Drain::new(&*known.engine, self.engines.config.drain, &known.demotion).resume(&who).await
+        let drain = Drain::new(&*known.engine, self.engines.config.drain, &known.demotion);
+        let keep_contacting = async {
+            loop {
+                tokio::time::sleep(reconnect::CONTACT_INTERVAL).await;
+                if let Ok(nodes) = known.nodes.recent(&*known.engine).await {
+                    reconnect::contact(&known.engine, &who, &nodes);
+                }
+            }
+        };
+        tokio::select! {
+            result = drain.resume(&who) => result,
+            never = keep_contacting, if self.reconnects(&read) => never,
+        }
     }
 
     /// Which engine is asked, and which manager others join, is nothing of an instance that runs.

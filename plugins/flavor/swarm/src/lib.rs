@@ -35,6 +35,7 @@ mod node_list;
 mod nodes;
 mod properties;
 mod quorum;
+mod reconnect;
 mod rotation;
 mod routes;
 mod script;

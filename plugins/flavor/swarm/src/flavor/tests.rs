@@ -357,3 +357,30 @@ async fn a_change_of_the_installation_needs_new_machines() {
         assert!(!workers.can_update(&Opaque::from_json(ASSIGNED), &Opaque::from_json(other)).await.unwrap());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_worker_of_the_boot_service_is_contacted_and_only_while_it_is_down() {
+    for (written, state, is_contacted) in [
+        (ASSIGNED, State::Down, true),
+        (ASSIGNED, State::Ready, false),
+        (ASSIGNED, State::Unknown, false),
+        (PROPERTIES, State::Down, false),
+    ] {
+        let fake = Arc::new(Fake::of(vec![fake::manager("10.0.0.1", "m", true)]));
+        let workers = flavor(Role::Worker, &fake);
+        let made = prepare(&workers, written, base(None, "1")).await.unwrap();
+        assert_eq!(made.init.contains("infrakit-reconnect"), written == ASSIGNED);
+        fake.world().nodes.push(Node { state, ..fake::node("10.0.0.5", &made.tags[link::KEY]) });
+        let (properties, member) = (Opaque::from_json(written), described(made.tags));
+
+        workers.healthy(&properties, &member).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(
+            fake.world().contacted,
+            Vec::from_iter(is_contacted.then_some(IpAddr::from([10, 0, 0, 5])))
+        );
+
+        assert_eq!(workers.leave_maintenance(&properties, &member).await.is_ok(), state == State::Ready);
+        assert_eq!(fake.world().contacted.len() > 2, is_contacted, "a member that leaves a warm pool");
+    }
+}

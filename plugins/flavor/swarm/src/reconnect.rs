@@ -1,0 +1,104 @@
+//! Reconnects a worker that was off while every manager got a new address.
+//!
+//! The plugin runs on a manager's machine, and connects to each worker whose node is down. `reconnect.sh` takes the caller's address as a
+//! hint, checks that a manager of its own Swarm listens there, and gives the address to Docker. The worker keeps its node and its
+//! certificate, so it needs no join token and leaves no old node behind.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kit::boot;
+
+use crate::engine::{Engine, Node, State};
+use crate::verdict::Who;
+
+const SCRIPT: &str = include_str!("reconnect.sh");
+/// How often a worker is contacted while the plugin waits for its return from maintenance.
+pub(crate) const CONTACT_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The boot step that installs the script. Both files are in directories that the `ssh` plugin resets.
+pub(crate) fn step() -> String {
+    let commands = format!(
+        "set -e
+[ -d /run/systemd/system ] || exit 0
+mkdir -p /etc/docker /etc/systemd/system/docker.service.d
+cat >/etc/docker/infrakit-reconnect.sh <<'END'
+{SCRIPT}END
+cat >/etc/systemd/system/docker.service.d/infrakit-reconnect.conf <<'END'
+[Service]
+ExecStartPost=-/usr/bin/systemd-run --no-block --collect --unit infrakit-reconnect -p After=docker.service /bin/sh /etc/docker/infrakit-reconnect.sh
+END
+systemctl daemon-reload"
+    );
+    boot::named_step("set up reconnection", &commands)
+}
+
+/// Contacts the instance in the background, if it is a worker that is down.
+pub(crate) fn contact(engine: &Arc<dyn Engine>, who: &Who, nodes: &[Node]) {
+    let own = who.among(nodes);
+    if own.iter().any(|it| it.state != State::Down || it.manager.is_some()) {
+        return;
+    }
+    for address in own.iter().filter_map(|it| it.address.parse::<IpAddr>().ok()) {
+        let engine = Arc::clone(engine);
+        // Only the connection matters, not the result.
+        tokio::spawn(async move { engine.is_manager(address).await });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One round of the script. The engine knows 10.0.0.1, and the caller is the only manager.
+    const MACHINE: &str = r#"
+        state=pending running=true peer='[::ffff:10.0.0.9]' managers=10.0.0.9:2377 during_check=:
+        mkdir swarm; printf unchanged >swarm/state.json
+        docker() { case $3 in *LocalNodeState*) echo $state ;; *RootDir*) echo . ;; *) echo 10.0.0.1:2377 ;; esac; }
+        systemctl() { if [ $1 = try-restart ]; then : >restarted; else $running; fi; }
+        timeout() {
+          if [ $2 = openssl ]; then eval "$during_check"; echo "$managers" | grep -qF "$5"
+          else echo "CLOSE-WAIT 1 0 [::ffff:10.0.0.5]:2377 $peer:40000"; fi
+        }
+        sleep() { exit; }"#;
+
+    fn stored_managers(setup: &str) -> String {
+        let directory = tempfile::tempdir().unwrap();
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &format!("{MACHINE}\n{setup}\n{SCRIPT}")]).current_dir(&directory);
+        assert_eq!(String::from_utf8_lossy(&shell.output().unwrap().stderr), "", "{setup}");
+        let stored = std::fs::read_to_string(directory.path().join("swarm/state.json")).unwrap();
+        assert_eq!(directory.path().join("restarted").exists(), stored != "unchanged", "{setup}");
+        stored
+    }
+
+    #[test]
+    fn a_worker_without_a_current_address_uses_the_manager_that_contacts_it() {
+        assert_eq!(stored_managers(""), r#"[{"addr":"10.0.0.9:2377"}]"#);
+        assert_eq!(stored_managers("peer=10.0.0.9"), r#"[{"addr":"10.0.0.9:2377"}]"#);
+        assert_eq!(
+            stored_managers("peer='[fd00::9]'; managers=$peer:2377"),
+            r#"[{"addr":"[fd00::9]:2377"}]"#
+        );
+    }
+
+    #[test]
+    fn docker_is_not_restarted_in_any_other_case() {
+        for (case, setup) in [
+            ("the caller is no manager", "peer=10.0.0.66"),
+            ("a partition", "state=active"),
+            (
+                "a known manager calls, and is cut off again",
+                "peer=10.0.0.1 during_check='managers=${next-$peer:2377} next='",
+            ),
+            ("a known manager responds", "managers=$managers,10.0.0.1:2377"),
+            ("the engine connects meanwhile", "during_check=state=active"),
+            ("the engine was stopped", "running=false"),
+            ("the node was promoted", "mkdir -p swarm/raft/wal-v3-encrypted"),
+            ("the node is joining", r#"echo '{"JoinInProgress":true}' >swarm/docker-state.json"#),
+        ] {
+            assert_eq!(stored_managers(setup), "unchanged", "{case}");
+        }
+    }
+}
