@@ -31,12 +31,16 @@ BOOT = "upper/var/lib/infrakit-boot"
 COMMAND = [*BOOTSTRAP, "--secret=cloud=/srv/key"]
 CREDENTIAL = "dummy-credential '\"$HOME %h \\ `id`"
 OTHER_PROGRAM = "usr/lib/infrakit/programs/infrakit-arm64"
+IS_DEBIAN_12 = (STATE.parent / "root/etc/debian_version").read_text().startswith("12.")
+MACHINE = str(Path(LAB).with_name("machine"))
 OUTAGE = STATE / "mirror-is-down"
 
 
 class StockSwarm(Swarm):
     def __init__(self) -> None:
         super().__init__("example.yaml")
+        if IS_DEBIAN_12:
+            self.starter = self.starter.replace('"26.1"', '"20.10"')
         secrets = '          Environment: {AWS_SECRET_ACCESS_KEY: "secret://cloud"}\n          Files: {key: "secret://cloud"}\n'
         self.spec = replaced(self.starter, "        Manager:\n", f"        Manager:\n{secrets}")
 
@@ -68,7 +72,7 @@ def next_machine(*command: str, text: str = "") -> tuple[str, str]:
 
 def cut_power(address: str, instance: str) -> None:
     """The cloud alone would be too slow to hit a short step."""
-    run(str(Path(LAB).with_name("machine")), "stop", instance)
+    run(MACHINE, "stop", instance)
     run(LAB, "Reboot", address)
 
 
@@ -85,7 +89,7 @@ def interrupted(cluster: StockSwarm) -> str:
     for spec, options, message in [
         (cluster.spec, ["--instance=i-0"], "does not list `i-0`"),
         (replaced(cluster.spec, "aws.types", "aws.typo"), [], "Manager.Options.aws.typo"),
-        (replaced(cluster.spec, '"26.1"', '"1.2"'), [], "change Engine.Version"),
+        (replaced(cluster.spec, 'Version: "', 'Version: "1.'), [], "change Engine.Version"),
     ]:
         reply = on(address, *("-" if it.endswith(".yaml") else it for it in COMMAND), *options, text=spec, codes=range(1, 100))
         say(reply)
@@ -156,9 +160,23 @@ def secrecy(_: StockSwarm) -> str:
     return f"no key, Swarm token or credential in user data (at most {max(sizes)} bytes), tags, events or logs"
 
 
+def check_overlay(first: str, second: str) -> None:
+    """Containers on two machines find each other by name, which needs the nodes' gossip."""
+    docker("network", "create", "--driver=overlay", "--attachable", "trial")
+    on(first, "docker", "run", "--detach", "--name=peer", "--network=trial", "files.test/pause:1")
+    ping = "for n in $(seq 20); do ping -c 1 -W 1 peer && exit; sleep 1; done; exit 1"
+    on(second, "docker", "run", "--rm", "--network=trial", "--entrypoint=sh", "files.test/pause:1", "-c", ping, timeout=120)
+    on(first, "docker", "rm", "--force", "peer")
+    until("the network is removed", lambda: docker("network", "rm", "trial"), timeout=60)
+
+
 def roll(cluster: StockSwarm) -> str:
-    """Every manager gets a new address. Afterwards, a worker must find them after a power cut."""
+    """Every manager gets a new address. One worker is off throughout, and the other has a power cut afterwards. Both must find them."""
     old, workers = members("managers"), members("workers")
+    present, absent = sorted(workers)
+    nodes = docker("node", "ls", "--quiet", "--filter=role=worker")
+    infrakit("instance", "protect", workers[absent])
+    run(MACHINE, "stop", workers[absent])  # Healing would start a machine that the cloud reports as stopped.
     own: list[int] = []
     swarms: list[int] = []
 
@@ -167,37 +185,33 @@ def roll(cluster: StockSwarm) -> str:
         swarms.append(len(re.findall("Leader|Reachable", docker("node", "ls", "--format", "{{.ManagerStatus}}"))))
 
     with cluster.writer().running(2) as writer, repeating(sample, 0.5):
+        began = time.monotonic()
         infrakit("rollout", "restart", "managers")
-        duration = cluster.until_replaced(*old.values())
+        until("the managers are replaced", lambda: not old.items() & machines().items(), timeout=1800)
+        duration = time.monotonic() - began
     check(min(own + swarms) >= 3, f"InfraKit's voters were {own}, and the Swarm's {swarms}")
     new = members("managers")
     check(len({it.split(".")[2] for it in new}) == 3, f"the managers {new} are not in three zones")
     check(all((STATE / it / "upper" / OTHER_PROGRAM).exists() for it in new.values()), "the program for arm64 was lost")
-    run(LAB, "Reboot", min(workers))
+    began = time.monotonic()
+    run(LAB, "Reboot", absent)
+    cluster.until_whole()
+    returned = time.monotonic() - began
+    infrakit("instance", "unprotect", workers[absent])
+    check_overlay(present, absent)
+    run(LAB, "Reboot", present)
     time.sleep(30)  # The Swarm needs that long to notice a node that does not return.
     cluster.until_whole()
     check(members("workers") == workers, "a worker was replaced")
-    return f"all replaced after {duration}; at least 3 voters in {len(own)} + {len(swarms)} samples; no worker replaced; {writer}"
-
-
-def absent_worker(cluster: StockSwarm) -> str:
-    """A worker is off while every manager is replaced, and then joins again as docs/swarm.md describes."""
-    old, workers = members("managers"), members("workers")
-    address = min(workers)
-    node = on(address, "docker", "info", "--format", "{{.Swarm.NodeID}}").strip()
-    infrakit("instance", "protect", workers[address])
-    on(address, "systemctl", "stop", "docker.socket", "docker")
-    infrakit("rollout", "restart", "managers")
-    until("the managers are replaced", lambda: not old.items() & machines().items(), timeout=1800)
-    on(address, "systemctl", "start", "docker")
-    check("is down" in why("workers"), why("workers"))
-    on(address, "docker", "swarm", "leave", "--force")
-    on(address, "docker", "swarm", "join", "--token", docker("swarm", "join-token", "-q", "worker"), min(members("managers")))
-    docker("node", "rm", node)
-    cluster.until_whole()
-    infrakit("instance", "unprotect", workers[address])
-    check(members("workers") == workers, "a worker was replaced")
-    return "reported as down, and healthy again after it has joined by hand"
+    check(docker("node", "ls", "--quiet", "--filter=role=worker") == nodes, "a worker has a new node")
+    restarts = [on(it, "journalctl", "-u", "infrakit-reconnect").count("restarting Docker") for it in (present, absent)]
+    # The cloud may give a new manager the address of an old one.
+    check(restarts == [0, 0 if old.keys() & new.keys() else 1], f"Docker's restarts on the two workers were {restarts}")
+    check(not any(on(it, "ss", "-Hltn", "sport = :2377") for it in workers), "a connected worker still listens")
+    return (
+        f"all replaced after {duration:.0f} s; at least 3 voters in {len(own)} + {len(swarms)} samples; no worker replaced; "
+        f"the absent worker is healthy {returned:.0f} s after its start; {writer}"
+    )
 
 
 def lose_seed(cluster: StockSwarm) -> str:
@@ -256,7 +270,8 @@ def leader_kills(cluster: StockSwarm) -> str:
 @contextmanager
 def extra_worker(cluster: StockSwarm, engine: dict[str, object], environment: dict[str, str]) -> Iterator[tuple[str, str]]:
     spec = replaced(replaced(cluster.spec.split("---\n")[1], "name: workers", "name: extra"), "Size: 2", "Size: 1")
-    spec = replaced(replaced(spec, "{}", json.dumps({"Environment": environment})), '{Version: "26.1"}', json.dumps(engine))
+    spec = replaced(spec, "{}", json.dumps({"Environment": environment}))
+    spec = re.sub(r"\{Version: .*}", lambda _: json.dumps(engine), spec)
     yield next_machine("apply", "-", text=spec)
     infrakit("group", "destroy", "extra", "--yes", "--wait", timeout=300)
 
@@ -282,7 +297,8 @@ def mirror_and_proxy(cluster: StockSwarm) -> str:
         by_apt = on(host, "journalctl", "-u", "proxy").count("CONNECT files.test")
         on(address, "docker", "pull", "pause:1")
         check(0 < by_apt < on(host, "journalctl", "-u", "proxy").count("CONNECT files.test"), "the proxy was not used")
-        check(on(address, "apt-mark", "showhold").split() == ["containerd", "docker-cli", "docker.io"], "the packages are not held")
+        packages = ["containerd", "docker.io"] if IS_DEBIAN_12 else ["containerd", "docker-cli", "docker.io"]
+        check(on(address, "apt-mark", "showhold").split() == packages, "the packages are not held")
     on(host, "systemctl", "stop", "proxy")
     return "apt and Docker use the mirrors through the proxy, and the packages are held"
 
@@ -298,5 +314,5 @@ def bad_option(cluster: StockSwarm) -> str:
     return "`why` names the step and the option, and the old managers stay"
 
 
-TRIALS = [start, secrecy, missing_version, reinstall, roll, power_cuts, leader_kills, mirror_and_proxy, bad_option, absent_worker]
+TRIALS = [start, secrecy, missing_version, reinstall, roll, power_cuts, leader_kills, mirror_and_proxy, bad_option]
 TRIALS += [interrupted, lose_seed, outside]
