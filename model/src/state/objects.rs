@@ -257,7 +257,12 @@ impl State {
             (object.allows_data_loss, object.repairs) = (false, false);
             object.expendable.clear();
             object.formerly_used.clear();
-            object.imports.clear();
+            // The report may be older than a confirmed loss. Without its import, the resource would be created empty.
+            let is_unneeded = |id: &GroupId| {
+                self.group(id).is_some_and(|it| it.running() > 0)
+                    && self.missing_data.iter().all(|it| it.key != *key)
+            };
+            object.imports = object.imports.into_iter().filter(|(id, _)| !is_unneeded(id)).collect();
         }
         if changes.follows_renames {
             object.renamed_groups.clear();

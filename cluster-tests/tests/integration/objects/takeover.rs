@@ -111,7 +111,7 @@ async fn imported_instances_are_kept_and_then_managed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_takes_the_place_of_a_lost_volume() {
-    let cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::of(1).await;
     let spec = |more: &str| object("resource", "base", &format!("{{v: {{plugin: simulator/disk{more}}}}}"));
     apply(&cluster, &spec(""));
     let (lost, copy) = (instances(&cluster, "disk").await.remove(0), create_by_hand(&cluster, "disk").await);
@@ -120,6 +120,11 @@ async fn a_copy_takes_the_place_of_a_lost_volume() {
     lose(&cluster, "disk", &lost).await;
     until_shown(&cluster, "resource/base", "no longer lists it").await;
     run(&cluster, 0, "apply -", &text);
+    // A new leader has no listing at first, and must not conclude that the volume is back.
+    cluster.kill(0);
+    cluster.start(0);
+    cluster.leader().await;
+    until_shown(&cluster, "resource/base", "no longer lists it").await;
     run(&cluster, 0, &format!("instance confirm-loss {} --yes", lost.id), "");
     until_tagged(&cluster, "disk", "resource.base.v").await;
     assert_eq!(ids(&cluster).await, [copy]);

@@ -211,6 +211,12 @@ impl<'a> Planner<'a> {
                 let member = view.members().find(|it| it.is_ready()).map(|it| &it.instance);
                 if let Some(listed) = member.and_then(|it| view.listed(it)) {
                     record.observe(describe(&listed.unpack()));
+                } else if item.progress == Progress::Converged
+                    && (self.object.repairs || self.state.missing_data.contains(&self.target(name)))
+                {
+                    // Convergence would end the repair, or the import of a substitute.
+                    (item.progress, item.message) =
+                        (Progress::Converging, "waiting for a listing".to_owned());
                 }
                 if self.records.get(name) != Some(&record) {
                     item.progress = item.progress.max(Progress::Converging);

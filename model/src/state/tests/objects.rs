@@ -188,3 +188,15 @@ fn a_restored_deletion_of_a_volume_is_paused_with_its_object() {
         assert_eq!(restored.objects[&volume].paused.is_some(), deletes);
     }
 }
+
+#[test]
+fn a_late_report_of_convergence_does_not_cancel_the_import_of_a_lost_resource() {
+    let (mut machine, volume) = (with_web(), key("resource/base"));
+    machine.state.level = 4;
+    machine.apply(declare([object("resource/base", json!({"a": {"plugin": "p"}}))]));
+    let copy = crate::InstanceRef::new(&"p".into(), &"copy".into());
+    std::sync::Arc::make_mut(&mut machine.state.objects[&volume]).imports.insert("a".into(), copy);
+    let settled = report("resource/base", 1, ReportedChanges { settled: true, ..Default::default() });
+    assert_eq!(machine.apply(settled), Answer::Done);
+    assert_eq!(machine.state.objects[&volume].imports.len(), 1);
+}
