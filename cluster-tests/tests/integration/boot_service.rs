@@ -5,11 +5,13 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
-use cluster_tests::{Cluster, program, until, until_listening};
+use cluster_tests::{Cluster, Options, program, until, until_listening};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "planted-password";
+/// The managers serve a script that starts the program. A busy host needs more than a minute to copy and hash a development build.
+const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/programs");
 
 struct Machine {
     dir: PathBuf,
@@ -26,11 +28,12 @@ impl Machine {
             // The real one would wait for the writes of every other test.
             symlink("/bin/true", bin.join("sync")).unwrap();
             if name != "stock" {
-                symlink(program(), bin.join("infrakit")).unwrap();
+                symlink(format!("{PROGRAMS}/infrakit-amd64"), bin.join("infrakit")).unwrap();
             }
         }
         let mut command = Command::new("/bin/sh");
         command.args(["-c", user_data]).env_clear().env("PATH", format!("{}:/usr/bin:/bin", bin.display()));
+        command.env("INFRAKIT_BIN", program());
         command.env("INFRAKIT_BOOT_DIR", &dir).env("INFRAKIT_RUNTIME_DIR", &bin).process_group(0);
         Self { process: command.spawn().unwrap(), dir }
     }
@@ -58,8 +61,8 @@ fn spec_with(script: &str) -> String {
     spec(&json!({"BootService": {"Environment": {"PASSWORD": "secret://db"}}, "Init": [script]}))
 }
 
-async fn with_files(managers: usize) -> (Cluster, PathBuf) {
-    let mut cluster = Cluster::of(managers).await;
+async fn with_files(managers: usize, options: Options) -> (Cluster, PathBuf) {
+    let mut cluster = Cluster::with(managers, options).await;
     let files = cluster.start_files();
     until_listening(&cluster.plugins_dir().join("file")).await;
     (cluster, files)
@@ -67,7 +70,8 @@ async fn with_files(managers: usize) -> (Cluster, PathBuf) {
 
 /// A cluster with one member that has this script, and the member's user data.
 async fn with_member(managers: usize, script: &str) -> (Cluster, String) {
-    let (cluster, files) = with_files(managers).await;
+    let environment = vec![("INFRAKIT_PROGRAMS_DIR".to_owned(), PROGRAMS.to_owned())];
+    let (cluster, files) = with_files(managers, Options { environment, ..Options::default() }).await;
     assert!(cluster.run(&["secret", "set", "db"], PASSWORD.as_bytes()).status.success());
     assert!(cluster.run(&["secret", "set", "other"], b"0123456789abcdefghijklmnop").status.success());
     cluster.commit(&spec_with(script)).await.expect("the spec is valid");
@@ -138,7 +142,7 @@ async fn a_failed_step_is_named_with_its_last_lines_also_by_the_next_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_spec_that_cannot_boot_is_refused() {
-    let (cluster, _) = with_files(1).await;
+    let (cluster, _) = with_files(1, Options::default()).await;
     let other = if cfg!(target_arch = "aarch64") { "amd64" } else { "arm64" };
     for (flavor, expected) in [
         (json!({"BootService": {"Architecture": other}}), "has no program for"),
@@ -154,7 +158,7 @@ async fn a_spec_that_cannot_boot_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_plugins_and_options_of_a_manager_are_checked_before_a_machine_is_created() {
-    let (cluster, _) = with_files(1).await;
+    let (cluster, _) = with_files(1, Options::default()).await;
     let run = |command: &str, manager: &Value, code: i32, expected: &str| {
         let output =
             cluster.run(&[command, "-"], spec(&json!({"BootService": {"Manager": manager}})).as_bytes());

@@ -33,3 +33,14 @@ pub(crate) fn for_machine(state: &State, token: &str, architecture: &str) -> Res
         Architecture::named(architecture).ok_or_else(|| "only amd64 and arm64 are supported".to_owned());
     architecture.and_then(find).map_err(|why| Error::new(Code::NotFound, why))
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manager_serves_its_own_program_by_default() {
+        let path = find(Architecture::named(std::env::consts::ARCH).unwrap()).unwrap();
+        assert_eq!(path.canonicalize().unwrap(), std::env::current_exe().unwrap());
+    }
+}
