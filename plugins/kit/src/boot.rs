@@ -16,7 +16,7 @@ pub const APT_INSTALL: &str = include_str!("boot/apt.sh");
 pub const DEFAULT_SHEBANG: &str = "#!/bin/sh";
 
 /// How the managers begin the user data of a machine that uses the boot service.
-const STUB: &str = "#!/bin/sh\n# infrakit stub\n";
+pub const STUB: &str = "#!/bin/sh\n# infrakit stub\n";
 
 /// Appends lists to those of earlier parts and merges maps. Without it, the last part replaces them.
 const MERGE_HEADER: &str = "Merge-Type: list(append)+dict(recurse_array)\n";

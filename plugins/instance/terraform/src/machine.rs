@@ -132,8 +132,7 @@ impl Machine<'_> {
             Some(_) => return Err(format!("{path}: must be a string")),
         };
         let whole = match script {
-            Some(_) if own.is_empty() => literal(init),
-            Some(_) => format!("{own}\n{}", literal(init)),
+            Some(_) => user_data::join_scripts(own, init),
             None => user_data::join(own, init, self.base64).map_err(|why| format!("{path}: {why}"))?,
         };
         place.insert(last.to_owned(), Value::String(whole));

@@ -16,6 +16,24 @@ pub(crate) fn join(own: &str, init: &str, base64: bool) -> Result<String, String
     Ok(if base64 { BASE64.encode(joined.as_bytes()) } else { literal(&joined) })
 }
 
+/// The same for a startup script, which cannot be an archive. The boot service's stub runs however `own` ends.
+pub(crate) fn join_scripts(own: &str, init: &str) -> String {
+    if own.is_empty() {
+        literal(init)
+    } else if init.starts_with(boot::STUB) {
+        let end = delimiter_for(own);
+        let run = r#"chmod u+x "$own"; "$own"; rm "$own""#;
+        format!("own=$(mktemp)\ncat >\"$own\" <<'{end}'\n{own}\n{end}\n{run}\n{}", literal(init))
+    } else {
+        format!("{own}\n{}", literal(init))
+    }
+}
+
+/// A word that can end a here-document with this text.
+fn delimiter_for(text: &str) -> String {
+    (0..).map(|n| format!("INFRAKIT{n}")).find(|it| !text.contains(it.as_str())).unwrap_or_default()
+}
+
 fn join_texts(own: &str, init: &str) -> Result<String, String> {
     boot::join(&[("the resource", own), ("the flavor", init)]).map_err(|why| why.to_string())
 }
@@ -25,7 +43,7 @@ fn expression(own: &str, init: &str, base64: bool) -> Result<String, String> {
     let begins = |name: &str, markers: &[&str]| {
         format!("can(regex({}, {name}))", quoted(&format!(r"(?i)^\s*(?:{})", markers.join("|"))))
     };
-    let end = (0..).map(|n| format!("INFRAKIT{n}")).find(|it| !own.contains(it.as_str())).unwrap_or_default();
+    let end = delimiter_for(own);
     let mut value = format!("<<{end}\n{own}\n{end}\n");
     if base64 {
         value = format!(r#"join("", [base64decode(trimspace({value})), "\n"])"#);
@@ -35,7 +53,12 @@ fn expression(own: &str, init: &str, base64: bool) -> Result<String, String> {
     let own = format!(
         r#"[for raw in [{value}] : {has_marker} ? regex("(?s)\\S.*", raw) : join("", [{shebang}, raw])]"#
     );
-    let continued = format!(r#"join("", [own, {}])"#, quoted(init));
+    let continued = if init.starts_with(boot::STUB) {
+        let escaped = format!(r#"replace(own, "'", {})"#, quoted(r"'\''"));
+        format!(r#"join("", [{shebang}, "(eval '", {escaped}, "')\n", {}])"#, quoted(init))
+    } else {
+        format!(r#"join("", [own, {}])"#, quoted(init))
+    };
     let joined = match boot::format(init) {
         Format::Windows => continued,
         Format::Lines => {
@@ -67,4 +90,44 @@ fn archive(init: &str, is_archive: &str) -> Result<String, String> {
         quoted("Content-Type: text/plain; charset=\"utf-8\"\nContent-Transfer-Encoding: base64\n\n");
     let part = format!(r#"{is_archive} ? own : join("", [{headers}, base64encode(own)])"#);
     Ok(format!(r#"join("", [{}, {part}, {}])"#, quoted(before), quoted(after)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    const OWN: &str = "#!/bin/sh\necho 'a  b'; exit 3";
+
+    fn stub() -> String {
+        format!("{}echo stub\n", boot::STUB)
+    }
+
+    fn assert_both_run(script: &str) {
+        assert_eq!(
+            Command::new("sh").args(["-c", script]).output().unwrap().stdout,
+            b"a  b\nstub\n",
+            "{script}"
+        );
+    }
+
+    #[test]
+    fn the_stub_runs_after_a_startup_script_that_exits() {
+        assert_both_run(&join_scripts(OWN, &stub()));
+    }
+
+    #[test]
+    #[ignore = "needs terraform"]
+    fn the_stub_runs_after_an_expression_that_exits() {
+        let dir = tempfile::tempdir().unwrap();
+        let value = join("${local.own}", &stub(), false).unwrap();
+        let module = serde_json::json!({"locals": {"own": OWN}, "output": {"it": {"value": value}}});
+        std::fs::write(dir.path().join("main.tf.json"), module.to_string()).unwrap();
+        let mut command = Command::new("sh");
+        command.args(["-c", "terraform apply -auto-approve >&2 && terraform output -raw it"]);
+        let output = command.env("CHECKPOINT_DISABLE", "1").current_dir(&dir).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        assert_both_run(&String::from_utf8_lossy(&output.stdout));
+    }
 }
