@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::cluster::joining::JOIN_TOKEN;
-use crate::command::{Machine, Manager, MemberRole, Program};
+use crate::command::{Machine, Manager, MemberOrder, MemberRole, Order, Program, Steer};
 use crate::limits::{MANAGERS_REST, UNHEALTHY_FOR};
 
 fn managers(version: &str, allocation: Allocation) -> GroupSpec {
@@ -174,7 +174,6 @@ fn a_member_that_is_ill_because_its_manager_has_left_goes_at_once_and_no_other()
 
 #[test]
 fn a_command_that_needs_the_last_managers_machine_destroyed_is_refused() {
-    use crate::command::{MemberOrder, Order, Steer};
     let key = ObjectKey::group(&web());
     let order = |order| Change::Member(MemberOrder { group: web(), instance: "i001".into(), order });
     let (three, one) = (Allocation::Size(3), Allocation::LogicalIds(vec!["a".into()]));
@@ -269,5 +268,39 @@ fn an_unhealthy_member_without_its_manager_is_replaced_instead_of_restarted() {
             (usize::from(restarts), restarts),
             "{plan:?}"
         );
+    }
+}
+
+#[test]
+fn a_dead_voter_does_not_wait_for_the_replacement_of_another() {
+    for is_quorum in [true, false] {
+        let mut story = Story::of(3).settles();
+        for (_, tags, _) in &mut story.provider {
+            tags.insert(tags::QUORUM.into(), is_quorum.to_string());
+        }
+        let order = Order::Replace;
+        story.apply(Change::Member(MemberOrder { group: web(), instance: "i001".into(), order }));
+        story.step();
+        story.provider[3].2 = Health::Unknown;
+        let (slot, since) = (Slot::Ordinal(1), story.now);
+        let instance = story.held_by(&slot).expect("it is held").instance.clone();
+        let fact = Fact::Unhealthy { slot: slot.clone(), instance: instance.clone(), since };
+        let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_facts([fact]);
+        story.apply(Change::Report(report));
+        story.now = since + UNHEALTHY_FOR + Millis::seconds(1);
+        story.look();
+        let sample = HealthSample::after(None, Health::Unhealthy, String::new(), story.now);
+        story.observed.health.insert(instance, HealthSample { since, ..sample });
+        story.observed.asked_all_since = story.now;
+        let plan = story.plan();
+        let destroyed = Vec::from_iter(plan.actions.iter().filter_map(Action::destroys_in));
+        assert_eq!(destroyed, Vec::from_iter(is_quorum.then_some(slot)), "{plan:?}");
+        if is_quorum {
+            let answer = story.apply(Change::Report(story.report()));
+            assert!(
+                matches!(&answer, Answer::Admitted(it) if matches!(it[..], [Admission::Granted(_)])),
+                "{answer:?}"
+            );
+        }
     }
 }
