@@ -120,6 +120,9 @@ def join_swarm(directory, host, leader):
 def found_kubernetes(directory, host):
     network = {"Name": "network", "Path": "https://files.test/cni.yaml"}
     properties = {"KubeClusterID": directory.name, "Version": "1.34.3", "BootService": {}, "KubeAddOns": [network]}
+    # The lab's programs are not Kubernetes' own builds.
+    sums = STATE.parent.glob("www/release/v1.34.3/bin/linux/amd64/*.sha256")
+    properties["Install"] = {"Checksums": {f"1.34.3/amd64/{it.stem}": it.read_text() for it in sums}}
     with cluster(directory, [host], "--plugin=kubernetes") as it:
         it.apply({"LogicalIDs": [host.address]}, "kubernetes/manager", properties)
         host.sh("kubectl -n kube-system rollout status deployment/coredns --timeout 2m")
