@@ -395,10 +395,14 @@ impl<'a> Planner<'a> {
             let begun = self.plan.actions.iter().filter(|it| matches!(it, Action::Replace { .. })).count();
             let above = self.surge_in_use() + begun;
             // A rollout, or a load balancer that does not answer, can hold the surge for hours. A member that does not serve need not
-            // wait for that. In a quorum, the replacement that holds the surge may itself be waiting for this member.
+            // wait for that.
             let is_held =
                 !self.group.remedies_now() || self.observed.held.keys().any(|it| self.is_scaled_away(it));
-            let is_blocked = above >= may.surge && !serves && (is_held || self.is_quorum());
+            // In a quorum, the replacement that holds the surge may itself be waiting for this member. Without a majority, however, the
+            // member's return may be the only way to regain one.
+            let has_majority = self.group.roster.ready() * 2 > self.group.desired();
+            let is_blocked =
+                above >= may.surge && !serves && if self.is_quorum() { has_majority } else { is_held };
             let stops_first = self.has_crashed(member)
                 || !is_scarce && (is_blocked || may_stop_first && self.cannot_surge(member, template));
             if !stops_first {

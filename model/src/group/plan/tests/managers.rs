@@ -272,8 +272,8 @@ fn an_unhealthy_member_without_its_manager_is_replaced_instead_of_restarted() {
 }
 
 #[test]
-fn a_dead_voter_does_not_wait_for_the_replacement_of_another() {
-    for is_quorum in [true, false] {
+fn a_dead_voter_waits_for_the_replacement_of_another_only_without_a_majority() {
+    for (is_quorum, dead, is_destroyed) in [(true, 1, true), (true, 2, false), (false, 1, false)] {
         let mut story = Story::of(3).settles();
         for (_, tags, _) in &mut story.provider {
             tags.insert(tags::QUORUM.into(), is_quorum.to_string());
@@ -282,20 +282,25 @@ fn a_dead_voter_does_not_wait_for_the_replacement_of_another() {
         story.apply(Change::Member(MemberOrder { group: web(), instance: "i001".into(), order }));
         story.step();
         story.provider[3].2 = Health::Unknown;
-        let (slot, since) = (Slot::Ordinal(1), story.now);
-        let instance = story.held_by(&slot).expect("it is held").instance.clone();
-        let fact = Fact::Unhealthy { slot: slot.clone(), instance: instance.clone(), since };
-        let report = Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_facts([fact]);
-        story.apply(Change::Report(report));
-        story.now = since + UNHEALTHY_FOR + Millis::seconds(1);
+        let (since, mut samples) = (story.now, Vec::new());
+        let later = since + UNHEALTHY_FOR + Millis::seconds(1);
+        for slot in (1..=dead).map(Slot::Ordinal) {
+            let instance = story.held_by(&slot).expect("it is held").instance.clone();
+            let fact = Fact::Unhealthy { slot, instance: instance.clone(), since };
+            let report =
+                Report::new(ObjectKey::group(&web()), story.group().revision, TERM).with_facts([fact]);
+            story.apply(Change::Report(report));
+            let sample = HealthSample::after(None, Health::Unhealthy, String::new(), later);
+            samples.push((instance, HealthSample { since, ..sample }));
+        }
+        story.now = later;
         story.look();
-        let sample = HealthSample::after(None, Health::Unhealthy, String::new(), story.now);
-        story.observed.health.insert(instance, HealthSample { since, ..sample });
-        story.observed.asked_all_since = story.now;
+        story.observed.health.extend(samples);
+        story.observed.asked_all_since = later;
         let plan = story.plan();
         let destroyed = Vec::from_iter(plan.actions.iter().filter_map(Action::destroys_in));
-        assert_eq!(destroyed, Vec::from_iter(is_quorum.then_some(slot)), "{plan:?}");
-        if is_quorum {
+        assert_eq!(destroyed, Vec::from_iter(is_destroyed.then_some(Slot::Ordinal(1))), "{plan:?}");
+        if is_destroyed {
             let answer = story.apply(Change::Report(story.report()));
             assert!(
                 matches!(&answer, Answer::Admitted(it) if matches!(it[..], [Admission::Granted(_)])),
