@@ -22,8 +22,14 @@ pub(crate) fn join_scripts(own: &str, init: &str) -> String {
         literal(init)
     } else if init.starts_with(boot::STUB) {
         let end = delimiter_for(own);
-        let run = r#"chmod u+x "$own"; "$own"; rm "$own""#;
-        format!("own=$(mktemp)\ncat >\"$own\" <<'{end}'\n{own}\n{end}\n{run}\n{}", literal(init))
+        // A template's `~` would otherwise strip the line breaks of the here-document.
+        let guard = if is_template(own) { r#"${""}"# } else { "" };
+        // The temporary directory may be mounted with `noexec`.
+        let run = r#"chmod u+x "$own"; if [ -x "$own" ]; then "$own"; else bash "$own"; fi; rm "$own""#;
+        format!(
+            "own=$(mktemp)\ncat >\"$own\" <<'{end}'\n{guard}{own}\n{guard}\n{end}\n{run}\n{}",
+            literal(init)
+        )
     } else {
         format!("{own}\n{}", literal(init))
     }
@@ -120,14 +126,18 @@ mod tests {
     #[test]
     #[ignore = "needs terraform"]
     fn the_stub_runs_after_an_expression_that_exits() {
+        assert_both_run(&evaluate(&join("${local.own}", &stub(), false).unwrap()));
+        assert_both_run(&evaluate(&join_scripts("${~ local.own ~}", &stub())));
+    }
+
+    fn evaluate(value: &str) -> String {
         let dir = tempfile::tempdir().unwrap();
-        let value = join("${local.own}", &stub(), false).unwrap();
         let module = serde_json::json!({"locals": {"own": OWN}, "output": {"it": {"value": value}}});
         std::fs::write(dir.path().join("main.tf.json"), module.to_string()).unwrap();
         let mut command = Command::new("sh");
         command.args(["-c", "terraform apply -auto-approve >&2 && terraform output -raw it"]);
         let output = command.env("CHECKPOINT_DISABLE", "1").current_dir(&dir).output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        assert_both_run(&String::from_utf8_lossy(&output.stdout));
+        String::from_utf8(output.stdout).unwrap()
     }
 }
