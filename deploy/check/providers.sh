@@ -83,8 +83,8 @@ suite_libvirt() {
 suite_swarm() {
     deploy/machine-image infrakit-test:node iptables busybox-static docker.io
     run_ignored_tests swarm
-    trap 'deploy/swarm-demo --stop' EXIT
-    timeout --foreground 600 deploy/swarm-demo --workers 1 >/dev/null
+    trap 'deploy/swarm/bootstrap-demo --stop' EXIT
+    timeout --foreground 600 deploy/swarm/bootstrap-demo --workers 1 >/dev/null
 }
 
 suite_swarm_autoscale() {
@@ -117,7 +117,7 @@ suite_vagrant() {
 
 suite_kubernetes() {
     has_program micromamba || cannot_run "needs micromamba, to install Kubernetes from conda-forge"
-    trap 'deploy/kubernetes-demo --stop' EXIT
-    timeout --foreground 1800 deploy/kubernetes-demo
-    [ "$(deploy/kubernetes-demo -- kubectl get nodes | grep -cw Ready)" = 5 ] || fail "the demo lacks five Ready nodes"
+    trap 'deploy/kubernetes/bootstrap-demo --stop' EXIT
+    timeout --foreground 1800 deploy/kubernetes/bootstrap-demo
+    [ "$(deploy/kubernetes/bootstrap-demo -- kubectl get nodes | grep -cw Ready)" = 5 ] || fail "the demo lacks five Ready nodes"
 }

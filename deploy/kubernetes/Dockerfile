@@ -1,4 +1,4 @@
-# A machine of deploy/kubernetes-demo. deploy/kubernetes/image builds the base.
+# A machine of deploy/kubernetes/bootstrap-demo. deploy/kubernetes/image builds the base.
 ARG BASE
 FROM ${BASE}
 COPY containerd.toml /etc/containerd/config.toml

@@ -1,4 +1,4 @@
-# A machine of the Swarm demonstration: `deploy/swarm-demo` makes the base and this image.
+# A machine of the Swarm demonstration: `deploy/swarm/bootstrap-demo` makes the base and this image.
 ARG BASE
 FROM ${BASE}
 COPY infrakit /usr/bin/infrakit

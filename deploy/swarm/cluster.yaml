@@ -1,7 +1,7 @@
 # A Docker Swarm with three managers and a group of workers. Containers act as the machines. Each manager machine also
 # runs an InfraKit manager, so the cluster creates, heals and updates its own machines.
 #
-# `deploy/swarm-demo` sets these variables:
+# `deploy/swarm/bootstrap-demo` sets these variables:
 #   network  the first three octets of every IP address
 #   workers  the number of workers
 #   socket   the socket of the Docker engine that runs the containers

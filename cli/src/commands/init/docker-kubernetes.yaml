@@ -1,7 +1,7 @@
 # A Kubernetes cluster with three control-plane nodes and two workers, which creates, heals and upgrades its own machines.
 # Containers act as the machines. Each control-plane machine also runs an InfraKit manager.
 #
-# deploy/kubernetes-demo, in InfraKit's source tree, builds the image, starts the first machine, and runs
+# deploy/kubernetes/bootstrap-demo, in InfraKit's source tree, builds the image, starts the first machine, and runs
 # `infrakit bootstrap` with this file on that machine. docs/kubernetes.md describes the properties.
 kind: group
 metadata:
