@@ -29,7 +29,10 @@ fn properties(kind: &str) -> &'static str {
 async fn each_kind_works_with_each_generic_command() {
     let cluster = Cluster::of(1).await;
     apply(&cluster, &group("web", 1, "v1").replace("Size: 1", "Min: 1, Max: 99"));
-    for kind in model::objects::KINDS.iter().map(|it| it.name).chain(["group"]) {
+    // A `cluster` cannot be applied without its machines, nor paused or deleted by the generic commands.
+    assert!(run(&cluster, 0, "explain cluster", "").contains("ControlPlane"));
+    for kind in model::objects::KINDS.iter().map(|it| it.name).filter(|it| *it != "cluster").chain(["group"])
+    {
         let spec = |number| {
             format!(
                 "kind: {kind}\nmetadata: {{name: it}}\nproperties: {}\n",
