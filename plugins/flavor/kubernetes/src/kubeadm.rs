@@ -1,5 +1,6 @@
 //! The configuration that kubeadm gets on a machine. kubeadm reads YAML, of which JSON is a subset.
 
+use kit::merge_patch::merged;
 use serde_json::{Map, Value, json};
 
 use crate::properties::{Properties, Role};
@@ -17,26 +18,6 @@ pub(crate) struct Registration<'a> {
     pub(crate) address: Option<String>,
     /// The plugin's own labels.
     pub(crate) labels: Vec<(&'static str, String)>,
-}
-
-/// Applies a JSON merge patch (RFC 7386).
-fn merge(base: &mut Value, patch: &Map<String, Value>) {
-    if !base.is_object() {
-        *base = json!({});
-    }
-    let Value::Object(fields) = base else { return };
-    for (key, value) in patch {
-        match value {
-            Value::Null => drop(fields.remove(key)),
-            Value::Object(inner) => merge(fields.entry(key).or_insert(Value::Null), inner),
-            _ => drop(fields.insert(key.clone(), value.clone())),
-        }
-    }
-}
-
-fn merged(mut base: Value, patch: &Map<String, Value>) -> Value {
-    merge(&mut base, patch);
-    base
 }
 
 fn cluster_configuration(properties: &Properties) -> Value {
