@@ -5,6 +5,7 @@ mod autoscaler;
 mod background;
 mod balancer_states;
 mod caught;
+mod cluster;
 mod context;
 pub(crate) mod controller;
 mod enrollment;

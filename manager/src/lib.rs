@@ -32,6 +32,7 @@ use std::sync::Arc;
 
 use raft::Replica;
 
+pub use boot::programs::find as find_program;
 pub use clock::Clock;
 pub use cluster::config::{Adopt, Config, Start};
 pub use cluster::{backup, recovery};

@@ -11,6 +11,7 @@ use crate::ids::{
     Slot,
 };
 use crate::objects::change::{ObjectDeclaration, ObjectReport, PruneRequest};
+use crate::objects::cluster::is_cluster;
 use crate::objects::takeover::{Import, Renames};
 use crate::terraform::{StateName, Step};
 use crate::time::{Millis, Timestamp};
@@ -315,6 +316,8 @@ impl Change {
             {
                 4
             }
+            Change::DeclareObjects { objects, .. } if objects.iter().any(|it| is_cluster(&it.spec.key)) => 4,
+            Change::DeleteObjects { keys, .. } if keys.iter().any(is_cluster) => 4,
             Change::DeclareObjects { prune: Some(_), .. } | Change::FinishPrune { .. } => 4,
             Change::DeclareObjects { .. } | Change::DeleteObjects { .. } | Change::ReportObject(_) => 3,
             Change::Report(report) => report.level(),

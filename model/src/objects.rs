@@ -5,6 +5,7 @@
 
 pub mod autoscaler;
 pub mod change;
+pub mod cluster;
 pub mod enrollment;
 mod field;
 pub mod gc;
@@ -34,6 +35,7 @@ pub use spec::{Kind, ObjectSpec, Relations, Target};
 /// Every kind but `group`.
 pub const KINDS: &[&Kind] = &[
     &autoscaler::KIND,
+    &cluster::KIND,
     &enrollment::KIND,
     &gc::KIND,
     &ingress::KIND,
@@ -96,6 +98,9 @@ pub fn check(
             root.wrong("the spec is nested more deeply than the limit of 127 levels", "use fewer levels");
         }
         Some(kind) => {
+            if let Some(remedy) = cluster::check_name(&key.name).err().filter(|_| cluster::is_cluster(&key)) {
+                root.wrong(format!("`{}` is not a valid name for a cluster", key.name), remedy);
+            }
             relations = (kind.check)(&root);
             reference::check(&root, &key, &mut relations);
             root.each_text(&mut |field, text| {

@@ -8,6 +8,7 @@ mod admission;
 mod answers;
 mod boots;
 mod breaker;
+mod clusters;
 mod context;
 mod creation_rate;
 mod data;

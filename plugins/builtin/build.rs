@@ -17,7 +17,7 @@ fn main() {
         let feature = format!("CARGO_FEATURE_{}", name.to_uppercase().replace('-', "_"));
         !optional || std::env::var_os(feature).is_some()
     };
-    let plugins = dependencies.keys().filter(|name| *name != "infrakit-spi" && is_on(name));
+    let plugins = dependencies.keys().filter(|name| !name.starts_with("infrakit-") && is_on(name));
     let kinds: Vec<String> = plugins.map(|name| format!("&{}::KIND", name.replace('-', "_"))).collect();
     let list = format!("&[{}]", kinds.join(", "));
     let directory = std::env::var_os("OUT_DIR").expect("cargo sets it");

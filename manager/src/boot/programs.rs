@@ -9,7 +9,7 @@ use spi::boot::Architecture;
 const DEFAULT_DIRECTORY: &str = "/usr/lib/infrakit/programs";
 
 /// An operator's file, or else the running program. The error says what to do.
-pub(crate) fn find(architecture: Architecture) -> Result<PathBuf, String> {
+pub fn find(architecture: Architecture) -> Result<PathBuf, String> {
     let directory = std::env::var_os("INFRAKIT_PROGRAMS_DIR").map_or(DEFAULT_DIRECTORY.into(), PathBuf::from);
     let name = architecture.as_str();
     let path = directory.join(format!("infrakit-{name}"));

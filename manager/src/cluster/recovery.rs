@@ -91,6 +91,23 @@ impl Survivor {
         self.holding.state.managers.get(&self.holding.identity.node)
     }
 
+    /// Everything in its log, for a manager on another machine.
+    pub fn into_backup(self) -> Backup {
+        let Holding { identity, state, events, last, voted, .. } = self.holding;
+        let head = raft::Head {
+            cluster: identity.cluster,
+            lineage: identity.lineage,
+            last: model::LogId { term: last.term.max(voted), ..last },
+            at: state.time,
+            program: program().version,
+            level: state.level,
+            groups: state.groups.len() as u64,
+            managers: Vec::new(),
+            key_id: String::new(),
+        };
+        Backup { head, state, events }
+    }
+
     /// Makes it the only manager of a new lineage of its cluster.
     pub async fn begin_anew(self) -> Result<Identity, Error> {
         let dir = self.dir.display().to_string();

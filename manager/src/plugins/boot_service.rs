@@ -64,7 +64,10 @@ pub(super) fn replace_by_stub(
     let mut managers: Vec<&str> = state.managers.values().map(|it| it.address.as_str()).collect();
     // This spreads the downloads over the managers.
     managers.sort_by_cached_key(|_| rand::random::<u32>());
-    let script = std::mem::replace(&mut spec.init, stub::render(&token, &managers, authority));
+    let script = std::mem::replace(
+        &mut spec.init,
+        stub::render(&token, &managers, authority, &settings.authorized_keys),
+    );
     let mut data = BootData::new(template, settings, script)?;
     data.logical_id = spec.logical_id.as_ref().map(ToString::to_string).unwrap_or_default();
     Ok((token, data))

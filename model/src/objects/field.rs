@@ -138,6 +138,15 @@ impl<'a> Field<'a> {
         self.typed("a string", Value::as_str).filter(|it| !it.is_empty()).map(str::to_owned)
     }
 
+    pub(super) fn texts(&self) -> Vec<String> {
+        self.items().iter().filter_map(Self::text).collect()
+    }
+
+    /// A map with any content, or null.
+    pub(super) fn map(&self) -> Value {
+        self.typed("a map", Value::as_object).cloned().map_or(Value::Null, Value::Object)
+    }
+
     pub(super) fn flag(&self) -> Option<bool> {
         self.typed("true or false", Value::as_bool)
     }

@@ -5,6 +5,18 @@ use spi::Kind;
 /// Every kind that is built in, by name.
 pub const KINDS: &[&Kind] = include!(concat!(env!("OUT_DIR"), "/kinds.rs"));
 
+/// The plugins that supply their own part of a `cluster`.
+pub const BLUEPRINTS: &[(&str, &dyn blueprint::Blueprint)] = &[
+    #[cfg(feature = "aws")]
+    ("aws", &aws::ClusterBlueprint),
+    #[cfg(feature = "docker")]
+    ("docker", &docker::ClusterBlueprint),
+    #[cfg(feature = "hetzner")]
+    ("hetzner", &hetzner::ClusterBlueprint),
+    #[cfg(feature = "ssh")]
+    ("ssh", &ssh::ClusterBlueprint),
+];
+
 /// The kind of this name, if it is built in.
 pub fn kind(name: &str) -> Option<&'static Kind> {
     // 1&1 has become IONOS.

@@ -8,6 +8,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 
+/// The user that `BootService.AuthorizedKeys` creates.
+pub const ADMIN_USER: &str = "infrakit-admin";
+
+/// The type and the key in a line of a `.pub` file, without the comment. The result is safe within a shell's single quotes.
+pub fn public_key(line: &str) -> Option<String> {
+    let mut words = line.split_whitespace();
+    let (kind, key) = (words.next()?, words.next()?);
+    let decoded = data_encoding::BASE64.decode(key.as_bytes()).ok()?;
+    // A key is a sequence of fields, each after its length. The first field is its type.
+    let (mut fields, mut rest) = (Vec::new(), &decoded[..]);
+    while !rest.is_empty() {
+        let (length, after) = rest.split_first_chunk()?;
+        let (field, after) = after.split_at_checked(u32::from_be_bytes(*length) as usize)?;
+        fields.push(field);
+        rest = after;
+    }
+    let is_valid = line.trim().lines().count() == 1
+        && fields.len() > 1
+        && fields[0] == kind.as_bytes()
+        && kind.chars().all(|it| it.is_ascii_alphanumeric() || "-@.".contains(it));
+    is_valid.then(|| format!("{kind} {key}"))
+}
+
 /// Makes new machines fetch their boot script from the managers over TLS, and report each step. Their user data then contains no
 /// lasting secret. The machines must be able to reach a manager's address.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -19,6 +42,10 @@ pub struct BootService {
     pub architecture: Option<Architecture>,
     /// Environment variables for every boot step, such as `https_proxy` and `no_proxy`.
     pub environment: BTreeMap<String, String>,
+    /// Public SSH keys of the user `infrakit-admin`, who has `sudo`. The user data creates that user, so you can log in even if the
+    /// machine reaches no manager. It also turns off logins by password.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub authorized_keys: Vec<String>,
     /// Runs an InfraKit manager on each member, as the last boot step.
     pub manager: Option<ManagerSetup>,
 }
@@ -84,6 +111,11 @@ impl BootService {
         let read: Self = crate::properties::read(value, &|_, _| None)
             .map_err(|it| Error::in_properties(model::boot::PROPERTY, it))?;
         check_names("Environment", &read.environment, "_")?;
+        if let Some(at) = read.authorized_keys.iter().position(|it| public_key(it).is_none()) {
+            return Err(Error::invalid(format!(
+                "BootService.AuthorizedKeys[{at}] is not a public SSH key; copy the line in a file such as id_ed25519.pub"
+            )));
+        }
         if let Some(manager) = &read.manager {
             check_names("Manager.Environment", &manager.environment, "_")?;
             check_names("Manager.Options", &manager.options, "_-.")?;

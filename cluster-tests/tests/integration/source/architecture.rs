@@ -15,6 +15,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("infrakit-kit", &["infrakit-model", "infrakit-http", "infrakit-spi"]),
     ("infrakit-images", &["infrakit-model", "infrakit-spi", "infrakit-kit"]),
     ("infrakit-aws-session", &["infrakit-spi", "infrakit-kit"]),
+    ("infrakit-blueprint", &["infrakit-model", "infrakit-spi"]),
     ("infrakit-cloud", &["infrakit-model", "infrakit-spi", "infrakit-kit"]),
     (
         PLUGIN,
@@ -26,9 +27,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-aws-session",
             "infrakit-cloud",
             "infrakit-images",
+            "infrakit-blueprint",
         ],
     ),
-    ("infrakit-builtin", &["infrakit-spi", PLUGIN]),
+    ("infrakit-builtin", &["infrakit-spi", "infrakit-blueprint", PLUGIN]),
     ("infrakit-api", &["infrakit-model"]),
     (
         "infrakit-manager",
@@ -56,6 +58,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-spi",
             "infrakit-kit",
             "infrakit-images",
+            "infrakit-blueprint",
             "infrakit-api",
             "infrakit-diagnosis",
             "infrakit-manager",

@@ -200,3 +200,27 @@ fn a_late_report_of_convergence_does_not_cancel_the_import_of_a_lost_resource() 
     assert_eq!(machine.apply(settled), Answer::Done);
     assert_eq!(machine.state.objects[&volume].imports.len(), 1);
 }
+
+#[test]
+fn a_cluster_changes_only_together_with_its_groups() {
+    let mut machine = Machine::new();
+    machine.state.level = 4;
+    let properties = json!({"Swarm": {}, "Provider": {"Plugin": "docker"}, "Access": {"SSHKey": "a.pub"}});
+    let expanded =
+        objects::check(key("cluster/a"), properties.clone(), json!({"Groups": ["web"]})).unwrap().0;
+    let mut whole = declare([expanded.clone()]);
+    let Change::DeclareObjects { groups, .. } = &mut whole else { unreachable!() };
+    groups.push(crate::command::Declaration::of(spec("web", Allocation::Size(1))));
+    assert_eq!(whole.level(), 4);
+    assert!(matches!(machine.apply(whole), Answer::Committed(_)));
+    let delete = |name| Change::DeleteObjects { keys: vec![key(name)], orphan: false };
+    for (change, expected) in [
+        (declare([object("cluster/a", properties)]), ObjectRefusal::Invalid),
+        (declare([expanded]), ObjectRefusal::Invalid),
+        (Change::Object { key: key("cluster/a"), verb: crate::command::Verb::Pause }, ObjectRefusal::Invalid),
+        (delete("cluster/a"), ObjectRefusal::Invalid),
+        (delete("group/web"), ObjectRefusal::InUse),
+    ] {
+        assert_eq!(why(machine.apply(change)), Some(expected));
+    }
+}

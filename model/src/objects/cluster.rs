@@ -1,0 +1,213 @@
+//! `kind: cluster`: a whole Kubernetes cluster or Swarm. The command line expands it into groups and other objects, and applies it
+//! together with them. The stored object keeps the values that were resolved for it.
+
+mod pool;
+mod ranges;
+
+use std::collections::BTreeMap;
+
+use ipnet::{IpNet, Ipv4Net};
+use serde_json::Value;
+
+use super::field::Field;
+use super::spec::{Kind, Relations};
+use crate::ids::{GroupId, ObjectKey, PluginName};
+
+pub use pool::{CONTROL_PLANE, NodePool, PoolSize, check_name};
+
+pub const KIND: Kind = Kind {
+    name: "cluster",
+    plugins: |_| Vec::new(),
+    check: |root| Relations {
+        uses: Cluster::read(root).groups.iter().map(|it| ObjectKey::group(it).into()).collect(),
+        ..Relations::default()
+    },
+};
+
+const MAX_POOLS: usize = 50;
+/// The rules for this many sources or ports fit into one firewall of every provider.
+const MAX_SOURCES: usize = 12;
+const MAX_PORTS: usize = 12;
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Cluster {
+    pub orchestrator: Orchestrator,
+    /// A merge patch for the flavor properties of every pool.
+    pub flavor: Value,
+    /// The image of the test workload.
+    pub test_image: Option<String>,
+    pub provider: Provider,
+    pub control_plane: NodePool,
+    pub has_load_balancer: bool,
+    pub workers: Vec<NodePool>,
+    pub access: Access,
+    /// In a stored spec: defaults and looked-up values, which stay the same in later releases.
+    pub resolved: BTreeMap<String, String>,
+    /// In a stored spec: the groups of the pools.
+    pub groups: Vec<GroupId>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Orchestrator {
+    Kubernetes { version: String, pod_subnet: Ipv4Net, service_subnet: Ipv4Net, has_cni: bool },
+    Swarm { version: Option<String>, address_pool: Ipv4Net },
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Provider {
+    pub plugin: PluginName,
+    pub location: Option<String>,
+    /// The range of the machines' network, as written. See [`Provider::network`].
+    pub range: Option<Ipv4Net>,
+    /// The entries of the `ssh` plugin's hosts file.
+    pub hosts: Vec<Value>,
+    pub options: BTreeMap<String, String>,
+    /// Options whose values are files that the managers need too.
+    pub files: BTreeMap<String, String>,
+    /// Further environment variables that the managers need.
+    pub environment: Vec<String>,
+    /// A merge patch for the instance properties of every pool.
+    pub properties: Value,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Access {
+    /// The path of a public key, or the key itself.
+    pub ssh_key: String,
+    /// What may reach SSH and the APIs.
+    pub from: Vec<IpNet>,
+    /// TCP ports of workloads, which are open to the internet.
+    pub public_ports: Vec<u16>,
+}
+
+pub fn is_cluster(key: &ObjectKey) -> bool {
+    key.kind.as_str() == KIND.name
+}
+
+impl Cluster {
+    pub fn read(root: &Field<'_>) -> Self {
+        let stored = root.get("options").with_only(&["Resolved", "Groups"]);
+        let keys = ["Kubernetes", "Swarm", "Provider", "ControlPlane", "Workers", "Access", "TestImage"];
+        let it = root.get("properties").required().with_only(&keys);
+        let provider = Provider::read(it.get("Provider").required());
+        let orchestrator = Orchestrator::read(&it, &provider);
+        let mut workers = it.get("Workers").entries();
+        if workers.len() > MAX_POOLS {
+            it.get("Workers").wrong(format!("there are more than {MAX_POOLS} pools"), "merge some of them");
+            workers.clear();
+        }
+        let control_plane = it.get("ControlPlane");
+        Self {
+            orchestrator,
+            flavor: it.get("Kubernetes").or(it.get("Swarm")).get("Properties").map(),
+            test_image: it.get("TestImage").text(),
+            provider,
+            has_load_balancer: control_plane.get("LoadBalancer").flag().unwrap_or(false),
+            control_plane: NodePool::read_control_plane(control_plane, &it),
+            workers: workers
+                .into_iter()
+                .map(|(name, pool)| NodePool::read_workers(name, pool, &it))
+                .collect(),
+            access: Access::read(it.get("Access").required()),
+            resolved: stored.get("Resolved").tags(),
+            groups: stored.get("Groups").texts().iter().map(GroupId::new).collect(),
+        }
+    }
+
+    /// The control plane, and then the workers.
+    pub fn pools(&self) -> impl Iterator<Item = &NodePool> {
+        std::iter::once(&self.control_plane).chain(&self.workers)
+    }
+
+    pub fn is_kubernetes(&self) -> bool {
+        matches!(self.orchestrator, Orchestrator::Kubernetes { .. })
+    }
+}
+
+impl Orchestrator {
+    fn read(cluster: &Field<'_>, provider: &Provider) -> Self {
+        let (kubernetes, swarm) = (cluster.get("Kubernetes"), cluster.get("Swarm"));
+        if kubernetes.is_absent() == swarm.is_absent() {
+            cluster.wrong(
+                "exactly one of Kubernetes and Swarm is required",
+                "write `Kubernetes: {Version: 1.34.3}` or `Swarm: {}`",
+            );
+        }
+        let mut taken = vec![("Provider.Network", provider.network())];
+        if kubernetes.is_absent() {
+            let it = swarm.with_only(&["Version", "AddressPool", "Properties"]);
+            let address_pool = ranges::separate(&it, "AddressPool", ranges::OVERLAYS, &mut taken);
+            return Self::Swarm { version: it.get("Version").text(), address_pool };
+        }
+        let it = kubernetes.with_only(&["Version", "PodSubnet", "ServiceSubnet", "CNI", "Properties"]);
+        Self::Kubernetes {
+            version: it.get("Version").required().text().unwrap_or_default(),
+            pod_subnet: ranges::separate(&it, "PodSubnet", ranges::PODS, &mut taken),
+            service_subnet: ranges::separate(&it, "ServiceSubnet", ranges::SERVICES, &mut taken),
+            has_cni: it.get("CNI").choice(&["flannel", "none"]) != Some("none"),
+        }
+    }
+
+    /// The ranges that no machine may be in, with the names of their fields.
+    pub fn ranges(&self) -> Vec<(&'static str, Ipv4Net)> {
+        match *self {
+            Self::Kubernetes { pod_subnet, service_subnet, .. } => {
+                vec![("Kubernetes.PodSubnet", pod_subnet), ("Kubernetes.ServiceSubnet", service_subnet)]
+            }
+            Self::Swarm { address_pool, .. } => vec![("Swarm.AddressPool", address_pool)],
+        }
+    }
+}
+
+impl Provider {
+    fn read(it: Field<'_>) -> Self {
+        let keys = [
+            "Plugin",
+            "Location",
+            "Network",
+            "Image",
+            "Hosts",
+            "Options",
+            "Files",
+            "Environment",
+            "Properties",
+        ];
+        let it = it.with_only(&keys);
+        Self {
+            plugin: it.get("Plugin").plugin(),
+            location: it.get("Location").text(),
+            range: ranges::ipv4(&it.get("Network")),
+            hosts: it.get("Hosts").items().iter().map(Field::map).collect(),
+            options: it.get("Options").tags(),
+            files: it.get("Files").tags(),
+            environment: it.get("Environment").texts(),
+            properties: it.get("Properties").map(),
+        }
+    }
+
+    pub fn network(&self) -> Ipv4Net {
+        self.range.unwrap_or(ranges::MACHINES)
+    }
+}
+
+impl Access {
+    fn read(it: Field<'_>) -> Self {
+        let it = it.with_only(&["SSHKey", "From", "PublicPorts"]);
+        let list = |name: &str, limit: usize| {
+            let mut items = it.get(name).items();
+            if items.len() > limit {
+                it.get(name).wrong(format!("the list has more than {limit} entries"), "shorten it");
+                items.clear();
+            }
+            items
+        };
+        let mut from = Vec::from_iter(list("From", MAX_SOURCES).iter().filter_map(ranges::any));
+        let port = |it: &Field<'_>| u16::try_from(it.number(1, 65_535)?).ok();
+        let mut public_ports = Vec::from_iter(list("PublicPorts", MAX_PORTS).iter().filter_map(port));
+        from.sort();
+        from.dedup();
+        public_ports.sort_unstable();
+        public_ports.dedup();
+        Self { ssh_key: it.get("SSHKey").required().text().unwrap_or_default(), from, public_ports }
+    }
+}

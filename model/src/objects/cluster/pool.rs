@@ -1,0 +1,141 @@
+//! The control plane and the worker pools of a cluster.
+
+use serde_json::Value;
+
+use crate::group::spec::GroupSpec;
+use crate::objects::field::Field;
+use crate::tags::Tags;
+
+/// The name of the control plane among the pools.
+pub const CONTROL_PLANE: &str = "control-plane";
+
+/// The names of a cluster and of a pool become parts of host names and of providers' names.
+const MAX_NAME: usize = 20;
+const COMMON_KEYS: &[&str] = &[
+    "Size",
+    "Type",
+    "Image",
+    "Architecture",
+    "Labels",
+    "Taints",
+    "Properties",
+    "Flavor",
+    "Updating",
+    "Healing",
+];
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct NodePool {
+    pub name: String,
+    pub size: PoolSize,
+    pub machine_type: Option<String>,
+    /// Its own, or that of the provider.
+    pub image: Option<String>,
+    pub architecture: Option<&'static str>,
+    pub labels: Tags,
+    pub taints: Option<Vec<String>>,
+    pub is_spot: bool,
+    /// As the flavors take it, or null.
+    pub gpus: Value,
+    /// Merge patches for the instance properties, the flavor properties, `Updating` and `Healing`. Each may be null.
+    pub properties: Value,
+    pub flavor: Value,
+    pub updating: Value,
+    pub healing: Value,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PoolSize {
+    Fixed(u32),
+    Autoscaled { min: u32, max: u32 },
+}
+
+impl PoolSize {
+    pub fn min(self) -> u32 {
+        let (Self::Fixed(min) | Self::Autoscaled { min, .. }) = self;
+        min
+    }
+
+    pub fn max(self) -> u32 {
+        let (Self::Fixed(max) | Self::Autoscaled { max, .. }) = self;
+        max
+    }
+}
+
+/// Checks the name of a cluster or a pool. The error is the remedy.
+pub fn check_name(name: &str) -> Result<(), String> {
+    let is_valid = name.len() <= MAX_NAME
+        && name.starts_with(|it: char| it.is_ascii_lowercase())
+        && !name.ends_with('-')
+        && name.chars().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == '-');
+    is_valid.then_some(()).ok_or_else(|| {
+        format!("use up to {MAX_NAME} lower-case letters, digits and inner hyphens, and begin with a letter")
+    })
+}
+
+impl NodePool {
+    pub fn is_control_plane(&self) -> bool {
+        self.name == CONTROL_PLANE
+    }
+
+    /// The path of one of its fields, for messages.
+    pub fn path(&self, field: &str) -> String {
+        match self.is_control_plane() {
+            true => format!("ControlPlane.{field}"),
+            false => format!("Workers.{}.{field}", self.name),
+        }
+    }
+
+    pub(super) fn read_control_plane(it: Field<'_>, cluster: &Field<'_>) -> Self {
+        let it = it.with_only(&[COMMON_KEYS, &["LoadBalancer"]].concat());
+        let size = it.get("Size").number(1, 5).unwrap_or(3);
+        if size.is_multiple_of(2) {
+            let what = format!("{size} machines tolerate no more failures than {}", size - 1);
+            it.get("Size").wrong(what, "write 1, 3 or 5");
+        }
+        Self::read(CONTROL_PLANE, PoolSize::Fixed(size), &it, cluster)
+    }
+
+    pub(super) fn read_workers(name: &str, it: Field<'_>, cluster: &Field<'_>) -> Self {
+        let it = it.with_only(&[COMMON_KEYS, &["Min", "Max", "Spot", "GPUs"]].concat());
+        if name == CONTROL_PLANE {
+            it.wrong("this name is reserved", "choose another name for the pool");
+        } else if let Err(remedy) = check_name(name) {
+            it.wrong("this is not a valid name for a pool", remedy);
+        }
+        let [size, min, max] = ["Size", "Min", "Max"].map(|name| it.get(name));
+        if size.is_absent() == max.is_absent() || !size.is_absent() && !min.is_absent() {
+            it.wrong(
+                "a pool needs either Size, or Min and Max",
+                "write `Size: 2`, or `Min: 2, Max: 10` to autoscale",
+            );
+        }
+        let size = match max.number(1, GroupSpec::MOST_MEMBERS) {
+            Some(max) => PoolSize::Autoscaled { min: min.number(0, max).unwrap_or(0), max },
+            None => PoolSize::Fixed(size.number(0, GroupSpec::MOST_MEMBERS).unwrap_or(0)),
+        };
+        Self::read(name, size, &it, cluster)
+    }
+
+    fn read(name: &str, size: PoolSize, it: &Field<'_>, cluster: &Field<'_>) -> Self {
+        let taints = it.get("Taints");
+        if !taints.is_absent() && !cluster.get("Swarm").is_absent() {
+            taints.wrong("Swarm has no taints", "use Labels, and placement constraints in your services");
+        }
+        Self {
+            name: name.to_owned(),
+            size,
+            machine_type: it.get("Type").text(),
+            image: it.get("Image").or(cluster.get("Provider").get("Image")).text(),
+            architecture: it.get("Architecture").choice(&["amd64", "arm64"]),
+            labels: it.get("Labels").tags(),
+            taints: (!taints.is_absent()).then(|| taints.texts()),
+            is_spot: it.get("Spot").flag().unwrap_or(false),
+            gpus: it.get("GPUs").with_only(&["Count", "Model"]).map(),
+            properties: it.get("Properties").map(),
+            flavor: it.get("Flavor").map(),
+            updating: it.get("Updating").map(),
+            healing: it.get("Healing").map(),
+        }
+    }
+}

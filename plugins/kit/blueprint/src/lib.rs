@@ -1,0 +1,157 @@
+//! A provider's part of the kind `cluster`: its network, its firewall and the properties of its machines.
+//!
+//! Only the command line calls a [`Blueprint`], so the managers know no provider. Like `kit`, this crate is internal.
+
+#![warn(missing_docs)]
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use model::Description;
+use serde_json::{Map, Value};
+use spi::{Error, Location, Setup};
+
+pub use async_trait::async_trait;
+pub use model::objects::cluster::{CONTROL_PLANE, Cluster, NodePool, Orchestrator};
+
+/// Every machine and resource of a cluster has this tag, with the cluster's name. It is also the plugin's `namespace`, if it has that option.
+pub const CLUSTER_TAG: &str = "infrakit.part-of";
+/// The name of the resource that balances the APIs. Its description must have `Addresses`.
+pub const LOAD_BALANCER: &str = "api";
+/// The names of the resources that contain `Access.From` begin with this. They must change in place, and refer only to IDs.
+pub const FIREWALL: &str = "firewall";
+/// The port of the managers.
+pub const MANAGER_PORT: u16 = 7701;
+/// The port of Kubernetes' API servers.
+pub const KUBERNETES_PORT: u16 = 6443;
+
+/// The ports of the control plane that `Access.From` may reach, besides SSH.
+pub fn api_ports(cluster: &Cluster) -> &'static [u16] {
+    if cluster.is_kubernetes() { &[KUBERNETES_PORT, MANAGER_PORT] } else { &[MANAGER_PORT] }
+}
+
+/// The name of a pool's group.
+pub fn group_name(cluster: &str, pool: &str) -> String {
+    format!("{cluster}-{pool}")
+}
+
+/// How a group or an ingress refers to a resource of [`Layout::resources`]. `path` is such as `network/ID`.
+pub fn reference(cluster: &str, path: &str) -> String {
+    format!("@depend('{cluster}/{path}')@")
+}
+
+/// The error for a field of the file. `path` is such as `Provider.Location`.
+pub fn wrong(path: &str, what: impl std::fmt::Display, remedy: impl std::fmt::Display) -> Error {
+    Error::invalid(format!("{path}: {what}; {remedy}"))
+}
+
+/// What a provider contributes to a cluster. `name` is the cluster's name.
+#[async_trait]
+pub trait Blueprint: Send + Sync {
+    /// The fields that it supports. The others are refused before any other method is called.
+    fn features(&self) -> Features;
+
+    /// How its plugin is started. This depends only on the file, because a dead cluster must be deletable.
+    fn plugin(&self, name: &str, cluster: &Cluster) -> Result<PluginSettings, Error>;
+
+    /// Checks the location, types and images with the provider, and adds what [`Blueprint::layout`] needs to `cluster.resolved`.
+    ///
+    /// It creates nothing, and changes no entry that exists. If no entry is missing, it must not call the provider, so that a resize
+    /// needs no credentials. Keys begin with the plugin's name. `setup` has the options of the plugin on this machine.
+    async fn resolve(&self, _name: &str, _cluster: &mut Cluster, _setup: &Setup) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Builds what the machines need on this host, such as an image. It runs before a creation and before an `apply`.
+    async fn prepare(&self, _name: &str, _cluster: &Cluster, _setup: &Setup) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// A pure function. For the same input, every later release must return the same machines, or an `apply` would replace them.
+    fn layout(&self, name: &str, cluster: &Cluster) -> Result<Layout, Error>;
+
+    /// How the operator reaches a machine by SSH. `None` stands for the user that the boot service creates, at the
+    /// [`public_address`] of a control-plane machine, and through such a machine for workers.
+    fn login(&self, _cluster: &Cluster, _instance: &Description) -> Option<SshLogin> {
+        None
+    }
+}
+
+/// What a provider supports. The manual's table is generated from these.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Features {
+    /// An example of `Provider.Location`, which is then required.
+    pub location: Option<&'static str>,
+    /// An example of a pool's `Type`, which is then required.
+    pub machine_type: Option<&'static str>,
+    /// `Image`.
+    pub image: bool,
+    /// It creates the machines' network.
+    pub network: bool,
+    /// It enforces `Access.From`, which is then required, and `Access.PublicPorts`.
+    pub firewall: bool,
+    /// `ControlPlane.LoadBalancer`.
+    pub load_balancer: bool,
+    /// `Spot`.
+    pub spot: bool,
+    /// `Provider.Hosts`, which is then required. Such machines have a login already, and get no further user.
+    pub hosts: bool,
+}
+
+/// How the provider's plugin runs, both on the operator's machine and beside the managers.
+#[derive(Debug, Clone, Default)]
+pub struct PluginSettings {
+    /// The instance types, such as `aws/ec2-vpc`, in the order of deletion. The first is that of the machines.
+    pub types: Vec<String>,
+    /// Options without the plugin's name. `Provider.Options` overrides them.
+    pub options: BTreeMap<String, String>,
+    /// Options that only the managers get. They override the others, and an empty value removes an option.
+    pub manager_options: BTreeMap<String, String>,
+    /// Options whose value is a file, with that file's content. Changing the content replaces no machine.
+    pub files: BTreeMap<String, String>,
+    /// The environment variables that the managers get, as secrets, if they are set at the creation.
+    pub variables: Vec<String>,
+}
+
+/// What a cluster consists of at its provider. The caller adds [`CLUSTER_TAG`], and applies the file's `Properties`.
+#[derive(Debug, Clone, Default)]
+pub struct Layout {
+    /// The `properties` of the `resource` object, which has the cluster's name. Two concurrent creations must not share a resource.
+    pub resources: Map<String, Value>,
+    /// By the name of the pool.
+    pub machines: BTreeMap<String, Machines>,
+    /// Further documents, such as an ingress.
+    pub objects: Vec<Value>,
+    /// What the operator should know before the creation.
+    pub warnings: Vec<String>,
+}
+
+/// The machines of one pool.
+#[derive(Debug, Clone, Default)]
+pub struct Machines {
+    /// The properties of the instance plugin. They must not depend on sizes, on other pools or on `Access`.
+    pub properties: Value,
+    /// A merge patch for the flavor's properties, such as `BootService.Architecture`, or null.
+    pub flavor: Value,
+}
+
+/// An account on an SSH server. Any user but root needs `sudo` without a password.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SshLogin {
+    /// An IP address or a DNS name.
+    pub address: String,
+    /// The TCP port.
+    pub port: u16,
+    /// The user's name.
+    pub user: String,
+    /// The server's public key, if it is known beforehand.
+    pub host_key: Option<String>,
+    /// The jump host.
+    pub jump: Option<Box<SshLogin>>,
+}
+
+/// The address at which an operator most likely reaches an instance: a public IPv4 address, or else the first.
+pub fn public_address(instance: &Description) -> Option<String> {
+    let addresses = Location::of(instance).addresses;
+    addresses.into_iter().min_by_key(|it| !it.parse::<Ipv4Addr>().is_ok_and(|it| !it.is_private()))
+}
