@@ -26,6 +26,16 @@ pub(crate) struct Context {
     pub(crate) credentials: String,
     #[serde(default)]
     pub(crate) discovered: Discovered,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster: Option<ManagedCluster>,
+}
+
+/// Marks a context from `cluster create` or `cluster login`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ManagedCluster {
+    pub(crate) id: String,
+    /// The group whose members have the managers' public addresses.
+    pub(crate) control_plane: String,
 }
 
 /// The part of a context that commands keep up to date.

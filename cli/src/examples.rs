@@ -4,6 +4,16 @@ use clap::Command;
 
 /// Each command that runs, and how it is called.
 const EXAMPLES: &[&str] = &[
+    "cluster init prod.yaml --provider hetzner --flavor kubernetes",
+    "cluster create prod.yaml",
+    "cluster render prod.yaml",
+    "cluster login prod.yaml",
+    "cluster tunnel prod.yaml -L 8080:prod-general/0:80",
+    "cluster update-credentials prod.yaml",
+    "cluster delete prod.yaml",
+    "cluster refresh prod",
+    "ssh prod-general/0",
+    "ssh prod-control-plane/1 -- sudo journalctl -u infrakit",
     "init web.yaml --provider docker",
     "init workers.yaml --provider qemu --flavor swarm --image /images/debian.qcow2",
     "validate -R specs/",

@@ -31,10 +31,21 @@ struct Session {
 }
 
 impl Session {
+    /// Managers advertise only their first address, which is the private one. `None` until the leader has listed the machines.
+    async fn public_addresses(&self) -> Option<Vec<String>> {
+        let Some(cluster) = &self.context.cluster else { return Some(Vec::new()) };
+        let slots = diagnosis::reads::group(&self.client, &cluster.control_plane).await.ok()?.slots;
+        let others = slots.iter().flat_map(|it| it.addresses.iter().skip(1)).filter(|it| !it.contains(':'));
+        let is_listed = slots.iter().any(|it| !it.addresses.is_empty());
+        is_listed.then(|| others.map(|it| format!("{it}:{}", blueprint::MANAGER_PORT)).collect())
+    }
+
     /// Failures are ignored: the command reports its own, and a context may be read-only.
     async fn refresh(&self) -> Option<()> {
-        let status = self.client.call(async |it| it.cluster().status(api::managers_request()).await).await;
-        let discovered = discovered(&self.client, &status.ok()?);
+        let status = self.client.call(async |it| it.cluster().status(api::managers_request()).await);
+        let (status, public) = tokio::join!(status, self.public_addresses());
+        let mut discovered = discovered(&self.client, &status.ok()?);
+        discovered.managers.splice(0..0, public?);
         contexts::save_discovered(&self.name, &self.context, &discovered);
         self.client.switch_to(&Context { discovered, ..self.context.clone() }.client().ok()?);
         Some(())
@@ -43,10 +54,15 @@ impl Session {
 
 /// Names the repair if no manager of the context in use was reached.
 pub(crate) fn explain(failure: Failure) -> Failure {
-    let Some(Session { name, client, .. }) = IN_USE.get() else { return failure };
-    let repair = format!(
-        "if the managers' addresses have changed, run `infrakit context update {name} HOST:PORT` with a current one"
-    );
+    let Some(Session { name, client, context }) = IN_USE.get() else { return failure };
+    let repair = match context.cluster {
+        Some(_) => {
+            "run `infrakit cluster login FILE`, with --update-firewall if your address has changed".to_owned()
+        }
+        None => format!(
+            "if the managers' addresses have changed, run `infrakit context update {name} HOST:PORT` with a current one"
+        ),
+    };
     match failure.exit {
         _ if client.connected_address().is_some() => failure,
         report::UNREACHABLE => Failure {

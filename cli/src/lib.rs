@@ -34,8 +34,8 @@ use std::process::ExitCode;
 use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use commands::{
-    backup, boot, bootstrap, ca, changes, context, dev, doctor, events, explain, flavor, group, init,
-    instance, interruptible, inventory, kubeconfig, login, manager, node, objects, operator, playbook,
+    backup, boot, bootstrap, ca, changes, cluster, context, dev, doctor, events, explain, flavor, group,
+    init, instance, interruptible, inventory, kubeconfig, login, manager, node, objects, operator, playbook,
     plugin, recover, restore, rollout, schema, secret, status, template, tfstate, token, ui, up, validate,
     var, version, watch, why,
 };
@@ -117,6 +117,11 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
+    /// Create, reach and delete a Kubernetes cluster or a Swarm that one short file declares
+    #[command(subcommand)]
+    Cluster(cluster::ClusterVerb),
+    /// Open a shell, or run a command, on a member of a cluster from `cluster create`
+    Ssh(cluster::shell::SshArgs),
     /// Write an example spec file, with comments, as a starting point for a new group
     Init(init::InitArgs),
     /// Check spec files without a cluster
@@ -130,8 +135,8 @@ pub(crate) enum Verb {
     Plan(changes::PlanArgs),
     /// Create or update groups and other objects from spec files (same as `group commit`)
     ///
-    /// A file may mix the kinds group, ingress, resource, pool, enrollment, inventory and gc. If any spec is
-    /// invalid, nothing is changed.
+    /// A file may mix all kinds, except that a `cluster` is applied alone. If any spec is invalid, nothing is
+    /// changed.
     Apply(changes::CommitArgs),
     /// List objects of any kind with their state
     Get(objects::GetArgs),
@@ -358,6 +363,8 @@ pub(crate) enum Verb {
 async fn run(cli: Cli) -> Result<u8, Failure> {
     let global = cli.global;
     match cli.verb {
+        Verb::Cluster(verb) => interruptible(cluster::run(verb, &global)).await,
+        Verb::Ssh(args) => interruptible(cluster::shell::ssh(args, &global)).await,
         Verb::Init(args) => init::run(args, &global),
         Verb::Validate(args) => interruptible(validate::run(args, &global)).await,
         Verb::Explain(args) => explain::run(&args, &global),

@@ -61,8 +61,8 @@ impl Checker<'_> {
         let kind = builtin::kind(name.lookup().split('@').next().unwrap_or_default());
         let checked = match kind.map(|it| (it.name, it.schema.check())) {
             Some(("combo", _)) => return self.combo(properties, allocation, path),
-            // The check is that of containers.
-            Some(("docker", _)) if !name.subtype().is_empty() => {
+            // The check is that of the base type.
+            Some(("docker" | "hetzner", _)) if !name.subtype().is_empty() => {
                 return self.findings.unchecked.push(name.to_string());
             }
             Some((_, Some(check))) => check(&opaque, allocation),

@@ -58,6 +58,15 @@ impl Steps {
         }
     }
 
+    /// Like [`waits`](Self::waits), but a log gets the reason too.
+    pub(crate) fn explains(&mut self, what: &str, why: &str) {
+        if self.bar.is_some() || why.is_empty() {
+            self.waits(what, why);
+        } else if self.log.is_due(what, Instant::now()) {
+            self.done(&format!("{what}; {why}"));
+        }
+    }
+
     fn line(&self, what: &str) -> String {
         format!("{:7.1} s  {}", self.began.elapsed().as_secs_f64(), escape::line(what))
     }

@@ -1,5 +1,6 @@
 //! Generates the pages in docs/reference from the code, and fails if they are stale. `deploy/update-reference` rewrites them.
 
+mod cluster_providers;
 mod commands;
 mod limits;
 mod names;
@@ -19,6 +20,7 @@ fn the_reference_pages_match_the_code() {
     let pages = [
         ("spec", schemas::spec()),
         ("plugins", schemas::plugins()),
+        ("cluster-providers", cluster_providers::page()),
         ("cli", commands::page()),
         ("settings", commands::settings()),
         ("errors", names::errors()),

@@ -20,6 +20,8 @@ use directory::{DATA, Directory, FAILED, FINISHED};
 use link::Link;
 
 pub(super) const STATE_DIR: &str = "/var/lib/infrakit-boot";
+/// Marks the first machine of `cluster create`, which has got its boot data and the managers' state over SSH.
+pub(super) const HANDED_OVER: &str = "step-handed-over";
 
 #[derive(Args)]
 pub(crate) struct BootArgs {
@@ -36,8 +38,12 @@ pub(crate) async fn run(args: BootArgs) -> Result<u8, Failure> {
     if directory.has(FINISHED) {
         return Ok(0);
     }
-    if args.seed {
+    if args.seed || directory.has(HANDED_OVER) {
         let failed = steps::run_all(&read_data(&directory)?, &directory, &watch::Sender::default()).await?;
+        if let Some(step) = failed.as_ref().filter(|_| !args.seed) {
+            // The boot data stays, because the next `cluster create` retries the step.
+            return directory.write(FAILED, step).map(|()| 1);
+        }
         let Err(failure) = conclude(failed, &directory).await else { return Ok(0) };
         // `infrakit bootstrap` shows the last of these lines, with a remedy of its own.
         crate::output::raw(&std::fs::read(directory.log()).unwrap_or_default())?;

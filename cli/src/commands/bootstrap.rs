@@ -32,9 +32,12 @@ use crate::progress::Steps;
 use crate::report::{self, Failure};
 use boot::Boot;
 use flavors::LocalFlavors;
-use follow::{ANSWERS_WITHIN, FIRST_MANAGER, answered, declare, grown};
+use follow::{ANSWERS_WITHIN, FIRST_MANAGER, declare, grown};
 use outside::Outside;
 use seat::Seat;
+
+pub(super) use follow::answered;
+pub(super) use growth::Growth;
 
 #[derive(Args)]
 pub(crate) struct BootstrapArgs {
@@ -192,6 +195,15 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
         &format!("the cluster is self-managing; check it with `{sudo}infrakit status`"),
     )?;
     Ok(0)
+}
+
+/// Asks the flavors whether they accept the groups of a new cluster.
+pub(super) async fn check_flavors(
+    specs: &[GroupSpec],
+    secrets: spi::SecretValues,
+    global: &Global,
+) -> Result<(), Failure> {
+    LocalFlavors::start(specs, &Seat::outside(specs)?, secrets, &[], None, global).await?.validate().await
 }
 
 /// Checks all groups, and returns this machine's boot script.

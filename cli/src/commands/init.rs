@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use model::GroupId;
+use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 
 use crate::global::Global;
@@ -59,18 +60,39 @@ pub(crate) fn run(args: InitArgs, global: &Global) -> Result<u8, Failure> {
         .remedy("use a file name that ends in .yaml"));
     }
     let text = spec(name, args.provider, args.flavor, args.image.as_deref(), own_checksum)?;
+    check_target(&file, args.force)?;
+    write_target(&file, &text, "its first lines show how to run it", global).map(|()| 0)
+}
+
+pub(super) fn check_target(file: &Path, force: bool) -> Result<(), Failure> {
+    if force || file == Path::new("-") || file.symlink_metadata().is_err() {
+        return Ok(());
+    }
+    Err(Failure::new(format!("{} already exists", file.display()))
+        .remedy("choose another file, or pass --force to overwrite it")
+        .exit(report::REFUSED))
+}
+
+pub(super) fn write_target(file: &Path, text: &str, next: &str, global: &Global) -> Result<(), Failure> {
     if file == Path::new("-") {
-        return output::raw(text.as_bytes()).map(|()| 0);
+        return output::raw(text.as_bytes());
     }
-    if !args.force && file.symlink_metadata().is_ok() {
-        return Err(Failure::new(format!("{} already exists", file.display()))
-            .remedy("choose another file, or pass --force to overwrite it")
-            .exit(report::REFUSED));
-    }
-    std::fs::write(&file, text)
+    std::fs::write(file, text)
         .map_err(|error| Failure::new(format!("cannot write {}", file.display())).cause(error.to_string()))?;
-    output::done(global.output, &format!("wrote {}; its first lines show how to run it", file.display()))
-        .map(|()| 0)
+    output::done(global.output, &format!("wrote {}; {next}", file.display()))
+}
+
+/// The options and the instance properties in the starter of a plugin.
+pub(super) fn example_properties(plugin: &str) -> (Map<String, Value>, Value) {
+    let (section, image, start) = Provider::from_str(plugin, false).map(Provider::parts).unwrap_or_default();
+    let section = section.replace("IMAGE", &Value::from(image).to_string());
+    let json = model::draft::to_json("", section.as_bytes(), model::draft::Yaml::V1_2).map(|it| it.json);
+    let section: Value = serde_json::from_str(&json.unwrap_or_default()).unwrap_or_default();
+    let options = start.split(' ').filter_map(|it| it.split_once('='));
+    (
+        options.map(|(key, value)| (key.to_owned(), value.into())).collect(),
+        section["Instance"]["Properties"].clone(),
+    )
 }
 
 /// The SHA-256 of this program, with which new machines verify their copy.
@@ -144,7 +166,7 @@ fn spec(
         .replace("START_MANAGER\n", &manager)
         .replace("INSTALL_KUBERNETES\n", include_str!("init/install-kubernetes.yaml"));
     let parts: Vec<String> = text.split("IMAGE").map(fill).collect();
-    Ok(parts.join(&serde_json::Value::from(image.unwrap_or(example)).to_string()))
+    Ok(parts.join(&Value::from(image.unwrap_or(example)).to_string()))
 }
 
 /// One group, with this `Flavor` section for this plugin.
@@ -191,7 +213,7 @@ fn starter(
     let flavor_section = flavor_section.replace("TIMING", provider.boot_script_timing());
     let options = plugin.split_once(' ').map(|(_, options)| format!(" {options}")).unwrap_or_default();
     let kind = plugin.split(' ').next().unwrap_or_default();
-    let instance = instance.replace("IMAGE", &serde_json::Value::from(image.unwrap_or(example)).to_string());
+    let instance = instance.replace("IMAGE", &Value::from(image.unwrap_or(example)).to_string());
     format!(
         "# Try it on a throwaway cluster:  infrakit dev FILE{options}
 # Or, on your cluster, start the plugins on each manager's machine and apply it:

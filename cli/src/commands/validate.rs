@@ -21,6 +21,7 @@ pub(crate) struct ValidateArgs {
 
 pub(crate) async fn run(args: ValidateArgs, global: &Global) -> Result<u8, Failure> {
     let declared = args.named.read(&args.reading).await?;
+    declared.check_cluster()?;
     let (mut errors, mut items, mut lines, mut files) = (Vec::new(), Vec::new(), Vec::new(), BTreeMap::new());
     for ((spec, file), findings) in declared.specs.iter().zip(declared.files()).zip(declared.findings()) {
         if let Some(first) = files.insert(&spec.id, file) {

@@ -43,11 +43,26 @@ start() {
   echo "$unit.service $problem" >&2
   exit 1
 }
+# Takes over from the temporary manager of `cluster create`. The claimed file is emptied before the manager first starts.
+restore_state() {
+    [ -e step-claimed-state ] || mv step-state step-claimed-state || give_up "the hand-over was cancelled; delete the cluster"
+    [ -s step-claimed-state ] || return 0
+    data=/var/lib/infrakit
+    install -d -o infrakit -g infrakit -m 700 $data
+    install -o infrakit -m 600 step-claimed-state step-state-key $data
+    (cd $data && runuser -u infrakit -- /usr/bin/infrakit restore step-claimed-state --key-file step-state-key \
+        --data-dir $data --name "$name" --advertise "$host:7701" --replace --force --yes >/dev/null)
+    rm $data/step-claimed-state $data/step-state-key
+    sync
+    : >step-claimed-state
+}
+
 plugins_listen() { for it in $plugins; do [ -S "/run/infrakit/plugins/$it" ] || return; done; }
 
 set -f
 managers=$(cat managers)
-[ "$token" = bootstrap ] || [ -e step-own-manager ] || for architecture in $other_architectures; do
+case $token in bootstrap | restore) is_first=1 ;; *) is_first= ;; esac
+[ "$is_first" ] || [ -e step-own-manager ] || for architecture in $other_architectures; do
   copy_program "$architecture" || { echo "cannot copy the program for $architecture from the managers" >&2; exit 1; }
 done
 
@@ -78,8 +93,9 @@ listen: '$listen:7701'
 advertise: '$host:7701'
 join: ['$(echo "$managers" | sed "s/ /', '/g")']
 token-file: /etc/infrakit/token
-$([ "$token" != bootstrap ] || cat seed.yaml)
+$([ -z "$is_first" ] || cat seed.yaml)
 "
+[ "$token" != restore ] || restore_state
 sync
 echo "$host:7701" >step-own-manager
 systemctl daemon-reload

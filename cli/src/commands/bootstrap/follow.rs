@@ -30,7 +30,7 @@ pub(super) async fn declare(missing: &Declared, client: &Client, steps: &mut Ste
 }
 
 /// Waits for a leader.
-pub(super) async fn answered(
+pub(crate) async fn answered(
     client: &Client,
     remedy: impl Fn() -> String,
     until: Instant,

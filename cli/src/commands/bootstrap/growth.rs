@@ -3,17 +3,17 @@
 use api::proto as pb;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Growth {
+pub(crate) struct Growth {
     /// `ready: managers 1/3, workers 0/5; 1 of 3 managers voting`.
-    pub(super) text: String,
+    pub(crate) text: String,
     /// What the first group that is not there waits for.
-    pub(super) waits: String,
-    pub(super) is_whole: bool,
+    pub(crate) waits: String,
+    pub(crate) is_whole: bool,
 }
 
 impl Growth {
     /// `managers`: how many there are to be.
-    pub(super) fn of(status: &pb::ClusterStatus, managers: usize) -> Self {
+    pub(crate) fn of(status: &pb::ClusterStatus, managers: usize) -> Self {
         let groups: Vec<String> =
             status.groups.iter().map(|it| format!("{} {}/{}", it.id, it.ready, it.desired)).collect();
         let votes = |it: &&pb::Node| it.role != "Learner" && it.status == "Reachable";

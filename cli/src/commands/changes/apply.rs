@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::{Client, proto as pb};
 use serde_json::{Value, json};
 
-use super::declared::{Declared, Files, Text};
+use super::declared::{Declared, Files, Submission, Text};
 use super::request::{self, Consent, Wait};
 use super::saved::Out;
 use super::wait_group::wait_for;
@@ -18,8 +18,12 @@ use crate::report::{self, Failure};
 
 pub(super) async fn plan(files: &Files, detailed: bool, out: &Out, global: &Global) -> Result<u8, Failure> {
     out.check()?;
-    let (declared, asked) = files.read().await?;
-    let mut plan = request::plan(&client(global).await?, &asked).await.map_err(|it| declared.placed(it))?;
+    let Submission { declared, asked, client, cluster } = files.read(global).await?;
+    if out.is_set() && cluster.is_some_and(|it| it.changes_hosts) {
+        return Err(Failure::usage("a change of Provider.Hosts cannot be saved as a plan")
+            .remedy("apply the file itself"));
+    }
+    let mut plan = request::plan(&client, &asked).await.map_err(|it| declared.placed(it))?;
     let groups = &mut plan.groups.get_or_insert_default().planned;
     for (planned, findings) in groups.iter_mut().zip(declared.findings()) {
         planned.warnings = planned.warnings.iter().map(|it| format!("{}: {it}", planned.group)).collect();
@@ -51,11 +55,14 @@ pub(super) async fn commit(
     global: &Global,
 ) -> Result<u8, Failure> {
     duration(&wait.timeout)?;
-    let ((declared, mut asked), client) = (files.read().await?, client(global).await?);
+    let Submission { declared, mut asked, client, cluster } = files.read(global).await?;
     (asked.note, asked.allow_data_loss) = (consent.note, consent.allow_data_loss);
     if asked.prune {
         asked.if_pruned = request::plan(&client, &asked).await.map_err(|it| declared.placed(it))?.pruned;
         prune::confirm(&asked, consent.yes).await?;
+    }
+    if let Some(update) = cluster {
+        Box::pin(update.prepare(&client, consent.yes)).await?;
     }
     finish(&client, &send(&client, &declared, &asked).await?, wait, global).await
 }
@@ -78,7 +85,14 @@ pub(crate) async fn commit_declared(
 impl Declared {
     /// Applies specs of which none may exist yet, without printing anything.
     pub(crate) async fn create(&self, client: &Client) -> Result<(), Failure> {
-        request::apply(client, &self.request(false, Some(0))).await.map(drop).map_err(|it| self.placed(it))
+        self.create_in("", client).await
+    }
+
+    /// The same, as members of an apply set.
+    pub(crate) async fn create_in(&self, apply_set: &str, client: &Client) -> Result<(), Failure> {
+        let asked =
+            pb::ApplyObjectsRequest { apply_set: apply_set.to_owned(), ..self.request(false, Some(0)) };
+        request::apply(client, &asked).await.map(drop).map_err(|it| self.placed(it))
     }
 
     /// Applies the specs, and prints only their warnings.

@@ -3,16 +3,20 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use api::{PlanFile, proto as pb};
+use api::{Client, PlanFile, proto as pb};
 use clap::Args;
 use model::draft::{self, Draft, Spot};
 use model::objects::ObjectSpec;
+use model::objects::cluster::is_cluster;
 use model::objects::takeover::Takeover;
 use model::{GroupSpec, Revision};
 
 use super::prune::ApplySet;
-use crate::commands::{boot, request_id};
+use crate::commands::cluster_spec::file::ClusterFile;
+use crate::commands::cluster_spec::update::{ClusterUpdate, client_of};
+use crate::commands::{boot, client, request_id};
 use crate::files::{self, Reading};
+use crate::global::Global;
 use crate::lint::{self, Findings};
 use crate::report::{self, Failure};
 
@@ -57,25 +61,56 @@ pub(crate) struct Files {
     reading: Reading,
 }
 
+/// What files declare, the request that applies it, and the managers that it is for.
+pub(super) struct Submission {
+    pub(super) declared: Declared,
+    pub(super) asked: pb::ApplyObjectsRequest,
+    pub(super) client: Client,
+    pub(super) cluster: Option<ClusterUpdate>,
+}
+
 impl Files {
-    /// What the files declare, and the request that applies it.
-    pub(super) async fn read(&self) -> Result<(Declared, pb::ApplyObjectsRequest), Failure> {
+    pub(super) async fn read(&self, global: &Global) -> Result<Submission, Failure> {
         let declared =
             Declared::in_texts(&self.named.texts_for(&self.reading, self.set.prune).await?, &self.reading)?;
-        let request = declared.request(self.allow_missing_plugins, self.if_revision);
-        Ok((
-            declared,
-            pb::ApplyObjectsRequest { apply_set: self.set.name(), prune: self.set.prune, ..request },
-        ))
+        if let Some(file) = declared.cluster()? {
+            return Box::pin(self.expand(file, global)).await;
+        }
+        let mut asked = declared.request(self.allow_missing_plugins, self.if_revision);
+        (asked.apply_set, asked.prune) = (self.set.name(), self.set.prune);
+        Ok(Submission { declared, asked, client: client(global).await?, cluster: None })
+    }
+
+    /// A cluster has an apply set of its own, so a removed pool is pruned.
+    async fn expand(&self, file: ClusterFile, global: &Global) -> Result<Submission, Failure> {
+        if !self.set.name().is_empty() {
+            return Err(
+                Failure::usage("a cluster has its own apply set").remedy("leave out --applyset and --prune")
+            );
+        }
+        let client = client_of(&file.name, global).await?;
+        let update = ClusterUpdate::new(file, &client).await?;
+        let expansion = update.file.expand()?;
+        expansion.warnings.iter().for_each(|it| report::warn(it));
+        let declared = Declared::in_texts(&[expansion.text], &Reading::default())?;
+        let mut asked = declared.request(self.allow_missing_plugins, None);
+        (asked.apply_set, asked.prune) = (update.file.apply_set(), true);
+        asked
+            .if_revisions
+            .insert(declared.objects[0].key.path(), self.if_revision.unwrap_or(update.revision));
+        Ok(Submission { declared, asked, client, cluster: Some(update) })
     }
 }
 
 /// The groups and other objects of files.
+#[derive(Default)]
 pub(crate) struct Declared {
     pub(crate) specs: Vec<GroupSpec>,
     parts: Parts,
     pub(crate) objects: Vec<ObjectSpec>,
     takeovers: Vec<Takeover>,
+    /// The file that declares a `cluster`.
+    cluster_path: String,
 }
 
 /// Where the instance and the flavor of each group are: the file, and the spot in it.
@@ -112,8 +147,7 @@ pub(crate) type Text = (String, Vec<u8>);
 impl Declared {
     /// The groups of all files, whose problems are reported together.
     pub(crate) fn in_texts(texts: &[Text], reading: &Reading) -> Result<Self, Failure> {
-        let mut declared =
-            Self { specs: Vec::new(), parts: Parts::new(), objects: Vec::new(), takeovers: Vec::new() };
+        let mut declared = Self::default();
         let mut problems: Option<Failure> = None;
         for (name, bytes) in texts {
             if PlanFile::is_meant(bytes) {
@@ -126,6 +160,9 @@ impl Declared {
             match draft::read(name, bytes, reading.version()) {
                 Ok(Draft { specs, parts, objects, takeovers, warnings }) => {
                     files::warn(&warnings);
+                    if objects.iter().any(|it| is_cluster(&it.key)) {
+                        declared.cluster_path.clone_from(name);
+                    }
                     declared.specs.extend(specs);
                     declared.objects.extend(objects);
                     declared.takeovers.extend(takeovers);
@@ -144,6 +181,28 @@ impl Declared {
         }
         problems.map_or_else(|| declared.check_managers(), Err)?;
         Ok(declared)
+    }
+
+    /// The `cluster` that has to be expanded. The output of `cluster render` has none.
+    pub(crate) fn cluster(&self) -> Result<Option<ClusterFile>, Failure> {
+        let Some(spec) = self.objects.iter().find(|it| is_cluster(&it.key)) else { return Ok(None) };
+        let file = ClusterFile::new(&self.cluster_path, spec)?;
+        match self.names().len() {
+            _ if self.takeovers.iter().any(|it| it.key == spec.key) => {
+                Err(file.invalid("a cluster cannot be renamed or imported"))
+            }
+            1 => Ok(Some(file)),
+            _ if !file.cluster.groups.is_empty() => Ok(None),
+            _ => Err(file
+                .invalid("a cluster is applied alone")
+                .remedy("apply the other objects with a second command; nothing was changed")),
+        }
+    }
+
+    /// Checks a `cluster` against what its provider supports.
+    pub(crate) fn check_cluster(&self) -> Result<(), Failure> {
+        let mut clusters = self.objects.iter().filter(|it| is_cluster(&it.key));
+        clusters.try_for_each(|it| ClusterFile::new(&it.key.path(), it).map(drop))
     }
 
     fn check_managers(&self) -> Result<(), Failure> {
@@ -200,6 +259,7 @@ impl Declared {
         Self {
             specs,
             parts,
+            cluster_path: self.cluster_path.clone(),
             takeovers: self
                 .takeovers
                 .iter()

@@ -29,6 +29,10 @@ pub(crate) struct Out {
 }
 
 impl Out {
+    pub(super) fn is_set(&self) -> bool {
+        self.out.is_some()
+    }
+
     /// Whether the plan is printed as it would be kept, and nothing else is.
     pub(super) fn is_all(&self) -> bool {
         self.out.as_deref() == Some(Path::new("-"))

@@ -1,0 +1,81 @@
+//! `infrakit cluster` and `infrakit ssh`: a whole Kubernetes cluster or Swarm from one file.
+
+mod account;
+mod checks;
+mod create;
+mod delete;
+mod growth;
+mod handover;
+mod init;
+mod login;
+mod refresh;
+mod seed;
+mod session;
+pub(crate) mod shell;
+mod source;
+
+use clap::Subcommand;
+
+use super::cluster_access::home::Record;
+use super::cluster_spec::update::{ClusterUpdate, client_of};
+use super::named_host;
+use crate::global::Global;
+use crate::output;
+use crate::report::Failure;
+use source::Source;
+
+#[derive(Subcommand)]
+pub(crate) enum ClusterVerb {
+    /// Write the file for a new cluster
+    Init(init::InitArgs),
+    /// Create the cluster that a file declares, and log in to it
+    ///
+    /// Checks the file with the provider, shows the plan, and asks. The command ends when a test workload has
+    /// reached another node. It leaves an InfraKit context, and a kubeconfig entry or a Docker context. If it
+    /// fails or is interrupted, run it again. To change the cluster later, use `infrakit apply FILE`.
+    Create(create::CreateArgs),
+    /// Print the groups and other objects that a cluster's file expands to
+    Render(Source),
+    /// Get access to an existing cluster, with the provider's credentials and the SSH key
+    Login(login::LoginArgs),
+    /// Forward local ports to a cluster's APIs and private nodes over SSH, until you press Ctrl-C
+    Tunnel(shell::TunnelArgs),
+    /// Give the managers your current provider credentials, without replacing a machine
+    UpdateCredentials(Source),
+    /// Delete a cluster with its machines and its network
+    ///
+    /// Lists what goes, and asks for the cluster's name. The command needs only the provider's credentials, so it
+    /// also deletes a dead or half-created cluster. If it is interrupted, run it again.
+    Delete(delete::DeleteArgs),
+    /// Renew the credentials and the address that kubectl or Docker uses; they start this command
+    #[command(hide = true)]
+    Refresh {
+        /// The cluster's name
+        name: String,
+    },
+}
+
+pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failure> {
+    match verb {
+        ClusterVerb::Init(args) => init::run(args, global).await,
+        ClusterVerb::Create(args) => Box::pin(create::run(args, global)).await,
+        ClusterVerb::Render(source) => render(&source, global).await,
+        ClusterVerb::Login(args) => Box::pin(login::run(args, global)).await,
+        ClusterVerb::Tunnel(args) => Box::pin(shell::tunnel(args)).await,
+        ClusterVerb::UpdateCredentials(source) => Box::pin(login::update_credentials(&source, global)).await,
+        ClusterVerb::Delete(args) => Box::pin(delete::run(args, global)).await,
+        ClusterVerb::Refresh { name } => refresh::run(&name).await,
+    }
+    .map(|()| 0)
+}
+
+async fn render(source: &Source, global: &Global) -> Result<(), Failure> {
+    let mut file = source.read().await?;
+    if Record::load(&file.name)?.context.is_some() || named_host(global).is_some() {
+        let client = client_of(&file.name, global).await?;
+        file = ClusterUpdate::new(file, &client).await?.file;
+    } else {
+        file.resolve().await?;
+    }
+    output::raw(&file.expand()?.text.1)
+}

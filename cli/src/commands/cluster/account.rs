@@ -1,0 +1,265 @@
+//! What a cluster has at its provider. This needs no manager, so it also works for a dead cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use blueprint::CLUSTER_TAG;
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt, stream};
+use model::objects::owned::ENTRY_TAG;
+use model::objects::resource::is_data_type;
+use model::tags::{self, Tags};
+use model::{Description, PluginName};
+use spi::{Call, Class, Directory, Finding, Instances, Preflight, interface};
+use tempfile::TempDir;
+use tokio::time::sleep;
+
+use crate::commands::cluster_access::home;
+use crate::commands::cluster_spec::expand::temporary_directory;
+use crate::commands::cluster_spec::file::ClusterFile;
+use crate::commands::served::Served;
+use crate::progress::Steps;
+use crate::report::{self, Failure};
+
+/// Plugins answer from their latest listing, so this costs no requests.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The first listing of a large account takes several calls.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// For a plugin that declares none, as the managers assume.
+const DEFAULT_LAG: Duration = Duration::from_secs(30);
+const MAX_CONCURRENT_DELETIONS: usize = 32;
+const RETRY_INTERVAL: Duration = Duration::from_secs(3);
+/// A network is in use for some minutes after its load balancer has gone. Longer refusals will not end by themselves.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(360);
+
+/// A machine or another resource of the cluster.
+pub(super) struct Asset {
+    pub(super) plugin: PluginName,
+    pub(super) instance: Description,
+    pub(super) holds_data: bool,
+}
+
+impl Asset {
+    pub(super) fn tag(&self, key: &str) -> &str {
+        self.instance.tags.get(key).map_or("", String::as_str)
+    }
+
+    pub(super) fn owner(&self) -> &str {
+        self.tag(tags::OWNER)
+    }
+
+    /// The name of its resource or its group.
+    pub(super) fn name(&self) -> &str {
+        Some(self.tag(ENTRY_TAG)).filter(|it| !it.is_empty()).unwrap_or(self.tag(tags::GROUP))
+    }
+}
+
+/// Such as `3 × hetzner, 1 × hetzner/network`.
+pub(super) fn summary<'a>(assets: impl IntoIterator<Item = &'a Asset>) -> String {
+    let mut counts = BTreeMap::<&PluginName, usize>::new();
+    assets.into_iter().for_each(|it| *counts.entry(&it.plugin).or_default() += 1);
+    let parts = Vec::from_iter(counts.iter().map(|(plugin, count)| format!("{count} × {plugin}")));
+    if parts.is_empty() { "nothing".to_owned() } else { parts.join(", ") }
+}
+
+/// The provider's plugin, which runs until this is dropped.
+pub(super) struct Account {
+    pub(super) plugin: spi::Client,
+    pub(super) plugins_dir: PathBuf,
+    name: String,
+    control_plane: String,
+    /// The namespace, if the plugin has one. Only a query for it lists the half-created resources of `aws`.
+    query: Tags,
+    /// In the order of deletion, each with whether it holds data.
+    types: Vec<(PluginName, bool)>,
+    /// Without a namespace, the instances of the user's own groups have only their owner's tag.
+    pub(super) owners: BTreeSet<String>,
+    _served: Served,
+    _directory: TempDir,
+}
+
+impl Account {
+    pub(super) async fn open(file: &ClusterFile) -> Result<Self, Failure> {
+        let directory = temporary_directory()?;
+        let setup = file.local_setup(directory.path())?;
+        home::create_directory(&setup.directory)?;
+        let options = Vec::from_iter(setup.options.iter().map(|(key, value)| format!("{key}={value}")));
+        let served = Served::start(&[setup.name], &options, &setup.directory).await;
+        let served = served.map_err(|it| {
+            file.invalid(format!("Provider: {}", it.what.replace("--set ", "Options."))).cause(it.cause)
+        })?;
+        let began = Instant::now();
+        let plugin = loop {
+            match Directory::new(&setup.directory).find(&file.cluster.provider.plugin) {
+                Err(_) if began.elapsed() < START_TIMEOUT => sleep(POLL_INTERVAL).await,
+                found => break found?.client(),
+            }
+        };
+        let hello = plugin.hello().await?;
+        let types = file.plugin.types.iter().map(PluginName::new).enumerate().map(|(at, it)| {
+            let holds_data = at > 0 && (hello.serves(interface::DATA, it.subtype()) || is_data_type(&it));
+            (it, holds_data)
+        });
+        Ok(Self {
+            plugin,
+            plugins_dir: setup.directory,
+            name: file.name.clone(),
+            control_plane: file.control_plane(),
+            query: Tags::from_iter(
+                setup.options.contains_key("namespace").then(|| (CLUSTER_TAG.to_owned(), file.name.clone())),
+            ),
+            types: types.collect(),
+            owners: BTreeSet::new(),
+            _served: served,
+            _directory: directory,
+        })
+    }
+
+    /// How long a new instance may be missing from a listing.
+    pub(super) async fn lag(&self) -> Result<Duration, Failure> {
+        Ok(self.plugin.hello().await?.lists_within().map_or(DEFAULT_LAG, |it| Duration::from_millis(it.0)))
+    }
+
+    /// In the order of deletion.
+    pub(super) async fn list(&self) -> Result<Vec<Asset>, Failure> {
+        Ok(try_join_all(self.types.iter().map(|it| self.list_type(it)))
+            .await?
+            .into_iter()
+            .flatten()
+            .collect())
+    }
+
+    pub(super) async fn machines(&self) -> Result<Vec<Asset>, Failure> {
+        self.list_type(&self.types[0]).await
+    }
+
+    pub(super) fn control_plane_in(&self, assets: &[Asset]) -> Vec<Description> {
+        assets
+            .iter()
+            .filter(|it| it.tag(tags::GROUP) == self.control_plane)
+            .map(|it| it.instance.clone())
+            .collect()
+    }
+
+    /// What the plugin finds wrong with its access to the provider.
+    pub(super) async fn problems(&self) -> Result<Vec<Finding>, spi::Error> {
+        if !self.plugin.hello().await?.serves(interface::PREFLIGHT, "") {
+            return Ok(Vec::new());
+        }
+        let (began, mut attempts) = (Instant::now(), 0);
+        loop {
+            let found = self
+                .plugin
+                .diagnose()
+                .await
+                .map(|all| Vec::from_iter(all.into_iter().filter(|it| !it.remedy.is_empty())));
+            attempts += 1;
+            match found {
+                Err(error) if error.class == Class::Unsure && began.elapsed() < LISTING_TIMEOUT => {}
+                // A diagnosis has only a few seconds, so a slow first connection can fail it.
+                Ok(problems) if !problems.is_empty() && attempts < 3 => {}
+                other => return other,
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn list_type(&self, (plugin, holds_data): &(PluginName, bool)) -> Result<Vec<Asset>, Failure> {
+        let (began, mut failures) = (Instant::now(), 0);
+        let all = loop {
+            let error = match self.plugin.instances(plugin.subtype()).describe(&self.query, true).await {
+                Ok(all) => break all,
+                Err(error) => error,
+            };
+            let is_slow = matches!(error.class, Class::Exhausted | Class::Unsure)
+                || error.message.contains(spi::STILL_RUNNING);
+            failures += u32::from(!is_slow);
+            if failures == 3 || began.elapsed() > LISTING_TIMEOUT {
+                return Err(Failure::new(format!("cannot list `{plugin}`")).cause(error.message).remedy(
+                    "check the provider's credentials and your connection, and run the command again",
+                ));
+            }
+            sleep(POLL_INTERVAL * 2).await;
+        };
+        let assets = all.into_iter().map(|instance| Asset {
+            plugin: plugin.clone(),
+            instance,
+            holds_data: *holds_data,
+        });
+        let belongs = |it: &Asset| match it.tag(CLUSTER_TAG) {
+            "" => !it.owner().is_empty() && self.owners.contains(it.owner()),
+            name => name == self.name,
+        };
+        Ok(assets.filter(belongs).collect())
+    }
+
+    /// Destroys the selected assets, one type after another. Returns the others.
+    ///
+    /// A manager may have requested a machine just before it ended, so an empty listing counts only after the listing lag.
+    pub(super) async fn destroy(
+        &self,
+        selects: impl Fn(&Asset) -> bool,
+        until: Instant,
+        steps: &mut Steps,
+    ) -> Result<Vec<Asset>, Failure> {
+        let (mut quiet_since, mut error) = (Instant::now(), String::new());
+        let (mut attempts, mut count, mut refused_since) = (BTreeMap::new(), 0, None::<Instant>);
+        loop {
+            let is_settled = quiet_since.elapsed() >= self.lag().await?;
+            let (selected, others): (Vec<_>, Vec<_>) = self.list().await?.into_iter().partition(&selects);
+            let Some(first) = selected.first() else {
+                if is_settled {
+                    return Ok(others);
+                }
+                steps.waits("waiting for the provider's listings to settle", "");
+                sleep(POLL_INTERVAL).await;
+                continue;
+            };
+            if std::mem::replace(&mut count, selected.len()) != count {
+                refused_since = None;
+            }
+            if Instant::now() > until || refused_since.is_some_and(|it| it.elapsed() > REFUSAL_TIMEOUT) {
+                let ids = Vec::from_iter(
+                    selected.iter().take(20).map(|it| format!("{} {}", it.plugin, it.instance.id)),
+                );
+                return Err(Failure::new(format!(
+                    "timed out deleting `{}`; there remain {}",
+                    first.plugin,
+                    summary(&selected)
+                ))
+                .cause(format!("{error}\n{}", ids.join("\n")).trim())
+                .remedy("check your permissions, remove whatever still uses them, and run the command again")
+                .exit(report::DEADLINE));
+            }
+            let mut batch = Vec::from_iter(selected.iter().filter(|it| it.plugin == first.plugin));
+            steps.waits(&format!("deleting {}", summary(batch.iter().copied())), "");
+            // Managers that could not be stopped would replace the workers.
+            batch.sort_by_key(|it| it.tag(tags::GROUP) != self.control_plane);
+            let key = |it: &Asset| (it.plugin.clone(), it.instance.id.clone());
+            batch
+                .retain(|it| attempts.get(&key(it)).is_none_or(|at: &Instant| at.elapsed() > RETRY_INTERVAL));
+            let destroy = async |it: &Asset| {
+                let instances = self.plugin.instances(it.plugin.subtype());
+                (key(it), instances.destroy(&it.instance.id, "terminate", &Call::default()).await)
+            };
+            let mut results =
+                stream::iter(&batch).map(|it| destroy(it)).buffer_unordered(MAX_CONCURRENT_DELETIONS);
+            while let Some((key, result)) = results.next().await {
+                if let Some(failed) = result.err().filter(|it| !it.message.contains(spi::STILL_RUNNING)) {
+                    error = failed.message;
+                    refused_since.get_or_insert_with(Instant::now);
+                    steps.waits(&format!("retrying {} {}: {error}", key.0, key.1), "");
+                }
+                attempts.insert(key, Instant::now());
+            }
+            if !self.control_plane_in(&selected).is_empty() {
+                quiet_since = Instant::now();
+            }
+            if batch.is_empty() {
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+}

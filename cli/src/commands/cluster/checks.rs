@@ -1,0 +1,102 @@
+//! What `cluster create` checks and shows before it creates anything.
+
+use model::Opaque;
+use model::objects::cluster::PoolSize;
+use model::objects::reference;
+use model::objects::resource::Resources;
+use spi::Instances;
+use spi::boot::BootService;
+
+use super::account::Account;
+use crate::commands::bootstrap;
+use crate::commands::changes::Declared;
+use crate::commands::cluster_access::kubeconfig::Kubeconfigs;
+use crate::commands::cluster_spec::file::ClusterFile;
+use crate::files::Reading;
+use crate::global::Global;
+use crate::report::{self, Failure};
+
+/// Returns the objects to apply.
+pub(super) async fn run(
+    file: &mut ClusterFile,
+    account: &Account,
+    global: &Global,
+) -> Result<Declared, Failure> {
+    file.logins().check_key(&file.public_key()?).await?;
+    if file.cluster.is_kubernetes() {
+        Kubeconfigs::open(&file.name)?;
+    }
+    if let Some(bad) = account.problems().await.map_err(|it| file.refused(it))?.into_iter().next() {
+        let failure = Failure::new(format!("cannot use the provider `{}`", file.kind()));
+        return Err(failure.cause(bad.what).remedy(format!("{}; nothing was changed", bad.remedy)));
+    }
+    file.resolve().await?;
+    let expansion = file.expand()?;
+    let declared = Declared::in_texts(&[expansion.text], &Reading::default())?;
+    let isolated = Global { plugins_dir: Some(account.plugins_dir.clone()), ..global.clone() };
+    let flavors = bootstrap::check_flavors(&declared.specs, file.credentials()?.secrets(), &isolated).await;
+    flavors.map_err(|it| file.invalid(it.what).cause(it.cause))?;
+    for (pool, group) in file.cluster.pools().zip(&declared.specs) {
+        let part = &group.template.instance;
+        let is_overridden = !pool.properties.is_null() || !file.cluster.provider.properties.is_null();
+        // A resource has no ID yet, so the provider cannot be asked about properties that refer to one.
+        let checked = match (reference::all_in(part.properties.as_json()).next(), builtin::kind(file.kind()))
+        {
+            (None, _) => account.plugin.instances(part.plugin.subtype()).validate(&part.properties).await,
+            (Some(_), kind) => match kind.and_then(|it| it.schema.check()).filter(|_| is_overridden) {
+                Some(check) => check(&without_references(&part.properties), &group.allocation).map(drop),
+                None => Ok(()),
+            },
+        };
+        let placed = |it: spi::Error| spi::Error {
+            message: format!("{}: {}", pool.path("Properties"), it.message),
+            ..it
+        };
+        checked.map_err(|it| file.refused(placed(it)))?;
+        if let Some(architecture) =
+            BootService::of(&group.template.flavor.properties)?.and_then(|it| it.architecture)
+        {
+            super::handover::program(architecture)?;
+        }
+    }
+    declared.findings().flat_map(|it| it.warnings).chain(expansion.warnings).for_each(|it| report::warn(&it));
+    Ok(declared)
+}
+
+fn without_references(properties: &Opaque) -> Opaque {
+    let json = properties.as_json();
+    Opaque::from_json(
+        reference::all_in(json)
+            .fold(json.to_owned(), |text, it| text.replace(&format!("{}{it}')@", reference::START), "1")),
+    )
+}
+
+/// The plan for people.
+pub(super) fn plan(file: &ClusterFile, declared: &Declared) -> String {
+    let cluster = &file.cluster;
+    let objects = declared.objects.iter().filter(|it| it.key.kind.as_str() == "resource");
+    let resources = objects
+        .flat_map(|it| it.read(Resources::read).0)
+        .map(|(name, it)| vec![name, "1".to_owned(), it.plugin.to_string()]);
+    let pools = cluster.pools().zip(&declared.specs).map(|(pool, group)| {
+        let count = match pool.size {
+            PoolSize::Fixed(size) => size.to_string(),
+            PoolSize::Autoscaled { min, max } => format!("{min} to {max}"),
+        };
+        let kind = [Some("machine"), pool.machine_type.as_deref(), pool.is_spot.then_some("(spot)")];
+        vec![group.id.to_string(), count, Vec::from_iter(kind.into_iter().flatten()).join(" ")]
+    });
+    let orchestrator = match &cluster.orchestrator {
+        blueprint::Orchestrator::Kubernetes { version, .. } => format!("Kubernetes {version}"),
+        blueprint::Orchestrator::Swarm { .. } => "Docker Swarm".to_owned(),
+    };
+    let location = cluster.provider.location.as_ref().map(|it| format!(" in {it}")).unwrap_or_default();
+    let table = crate::output::aligned(&["CREATE", "COUNT", "TYPE"], resources.chain(pools));
+    let mut text =
+        format!("cluster `{}`: {orchestrator} on {}{location}\n\n{table}\n", file.name, file.kind());
+    if !cluster.access.from.is_empty() {
+        let from = Vec::from_iter(cluster.access.from.iter().map(ToString::to_string));
+        text += &format!("\nSSH and the APIs are reachable from {}.\n", from.join(", "));
+    }
+    text
+}

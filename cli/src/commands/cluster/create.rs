@@ -1,0 +1,278 @@
+//! `infrakit cluster create`. Each [`Phase`] can be repeated, so the command continues wherever it was interrupted.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use template::shell_quote;
+use tokio::time::sleep;
+
+use super::account::{Account, Asset, POLL_INTERVAL, summary};
+use super::handover::{self, Seed};
+use super::session::{self, Session};
+use super::source::Source;
+use super::{checks, growth, seed};
+use crate::commands::changes::Declared;
+use crate::commands::cluster_access::home::{self, Phase, Record};
+use crate::commands::cluster_spec::file::ClusterFile;
+use crate::commands::cluster_spec::update::stored;
+use crate::commands::{confirm, duration};
+use crate::global::Global;
+use crate::output;
+use crate::progress::Steps;
+use crate::report::{self, Failure};
+
+const TEST_IMAGE: &str = "busybox:1.37";
+/// How long a concurrent creation gets to withdraw.
+const RIVAL_TIMEOUT: Duration = Duration::from_secs(120);
+const SUMMARY_TIMEOUT: Duration = Duration::from_secs(15);
+
+#[derive(Args)]
+pub(crate) struct CreateArgs {
+    #[command(flatten)]
+    source: Source,
+    /// Only run the checks and show the plan
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    /// How long to wait before exiting with code 3, such as 30s or 10m
+    #[arg(long, default_value = "45m", value_name = "TIME")]
+    timeout: String,
+}
+
+struct Creation {
+    file: ClusterFile,
+    account: Account,
+    record: Record,
+    until: Instant,
+    steps: Steps,
+}
+
+pub(super) async fn run(args: CreateArgs, global: &Global) -> Result<(), Failure> {
+    let (timeout, mut file) = (duration(&args.timeout)?, args.source.read().await?);
+    let _lock = home::lock(&file.name)?;
+    let (account, mut record) = (Account::open(&file).await?, Record::load(&file.name)?);
+    let mut assets = account.list().await?;
+    assets.retain(|it| !it.holds_data);
+    session::check_account(&file, &record, &assets).await?;
+    let start = Start::of(&file, &record, &assets)?;
+    let mut declared = None;
+    if start != Start::Continue || record.phase == Phase::Creating {
+        declared = Some(checks::run(&mut file, &account, global).await?);
+    }
+    let plan = match &declared {
+        Some(declared) if start != Start::Continue => checks::plan(&file, declared),
+        _ => format!("the creation of cluster `{}` continues; there exist {}", file.name, summary(&assets)),
+    };
+    if args.dry_run {
+        return output::done(global.output, plan.trim_end());
+    }
+    plan.lines().for_each(report::note);
+    if start != Start::Continue {
+        let earlier = if start == Start::Again { "removes the unfinished earlier attempt, and " } else { "" };
+        confirm(args.yes, &format!("This {earlier}creates cluster `{}`", file.name), &file.name).await?;
+    }
+    match (start, assets.iter().find(|it| it.instance.id.as_str() == record.seed)) {
+        (Start::Fresh, _) => session::forget(&file.name, &mut record)?,
+        (Start::Again, Some(seed))
+            if record.phase == Phase::HandingOver && !handover::revoke(&file, &seed.instance).await? =>
+        {
+            report::note("the earlier attempt stays, because its first machine has started a manager");
+        }
+        (Start::Again, _) => record.enter(&file.name, Phase::Discarding)?,
+        (Start::Continue, _) => {}
+    }
+    let mut creation =
+        Creation { file, account, record, until: Instant::now() + timeout, steps: Steps::new() };
+    let result = tokio::select! {
+        biased;
+        _ = tokio::signal::ctrl_c() => None,
+        result = creation.finish(declared.as_ref()) => Some(result),
+    };
+    let commands = match result {
+        Some(Ok(commands)) => commands,
+        Some(Err(failure)) => return Err(creation.explain(failure).await),
+        None => {
+            return Err(Failure::new("interrupted").remedy(creation.next_steps()).exit(report::INTERRUPTED));
+        }
+    };
+    drop(creation.steps);
+    output::done(
+        global.output,
+        &format!(
+            "cluster `{}` is ready, and no longer needs this machine; try:\n{commands}",
+            creation.file.name
+        ),
+    )
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Start {
+    Fresh,
+    Continue,
+    /// After removing what an earlier run has created.
+    Again,
+}
+
+impl Start {
+    fn of(file: &ClusterFile, record: &Record, assets: &[Asset]) -> Result<Self, Failure> {
+        let own = || assets.iter().filter(|it| it.owner() == record.id);
+        let has_seed = own().any(|it| it.instance.id.as_str() == record.seed);
+        let has_managers = own().any(|it| it.name() == file.control_plane());
+        let is_changed = record.properties != file.properties;
+        let is_elsewhere =
+            own().next().is_none() && record.properties["Provider"] != file.properties["Provider"];
+        Ok(match record.phase {
+            Phase::Creating | Phase::Seeded | Phase::HandingOver if is_elsewhere => {
+                return Err(file
+                    .invalid("Provider has changed, so the unfinished earlier attempt cannot be found")
+                    .remedy(format!(
+                        "first run `infrakit cluster delete` with the earlier value, {}",
+                        record.properties["Provider"]
+                    )));
+            }
+            Phase::Discarding => Self::Again,
+            Phase::Creating | Phase::Seeded if is_changed => Self::Again,
+            Phase::Seeded if !has_seed => Self::Again,
+            Phase::HandingOver if is_changed && has_seed => Self::Again,
+            Phase::Creating | Phase::Seeded => Self::Continue,
+            Phase::HandingOver | Phase::Running if has_managers => Self::Continue,
+            _ if assets.is_empty() => Self::Fresh,
+            _ => {
+                let ClusterFile { name, path, .. } = file;
+                return Err(Failure::new(format!("a cluster named `{name}` exists, at least in part"))
+                    .cause(format!("the provider lists {}", summary(assets)))
+                    .remedy(format!(
+                        "run `infrakit cluster login {path}` or `infrakit cluster delete {path}`, or use another name; nothing was changed"
+                    ))
+                    .exit(report::CONFLICT));
+            }
+        })
+    }
+}
+
+impl Creation {
+    /// Returns the commands that use the cluster.
+    async fn finish(&mut self, declared: Option<&Declared>) -> Result<String, Failure> {
+        if self.record.phase == Phase::Discarding {
+            self.discard().await?;
+        }
+        if let (Phase::Absent | Phase::Creating, Some(declared)) = (self.record.phase, declared) {
+            self.steps.waits("preparing", "an image is built only once, and takes minutes");
+            self.file.prepare().await?;
+            self.record.seed = seed::create(
+                &self.file,
+                declared,
+                &self.account,
+                &mut self.record,
+                self.until,
+                &mut self.steps,
+            )
+            .await?;
+            self.record.enter(&self.file.name, Phase::Seeded)?;
+            self.steps.done(&format!("created the first machine, {}", self.record.seed));
+        }
+        if self.record.phase == Phase::Seeded && self.has_rival().await? {
+            self.discard().await?;
+            return Err(Failure::new(format!("another command is creating a cluster named `{}`", self.file.name))
+                .remedy("this command has removed what it had created; log in to the other cluster, or use another name")
+                .exit(report::CONFLICT));
+        }
+        let Self { file, account, record, until, steps } = self;
+        // The cluster may have replaced its seed since an earlier run.
+        let has_seed = account.machines().await?.iter().any(|it| it.instance.id.as_str() == record.seed);
+        if record.phase == Phase::Seeded || record.phase == Phase::HandingOver && has_seed {
+            let seed = Seed::connect(file, account, &record.seed, *until, steps).await?;
+            seed.check_address()?;
+            if seed.is_unusable().await? {
+                record.enter(&file.name, Phase::Discarding)?;
+                return Err(Failure::new(
+                    "the first machine cannot boot any more, so the next run replaces it",
+                )
+                .cause("its boot token has expired, or its hand-over was cancelled"));
+            }
+            record.enter(&file.name, Phase::HandingOver)?;
+            seed.hand_over(steps).await?;
+            seed.follow(*until, steps).await?;
+        }
+        let mut machines = account.machines().await?;
+        machines.retain(|it| it.owner() == record.id);
+        machines.sort_by_key(|it| it.instance.id.as_str() != record.seed);
+        let session = Session::open(file, &account.control_plane_in(&machines)).await?;
+        steps.done(&format!("the first manager runs; see `{}`", session.save_context(file, record).await?));
+        if stored(&session.client, &file.name).await?.0.properties != file.properties {
+            report::warn(&format!(
+                "the cluster differs from the file; run `infrakit apply {}` to change it",
+                file.path
+            ));
+        }
+        growth::follow(&session.client, &file.control_plane(), *until, steps).await?;
+        // The operator needs these to examine a failed test.
+        let commands = session.save_all(file, record).await?;
+        steps.waits("running a test workload", "");
+        let script = if file.cluster.is_kubernetes() {
+            include_str!("test_kubernetes.sh")
+        } else {
+            include_str!("test_swarm.sh")
+        };
+        let image = shell_quote(file.cluster.test_image.as_deref().unwrap_or(TEST_IMAGE));
+        let result = session.remote.run(&format!("image={image}\n{script}")).await;
+        steps.done(
+            result
+                .map_err(|it| Failure::new("the test workload failed").cause(it.cause))?
+                .lines()
+                .last()
+                .unwrap_or_default(),
+        );
+        Ok(commands)
+    }
+
+    async fn discard(&mut self) -> Result<(), Failure> {
+        self.record.enter(&self.file.name, Phase::Discarding)?;
+        let is_own = |it: &Asset| it.owner() == self.record.id && !it.holds_data;
+        self.account.destroy(is_own, self.until, &mut self.steps).await?;
+        session::forget(&self.file.name, &mut self.record)
+    }
+
+    /// Each creation first creates its seed, and then looks for other machines for the listing lag, so at least one of two sees the other.
+    /// None continues while it sees another. The one with the lower ID waits for the other to withdraw.
+    async fn has_rival(&mut self) -> Result<bool, Failure> {
+        let began = Instant::now();
+        loop {
+            let (waited, lag) = (began.elapsed(), self.account.lag().await?);
+            let machines = self.account.machines().await?;
+            match machines.iter().map(Asset::owner).filter(|it| *it != self.record.id).min() {
+                None if waited >= lag => return Ok(false),
+                None => self.steps.waits("checking that no other command creates this cluster", ""),
+                Some(other) if other < self.record.id.as_str() || waited > lag + RIVAL_TIMEOUT => {
+                    return Ok(true);
+                }
+                Some(_) => self.steps.waits("waiting for another creation of this name to withdraw", ""),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn next_steps(&self) -> String {
+        format!(
+            "run this command again to continue, or remove everything with `infrakit cluster delete {}`",
+            self.file.path
+        )
+    }
+
+    /// Adds what exists, and how to continue.
+    async fn explain(&self, failure: Failure) -> Failure {
+        if self.record.phase == Phase::Absent {
+            return failure;
+        }
+        let exists = match tokio::time::timeout(SUMMARY_TIMEOUT, self.account.list()).await {
+            Ok(Ok(assets)) => format!("the cluster has {}", summary(&assets)),
+            _ => "the cluster may have machines and other resources".to_owned(),
+        };
+        let cause = format!("{}\n{exists}", failure.cause);
+        let remedy =
+            format!("{}\n{}", failure.remedy.trim_end_matches("; nothing was changed"), self.next_steps());
+        failure.cause(cause.trim()).remedy(remedy.trim())
+    }
+}

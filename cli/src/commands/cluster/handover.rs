@@ -1,0 +1,250 @@
+//! Moves the state of the stopped temporary manager to the seed, over SSH. The seed restores it like a backup in its last boot step.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use api::JoinToken;
+use blueprint::MANAGER_PORT;
+use data_encoding::{BASE64, HEXLOWER};
+use manager::recovery::Survivor;
+use model::Description;
+use serde_json::json;
+use spi::Location;
+use spi::boot::{Architecture, BootData};
+use tokio::time::sleep;
+
+use super::account::{Account, POLL_INTERVAL};
+use super::seed::data_directory;
+use crate::commands::boot::{HANDED_OVER, STATE_DIR};
+use crate::commands::cluster_access::home::cannot_use;
+use crate::commands::cluster_access::ssh::Remote;
+use crate::commands::cluster_spec::file::ClusterFile;
+use crate::progress::Steps;
+use crate::report::{self, Failure};
+
+const FUNCTIONS: &str = include_str!("handover.sh");
+/// Each probe is a login.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// sshd blocks an address whose logins fail more often than this.
+const DENIAL_INTERVAL: Duration = Duration::from_secs(5);
+/// By then, a firewall is a likelier cause than a slow boot.
+const HINT_DELAY: Duration = Duration::from_secs(90);
+
+pub(super) fn program(architecture: Architecture) -> Result<PathBuf, Failure> {
+    let name = architecture.as_str();
+    manager::find_program(architecture).map_err(|_| {
+        Failure::new(format!("the cluster has {name} machines, and this machine has no `infrakit` for {name}"))
+            .remedy(format!("save that program as infrakit-{name} in a directory, and name the directory in INFRAKIT_PROGRAMS_DIR"))
+    })
+}
+
+/// The output of the function `probe`.
+struct Probe(String);
+
+impl Probe {
+    fn all(&self, key: &str) -> impl Iterator<Item = &str> {
+        let prefix = format!("{key} ");
+        self.0.lines().filter_map(move |it| it.strip_prefix(&prefix))
+    }
+
+    fn get(&self, key: &str) -> &str {
+        self.all(key).next().unwrap_or_default()
+    }
+
+    fn has(&self, key: &str) -> bool {
+        !self.get(key).is_empty()
+    }
+}
+
+pub(super) struct Seed<'a> {
+    file: &'a ClusterFile,
+    machine: Description,
+    remote: Remote,
+    probe: Probe,
+}
+
+async fn call(remote: &Remote, commands: &str) -> Result<String, Failure> {
+    remote.run(&format!("{FUNCTIONS}\n{commands}")).await
+}
+
+/// Whether it is certain that no manager has run on the seed, and that none will.
+pub(super) async fn revoke(file: &ClusterFile, seed: &Description) -> Result<bool, Failure> {
+    Ok(call(&file.logins().remote(seed, None)?, "revoke").await?.ends_with("revoked"))
+}
+
+impl<'a> Seed<'a> {
+    /// Waits until the seed has run its user data.
+    pub(super) async fn connect(
+        file: &'a ClusterFile,
+        account: &Account,
+        id: &str,
+        until: Instant,
+        steps: &mut Steps,
+    ) -> Result<Self, Failure> {
+        const STEP: &str = "waiting for SSH on the first machine";
+        let began = Instant::now();
+        loop {
+            let listed = account.machines().await?.into_iter().find(|it| it.instance.id.as_str() == id);
+            let mut why = match listed {
+                None if began.elapsed() > account.lag().await? + HINT_DELAY => {
+                    return Err(Failure::new(format!(
+                        "the provider no longer lists the first machine, {id}"
+                    )));
+                }
+                None => "it is not listed yet".to_owned(),
+                Some(it) => match Self::ready(file, it.instance).await {
+                    Ok(seed) => return Ok(seed),
+                    Err(why) => why,
+                },
+            };
+            if began.elapsed() > HINT_DELAY && why.contains("timed out") {
+                why += "; does the firewall, or Access.From, allow your address?";
+            }
+            if Instant::now() > until {
+                return Err(Failure::new(format!("timed out {STEP}")).cause(why).exit(report::DEADLINE));
+            }
+            steps.explains(STEP, &why);
+            sleep(if why.contains("Permission denied") { DENIAL_INTERVAL } else { POLL_INTERVAL * 2 }).await;
+        }
+    }
+
+    /// The error says what is missing.
+    async fn ready(file: &'a ClusterFile, machine: Description) -> Result<Self, String> {
+        let remote = file.logins().remote(&machine, None).map_err(|it| it.cause)?;
+        let probe = call(&remote, "probe")
+            .await
+            .map(Probe)
+            .map_err(|it| it.cause.lines().last().unwrap_or_default().to_owned())?;
+        let seed = Self { file, machine, remote, probe };
+        if !seed.probe.has("token") {
+            return Err("it has not run its user data yet".to_owned());
+        }
+        // Hetzner's private interface can appear minutes after the boot.
+        let address = seed.address();
+        let is_missing = address.parse::<Ipv4Addr>().is_ok_and(|it| it.is_private())
+            && seed.probe.get("addresses").split(' ').all(|it| it != address);
+        if is_missing { Err(format!("it does not have its address {address} yet")) } else { Ok(seed) }
+    }
+
+    /// Where the other machines reach it.
+    fn address(&self) -> String {
+        Location::of(&self.machine).addresses.into_iter().next().unwrap_or_default()
+    }
+
+    pub(super) fn check_address(&self) -> Result<(), Failure> {
+        let Ok(address) = self.address().parse::<Ipv4Addr>() else { return Ok(()) };
+        match self.file.cluster.orchestrator.ranges().into_iter().find(|(_, it)| it.contains(&address)) {
+            Some((field, range)) => Err(Failure::new(format!(
+                "{field} ({range}) contains the first machine's address, {address}"
+            ))
+            .remedy("set it to another range")),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether the seed has not got the state, and never can.
+    pub(super) async fn is_unusable(&self) -> Result<bool, Failure> {
+        if self.probe.has("step-revoked") {
+            return revoke(self.file, &self.machine).await;
+        }
+        Ok(!self.probe.has("infrakit")
+            && self.state().await?.state.boots.iter().all(|(_, it)| it.data.is_none()))
+    }
+
+    async fn state(&self) -> Result<raft::Backup, Failure> {
+        Ok(Survivor::read(&data_directory(&self.file.name)?, None).await?.into_backup())
+    }
+
+    /// This can be repeated, and also retries a failed boot step.
+    pub(super) async fn hand_over(&self, steps: &mut Steps) -> Result<(), Failure> {
+        if self.probe.has("infrakit") {
+            return call(&self.remote, "resume").await.map(drop);
+        }
+        let files = self.files().await?;
+        let name = self.probe.get("architecture");
+        let own = Architecture::named(name).ok_or_else(|| {
+            Failure::new(format!("the first machine has the unsupported architecture {name}"))
+        })?;
+        if !self.probe.has("uploaded") {
+            steps.waits("handing over: uploading infrakit", "");
+            let others = Architecture::ALL.iter().filter(|it| **it != own);
+            let others = others.filter_map(|it| {
+                Some((program(*it).ok()?, format!("/usr/lib/infrakit/programs/infrakit-{}", it.as_str())))
+            });
+            for (from, to) in others.chain([(program(own)?, format!("{STATE_DIR}/uploaded"))]) {
+                self.remote.upload(&std::fs::read(&from).map_err(cannot_use(&from))?, &to).await?;
+            }
+        }
+        steps.waits("handing over: uploading the state", "");
+        call(&self.remote, &format!("write_files() {{\n{files}}}\ncommit\nresume")).await?;
+        steps.done("the first machine has the state, and continues by itself");
+        Ok(())
+    }
+
+    /// The commands that write what the seed would otherwise fetch from a manager, and the state.
+    async fn files(&self) -> Result<String, Failure> {
+        let backup = self.state().await?;
+        // A login by key cannot be relayed, so only the real seed can show the token from its user data.
+        let boot =
+            self.probe.get("token").parse::<JoinToken>().ok().and_then(|it| backup.state.boots.get(&it.id()));
+        let Some(mut data) =
+            boot.and_then(|it| serde_json::from_slice::<BootData>(it.data.as_ref()?.expose()).ok())
+        else {
+            let _ = std::fs::remove_file(self.file.logins().known_hosts()?);
+            return Err(Failure::new(format!(
+                "the machine at {} has no valid boot token, so it got no keys",
+                self.remote.login.address
+            ))
+            .cause("another machine may answer at that address"));
+        };
+        data.join_token = "restore".to_owned();
+        let (key, host) = (raft::Key::draw(), self.address());
+        let manager = host
+            .parse::<IpAddr>()
+            .map_or(format!("{host}:{MANAGER_PORT}"), |it| SocketAddr::new(it, MANAGER_PORT).to_string());
+        let (id, plugin) = (json!(self.machine.id.as_str()), json!(self.file.plugin.types[0]));
+        let files = [
+            ("managers", manager.into_bytes()),
+            ("seed.yaml", format!("instance: {id}\ninstance-plugin: {plugin}\n").into_bytes()),
+            ("data", json!(data).to_string().into_bytes()),
+            ("step-state", backup.seal(&key)),
+            ("step-state-key", HEXLOWER.encode(key.expose()).into_bytes()),
+            (HANDED_OVER, Vec::new()),
+        ];
+        Ok(files
+            .map(|(name, bytes)| format!("echo {} | base64 -d >{name}\n", BASE64.encode(&bytes)))
+            .concat())
+    }
+
+    /// Shows the seed's boot steps until the last has ended.
+    pub(super) async fn follow(&self, until: Instant, steps: &mut Steps) -> Result<(), Failure> {
+        let (mut step, mut why) = (String::new(), String::new());
+        while Instant::now() < until {
+            match call(&self.remote, "probe").await.map(Probe) {
+                Ok(probe) if probe.has("finished") => return Ok(()),
+                Ok(probe) => {
+                    why = Vec::from_iter(probe.all("log")).join("\n");
+                    if probe.has("failed") || probe.get("unit") == "failed" {
+                        return Err(Failure::new(format!(
+                            "the boot step {} failed on the first machine",
+                            probe.get("step")
+                        ))
+                        .cause(why));
+                    }
+                    if probe.has("step") && probe.get("step") != step {
+                        step = probe.get("step").to_owned();
+                        steps.done(&format!("first machine: its boot step {step} is running"));
+                    }
+                }
+                // A step may reboot the machine.
+                Err(failure) => why = failure.cause,
+            }
+            steps.waits("booting the first machine", why.lines().last().unwrap_or_default());
+            sleep(PROBE_INTERVAL).await;
+        }
+        Err(Failure::new(format!("timed out in the boot step {step} of the first machine"))
+            .cause(why)
+            .exit(report::DEADLINE))
+    }
+}

@@ -1,0 +1,44 @@
+# shellcheck shell=sh # The seed's side of the hand-over; see handover.rs.
+set -eu
+umask 077
+cd /var/lib/infrakit-boot 2>/dev/null || exit 0
+# A command of an interrupted `cluster create` may still be running.
+exec 9>step-lock
+flock 9
+
+# Prints lines of a key and a value, and then the end of the log.
+probe() {
+    [ -e token ] && [ -e /etc/systemd/system/infrakit-boot.service ] || return 0
+    echo "token $(cat token)"
+    echo "architecture $(uname -m)"
+    echo "addresses $(hostname -I)"
+    for it in uploaded infrakit finished failed step-revoked; do [ ! -e $it ] || echo "$it yes"; done
+    echo "step $(sed -n 's/^infrakit: step //p' log 2>/dev/null | tail -n 1)"
+    echo "unit $(systemctl is-active infrakit-boot)"
+    [ ! -e log ] || tail -n 12 log | sed 's/^/log /'
+}
+
+# The stub runs the program as soon as it has its final name.
+commit() {
+    [ ! -e infrakit ] && [ ! -e step-revoked ] || return 0
+    ./uploaded version >/dev/null || { rm uploaded; exit 1; }
+    systemctl stop infrakit-boot
+    write_files
+    sync
+    mv uploaded infrakit
+    sync .
+}
+
+resume() {
+    # A retry does not count as a reboot.
+    [ ! -e failed ] || grep -Lx 'done' step-[0-9]*-state | xargs rm -f failed
+    systemctl start infrakit-boot
+}
+
+# The manager's step claims the state by renaming it, so only one of the two succeeds.
+revoke() {
+    touch step-revoked
+    rm -f step-state
+    sync .
+    [ -e step-claimed-state ] || echo revoked
+}

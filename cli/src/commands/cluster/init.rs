@@ -1,0 +1,156 @@
+//! `infrakit cluster init`: writes a cluster's file.
+
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use blueprint::Features;
+use clap::{Args, ValueEnum};
+use model::objects::cluster::check_name;
+use serde_json::Value;
+use spi::http::{self, Trust};
+
+use crate::commands::changes::Declared;
+use crate::commands::cluster_spec::providers::{GENERIC, blueprint_of};
+use crate::commands::init::{check_target, example_properties, write_target};
+use crate::files::Reading;
+use crate::global::Global;
+use crate::report::Failure;
+
+/// The latest release whose checksums the flavor has.
+const KUBERNETES_VERSION: &str = "1.34.3";
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Args)]
+pub(crate) struct InitArgs {
+    /// The file to write, or `-` for standard output
+    file: PathBuf,
+    /// The plugin that creates the machines
+    #[arg(long, value_parser = Vec::from_iter(builtin::BLUEPRINTS.iter().map(|it| it.0).chain(GENERIC)))]
+    provider: String,
+    /// The orchestrator
+    #[arg(long, value_enum, default_value_t = Flavor::Kubernetes)]
+    flavor: Flavor,
+    /// The cluster's name [default: the name of FILE without its suffix]
+    #[arg(long)]
+    name: Option<String>,
+    /// The address ranges that may reach SSH and the APIs (comma-separated) [default: your public address]
+    #[arg(long, value_name = "RANGE", value_delimiter = ',')]
+    from: Vec<String>,
+    /// Without --from: the service that returns your public IPv4 address
+    #[arg(long, value_name = "URL", default_value = "https://checkip.amazonaws.com")]
+    address_service: String,
+    /// Your public SSH key [default: the first of id_ed25519.pub, id_ecdsa.pub and id_rsa.pub in ~/.ssh]
+    #[arg(long, value_name = "FILE")]
+    ssh_key: Option<PathBuf>,
+    /// Overwrite the file if it exists
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Flavor {
+    Kubernetes,
+    Swarm,
+}
+
+pub(super) async fn run(mut args: InitArgs, global: &Global) -> Result<(), Failure> {
+    let stem = args.file.file_stem().and_then(|it| it.to_str()).filter(|it| *it != "-");
+    let name = args.name.as_deref().or(stem).unwrap_or("prod").to_owned();
+    let invalid = |remedy| {
+        Failure::usage(format!("`{name}` is not a valid name for a cluster"))
+            .remedy(format!("pass --name; {remedy}"))
+    };
+    check_name(&name).map_err(invalid)?;
+    check_target(&args.file, args.force)?;
+    let has = blueprint_of(&args.provider).map_err(Failure::usage)?.features();
+    if has.firewall && args.from.is_empty() {
+        args.from.push(format!("{}/32", own_address(&args.address_service).await?));
+    } else if !has.firewall && !args.from.is_empty() {
+        return Err(Failure::usage(format!("--from: InfraKit creates no firewall on `{}`", args.provider)));
+    }
+    let text = text(&name, &args, has);
+    Declared::in_texts(&[(args.file.display().to_string(), text.clone().into_bytes())], &Reading::default())?;
+    write_target(
+        &args.file,
+        &text,
+        &format!("review it, and run `infrakit cluster create {}`", args.file.display()),
+        global,
+    )
+}
+
+async fn own_address(url: &str) -> Result<Ipv4Addr, Failure> {
+    let reply = http::get(url, Trust::System, 100, LOOKUP_TIMEOUT).await;
+    let address = reply.and_then(|it| {
+        String::from_utf8_lossy(&it.body).trim().parse().map_err(|_| "it returned no IPv4 address".into())
+    });
+    address.map_err(|why| {
+        Failure::new(format!("cannot get your public address from {url}"))
+            .cause(why)
+            .remedy("pass it with --from, as in --from 203.0.113.7")
+    })
+}
+
+/// With quotes only where YAML may need them.
+fn scalar(text: &str) -> String {
+    let is_plain = text.chars().all(|it| it.is_ascii_alphanumeric() || "-_./~".contains(it))
+        && !["y", "n", "yes", "no", "on", "off", "true", "false", "null"].contains(&text);
+    if is_plain { text.to_owned() } else { Value::from(text).to_string() }
+}
+
+fn key_path(given: Option<&PathBuf>) -> String {
+    let home = std::env::home_dir().unwrap_or_default();
+    let usual = ["ed25519", "ecdsa", "rsa"].map(|it| home.join(format!(".ssh/id_{it}.pub")));
+    let path = given.or(usual.iter().find(|it| it.exists())).unwrap_or(&usual[0]);
+    let path = path
+        .strip_prefix("~")
+        .map_or_else(|_| std::path::absolute(path).unwrap_or_default(), |it| home.join(it));
+    path.strip_prefix(&home).map_or_else(|_| path.display().to_string(), |it| format!("~/{}", it.display()))
+}
+
+fn text(name: &str, args: &InitArgs, has: Features) -> String {
+    let plugin = &args.provider;
+    let orchestrator = match args.flavor {
+        Flavor::Kubernetes => format!("Kubernetes: {{Version: {KUBERNETES_VERSION}}}"),
+        Flavor::Swarm => "Swarm: {}".to_owned(),
+    };
+    let field =
+        |name: &str, example: Option<&str>| example.map(|it| format!(", {name}: {it}")).unwrap_or_default();
+    let provider = if has.hosts {
+        let host = |n| {
+            format!(
+                "\n      - {{name: node{n}, address: 192.0.2.{n}, user: root, host_key: ssh-ed25519 REPLACE}}"
+            )
+        };
+        let key =
+            "Files: {key-file: ./deploy_key}    # a private key for the hosts; the control plane gets a copy";
+        format!("\n    Plugin: {plugin}\n    {key}\n    Hosts:{}", String::from_iter((1..=5).map(host)))
+    } else if has.network {
+        format!(" {{Plugin: {plugin}{}}}", field("Location", has.location))
+    } else {
+        let (options, properties) = example_properties(plugin);
+        let options = if options.is_empty() {
+            String::new()
+        } else {
+            format!("\n    Options: {}", Value::Object(options))
+        };
+        let hint = format!("# Examples; see `infrakit explain {plugin}`. Kubernetes needs 2 CPUs and 2 GB.");
+        format!("\n    Plugin: {plugin}{options}\n    {hint}\n    Properties: {properties}")
+    };
+    let from = format!("[{}]", Vec::from_iter(args.from.iter().map(|it| scalar(it))).join(", "));
+    let (from, machine) = (field("From", has.firewall.then_some(&from)), field("Type", has.machine_type));
+    let (name, key) = (scalar(name), scalar(&key_path(args.ssh_key.as_ref())));
+    format!(
+        "# `infrakit explain cluster` describes the fields.
+kind: cluster
+metadata: {{name: {name}}}
+properties:
+  {orchestrator}
+  Provider:{provider}
+  ControlPlane: {{Size: 3{machine}}}
+  Workers:
+    general: {{Size: 2{machine}}}
+  Access: {{SSHKey: {key}{from}}}
+"
+    )
+}

@@ -1,0 +1,107 @@
+//! `infrakit cluster login` and `update-credentials`: the operator's access to the cluster, and the cluster's access to its provider.
+
+use std::time::{Duration, Instant};
+
+use blueprint::FIREWALL;
+use clap::Args;
+use model::objects::owned::COLLECTION_TAG;
+use serde_json::json;
+use spi::{Call, Class, Reconfigure};
+
+use super::account::{Account, Asset, POLL_INTERVAL};
+use super::session::{self, Session};
+use super::source::Source;
+use crate::commands::cluster_access::home::{self, Record};
+use crate::commands::cluster_spec::file::ClusterFile;
+use crate::commands::cluster_spec::update::{client_of, stored};
+use crate::global::Global;
+use crate::output;
+use crate::report::{self, Failure};
+
+const FIREWALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Args)]
+pub(crate) struct LoginArgs {
+    #[command(flatten)]
+    source: Source,
+    /// First write the file's Access to the provider's firewall; use this if your address has changed
+    #[arg(long)]
+    update_firewall: bool,
+}
+
+pub(super) async fn run(args: LoginArgs, global: &Global) -> Result<(), Failure> {
+    let mut file = args.source.read().await?;
+    let _lock = home::lock(&file.name)?;
+    let (account, mut record) = (Account::open(&file).await?, Record::load(&file.name)?);
+    let assets = account.list().await?;
+    session::check_account(&file, &record, &assets).await?;
+    if args.update_firewall {
+        update_firewall(&mut file, &account, &assets).await?;
+        report::note(&format!(
+            "updated the firewall; run `infrakit apply {}` to store the change",
+            file.path
+        ));
+    }
+    let session = Session::open(&file, &account.control_plane_in(&assets)).await?;
+    if !record.id.is_empty() && assets.iter().all(|it| it.owner() != record.id) {
+        session::forget(&file.name, &mut record)?;
+    }
+    let commands = session.save_all(&file, &mut record).await?;
+    output::done(global.output, &format!("logged in to cluster `{}`; try:\n{commands}", file.name))
+}
+
+/// The managers report the change as drift, and leave it until the next `apply`.
+async fn update_firewall(file: &mut ClusterFile, account: &Account, assets: &[Asset]) -> Result<(), Failure> {
+    file.resolve().await?;
+    let declared = file.blueprint.layout(&file.name, &file.cluster)?.resources;
+    let own =
+        || assets.iter().filter(|it| it.tag(COLLECTION_TAG) == file.name && declared.contains_key(it.name()));
+    let mut firewalls = own().filter(|it| it.name().starts_with(FIREWALL)).peekable();
+    if firewalls.peek().is_none() {
+        return Err(Failure::new(format!("the provider lists no firewall of cluster `{}`", file.name))
+            .exit(report::NOT_FOUND));
+    }
+    for firewall in firewalls {
+        let spec = json!({"Properties": declared[firewall.name()]["properties"]}).to_string();
+        let fill = |text: String, it: &Asset| {
+            text.replace(
+                &format!("\"@depend('{}/ID')@\"", it.name()),
+                &json!(it.instance.id.as_str()).to_string(),
+            )
+        };
+        let (spec, began) = (spi::instance_spec_from_json(&own().fold(spec, fill))?, Instant::now());
+        while let Err(error) = account
+            .plugin
+            .reconfigure(firewall.plugin.subtype(), &firewall.instance.id, &spec, &spec, &Call::default())
+            .await
+        {
+            if error.class == Class::InvalidSpec || began.elapsed() > FIREWALL_TIMEOUT {
+                return Err(error.into());
+            }
+            tokio::time::sleep(POLL_INTERVAL * 4).await;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn update_credentials(source: &Source, global: &Global) -> Result<(), Failure> {
+    let mut file = source.read().await?;
+    let client = client_of(&file.name, global).await?;
+    let (applied, _) = stored(&client, &file.name).await?;
+    // With the credentials of another account, the managers would take every machine for lost.
+    let (id, account) = (client.status().await?.cluster, Account::open(&file).await?);
+    if account.machines().await?.iter().all(|it| it.owner() != id) {
+        return Err(Failure::new(format!("these credentials list no machine of cluster `{}`", file.name))
+            .remedy("use credentials for the cluster's account; nothing was changed")
+            .exit(report::REFUSED));
+    }
+    // Only `apply` checks a changed list of hosts.
+    (file.cluster.resolved, file.plugin.files) = (applied.cluster.resolved, applied.plugin.files);
+    let missed = file.credentials()?.distribute(&file, &client).await?;
+    if !missed.is_empty() {
+        return Err(Failure::new("some managers keep the old credentials")
+            .cause(missed.join("\n"))
+            .remedy("run the command again, or replace those machines"));
+    }
+    output::done(global.output, "the managers have the current credentials")
+}

@@ -1,0 +1,119 @@
+//! The temporary manager, which creates the resources and the first machine with ordinary intents.
+//!
+//! It gets all groups. The flavors admit only one machine until that has booted, and the seed cannot boot before the hand-over.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use api::Client;
+use diagnosis::reads;
+use tokio::time::sleep;
+
+use super::account::Account;
+use super::session::free_ports;
+use crate::commands::changes::Declared;
+use crate::commands::cluster_access::home::{self, Phase, Record};
+use crate::commands::cluster_spec::file::ClusterFile;
+use crate::commands::{addresses, bootstrap, manager::configured, serve_built_in};
+use crate::progress::Steps;
+use crate::report::{self, Failure};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A provider may not know its own new resources for a while.
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(90);
+
+pub(super) fn data_directory(name: &str) -> Result<PathBuf, Failure> {
+    Ok(home::directory(name)?.join("manager"))
+}
+
+/// Returns the seed's ID when the manager has stopped.
+pub(super) async fn create(
+    file: &ClusterFile,
+    declared: &Declared,
+    account: &Account,
+    record: &mut Record,
+    until: Instant,
+    steps: &mut Steps,
+) -> Result<String, Failure> {
+    let mut flavors = Vec::new();
+    for name in ["vanilla", "combo", if file.cluster.is_kubernetes() { "kubernetes" } else { "swarm" }] {
+        let options =
+            BTreeMap::from_iter((name == "swarm").then(|| ("initialize".to_owned(), "true".to_owned())));
+        flavors.push(serve_built_in(name, &account.plugins_dir, options).await?);
+    }
+    // The manager's socket is in its data directory, and the path of a socket must be short.
+    let (data, link) = (data_directory(&file.name)?, account.plugins_dir.with_file_name("data"));
+    home::create_directory(&data)?;
+    std::os::unix::fs::symlink(&data, &link).map_err(home::cannot_use(&link))?;
+    let address = format!("127.0.0.1:{}", free_ports()?[0]);
+    let mut words =
+        Vec::from(["--name=temporary", "--no-tools-socket", "--listen", &address].map(OsStr::new));
+    words.extend([
+        "--data-dir".as_ref(),
+        link.as_os_str(),
+        "--plugins-dir".as_ref(),
+        account.plugins_dir.as_os_str(),
+    ]);
+    if record.phase == Phase::Absent {
+        words.extend(["--bootstrap", "--adopt=none"].map(OsStr::new));
+    }
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let manager = manager::start(configured(&words)?, async { drop(stopped.await) }).await?;
+    let work = async {
+        let _stop = stop;
+        let client = Client::new(&addresses(&address)?, None)?;
+        let status = bootstrap::answered(&client, String::new, until, steps).await?;
+        (record.id, record.properties) = (status.cluster, file.properties.clone());
+        record.enter(&file.name, Phase::Creating)?;
+        file.credentials()?.store(&client).await?;
+        if reads::objects(&client, "cluster").await?.is_empty() {
+            declared.create_in(&file.apply_set(), &client).await?;
+        }
+        wait_for_seed(file, &client, until, steps).await
+    };
+    let (seed, ended) = tokio::join!(work, manager.finished());
+    ended?;
+    seed
+}
+
+async fn wait_for_seed(
+    file: &ClusterFile,
+    client: &Client,
+    until: Instant,
+    steps: &mut Steps,
+) -> Result<String, Failure> {
+    let (mut has_resources, mut rejected_since) = (false, None::<Instant>);
+    loop {
+        let (resources, group) =
+            (reads::objects(client, "resource").await?, reads::group(client, &file.control_plane()).await?);
+        let (step, why) = match resources.iter().find(|it| it.state != "Converged") {
+            Some(open) => ("creating the resources", open.summary.as_str()),
+            None => {
+                if !std::mem::replace(&mut has_resources, true) && !resources.is_empty() {
+                    steps.done("created the resources");
+                }
+                if let Some(seed) = group.slots.iter().find(|it| !it.instance.is_empty()) {
+                    return Ok(seed.instance.clone());
+                }
+                // The other members only wait for the seed.
+                let mut waits = group.waits.iter().map(|it| it.message.as_str());
+                (
+                    "creating the first machine",
+                    waits.find(|it| !it.contains("to initialize the")).unwrap_or_default(),
+                )
+            }
+        };
+        rejected_since =
+            why.contains("rejects the spec").then(|| rejected_since.unwrap_or_else(Instant::now));
+        if rejected_since.is_some_and(|it| it.elapsed() > REJECTION_TIMEOUT) {
+            return Err(Failure::new(format!("{step} failed")).cause(why).exit(report::INVALID_FILE));
+        }
+        if Instant::now() > until {
+            return Err(Failure::new(format!("timed out {step}")).cause(why).exit(report::DEADLINE));
+        }
+        steps.explains(step, why);
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,226 @@
+//! Logs in to a cluster's managers with the SSH key, and keeps this machine's contexts.
+
+use std::net::TcpListener;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use api::{Client, JoinToken};
+use blueprint::{MANAGER_PORT, api_ports};
+use model::Description;
+use tokio::process::Child;
+
+use super::account::Asset;
+use super::refresh::{self, host_and_port, is_listening};
+use crate::commands::addresses;
+use crate::commands::boot::manager::SOCKET;
+use crate::commands::cluster_access::docker;
+use crate::commands::cluster_access::home::{self, Phase, Record};
+use crate::commands::cluster_access::kubeconfig::Kubeconfigs;
+use crate::commands::cluster_access::ssh::{Remote, cannot_start};
+use crate::commands::cluster_spec::file::ClusterFile;
+use crate::contexts::{self, Context, ManagedCluster};
+use crate::report::{self, Failure};
+use crate::{following, token_login};
+
+const TUNNEL_TIMEOUT: Duration = Duration::from_secs(30);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) fn free_ports() -> Result<[u16; 2], Failure> {
+    let both = || {
+        let (one, other) = (TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?);
+        Ok([one.local_addr()?.port(), other.local_addr()?.port()])
+    };
+    both().map_err(|it: std::io::Error| Failure::new("cannot listen on a local port").cause(it.to_string()))
+}
+
+/// Forwards local ports to `HOST:PORT` as the machine sees them. `ssh` ends when its input closes, even if this program is killed.
+pub(super) async fn forward(remote: &Remote, ports: &[(u16, String)]) -> Result<Child, Failure> {
+    let failure =
+        |why: String| Failure::new(format!("cannot open a tunnel to {}", remote.login.address)).cause(why);
+    for (port, _) in ports {
+        TcpListener::bind(("127.0.0.1", *port)).map_err(|it| failure(format!("local port {port}: {it}")))?;
+    }
+    let rules = Vec::from_iter(ports.iter().map(|(port, to)| format!("-L127.0.0.1:{port}:{to}")));
+    let options = ["-T", "-oBatchMode=yes", "-oExitOnForwardFailure=yes"]
+        .into_iter()
+        .chain(rules.iter().map(String::as_str));
+    let mut ssh = remote.ssh(&Vec::from_iter(options));
+    let mut child =
+        ssh.arg("cat").stdin(Stdio::piped()).stdout(Stdio::null()).spawn().map_err(cannot_start)?;
+    let began = Instant::now();
+    for (port, _) in ports {
+        while !is_listening(&format!("127.0.0.1:{port}")).await {
+            if child.try_wait().map_err(cannot_start)?.is_some() || began.elapsed() > TUNNEL_TIMEOUT {
+                return Err(failure("ssh does not listen".to_owned()).exit(report::UNREACHABLE));
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+    Ok(child)
+}
+
+/// A new admin login.
+pub(super) struct Session {
+    pub(super) client: Client,
+    pub(super) remote: Remote,
+    context: Context,
+    tunnel: Option<Child>,
+}
+
+impl Session {
+    /// Uses the first machine whose manager works.
+    pub(super) async fn open(file: &ClusterFile, control_plane: &[Description]) -> Result<Self, Failure> {
+        let mut last =
+            Failure::new(format!("the provider lists no control-plane machine of cluster `{}`", file.name))
+                .remedy("check that the credentials and the location are those of the cluster")
+                .exit(report::NOT_FOUND);
+        for machine in control_plane {
+            match Self::on(file, machine).await {
+                Ok(session) => return Ok(session),
+                Err(failure) => last = failure,
+            }
+        }
+        Err(last)
+    }
+
+    async fn on(file: &ClusterFile, machine: &Description) -> Result<Self, Failure> {
+        let remote = file.logins().remote(machine, None)?;
+        let output = remote
+            .run(&format!(
+                "/usr/bin/infrakit -H {SOCKET} token create --role admin --once --expires 10m -o name"
+            ))
+            .await?;
+        let token: JoinToken =
+            output.lines().last().unwrap_or_default().parse().map_err(|why: String| Failure::new(why))?;
+        let mut is_direct = remote.login.jump.is_none();
+        // A firewall that InfraKit has created opens the ports together, and an API server may only be restarting.
+        for port in api_ports(&file.cluster)
+            .iter()
+            .filter(|it| **it == MANAGER_PORT || !file.blueprint.features().firewall)
+        {
+            is_direct = is_direct && is_listening(&host_and_port(&remote.login.address, *port)).await;
+        }
+        let (address, tunnel) = if is_direct {
+            (host_and_port(&remote.login.address, MANAGER_PORT), None)
+        } else {
+            let [port, _] = free_ports()?;
+            (
+                format!("127.0.0.1:{port}"),
+                Some(forward(&remote, &[(port, format!("localhost:{MANAGER_PORT}"))]).await?),
+            )
+        };
+        let user =
+            std::env::var("USER").ok().filter(|it| !it.is_empty()).unwrap_or_else(|| "admin".to_owned());
+        let context = token_login::log_in(&addresses(&address)?, &token, &user).await?;
+        Ok(Self { client: context.client()?, remote, context, tunnel })
+    }
+
+    /// Saves the InfraKit context. Returns the command that uses it.
+    pub(super) async fn save_context(
+        &self,
+        file: &ClusterFile,
+        record: &mut Record,
+    ) -> Result<String, Failure> {
+        record.id = self.client.status().await?.cluster;
+        record.identities = file.identities();
+        record.tunnel =
+            self.tunnel.as_ref().map(|_| record.tunnel.map_or_else(free_ports, Ok)).transpose()?;
+        let cluster = Some(ManagedCluster { id: record.id.clone(), control_plane: file.control_plane() });
+        let balancer =
+            refresh::load_balancer(&self.client, &file.name).await.map(|it| host_and_port(&it, MANAGER_PORT));
+        let managers = match record.tunnel {
+            Some([port, _]) => format!("127.0.0.1:{port}"),
+            None => contexts::join([self.context.managers.as_str()].into_iter().chain(balancer.as_deref())),
+        };
+        let context = Context { managers, cluster, ..self.context.clone() };
+        let is_usable = |name: &str| {
+            contexts::load(name).is_ok_and(|old| old.is_none_or(|it| it.cluster == context.cluster))
+        };
+        let name = home::first_name(&file.name, is_usable);
+        // A default context would redirect the commands that are meant for a manager on this machine.
+        let has_manager =
+            crate::hosts::local_managers().split(',').any(|it| api::local::socket_of(it).is_some());
+        let is_default = is_usable(contexts::DEFAULT) && !has_manager;
+        for name in [name.as_str()].into_iter().chain(is_default.then_some(contexts::DEFAULT)) {
+            contexts::save(name, &context)?;
+            if self.tunnel.is_none() {
+                following::discover(name).await;
+            }
+        }
+        let command =
+            if is_default { "infrakit status".to_owned() } else { format!("infrakit --host {name} status") };
+        record.context = Some(name);
+        record.enter(&file.name, Phase::Running)?;
+        home::remove_directory(&home::directory(&file.name)?.join("manager")).map(|()| command)
+    }
+
+    /// Also saves the kubeconfig entry or the Docker context. Returns the commands to try, as indented lines.
+    pub(super) async fn save_all(&self, file: &ClusterFile, record: &mut Record) -> Result<String, Failure> {
+        let status = self.save_context(file, record).await?;
+        let endpoint = refresh::renew(&self.client, &file.name, record).await?;
+        let nodes = if file.cluster.is_kubernetes() {
+            let configs = Kubeconfigs::open(&file.name)?;
+            record.kubeconfig = Some(configs.path());
+            record.enter(&file.name, Phase::Running)?;
+            endpoint.save_kubeconfig(&file.name, configs)?
+        } else {
+            format!("docker --context {} node ls", docker::add(&file.name)?)
+        };
+        let tunnel = record
+            .tunnel
+            .map(|_| format!("  infrakit cluster tunnel {} &    # only SSH is reachable\n", file.path));
+        Ok(format!("{}  {nodes}\n  {status}", tunnel.unwrap_or_default()))
+    }
+}
+
+/// The managers of the saved context, if one answers.
+pub(super) async fn saved_client(record: &Record) -> Option<Client> {
+    let client = contexts::load(record.context.as_ref()?).ok()??.client().ok()?.with_deadline(ANSWER_TIMEOUT);
+    (client.status().await.ok()?.cluster == record.id).then_some(client)
+}
+
+/// Fails if this machine knows a running cluster of this name that the provider does not list.
+pub(super) async fn check_account(
+    file: &ClusterFile,
+    record: &Record,
+    assets: &[Asset],
+) -> Result<(), Failure> {
+    if assets.iter().any(|it| it.owner() == record.id) {
+        return Ok(());
+    }
+    if saved_client(record).await.is_none() {
+        if matches!(record.phase, Phase::Seeded | Phase::HandingOver | Phase::Running) {
+            report::warn(&format!(
+                "the earlier cluster `{}` is not listed; if it is in another account or region, it still exists there",
+                file.name
+            ));
+        }
+        return Ok(());
+    }
+    Err(Failure::new(format!("your cluster `{}` is running, but `{}` does not list it", file.name, file.kind()))
+        .cause("the credentials or the location may be those of another account")
+        .remedy("correct them; for a second cluster, use another name, or another XDG_CONFIG_HOME; nothing was changed")
+        .exit(report::CONFLICT))
+}
+
+/// Removes everything that this machine stores about the cluster.
+pub(super) fn forget(name: &str, record: &mut Record) -> Result<(), Failure> {
+    for context in contexts::names()? {
+        if contexts::load(&context)
+            .ok()
+            .flatten()
+            .and_then(|it| it.cluster)
+            .is_some_and(|it| it.id == record.id)
+        {
+            contexts::remove(&context)?;
+        }
+    }
+    let written = record.kubeconfig.take().map_or(Ok(()), |it| Kubeconfigs::of(vec![it], name)?.remove());
+    let results = [written, Kubeconfigs::open(name).and_then(Kubeconfigs::remove), docker::remove(name)];
+    for failure in results.into_iter().filter_map(Result::err).filter(|_| record.context.is_some()) {
+        report::warn(&format!("an entry for the cluster may remain: {}", failure.what));
+    }
+    *record = Record::default();
+    record.enter(name, Phase::Absent)?;
+    home::remove_directory(&home::directory(name)?)
+}

@@ -1,0 +1,28 @@
+//! The argument that names a cluster's file.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::commands::changes::Declared;
+use crate::commands::cluster_spec::file::ClusterFile;
+use crate::files::Reading;
+use crate::report::{self, Failure};
+
+#[derive(Args)]
+pub(crate) struct Source {
+    /// The file with `kind: cluster`
+    file: PathBuf,
+    #[command(flatten)]
+    reading: Reading,
+}
+
+impl Source {
+    pub(super) async fn read(&self) -> Result<ClusterFile, Failure> {
+        Declared::in_texts(&[self.reading.read(&self.file).await?], &self.reading)?.cluster()?.ok_or_else(|| {
+            Failure::new(format!("{} is not a cluster's file", self.file.display()))
+                .remedy("write one with `infrakit cluster init`; for a file with groups, use `infrakit apply` or `bootstrap`")
+                .exit(report::INVALID_FILE)
+        })
+    }
+}

@@ -1,0 +1,7 @@
+//! How this machine reaches a `cluster`: SSH, and the configuration of InfraKit, kubectl and Docker.
+
+pub(super) mod docker;
+pub(super) mod home;
+pub(super) mod kubeconfig;
+pub(super) mod members;
+pub(super) mod ssh;

@@ -1,0 +1,106 @@
+//! A Swarm's Docker context. Docker passes no options to `ssh`, so the context names a host in the user's SSH configuration.
+
+use std::path::{Path, PathBuf};
+
+use model::Description;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use template::shell_quote;
+
+use super::home;
+use super::ssh::{Logins, quoted};
+use crate::contexts::write_privately;
+use crate::report::{self, Failure};
+
+const HOST_FILE: &str = "ssh_host";
+
+/// Clusters in different configuration directories can have the same name.
+fn alias(cluster: &str) -> String {
+    let digest = Sha256::digest(home::directory(cluster).unwrap_or_default().as_os_str().as_encoded_bytes());
+    format!("{cluster}.{}.infrakit", data_encoding::HEXLOWER.encode(&digest[..3]))
+}
+
+fn docker_directory() -> Result<PathBuf, Failure> {
+    std::env::var_os("DOCKER_CONFIG")
+        .filter(|it| !it.is_empty())
+        .map_or_else(|| home::in_home(".docker"), |it| Ok(it.into()))
+}
+
+fn read_json(path: &Path) -> Option<Value> {
+    serde_json::from_slice(&std::fs::read(path).ok()?).ok()
+}
+
+/// The name and the directory of the cluster's context.
+fn find(cluster: &str) -> Result<Option<(String, PathBuf)>, Failure> {
+    let all = std::fs::read_dir(docker_directory()?.join("contexts/meta")).into_iter().flatten().flatten();
+    Ok(all.map(|it| it.path()).find_map(|path| {
+        let meta = read_json(&path.join("meta.json"))?;
+        let is_own = meta["Endpoints"]["docker"]["Host"] == format!("ssh://{}", alias(cluster));
+        is_own.then_some((meta["Name"].as_str()?.to_owned(), path))
+    }))
+}
+
+fn include_line(cluster: &str) -> Result<String, Failure> {
+    Ok(format!("Include {}\n", quoted(&home::directory(cluster)?.join("ssh_config"))?))
+}
+
+/// Points the context at a control-plane machine.
+pub(crate) fn select(logins: &Logins<'_>, machine: &Description) -> Result<(), Failure> {
+    write_privately(
+        &home::directory(logins.name)?.join(HOST_FILE),
+        &logins.config(&alias(logins.name), machine, None)?,
+    )
+}
+
+/// Returns the name of the context.
+pub(crate) fn add(cluster: &str) -> Result<String, Failure> {
+    let (directory, alias) = (home::directory(cluster)?, alias(cluster));
+    let word = |path: PathBuf| quoted(&path).map(|_| shell_quote(&path.to_string_lossy()));
+    // ssh runs the command before it reads the next line, so it gets a machine that still exists.
+    let text = format!(
+        "Match originalhost {alias} exec \"env XDG_CONFIG_HOME={} {} cluster refresh {cluster}\"\nMatch all\nInclude {}\n",
+        word(home::config_home(cluster)?)?,
+        word(home::own_program())?,
+        quoted(&directory.join(HOST_FILE))?
+    );
+    write_privately(&directory.join("ssh_config"), &text)?;
+    let (path, line) = (home::in_home(".ssh/config")?, include_line(cluster)?);
+    let included = home::read(&path).and_then(|old| {
+        if old.contains(&line) { Ok(()) } else { home::replace(&path, &format!("{line}{old}")) }
+    });
+    if let Err(failure) = included {
+        report::warn(&format!(
+            "{}; the Docker context needs this as its first line: {}",
+            failure.what,
+            line.trim()
+        ));
+    }
+    if let Some((name, _)) = find(cluster)? {
+        return Ok(name);
+    }
+    let store = docker_directory()?.join("contexts/meta");
+    let file =
+        |name: &str| store.join(data_encoding::HEXLOWER.encode(&Sha256::digest(name))).join("meta.json");
+    let name = home::first_name(cluster, |it| it != "default" && it.len() > 1 && !file(it).exists());
+    let meta = json!({
+        "Name": name,
+        "Metadata": {"Description": format!("InfraKit cluster {cluster}")},
+        "Endpoints": {"docker": {"Host": format!("ssh://{alias}"), "SkipTLSVerify": false}},
+    });
+    write_privately(&file(&name), &meta.to_string()).map(|()| name)
+}
+
+pub(crate) fn remove(cluster: &str) -> Result<(), Failure> {
+    if let Some((name, directory)) = find(cluster)? {
+        let path = docker_directory()?.join("config.json");
+        // Docker refuses every command while its current context is missing.
+        if let Some(mut config) = read_json(&path).filter(|it| it["currentContext"] == name.as_str()) {
+            config["currentContext"] = json!("default");
+            home::replace(&path, &format!("{config:#}\n"))?;
+        }
+        home::remove_directory(&directory)?;
+    }
+    let (path, line) = (home::in_home(".ssh/config")?, include_line(cluster)?);
+    let text = home::read(&path)?;
+    if text.contains(&line) { home::replace(&path, &text.replace(&line, "")) } else { Ok(()) }
+}

@@ -1,0 +1,147 @@
+//! What this machine stores about a cluster. Once the cluster runs, `cluster login` can write all of it again.
+
+use std::fs::{DirBuilder, File, TryLockError};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::contexts::{self, write_privately};
+use crate::report::{self, Failure};
+
+const RECORD: &str = "cluster.json";
+
+/// A phase is stored before its first action.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Phase {
+    #[default]
+    Absent,
+    /// The temporary manager may run. It runs in no other phase.
+    Creating,
+    /// The seed exists, and has no state yet.
+    Seeded,
+    /// The seed may have the state.
+    HandingOver,
+    Running,
+    /// No manager has run on a machine, and what the temporary one has created is being removed.
+    Discarding,
+    Deleting,
+}
+
+/// This is a stored format: add only fields that have a default.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Record {
+    pub(crate) phase: Phase,
+    /// The ID of the managers' cluster, which its instances have as their owner.
+    pub(crate) id: String,
+    /// The file's properties when the creation began.
+    pub(crate) properties: Value,
+    pub(crate) seed: String,
+    /// The name of the InfraKit context.
+    pub(crate) context: Option<String>,
+    pub(crate) kubeconfig: Option<PathBuf>,
+    pub(crate) identities: Vec<PathBuf>,
+    /// The local ports for the managers and for Kubernetes, if only SSH is reachable.
+    pub(crate) tunnel: Option<[u16; 2]>,
+}
+
+pub(crate) fn cannot_use(path: &Path) -> impl Fn(io::Error) -> Failure {
+    move |error| Failure::new(format!("cannot use {}", path.display())).cause(error.to_string())
+}
+
+/// The directory of a cluster.
+pub(crate) fn directory(name: &str) -> Result<PathBuf, Failure> {
+    let path = contexts::config_dir()?.join("clusters").join(name);
+    std::path::absolute(&path).map_err(cannot_use(&path))
+}
+
+pub(crate) fn create_directory(path: &Path) -> Result<(), Failure> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(cannot_use(path))
+}
+
+pub(crate) fn remove_directory(path: &Path) -> Result<(), Failure> {
+    match std::fs::remove_dir_all(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(cannot_use(path)(error)),
+        _ => Ok(()),
+    }
+}
+
+/// A missing file counts as empty.
+pub(crate) fn read(path: &Path) -> Result<String, Failure> {
+    match std::fs::read_to_string(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+        other => other.map_err(cannot_use(path)),
+    }
+}
+
+/// Replaces a file of another program, and keeps a symbolic link to it.
+pub(super) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
+    let target = path.canonicalize().or_else(|_| path.read_link().map(|it| path.with_file_name("").join(it)));
+    write_privately(target.as_deref().unwrap_or(path), text)
+}
+
+pub(super) fn in_home(path: &str) -> Result<PathBuf, Failure> {
+    let home = std::env::home_dir()
+        .ok_or_else(|| Failure::new("cannot find your home directory").remedy("set HOME"))?;
+    Ok(home.join(path))
+}
+
+/// `NAME`, `NAME-2`, `NAME-3` and so on: the first that is usable.
+pub(crate) fn first_name(name: &str, is_usable: impl Fn(&str) -> bool) -> String {
+    let mut names = std::iter::once(name.to_owned()).chain((2..1000).map(|it| format!("{name}-{it}")));
+    names.find(|it| is_usable(it)).unwrap_or_else(|| format!("{name}-{:x}", rand::random::<u64>()))
+}
+
+/// How kubectl and ssh start this program. A path on the `PATH` outlasts an upgrade, even if it is a link to a versioned directory.
+pub(super) fn own_program() -> PathBuf {
+    let own = std::env::current_exe().unwrap_or_else(|_| "infrakit".into());
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut installed = std::env::split_paths(&path).map(|it| it.join("infrakit"));
+    installed.find(|it| it.is_absolute() && it.canonicalize().is_ok_and(|it| it == own)).unwrap_or(own)
+}
+
+/// The value of `XDG_CONFIG_HOME` with which that program finds the cluster.
+pub(super) fn config_home(name: &str) -> Result<PathBuf, Failure> {
+    Ok(directory(name)?.ancestors().nth(3).unwrap_or(Path::new("/")).to_owned())
+}
+
+/// Keeps other commands on this machine from creating or deleting the cluster.
+pub(crate) fn lock(name: &str) -> Result<File, Failure> {
+    let path = directory(name)?.with_extension("lock");
+    create_directory(&path.with_file_name(""))?;
+    let file = File::create(&path).map_err(cannot_use(&path))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::Error(error)) => Err(cannot_use(&path)(error)),
+        Err(TryLockError::WouldBlock) => {
+            Err(Failure::new(format!("another command is working on cluster `{name}`"))
+                .remedy("wait for it, or interrupt it; nothing was changed")
+                .exit(report::CONFLICT))
+        }
+    }
+}
+
+impl Record {
+    pub(crate) fn load(name: &str) -> Result<Self, Failure> {
+        let path = directory(name)?.join(RECORD);
+        match read(&path)?.as_str() {
+            "" => Ok(Self::default()),
+            text => serde_json::from_str(text).map_err(|it| {
+                cannot_use(&path)(it.into()).remedy("remove the file, and run `infrakit cluster login`")
+            }),
+        }
+    }
+
+    /// Stores the record with this phase.
+    pub(crate) fn enter(&mut self, name: &str, phase: Phase) -> Result<(), Failure> {
+        self.phase = phase;
+        let directory = directory(name)?;
+        create_directory(&directory)?;
+        let path = directory.join(RECORD);
+        let bytes = serde_json::to_vec_pretty(self).map_err(io::Error::from);
+        bytes.and_then(|it| manager::private_file::save(&path, &it)).map_err(cannot_use(&path))
+    }
+}

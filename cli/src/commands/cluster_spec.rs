@@ -1,0 +1,9 @@
+//! Reads a `cluster` file, and expands it into groups and other objects.
+
+pub(super) mod expand;
+pub(super) mod file;
+pub(crate) mod providers;
+pub(super) mod settings;
+#[cfg(all(test, feature = "default"))]
+mod tests;
+pub(super) mod update;

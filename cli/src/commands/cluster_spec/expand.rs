@@ -1,0 +1,182 @@
+//! Expands a cluster into a resource object, groups and autoscalers.
+//!
+//! The groups' templates are a stored format. To change them for new clusters, raise [`LAYOUT`], and keep the output of earlier layouts.
+
+use blueprint::{CLUSTER_TAG, Machines, NodePool, Orchestrator, group_name};
+use kit::merge_patch::merged;
+use model::objects::cluster::PoolSize;
+use serde_json::{Value, json};
+
+use super::file::ClusterFile;
+use super::settings::{VARIABLES, variable};
+use crate::report::{self, Failure};
+
+const LAYOUT: &str = "1";
+const FLANNEL: &str = include_str!("flannel.yaml");
+
+/// Keys in `Resolved`.
+pub(super) const SSH_KEY: &str = "SSHKey";
+const LAYOUT_KEY: &str = "Layout";
+const RUNS_PODS: &str = "ControlPlaneRunsPods";
+
+pub(crate) struct Expansion {
+    /// The name for messages, and the documents in YAML.
+    pub(crate) text: (String, Vec<u8>),
+    pub(crate) warnings: Vec<String>,
+}
+
+fn patched<const N: usize>(base: Value, patches: [&Value; N]) -> Value {
+    patches.into_iter().filter_map(Value::as_object).fold(base, merged)
+}
+
+fn document(kind: &str, name: &str, properties: Value) -> Value {
+    json!({"kind": kind, "metadata": {"name": name}, "properties": properties})
+}
+
+pub(crate) fn temporary_directory() -> Result<tempfile::TempDir, Failure> {
+    tempfile::tempdir()
+        .map_err(|it| Failure::new("cannot create a temporary directory").cause(it.to_string()))
+}
+
+impl ClusterFile {
+    /// Adds what `Resolved` lacks.
+    pub(crate) async fn resolve(&mut self) -> Result<(), Failure> {
+        let key = self.cluster.resolved.get(SSH_KEY).cloned().map_or_else(|| self.public_key(), Ok)?;
+        let set = Vec::from_iter(
+            self.plugin.variables.iter().map(String::as_str).filter(|it| variable(it).is_some()),
+        );
+        let runs_pods = self
+            .cluster
+            .workers
+            .iter()
+            .all(|it| it.size.min() == 0 || !it.gpus.is_null() || it.taints.is_some());
+        let defaults = [
+            (LAYOUT_KEY, LAYOUT.to_owned()),
+            (SSH_KEY, key),
+            (VARIABLES, set.join(" ")),
+            (RUNS_PODS, runs_pods.to_string()),
+        ];
+        for (name, value) in defaults {
+            self.cluster.resolved.entry(name.to_owned()).or_insert(value);
+        }
+        if self.cluster.resolved[LAYOUT_KEY] != LAYOUT {
+            return Err(Failure::new(format!(
+                "a later release of InfraKit has created cluster `{}`",
+                self.name
+            ))
+            .remedy("use that release; nothing was changed")
+            .exit(report::CONFLICT));
+        }
+        let directory = temporary_directory()?;
+        let setup = self.local_setup(directory.path())?;
+        let result = self.blueprint.resolve(&self.name, &mut self.cluster, &setup).await;
+        result.map_err(|it| self.refused(it))
+    }
+
+    /// See [`blueprint::Blueprint::prepare`].
+    pub(crate) async fn prepare(&self) -> Result<(), Failure> {
+        let directory = temporary_directory()?;
+        Ok(self.blueprint.prepare(&self.name, &self.cluster, &self.local_setup(directory.path())?).await?)
+    }
+
+    pub(crate) fn apply_set(&self) -> String {
+        format!("cluster/{}", self.name)
+    }
+
+    /// A pure function of the file and of `Resolved`.
+    pub(crate) fn expand(&self) -> Result<Expansion, Failure> {
+        let mut layout = self.blueprint.layout(&self.name, &self.cluster).map_err(|it| self.refused(it))?;
+        let groups = Vec::from_iter(self.cluster.pools().map(|it| group_name(&self.name, &it.name)));
+        let mut documents = vec![document("cluster", &self.name, self.properties.clone())];
+        documents[0]["options"] = json!({"Resolved": self.cluster.resolved, "Groups": groups});
+        if !layout.resources.is_empty() {
+            layout.resources.values_mut().for_each(|it| it["tags"][CLUSTER_TAG] = json!(self.name));
+            documents.push(document("resource", &self.name, layout.resources.into()));
+        }
+        for (pool, group) in self.cluster.pools().zip(&groups) {
+            let machines = layout.machines.remove(&pool.name).unwrap_or_default();
+            documents.push(document("group", group, self.group(pool, machines)));
+            if let PoolSize::Autoscaled { min, max } = pool.size {
+                documents.push(document(
+                    "autoscaler",
+                    group,
+                    json!({"Groups": [group], "Min": min, "Max": max, "Workloads": true}),
+                ));
+            }
+        }
+        let texts = documents
+            .iter()
+            .chain(&layout.objects)
+            .map(|it| format!("{}\n", api::yaml::write(it).trim_end()));
+        let text = Vec::from_iter(texts).join("---\n");
+        Ok(Expansion {
+            text: (format!("{} (rendered)", self.path), text.into_bytes()),
+            warnings: layout.warnings,
+        })
+    }
+
+    fn group(&self, pool: &NodePool, machines: Machines) -> Value {
+        let allocation = match pool.size {
+            PoolSize::Fixed(size) => json!({"Size": size}),
+            PoolSize::Autoscaled { min, max } => json!({"Min": min, "Max": max}),
+        };
+        let instance = patched(machines.properties, [&self.cluster.provider.properties, &pool.properties]);
+        let tags = json!({"Plugin": "vanilla", "Properties": {"Tags": {CLUSTER_TAG: self.name}}});
+        json!({
+            "Allocation": allocation,
+            "Instance": {"Plugin": self.plugin.types[0], "Properties": instance},
+            "Flavor": {"Plugin": "combo", "Properties": [tags, self.flavor(pool, &machines.flavor)]},
+            "Updating": patched(json!({"HealthyDeadline": "15m"}), [&pool.updating]),
+            "Healing": patched(json!({"Start": true, "Replace": true, "AbsentFor": "30s"}), [&pool.healing]),
+        })
+    }
+
+    fn flavor(&self, pool: &NodePool, of_provider: &Value) -> Value {
+        let (cluster, is_control_plane) = (&self.cluster, pool.is_control_plane());
+        let labels = Some(&pool.labels).filter(|it| !it.is_empty());
+        let range = |it: &dyn ToString| is_control_plane.then(|| it.to_string());
+        let (plugin, own) = match &cluster.orchestrator {
+            Orchestrator::Kubernetes { version, pod_subnet, service_subnet, .. } => {
+                let runs_pods = is_control_plane && cluster.resolved[RUNS_PODS] == "true";
+                let own = json!({
+                    "KubeClusterID": self.name,
+                    "Version": version,
+                    "PodSubnet": range(pod_subnet),
+                    "ServiceSubnet": range(service_subnet),
+                    "Labels": labels,
+                    "Taints": pool.taints.clone().or(runs_pods.then(Vec::new)),
+                });
+                ("kubernetes", own)
+            }
+            Orchestrator::Swarm { version, address_pool } => {
+                let engine = version.as_ref().map(|it| json!({"Version": it}));
+                (
+                    "swarm",
+                    json!({"Engine": engine, "AddressPool": range(address_pool), "EngineLabels": labels}),
+                )
+            }
+        };
+        let common = json!({
+            "GPUs": pool.gpus,
+            "BootService": {
+                "AuthorizedKeys": (!self.blueprint.features().hosts).then(|| [&cluster.resolved[SSH_KEY]]),
+                "Manager": is_control_plane.then(|| self.manager_setup()),
+            },
+        });
+        let architecture = json!(pool.architecture.map(|it| json!({"BootService": {"Architecture": it}})));
+        // As patches, these also lose their null fields.
+        let mut properties =
+            patched(json!({}), [&own, &common, of_provider, &architecture, &cluster.flavor, &pool.flavor]);
+        if let Orchestrator::Kubernetes { pod_subnet, has_cni: true, .. } = &cluster.orchestrator
+            && is_control_plane
+        {
+            let cni = json!({"Name": "flannel", "Manifest": FLANNEL.replace("POD_SUBNET", &pod_subnet.to_string())});
+            match &mut properties["KubeAddOns"] {
+                Value::Array(add_ons) => add_ons.insert(0, cni),
+                absent @ Value::Null => *absent = json!([cni]),
+                _ => {}
+            }
+        }
+        json!({"Plugin": format!("{plugin}/{}", if is_control_plane { "manager" } else { "worker" }), "Properties": properties})
+    }
+}

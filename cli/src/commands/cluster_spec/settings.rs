@@ -1,0 +1,141 @@
+//! The options and credentials of the provider's plugin, on this machine and beside the managers.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use api::{Client, proto as pb};
+use blueprint::CLUSTER_TAG;
+use serde_json::{Value, json};
+use spi::Setup;
+
+use super::file::ClusterFile;
+use crate::commands::boot::manager::{FILES_DIR, update_script};
+use crate::commands::cluster_access::members;
+use crate::commands::request_id;
+use crate::contexts::write_privately;
+use crate::report::Failure;
+
+type Texts = BTreeMap<String, String>;
+
+/// The key in `Resolved` of the plugin's variables that were set at the creation.
+pub(super) const VARIABLES: &str = "Variables";
+
+pub(super) fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|it| !it.is_empty())
+}
+
+fn secret_name(kind: &str, name: &str) -> String {
+    format!("cluster.{kind}.{name}")
+}
+
+/// What the managers' plugin gets through secrets.
+#[derive(Default)]
+pub(crate) struct PluginCredentials {
+    pub(super) variables: Texts,
+    pub(super) files: Texts,
+}
+
+impl ClusterFile {
+    fn common_options(&self) -> Texts {
+        let mut options = self.plugin.options.clone();
+        options.extend(self.cluster.provider.options.clone());
+        if builtin::kind(self.kind()).is_some_and(|it| it.takes("namespace")) {
+            options.insert("namespace".to_owned(), format!("{CLUSTER_TAG}={}", self.name));
+        }
+        options
+    }
+
+    /// For the plugin on this machine. Generated files are written below `directory`.
+    pub(crate) fn local_setup(&self, directory: &Path) -> Result<Setup, Failure> {
+        let known = builtin::kind(self.kind()).into_iter().flat_map(|it| it.options);
+        let mut options =
+            Texts::from_iter(known.filter_map(|it| Some((it.key.to_owned(), variable(it.variable?)?))));
+        options.extend(self.common_options());
+        for (key, text) in &self.plugin.files {
+            let path = directory.join("files").join(key);
+            write_privately(&path, text)?;
+            options.insert(key.clone(), path.display().to_string());
+        }
+        let files = self.cluster.provider.files.iter();
+        options.extend(files.map(|(key, path)| (key.clone(), self.local_path(path).display().to_string())));
+        Ok(Setup { name: self.kind().to_owned(), directory: directory.join("plugins"), options })
+    }
+
+    fn variable_names(&self) -> impl Iterator<Item = &str> {
+        let own = self.cluster.resolved.get(VARIABLES).into_iter().flat_map(|it| it.split_whitespace());
+        own.chain(self.cluster.provider.environment.iter().map(String::as_str))
+    }
+
+    /// The value of `BootService.Manager`.
+    pub(super) fn manager_setup(&self) -> Value {
+        let files = || self.plugin.files.keys().chain(self.cluster.provider.files.keys());
+        let reference = |kind, name: &str| (name.to_owned(), format!("secret://{}", secret_name(kind, name)));
+        let mut options = self.common_options();
+        options.extend(files().map(|key| (key.clone(), format!("{FILES_DIR}/{key}"))));
+        options.extend(self.plugin.manager_options.clone());
+        options.retain(|_, value| !value.is_empty());
+        json!({
+            "Options": Texts::from_iter(options.into_iter().map(|(key, it)| (format!("{}.{key}", self.kind()), it))),
+            "Environment": Texts::from_iter(self.variable_names().map(|it| reference("variable", it))),
+            "Files": Texts::from_iter(files().map(|it| reference("file", it))),
+        })
+    }
+
+    pub(crate) fn credentials(&self) -> Result<PluginCredentials, Failure> {
+        let mut all = PluginCredentials { variables: Texts::new(), files: self.plugin.files.clone() };
+        for name in self.variable_names() {
+            let unset = || {
+                Failure::usage(format!("the managers need the variable {name}"))
+                    .remedy("set it; nothing was changed")
+            };
+            all.variables.insert(name.to_owned(), variable(name).ok_or_else(unset)?);
+        }
+        for (key, path) in &self.cluster.provider.files {
+            let wrong = |why: String| self.invalid(format!("Provider.Files.{key}: {path}: {why}"));
+            let limit = model::secret::LARGEST;
+            let bytes =
+                spi::read_limited(&self.local_path(path), limit).map_err(|it| wrong(it.to_string()))?;
+            let text = String::from_utf8(bytes).ok().filter(|it| (1..=limit).contains(&it.len()));
+            all.files.insert(
+                key.clone(),
+                text.ok_or_else(|| wrong(format!("it must have 1 to {limit} bytes of text")))?,
+            );
+        }
+        Ok(all)
+    }
+}
+
+impl PluginCredentials {
+    pub(crate) fn secrets(&self) -> Texts {
+        let all = [("variable", &self.variables), ("file", &self.files)];
+        all.iter()
+            .flat_map(|(kind, all)| all.iter().map(|(name, it)| (secret_name(kind, name), it.clone())))
+            .collect()
+    }
+
+    /// For the managers that are created from now on.
+    pub(crate) async fn store(&self, client: &Client) -> Result<(), Failure> {
+        for (name, value) in self.secrets() {
+            let request = pb::SetSecretRequest { request_id: request_id(), name, value: value.into() };
+            client.call(async |it| it.secrets().set(request.clone()).await).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores them, and gives them to the running managers. Returns the machines that were not reached: a dead machine must not keep
+    /// the others from getting what they need to replace it.
+    pub(crate) async fn distribute(
+        &self,
+        file: &ClusterFile,
+        client: &Client,
+    ) -> Result<Vec<String>, Failure> {
+        self.store(client).await?;
+        let (logins, script, mut missed) =
+            (file.logins(), update_script(&self.variables, &self.files), Vec::new());
+        for machine in members::of_group(client, &file.control_plane()).await? {
+            let result = async { logins.remote(&machine, None)?.run(&script).await }.await;
+            missed.extend(result.err().map(|it| format!("{}: {}", machine.id, it.cause)));
+        }
+        Ok(missed)
+    }
+}

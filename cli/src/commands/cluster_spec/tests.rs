@@ -1,0 +1,74 @@
+use model::draft::{self, Draft, Yaml};
+
+use super::file::ClusterFile;
+
+const FILE: &str = "kind: cluster
+metadata: {name: prod}
+properties:
+  Kubernetes: {Version: 1.34.3}
+  Provider: {Plugin: digitalocean, Properties: {region: fra1, size: small, image: debian}}
+  ControlPlane: {Size: 3}
+  Workers:
+    general: {Size: 2}
+  Access: {SSHKey: ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA}
+";
+
+async fn expand(text: &str) -> Result<Draft, String> {
+    let read = |bytes: &[u8]| draft::read("f", bytes, Yaml::Unsaid).map_err(|it| it.to_string());
+    let mut file = ClusterFile::new("f", &read(text.as_bytes())?.objects[0]).map_err(|it| it.what)?;
+    file.resolve().await.map_err(|it| it.what)?;
+    read(&file.expand().map_err(|it| it.what)?.text.1)
+}
+
+#[tokio::test]
+async fn a_mistake_is_refused_with_its_field() {
+    for (from, to, expected) in [
+        ("Size: 3", "Size: 4", "f:6:18: properties.ControlPlane.Size: 4 machines"),
+        ("1.34.3", "1.34.3, PodSubnet: 10.0.0.0/8", "overlaps Provider.Network"),
+        ("1.34.3", "1.34.3, ServiceSubnet: 10.245.0.0/16", "overlaps PodSubnet"),
+        ("  Workers:", "  Swarm: {}\n  Workers:", "exactly one of"),
+        ("Size: 2", "Size: 2, Max: 3", "either Size, or Min and Max"),
+        ("Size: 2", "Min: 4, Max: 3", "general.Min"),
+        ("Size: 2", "Size: 2, Spot: true", "Workers.general.Spot: `digitalocean` does not support"),
+        ("general", "control-plane", "reserved"),
+        ("prod", "Prod.1", "not a valid name for a cluster"),
+        ("{SSHKey", "{From: [10.0.0.0/8], SSHKey", "Access.From: `digitalocean` does not support"),
+        ("{SSHKey", "{From: [10.0.0.1/8], SSHKey", "did you mean 10.0.0.0/8"),
+        ("AAAA}", "}", "Access.SSHKey"),
+        ("digitalocean", "hetzner", "Access.From: `hetzner` needs"),
+        ("digitalocean", "rackhd", "takes no boot data"),
+        ("digitalocean", "digitalocean, Options: {token: x}", "every viewer"),
+    ] {
+        let error = expand(&FILE.replace(from, to)).await.expect_err(to);
+        assert!(error.contains(expected), "{to}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn sizes_and_other_pools_change_no_template() {
+    let before = expand(FILE).await.unwrap();
+    let changed =
+        FILE.replace("Size: 3", "Size: 5").replace("{Size: 2}", "{Min: 1, Max: 9}\n    more: {Size: 1}");
+    let after = expand(&changed).await.unwrap();
+    assert!(before.specs.iter().zip(&after.specs).all(|(old, new)| old.template == new.template));
+    assert_eq!(
+        Vec::from_iter(after.objects.iter().map(|it| it.key.path())),
+        ["cluster/prod", "autoscaler/prod-general"]
+    );
+}
+
+#[tokio::test]
+async fn both_flavors_accept_what_a_pool_expands_to() {
+    let pool = "Size: 2, Labels: {a: 'yes'}, GPUs: {Count: 1}, Properties: {size: large}";
+    for orchestrator in ["Kubernetes: {Version: 1.34.3}", "Swarm: {Version: '26.1'}"] {
+        let draft =
+            expand(&FILE.replace("Kubernetes: {Version: 1.34.3}", orchestrator).replace("Size: 2", pool))
+                .await
+                .unwrap();
+        for ((spec, spots), size) in draft.specs.iter().zip(&draft.parts).zip(["small", "large"]) {
+            let found = crate::lint::group(spec, "f", spots);
+            assert_eq!([found.errors, found.warnings, found.unchecked].concat(), [""; 0]);
+            assert!(spec.template.instance.properties.as_json().contains(size));
+        }
+    }
+}
