@@ -1,5 +1,5 @@
-# shellcheck shell=bash
-# The suites that boot the AWS starters on machines with systemd and cloud-init. Sourced by deploy/test and deploy/bench.
+# shellcheck shell=bash disable=SC2030,SC2031 # Each run has its own CLOUD.
+# The suites that build clusters on machines with systemd and cloud-init. Sourced by deploy/test and deploy/bench.
 
 need_lab() {
     if [ "$(id -u)" != 0 ] || ! has_program apt-get; then cannot_run "the machines need root and apt"; fi
@@ -39,4 +39,38 @@ suite_machines_upgrade() {
     FIRST_PROGRAM=$(deploy/build-old-release 0.4.0)
     machine_trials swarm upgrade-by-rollout upgraded-managers lose-leader
     machine_trials kubernetes upgraded-managers wiped-old-founder
+}
+
+# Tries `infrakit cluster` in an empty account. With INFRAKIT_BENCH_KEEP, the account stays, and the next such run continues in it.
+cluster_trials() ( # provider, flavor, further arguments of trials.py
+    [[ "${1:-} ${2:-}" =~ ^(aws|hetzner|digitalocean|ssh)\ (swarm|kubernetes)$ ]] \
+        || fail "a provider and a flavor are required" "name aws, hetzner, digitalocean or ssh, and then swarm or kubernetes"
+    export CLOUD=infrakit-$1-$2 INFRAKIT_TEST_FRONTS=$cache/vendor-sdks/bin/python
+    lab=cluster-tests/machines/lab
+    [ -n "${INFRAKIT_BENCH_KEEP:-}" ] || trap '$lab down' EXIT
+    if [[ -n ${INFRAKIT_BENCH_KEEP:-} && -e $LAB/$CLOUD/environment && -e /run/netns/$CLOUD ]]; then
+        strip -o "$LAB/$CLOUD/infrakit" "$INFRAKIT_BIN"
+        mv "$LAB/$CLOUD/infrakit" "$LAB/$CLOUD/bin"
+    else
+        $lab down
+        $lab account "$1"
+    fi
+    PYTHONPATH=cluster-tests/machines $lab inside "${INFRAKIT_TEST_AWS:?}" -B cluster-tests/machines/cluster/trials.py "$@"
+)
+
+suite_clusters() {
+    local provider
+    for provider in hetzner aws ssh; do
+        cluster_trials $provider swarm 1+1
+        cluster_trials $provider kubernetes 1+1 create access delete
+    done
+    cluster_trials digitalocean swarm 1+1 create access delete
+}
+
+suite_cluster_trials() {
+    cluster_trials hetzner swarm 1+1 bad-seed kills
+    cluster_trials aws swarm 1+0 kills
+    cluster_trials hetzner swarm 3+2 versus-script lose-everything
+    cluster_trials aws kubernetes 3+0 load-balancer create lose-everything
+    cluster_trials digitalocean kubernetes 1+0 many-workers
 }

@@ -43,6 +43,7 @@ is_installed() { # package
         libvirt-clients) has_program virsh ;;
         libvirt-dev) pkg-config --exists libvirt 2>/dev/null ;;
         llvm-19) has_program llvm-profdata-19 ;;
+        nftables) has_program nft ;;
         openssh-client) has_program ssh ;;
         procps) has_program ps ;;
         python3-venv) python3 -c 'import ensurepip' 2>/dev/null ;;

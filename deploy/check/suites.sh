@@ -16,7 +16,7 @@ suite lint              cargo   'shellcheck python3-venv' 'cargo-deny linters'
 suite doctests          cargo
 suite simulation        sim
 suite tests             rust    'faketime bsdutils'
-suite cloud-plugins     scripts 'python3-venv openssl' vendor-sdks
+suite cloud-plugins     scripts 'python3-venv openssl openssh-client' vendor-sdks
 suite docs              scripts
 suite installer         scripts 'python3-venv openssl xz-utils' vendor-sdks
 suite smoke             scripts "haproxy $BROWSER_PACKAGES" 'moto browser'
@@ -50,6 +50,7 @@ suite zookeeper         all debootstrap machine-images
 suite incus             all 'debootstrap busybox-static' machine-images
 suite vagrant           all 'debootstrap vagrant openssh-client' machine-images
 suite kubernetes        all debootstrap machine-images
+suite cluster-demos     all 'debootstrap openssh-client' machine-images
 
 LAB_PACKAGES='debootstrap apt-utils dnsmasq-base iproute2 runc jq gpg gpg-agent openssl python3-venv'
 suite machines          all "$LAB_PACKAGES" 'moto lab'
@@ -57,3 +58,7 @@ suite swarm-trials      all "$LAB_PACKAGES" 'moto lab'
 suite kubernetes-trials all "$LAB_PACKAGES" 'moto lab'
 suite machines-upgrade  all "$LAB_PACKAGES git" 'moto lab releases'
 suite ssh               all "$LAB_PACKAGES openssh-client" 'moto lab vendor-sdks'
+
+CLUSTER_PACKAGES="$LAB_PACKAGES openssh-client nftables docker.io"
+suite clusters          all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
+suite cluster-trials    all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'

@@ -1,0 +1,109 @@
+"""An AWS account in us-east-1, with no VPC. Only the inbound rules of security groups are enforced.
+
+In place of the metadata service, a machine with an instance profile has keys that allow the actions of its role.
+"""
+
+import base64
+import itertools
+import json
+from ipaddress import ip_network
+
+from aws import ENDED, ISOLATED, Aws
+from moto.ec2.models import elastic_network_interfaces
+from moto.elbv2.models import elbv2_backends
+from moto.iam.models import iam_backends
+from topology import INTERNET, Listener, Rule, Server, public_address
+
+DEBIAN = {"owner_id": "136693071363", "name": "debian-13-amd64-20251006-2257", "architecture": "x86_64"}
+
+
+class Account(Aws):
+    def __init__(self):
+        super().__init__()
+        elastic_network_interfaces.random_public_ip = map(public_address, itertools.count(1)).__next__
+        self.iam, self.elb = iam_backends["123456789012"]["global"], elbv2_backends["123456789012"]["us-east-1"]
+        self.control_image("ami-0123456789abcdef0", root_device_type="ebs", **DEBIAN)
+        for subnet in self.ec2.describe_subnets():
+            self.ec2.delete_subnet(subnet.id)
+        for vpc in list(self.ec2.vpcs):
+            self.ec2.delete_vpc(vpc)
+        self.url, self.role_keys = self.listen(INTERNET), {}
+
+    def environment(self):
+        return ISOLATED | self.keys | {"AWS_ENDPOINT_URL": self.url}
+
+    def instances(self):
+        return [it for it in self.ec2.all_instances() if it.state not in ENDED]
+
+    def credential_files(self, instance):
+        association = self.ec2.iam_instance_profile_associations.get(instance.id)
+        if not association or not association.iam_instance_profile.roles:
+            return {}
+        role = association.iam_instance_profile.roles[0]
+        if role.id not in self.role_keys:
+            self.role_keys[role.id] = self.control_user([json.loads(it) for it in role.policies.values()])
+        pairs = [f"{name}={value}" for name, value in (self.environment() | self.role_keys[role.id]).items()]
+        defaults = f"[Manager]\nDefaultEnvironment={' '.join(pairs)}\n"
+        return {"etc/environment": "\n".join(pairs) + "\n", "etc/systemd/system.conf.d/lab.conf": defaults}
+
+    def rules(self, groups):
+        found = []
+        for rule in (rule for group in groups for rule in group.ingress_rules):
+            peers = [it for it in self.instances() if any(own.id == rule.source_group.get("GroupId") for own in it.nics[0].group_set)]
+            protocol = None if rule.ip_protocol == "-1" else rule.ip_protocol
+            ports = str(rule.from_port) if rule.from_port == rule.to_port else f"{rule.from_port}-{rule.to_port}"
+            found += [Rule(source, protocol, ports) for source in (rule.ip_range.get("CidrIp"), *(it.private_ip for it in peers)) if source]
+        return found
+
+    def has_gateway(self, subnet):
+        tables = [it for it in self.ec2.route_tables.values() if subnet in it._associations.values()]
+        return any(it.destination_cidr_block == "0.0.0.0/0" and it.gateway for table in tables for it in table._routes.values())
+
+    def as_server(self, instance):
+        rules = self.rules(instance.nics[0].group_set)
+        return Server(
+            id=instance.id,
+            private=instance.private_ip,
+            public=instance.public_ip if self.has_gateway(instance.nics[0].subnet.id) else None,
+            network=None,
+            tags={it["key"]: it["value"] for it in instance.get_tags()},
+            user_data=base64.b64decode(str(instance.user_data or "")).decode(),
+            is_running=instance.state == "running",
+            private_rules=rules,
+            public_rules=[it for it in rules if not it.source.startswith("10.")],
+            files=self.credential_files(instance),
+        )
+
+    def servers(self):
+        return [self.as_server(it) for it in self.instances()]
+
+    def listeners(self):
+        """All DNS names have one address, so only one load balancer can use a port."""
+        found, addresses = [], {it.id: it.private_ip for it in self.instances()}
+        for balancer in self.elb.load_balancers.values():
+            rules = self.rules(filter(None, map(self.ec2.get_security_group_from_id, balancer.security_groups)))
+            # No instance gets this reserved address.
+            source = str(ip_network(balancer.subnets[0].cidr_block)[3])
+            for listener in balancer.listeners.values():
+                targets = self.elb.target_groups[listener.default_actions[0].data["TargetGroupArn"]].targets.values()
+                backends = [(addresses[it["Id"]], int(it["Port"])) for it in targets if it["Id"] in addresses]
+                found.append(Listener(INTERNET, int(listener.port), source, backends, rules))
+        return found
+
+    def inventory(self):
+        ec2 = self.ec2
+        found = {
+            "instances": [it.id for it in self.instances()],
+            "subnets": [it.id for it in ec2.describe_subnets()],
+            # moto keeps the default group of a deleted VPC.
+            "security groups": [it.id for it in ec2.describe_security_groups() if it.name != "default"],
+            # Service-linked roles belong to the account.
+            "roles": [it.name for it in self.iam.roles.values() if not it.name.startswith("AWSServiceRole")],
+            "instance profiles": self.iam.instance_profiles,
+        }
+        found |= {it: getattr(ec2, it) for it in ("vpcs", "route_tables", "internet_gateways", "volumes")}
+        found |= {it: getattr(self.elb, it) for it in ("load_balancers", "target_groups")}
+        return {kind: sorted(names) for kind, names in found.items()}
+
+    def lose(self, server):
+        self.ec2.terminate_instances([server])

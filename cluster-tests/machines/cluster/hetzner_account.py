@@ -1,0 +1,44 @@
+"""A Hetzner project. Its firewalls filter only the public interface, and only inbound rules are enforced."""
+
+from ipaddress import ip_network
+
+from front_account import FrontAccount
+from fronts.hetzner_project import HetznerProject
+from topology import Listener, Rule, public_address
+
+
+class Account(FrontAccount, HetznerProject):
+    def public_address(self, number):
+        return public_address(number)
+
+    def private_address(self, network):
+        """All networks share one router, so an address must be unique even if their ranges are equal."""
+        subnet = network["subnets"][0]
+        used = {subnet["gateway"], *(it.document.get("private_ip") for it in self.cloud.machines.values())}
+        used |= {net["ip"] for it in self.resources["load_balancers"].values() for net in it["private_net"]}
+        return next(str(it) for it in ip_network(subnet["ip_range"]).hosts() if str(it) not in used)
+
+    def servers(self):
+        return [self.attached_server(it) for it in self.cloud.own() if it.document.get("networks")]
+
+    def attached_server(self, machine):
+        document, rules = machine.document, self.inbound_rules(machine)
+        network = self.resources["networks"][document["networks"][0]]["ip_range"]
+        server = self.as_server(machine, private=document["private_ip"], public=document["public_ip"], network=network, tags=machine.tags)
+        server.private_rules = [Rule(network)]
+        if rules is not None:
+            server.public_rules = [
+                Rule(source, it["protocol"], None if it["port"] == "any" else it["port"]) for it in rules for source in it["source_ips"]
+            ]
+        return server
+
+    def listeners(self):
+        found = []
+        for balancer in self.resources["load_balancers"].values():
+            public = balancer["public_net"]["ipv4"]["ip"]
+            is_private = balancer["private_net"] and all(it["use_private_ip"] for it in balancer["targets"])
+            source, side = (balancer["private_net"][0]["ip"], "private_ip") if is_private else (public, "public_ip")
+            for service in balancer["services"] if public else []:
+                backends = [(it.document[side], service["destination_port"]) for it in self.backends(balancer)]
+                found.append(Listener(public, service["listen_port"], source, backends))
+        return found

@@ -1,0 +1,186 @@
+"""The trials of a cluster's ordinary life."""
+
+import json
+import re
+import time
+from pathlib import Path
+
+import yaml
+from laptops import LAPTOP, OTHER_LAPTOP
+from subject import ACCOUNT, CONTROL_PLANE, KUBERNETES_VERSION, POOL, on
+from support import check, until
+
+PORTS = [22, 80, 2377, 2379, 6443, 7701, 7946, 10250, 30080]
+EARLIER_KUBECONFIG = {
+    "apiVersion": "v1",
+    "kind": "Config",
+    "current-context": "earlier",
+    "clusters": [{"name": "earlier", "cluster": {"server": "https://earlier.test"}}],
+    "users": [{"name": "earlier", "user": {"token": "dummy"}}],
+    "contexts": [{"name": "earlier", "context": {"cluster": "earlier", "user": "earlier"}}],
+}
+EARLIER_SSH_CONFIG = "Host earlier.test\n  User earlier\n"
+KUBECONFIG, SSH_CONFIG = LAPTOP.home / ".kube/config", LAPTOP.home / ".ssh/config"
+
+
+def add_earlier_entries():
+    KUBECONFIG.parent.mkdir(exist_ok=True)
+    for path, text in ((KUBECONFIG, yaml.safe_dump(EARLIER_KUBECONFIG)), (SSH_CONFIG, EARLIER_SSH_CONFIG)):
+        if not path.exists():
+            path.write_text(text)
+
+
+def check_earlier_entries():
+    now = yaml.safe_load(KUBECONFIG.read_text())
+    has_entries = all(EARLIER_KUBECONFIG[it][0] in now[it] for it in ("clusters", "users", "contexts"))
+    check(has_entries and now["current-context"] == "earlier", "the earlier entries of the kubeconfig have changed")
+    check(EARLIER_SSH_CONFIG in SSH_CONFIG.read_text(), "the earlier entry of ~/.ssh/config has changed")
+
+
+def check_firewall(cluster, laptop, is_admitted):
+    found = laptop.reachable([it[side] for it in cluster.servers() for side in ("public", "private") if it[side]], PORTS)
+    ports = [22, 7701] + [6443] * cluster.is_kubernetes
+    needed = {(it["public"], port) for it in cluster.servers(CONTROL_PLANE) for port in ports if is_admitted}
+    allowed = needed | {(it["public"], 22) for it in cluster.servers() if is_admitted}
+    check(needed <= found <= allowed, f"{laptop.range} reaches {sorted(found)} instead of {sorted(needed)}")
+    return True
+
+
+def create(cluster):
+    """On a kept cluster, this resumes the creation."""
+    is_resumed, lines = cluster.exists(), cluster.init()
+    check(lines <= 20, f"the file has {lines} lines")
+    seconds = cluster.create()
+    check_earlier_entries()
+    listing = ("get", "services", "-A", "-o", "name", "-l") if cluster.is_kubernetes else ("service", "ls", "-q", "-f")
+    left = cluster.client(*listing, "infrakit.cluster-test" if cluster.is_kubernetes else "label=infrakit.cluster-test")
+    check(is_resumed or not left, f"the test workload remains: {left}")
+    result = f"{lines} lines; ready after {seconds:.0f} s" + " (resumed)" * is_resumed
+    if not cluster.has_firewall:
+        return result
+    check_firewall(cluster, LAPTOP, True)
+    check_firewall(cluster, OTHER_LAPTOP, False)
+    return f"{result}; of {len(PORTS)} TCP ports, only SSH and the APIs are reachable, and only from Access.From"
+
+
+def access(cluster):
+    cluster.ensure()
+    for pool in (CONTROL_PLANE, *cluster.read()["Workers"]):
+        member, servers = f"{cluster.name}-{pool}/0", {on(it, "cat /etc/machine-id"): it for it in cluster.servers(pool)}
+        began = time.monotonic()
+        identity = cluster.infrakit("ssh", member, "--", "sudo", "cat", "/etc/machine-id")
+        seconds = time.monotonic() - began
+        check(identity in servers, f"{member} is not a machine of its pool")
+    cluster.infrakit("ssh", member, "--", "exit", "7", codes=[7])
+    on(servers[identity], "systemd-run --collect --unit trial-web python3 -m http.server --directory /etc 8099")
+    try:
+        with LAPTOP.running("infrakit", "cluster", "tunnel", cluster.file, "-L", f"8080:{member}:8099"):
+            until("the tunnel reaches the member", lambda: LAPTOP.run("curl", "-fsS", "127.0.0.1:8080/machine-id") == identity, 90)
+        until("the tunnel has closed", lambda: LAPTOP.run("curl", "127.0.0.1:8080", codes=[7]), 20)
+    finally:
+        on(servers[identity], "systemctl stop trial-web")
+    return f"`infrakit ssh` reaches {member} in {seconds:.1f} s, and a tunnel reaches its private port"
+
+
+def change(cluster):
+    cluster.ensure()
+    original, times = cluster.read(), []
+    check(POOL in original["Workers"], "this trial needs a worker")
+    size, kind = original["Workers"][POOL]["Size"], {key: it for key, it in original["Workers"][POOL].items() if key != "Size"}
+    before = ACCOUNT.inventory(), cluster.identities()
+    cluster.apply(original)
+    LAPTOP.show("infrakit", "plan", cluster.file, "--detailed-exitcode")
+    check((ACCOUNT.inventory(), cluster.identities()) == before, "the unchanged file has changed the account")
+
+    def step(what, **fields):
+        old, began = cluster.identities(), time.monotonic()
+        cluster.apply(original | fields)
+        until(f"the cluster is whole after: {what}", cluster.check_whole, 180, 3)
+        new = cluster.identities()
+        check(old <= new or new <= old, f"{what}: {old - new} were replaced")
+        times.append(f"{what} {time.monotonic() - began:.0f} s")
+
+    if cluster.provider == "ssh":
+        original["Provider"]["Hosts"] = cluster.hosts(len(cluster.servers()) + 1)
+        step("add a host")
+    step("grow", Workers={POOL: kind | {"Size": size + 1}})
+    step("shrink")
+    step("add a pool", Workers=original["Workers"] | {"extra": kind | {"Size": 1}})
+    step("remove it")
+    step("autoscale", Workers={POOL: kind | {"Min": size, "Max": size + 1}})
+    check(f"{cluster.name}-{POOL}" in cluster.infrakit("get", "autoscaler"), "the pool has no autoscaler")
+    step("fix the size")
+    check(f"{cluster.name}-{POOL}" not in cluster.infrakit("get", "autoscaler"), "the autoscaler remains")
+    if cluster.has_firewall:
+        step("admit a source", Access=original["Access"] | {"From": [LAPTOP.range, OTHER_LAPTOP.range]})
+        until("the other laptop is admitted", lambda: check_firewall(cluster, OTHER_LAPTOP, True), 60)
+        OTHER_LAPTOP.show("infrakit", "cluster", "login", cluster.file)
+        cluster.check_whole(OTHER_LAPTOP)
+        OTHER_LAPTOP.wipe()
+        step("exclude it")
+        until("the other laptop is excluded", lambda: check_firewall(cluster, OTHER_LAPTOP, False), 60)
+    return f"no machine replaced; {', '.join(times)}"
+
+
+def lose_everything(cluster):
+    check(cluster.managers >= 3, "this trial needs a control plane of 3")
+    cluster.ensure()
+    before = cluster.identities()
+    boot_time = "stat -c %Y /etc/systemd/system/infrakit-boot.service"
+    seed, survivor, *_ = sorted(cluster.servers(CONTROL_PLANE), key=lambda it: int(on(it, boot_time)))
+    LAPTOP.wipe()
+    add_earlier_entries()
+    ACCOUNT.lose(seed["id"])
+    began = time.monotonic()
+
+    def has_healed():
+        describe = f"INFRAKIT_HOST=/var/lib/infrakit/manager.sock infrakit group describe {cluster.name}-{CONTROL_PLANE} -o json"
+        return cluster.identities() - before and json.loads(on(survivor, describe))["ready"] == cluster.managers
+
+    until("the cluster has healed without the laptop", has_healed, 1500, 3)
+    seconds = time.monotonic() - began
+    LAPTOP.show("infrakit", "cluster", "login", cluster.file)
+    until("the cluster is whole", cluster.check_whole, 300, 3)
+    check(len(before - cluster.identities()) == 1, "another machine than the seed was replaced")
+    return f"healed after {seconds:.0f} s; `cluster login` works; {delete(cluster)}"
+
+
+def delete(cluster):
+    cluster.ensure()
+    began = time.monotonic()
+    LAPTOP.show(*cluster.deletion)
+    seconds = time.monotonic() - began
+    cluster.check_gone()
+    check_earlier_entries()
+    contexts = LAPTOP.run("sh", "-ec", "kubectl config get-contexts -o name; docker context ls -q").split()
+    check(cluster.name not in contexts, "the cluster's context remains")
+    return f"deleted in {seconds:.0f} s, and the account is as it was"
+
+
+def bad_seed(cluster):
+    cluster.delete()
+    cluster.init()
+    good, version = cluster.read(), "1.34.99" if cluster.is_kubernetes else "26.99"
+    cluster.write(good | {cluster.flavor.title(): {"Version": version}})
+    began = time.monotonic()
+    error = LAPTOP.show(*cluster.creation, succeeds=False).partition("\nerror")[2]
+    seconds = time.monotonic() - began
+    step = re.search(r"the boot step `?((?:install|download)[^`]*?)`? failed", error)
+    check(step and "cluster delete" in error, f"the error lacks the step, or how to delete: {error}")
+    cluster.write(good)
+    return f"`{step[1]}` fails after {seconds:.0f} s; the corrected file succeeds in {cluster.create():.0f} s"
+
+
+def versus_script(cluster):
+    check(cluster.provider == "hetzner", "the script is written for hetzner")
+    cluster.delete()
+    script, began = str(Path(__file__).with_name("by-hand")), time.monotonic()
+    try:
+        LAPTOP.show(script, "up", cluster.flavor, str(cluster.managers), str(cluster.workers), LAPTOP.range, KUBERNETES_VERSION)
+        by_hand = time.monotonic() - began
+    finally:
+        LAPTOP.show(script, "down")
+    until("the script's machines have been removed", lambda: not any(LAPTOP.home.parent.glob("i-*/rootfs")))
+    cluster.init()
+    seconds = cluster.create()
+    return f"{seconds:.0f} s, and {by_hand:.0f} s by the script: {seconds / by_hand:.2f} times"

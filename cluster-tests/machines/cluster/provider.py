@@ -1,0 +1,63 @@
+"""Serves one provider's API, and makes the lab's machines and packet filters follow its state. `lab account` starts this.
+
+The module PROVIDER_account has a class `Account`, with `lock`, `environment`, `servers`, `listeners`, `inventory` and `lose`. The
+trials call its methods by XML-RPC.
+"""
+
+import importlib
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from xmlrpc.server import SimpleXMLRPCServer
+
+from mirror import start_mirror
+from router import Router
+from support import run
+from topology import CONTROL, INTERNET, MACHINE, STATE
+
+RESOLVER = {"etc/systemd/resolved.conf.d/routed.conf": f"[Resolve]\nDNS=\nDNS={INTERNET}\n"}
+
+
+def act(verb, server):
+    sys.stdout.write(f"{time.strftime('%T')} {verb} {server.id} {server.private} {server.public}\n")
+    sys.stdout.flush()
+    if verb == "start" and not (STATE / server.id).exists():
+        for path, text in (RESOLVER | server.files).items():
+            file = STATE / server.id / "upper" / path
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text)
+            file.chmod(0o600 if path.endswith("_key") else 0o644)
+    second = [server.public, server.network] if server.network else []
+    run(MACHINE, verb, server.id, server.private, INTERNET, *second, text=server.user_data, timeout=300)
+
+
+class Control(SimpleXMLRPCServer):
+    def __init__(self, account):
+        super().__init__(CONTROL, logRequests=False, allow_none=True)
+        self.account = account
+
+    def _dispatch(self, method, params):
+        with self.account.lock:
+            return getattr(self.account, method)(*params)
+
+
+def main(provider):
+    account, router, known = importlib.import_module(f"{provider}_account").Account(), Router(), {}
+    start_mirror(INTERNET)
+    threading.Thread(target=Control(account).serve_forever, daemon=True).start()
+    (STATE / "environment").write_text("".join(f"{name}={value}\n" for name, value in account.environment().items()))
+    while not time.sleep(0.2):
+        with account.lock:
+            servers, listeners = {it.id: it for it in account.servers()}, account.listeners()
+        router.follow(servers.values(), listeners)
+        power = {it.id: (it.is_running, it.restarts) for it in known.values()}
+        changed = [it for it in servers.values() if power.get(it.id, (False, 0)) != (it.is_running, it.restarts)]
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda it: act("remove", it), [known[it] for it in known.keys() - servers]))
+            list(pool.map(lambda it: act("start" if it.is_running else "stop", it), changed))
+        known = servers
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])

@@ -1,0 +1,162 @@
+"""The cluster under test, as its operator and its provider see it. All state is in the lab, so trials can continue on a kept cluster."""
+
+import json
+import time
+from dataclasses import dataclass
+from xmlrpc.client import ServerProxy
+
+import yaml
+from laptops import KEY, LAPTOP, OTHER_LAPTOP
+from support import check, run, until
+from topology import CLUSTER_TAG, CONTROL, GROUP_TAG, MACHINE, STATE
+
+ACCOUNT = ServerProxy(f"http://{CONTROL[0]}:{CONTROL[1]}", allow_none=True)
+CONTROL_PLANE, POOL = "control-plane", "general"
+KUBERNETES_VERSION = "1.34.3"
+
+
+def on(server, script, **options):
+    return run(MACHINE, "exec", server["id"], "sh", "-c", script, **options)
+
+
+def checksums():
+    files = sorted(STATE.parent.glob(f"www/release/v{KUBERNETES_VERSION}/bin/linux/amd64/*.sha256"))
+    return {f"{KUBERNETES_VERSION}/amd64/{it.stem}": it.read_text() for it in files}
+
+
+def as_text(name, properties):
+    """In the style of the manual: one line for each field, pool and host."""
+
+    def flow(value):
+        return yaml.safe_dump([value], default_flow_style=True, sort_keys=False, width=10_000)[1:-2]
+
+    lines = ["kind: cluster", f"metadata: {{name: {name}}}", "properties:"]
+    for key, value in properties.items():
+        if value and (key == "Workers" or "Hosts" in value):
+            lines += [f"  {key}:", *(f"    {field}: {flow(it)}" for field, it in value.items() if field != "Hosts")]
+            lines += ["    Hosts:", *(f"      - {flow(it)}" for it in value["Hosts"])] if "Hosts" in value else []
+        else:
+            lines.append(f"  {key}: {flow(value)}")
+    return "\n".join(lines) + "\n"
+
+
+@dataclass
+class Cluster:
+    provider: str
+    flavor: str
+    managers: int
+    workers: int
+    has_load_balancer: bool = False
+    name: str = "prod"
+    network: str | None = None
+
+    def __post_init__(self):
+        self.file, self.is_kubernetes = f"{self.name}.yaml", self.flavor == "kubernetes"
+        self.has_firewall = self.provider in ("aws", "hetzner")
+        self.creation = ("infrakit", "cluster", "create", self.file, "--yes")
+        self.deletion = ("infrakit", "cluster", "delete", self.file, "--yes")
+        self.account_before = STATE / f"account-before-{self.name}.json"
+
+    def read(self):
+        return yaml.safe_load((LAPTOP.home / self.file).read_text())["properties"]
+
+    def write(self, properties):
+        for laptop in (LAPTOP, OTHER_LAPTOP):
+            (laptop.home / self.file).write_text(as_text(self.name, properties))
+
+    def hosts(self, count):
+        hosts = [ACCOUNT.host(f"{self.name}-{it}") for it in range(count)]
+        addresses = [it["address"] for it in hosts]
+        until("the hosts have booted", lambda: LAPTOP.run("ssh-keyscan", "-t", "ed25519", *addresses).count("ssh-ed25519") == count)
+        return hosts
+
+    def init(self):
+        """Writes the file, and records the account. Returns the number of lines before or after the edits, whichever is larger."""
+        path = LAPTOP.home / self.file
+        path.unlink(missing_ok=True)
+        options = [f"--provider={self.provider}", f"--flavor={self.flavor}", f"--ssh-key={KEY}.pub"]
+        LAPTOP.run("infrakit", "cluster", "init", self.file, *options, *[f"--from={LAPTOP.range}"] * self.has_firewall)
+        lines, spec = path.read_text().count("\n"), self.read()
+        spec["ControlPlane"] |= {"Size": self.managers} | ({"LoadBalancer": True} if self.has_load_balancer else {})
+        spec["Workers"] = {POOL: spec["Workers"][POOL] | {"Size": self.workers}} if self.workers else {}
+        if self.is_kubernetes:
+            spec["Kubernetes"] |= {"Version": KUBERNETES_VERSION, "Properties": {"Install": {"Checksums": checksums()}}}
+        if self.provider == "aws":
+            spec["Provider"]["Location"] = "us-east-1"
+        elif self.provider == "digitalocean":
+            spec["Provider"]["Properties"] = {"region": "fra1", "size": "s-2vcpu-2gb", "image": "debian-13-x64"}
+        elif self.provider == "ssh":
+            spec["Provider"] |= {"Files": {"key-file": KEY}, "Hosts": self.hosts(self.managers + self.workers)}
+        if self.network and self.has_firewall:
+            spec["Provider"]["Network"] = self.network
+        self.write(spec)
+        if not self.exists():
+            self.account_before.write_text(json.dumps(ACCOUNT.inventory()))
+        return max(lines, path.read_text().count("\n"))
+
+    def exists(self):
+        """Whether a creation has begun, and no deletion has been verified since."""
+        return self.account_before.exists()
+
+    def create(self):
+        began = time.monotonic()
+        LAPTOP.show(*self.creation)
+        seconds = time.monotonic() - began
+        self.check_whole()
+        return seconds
+
+    def ensure(self):
+        if not self.exists():
+            self.init()
+            self.create()
+
+    def delete(self):
+        if self.exists():
+            LAPTOP.show(*self.deletion)
+            self.check_gone()
+
+    def check_gone(self):
+        before = json.loads(self.account_before.read_text())
+        # A manager that has survived would create something again.
+        for pause in (0.5, 3):
+            time.sleep(pause)
+            check((now := ACCOUNT.inventory()) == before, f"the account had {before}, and now has {now}")
+        self.account_before.unlink()
+
+    def servers(self, pool=None):
+        own = [it for it in ACCOUNT.servers() if it["tags"].get(CLUSTER_TAG) == self.name]
+        return [it for it in own if not pool or it["tags"].get(GROUP_TAG) == f"{self.name}-{pool}"]
+
+    def identities(self, pool=None):
+        """A host keeps its ID when it is claimed again, but gets another token."""
+        return {(it["id"], it["tags"].get("infrakit.intent")) for it in self.servers(pool)}
+
+    def client(self, *arguments, laptop=LAPTOP, **options):
+        return laptop.run("kubectl" if self.is_kubernetes else "docker", "--context", self.name, *arguments, **options)
+
+    def infrakit(self, *arguments, laptop=LAPTOP, **options):
+        return laptop.run("infrakit", "--host", self.name, *arguments, **options)
+
+    def nodes(self, laptop):
+        if self.is_kubernetes:
+            fields = '{.status.addresses[?(@.type=="InternalIP")].address}={.status.conditions[?(@.type=="Ready")].status}'
+            listed = self.client("get", "nodes", "-o", f"jsonpath={{range .items[*]}}{fields} {{end}}", laptop=laptop)
+            return listed.replace("=True", "=ready").split()
+        ids = self.client("node", "ls", "--quiet", laptop=laptop).split()
+        address = '{{if .ManagerStatus}}{{index (split .ManagerStatus.Addr ":") 0}}{{else}}{{.Status.Addr}}{{end}}'
+        return self.client("node", "inspect", "--format", address + "={{.Status.State}}", *ids, laptop=laptop).split()
+
+    def check_whole(self, laptop=LAPTOP):
+        """The provider has exactly the file's machines, and they are the ready nodes of one cluster, at their private addresses."""
+        spec, servers = self.read(), self.servers()
+        wanted = sum(it.get("Size", it.get("Min")) for it in (spec["ControlPlane"], *spec["Workers"].values()))
+        check(len(servers) == wanted, f"the provider has {len(servers)} machines instead of {wanted}")
+        nodes, expected = sorted(self.nodes(laptop)), sorted(f"{it['private']}=ready" for it in servers)
+        check(nodes == expected, f"the nodes are {nodes} instead of {expected}")
+        group = json.loads(self.infrakit("group", "describe", f"{self.name}-{CONTROL_PLANE}", "-o", "json", laptop=laptop))
+        check(group["ready"] == group["desired"], f"the control plane is not ready: {group['waiting']}")
+        return True
+
+    def apply(self, spec):
+        self.write(spec)
+        return LAPTOP.show("infrakit", "apply", self.file, "--yes", "--wait", "--timeout=25m")

@@ -1,0 +1,48 @@
+"""Tries `infrakit cluster` in a running account: `trials.py PROVIDER FLAVOR [CONTROL_PLANE+WORKERS] [load-balancer] [TRIAL[=N]...]`.
+
+The defaults are 3+2, and `create access change delete`. N is the least number of kills for `kills`, and the number of workers for
+`many-workers`. The first failure ends the run. Times are reported, not judged.
+"""
+
+import re
+import sys
+
+import life_cycle as life
+from kills import kills
+from many_workers import many_workers
+from subject import ACCOUNT, Cluster, on
+from support import say
+from topology import STATE
+
+ALL = [life.create, life.access, life.change, life.lose_everything, life.delete, life.bad_seed, life.versus_script, kills, many_workers]
+TRIALS = {it.__name__.replace("_", "-"): it for it in ALL}
+
+
+def print_diagnostics():
+    say("the provider:\n" + "\n".join(it for it in (STATE / "requests").read_text().splitlines() if " - - [" not in it)[-3000:])
+    script = "tail -n 12 /var/lib/infrakit-boot/log; journalctl -u 'infrakit*' -n 15 -o cat"
+    for it in ACCOUNT.servers():
+        say(f"{it['private']}:\n{on(it, script, codes=range(256))}")
+
+
+def main(provider, flavor, *words):
+    sizes = next((it for it in words if re.fullmatch(r"\d\+\d+", it)), "3+2")
+    wanted = [it for it in words if it not in (sizes, "load-balancer")] or ["create", "access", "change", "delete"]
+    if not all(it in TRIALS or re.fullmatch(r"(kills|many-workers)=\d+", it) for it in wanted):
+        sys.exit(f"error: choose trials from {', '.join(TRIALS)}\n{__doc__}")
+    cluster = Cluster(provider, flavor, *map(int, sizes.split("+")), has_load_balancer="load-balancer" in words)
+    life.add_earlier_entries()
+    for name, *number in (it.split("=") for it in wanted):
+        say(name)
+        result = "FAILED"
+        try:
+            result = TRIALS[name](cluster, *map(int, number))
+        except Exception:
+            print_diagnostics()
+            raise
+        finally:
+            print(f"| {provider} | {flavor} | {sizes} | {name} | {result} |", flush=True)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
