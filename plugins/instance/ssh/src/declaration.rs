@@ -6,7 +6,7 @@ use std::num::NonZeroU16;
 use model::Opaque;
 use model::problem::excerpt;
 use serde::Deserialize;
-use spi::{Location, NotMade};
+use spi::{Error, Location, NotMade};
 
 /// Every host stores a copy of every record, and each session needs four file descriptors.
 const MAX_HOSTS: usize = 100;
@@ -108,10 +108,17 @@ pub(crate) fn read(file: &str) -> Result<Vec<DeclaredHost>, NotMade> {
     let bytes = std::fs::read(file).map_err(|it| invalid(format!("cannot read {file}: {it}")))?;
     let parsed = model::draft::to_json(file, &bytes, model::draft::Yaml::Unsaid);
     let json = Opaque::from_json(parsed.map_err(|it| invalid(it.to_string()))?.json);
-    let hosts: Vec<DeclaredHost> =
-        spi::properties::read_opaque(file, &json).map_err(|it| invalid(it.message))?;
+    parse(file, &json).map_err(|it| invalid(it.message))
+}
+
+/// `source` is the file or the field that has the list.
+pub(crate) fn parse(source: &str, json: &Opaque) -> Result<Vec<DeclaredHost>, Error> {
+    let hosts: Vec<DeclaredHost> = spi::properties::read_opaque(source, json)?;
     if !(1..=MAX_HOSTS).contains(&hosts.len()) {
-        return Err(invalid(format!("{file} has {} hosts; declare from 1 to {MAX_HOSTS}", hosts.len())));
+        return Err(Error::invalid(format!(
+            "{source} has {} hosts; declare from 1 to {MAX_HOSTS}",
+            hosts.len()
+        )));
     }
     let (mut names, mut servers) = (BTreeSet::new(), BTreeSet::new());
     for host in &hosts {
@@ -120,7 +127,7 @@ pub(crate) fn read(file: &str) -> Result<Vec<DeclaredHost>, NotMade> {
         let repeated =
             || "another host has the same name, or address and port; declare each host once".to_owned();
         if let Some(why) = host.problem().or(is_repeated.then(repeated)) {
-            return Err(invalid(format!("{file}: `{}`: {why}", excerpt(&host.name))));
+            return Err(Error::invalid(format!("{source}: `{}`: {why}", excerpt(&host.name))));
         }
     }
     Ok(hosts)

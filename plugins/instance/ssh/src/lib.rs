@@ -4,6 +4,7 @@
 //! hosts' records. A claim is copied before it is made, so a new process knows what an unreachable host may hold.
 
 mod claiming;
+mod cluster;
 mod declaration;
 mod failure;
 mod fleet;
@@ -19,6 +20,7 @@ use std::time::Duration;
 use spi::{Kind, KindOption, NotMade, Plugin, Schema, Setup};
 
 use crate::claiming::SshProperties;
+pub use crate::cluster::ClusterBlueprint;
 
 /// Longer than the reboot of most servers.
 const ABANDON_AFTER: Duration = Duration::from_secs(300);

@@ -9,7 +9,8 @@ select_part() {
         boot)
             units=(infrakit-boot infrakit infrakit-plugins) packages=() links=
             paths=(/var/lib/infrakit{,-boot,-plugins} /{etc,run,usr/lib}/infrakit /usr/bin/infrakit{,.new}
-                /lib/systemd/system/infrakit{,-plugins}.service) ;;
+                /lib/systemd/system/infrakit{,-plugins}.service
+                /etc/sudoers.d/infrakit-admin /home/infrakit-admin/.ssh /etc/ssh/sshd_config.d/00-infrakit.conf) ;;
         swarm)
             units=(infrakit-gpus) packages=(docker.io docker-cli containerd) links='docker_gwbridge'
             paths=(/etc/docker /etc/infrakit-gpus /etc/systemd/system/docker.service.d) ;;
@@ -149,8 +150,11 @@ leave_kubernetes() {
     # A volume whose server is behind a Service needs kube-proxy's rules to write its last data.
     remove_new /var/lib/kubelet
     for id in /run/netns/cni-*; do [ ! -e "$id" ] || had mounts "$id" || ip netns delete "${id##*/}"; done
+    # Other runtimes share the chains for host ports, so only the rules of Flannel's network, cbr0, are removed there.
     for tool in iptables ip6tables; do
-        if has $tool-save && $tool-save | grep KUBE- >/dev/null; then $tool-save | grep -vE 'KUBE-|FLANNEL|CILIUM|cali[-:]' | $tool-restore; fi
+        if has $tool-save && $tool-save | grep KUBE- >/dev/null; then
+            $tool-save | grep -vE 'KUBE-|FLANNEL|CILIUM|cali[-:]|dnat name: \\"cbr0\\"' | $tool-restore
+        fi
     done
     restore "$member"/before/etc/{containerd/{config,certs.d/*/hosts}.toml,modules-load.d/*,systemd/system/kubelet.service.d/*}
     for copy in "$member"/before/usr/local/bin/*; do [[ ! -e $copy && ! -L $copy ]] || replace "$copy" "${copy#"$member/before"}"; done
