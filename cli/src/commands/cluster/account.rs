@@ -29,6 +29,7 @@ const LISTING_TIMEOUT: Duration = Duration::from_secs(120);
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// For a plugin that declares none, as the managers assume.
 const DEFAULT_LAG: Duration = Duration::from_secs(30);
+const MACHINES_PER_PAGE: u32 = 50;
 const MAX_CONCURRENT_DELETIONS: usize = 32;
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 /// A network is in use for some minutes after its load balancer has gone. Longer refusals will not end by themselves.
@@ -83,7 +84,12 @@ pub(super) struct Account {
 impl Account {
     pub(super) async fn open(file: &ClusterFile) -> Result<Self, Failure> {
         let directory = temporary_directory()?;
-        let setup = file.local_setup(directory.path())?;
+        let mut setup = file.local_setup(directory.path())?;
+        // By default, a plugin declares the listing lag of 500 machines, and both creation and deletion wait for the lag.
+        let is_small = file.cluster.pools().map(|it| it.size.max()).sum::<u32>() <= MACHINES_PER_PAGE;
+        if is_small && builtin::kind(file.kind()).is_some_and(|it| it.takes("rate-limit")) {
+            setup.options.entry("listing-interval".to_owned()).or_insert_with(|| "6s".to_owned());
+        }
         home::create_directory(&setup.directory)?;
         let options = Vec::from_iter(setup.options.iter().map(|(key, value)| format!("{key}={value}")));
         let served = Served::start(&[setup.name], &options, &setup.directory).await;
@@ -178,7 +184,7 @@ impl Account {
             failures += u32::from(!is_slow);
             if failures == 3 || began.elapsed() > LISTING_TIMEOUT {
                 return Err(Failure::new(format!("cannot list `{plugin}`")).cause(error.message).remedy(
-                    "check the provider's credentials and your connection, and run the command again",
+                    "check the provider's credentials, Provider.Location and your connection, and run the command again",
                 ));
             }
             sleep(POLL_INTERVAL * 2).await;

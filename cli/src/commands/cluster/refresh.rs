@@ -97,7 +97,7 @@ pub(super) async fn renew(client: &Client, name: &str, record: &Record) -> Resul
         endpoint.kubeconfig = serde_json::from_str(&text)
             .map_err(|it| Failure::new("the issued kubeconfig is not valid").cause(it.to_string()))?;
     } else if let Some(machine) = chosen.1 {
-        docker::select(&logins, machine)?;
+        docker::select(&logins, machine).await?;
     }
     endpoint.save(name).map(|()| endpoint)
 }

@@ -113,7 +113,11 @@ async fn wait_for_seed(
         if Instant::now() > until {
             return Err(Failure::new(format!("timed out {step}")).cause(why).exit(report::DEADLINE));
         }
-        steps.explains(step, why);
+        // Every group begins like this, and it would read like an error.
+        let is_normal = why.contains("not accepted its spec yet")
+            && rejected_since.is_none()
+            && !why.contains("unavailable");
+        steps.explains(step, if is_normal { "" } else { why });
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use model::Description;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use spi::boot::ADMIN_USER;
 use template::shell_quote;
 
 use super::home;
@@ -45,11 +46,18 @@ fn include_line(cluster: &str) -> Result<String, Failure> {
 }
 
 /// Points the context at a control-plane machine.
-pub(crate) fn select(logins: &Logins<'_>, machine: &Description) -> Result<(), Failure> {
-    write_privately(
-        &home::directory(logins.name)?.join(HOST_FILE),
-        &logins.config(&alias(logins.name), machine, None)?,
-    )
+pub(crate) async fn select(logins: &Logins<'_>, machine: &Description) -> Result<(), Failure> {
+    let (path, text) =
+        (home::directory(logins.name)?.join(HOST_FILE), logins.config(&alias(logins.name), machine, None)?);
+    if home::read(&path)? == text {
+        return Ok(());
+    }
+    let remote = logins.remote(machine, None)?;
+    // Docker's client does not use sudo. The group gives a user with sudo no further rights.
+    if !["root", ADMIN_USER].contains(&remote.login.user.as_str()) {
+        remote.run(&format!("gpasswd -a {} docker", shell_quote(&remote.login.user))).await?;
+    }
+    write_privately(&path, &text)
 }
 
 /// Returns the name of the context.
