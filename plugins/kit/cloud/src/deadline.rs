@@ -23,7 +23,7 @@ tokio::task_local! {
 }
 
 /// Runs `work`, whose requests end by `until`.
-pub(crate) async fn within<T>(until: Instant, work: impl Future<Output = T>) -> T {
+pub async fn within<T>(until: Instant, work: impl Future<Output = T>) -> T {
     UNTIL.scope(until, work).await
 }
 

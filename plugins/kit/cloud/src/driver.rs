@@ -35,6 +35,15 @@ const CACHE_TIME: Duration = Duration::from_secs(60);
 
 /// The plugin for a provider.
 pub fn plugin(setup: &Setup, profile: &'static Profile, provider: impl Provider) -> Result<Plugin, NotMade> {
+    plugin_and_preflight(setup, profile, provider).map(|(plugin, _)| plugin)
+}
+
+/// Like [`plugin`], for a plugin that adds other types. It must wrap the returned checks, which take every spec for a machine's.
+pub fn plugin_and_preflight(
+    setup: &Setup,
+    profile: &'static Profile,
+    provider: impl Provider,
+) -> Result<(Plugin, Arc<dyn Preflight>), NotMade> {
     let schedule = Schedule::new(setup, profile)?;
     let fleet = Fleet::new(Box::new(provider), profile, kit::tags::namespace(setup)?, Listing::new(schedule));
     let driver = Arc::new(Driver {
@@ -51,7 +60,7 @@ pub fn plugin(setup: &Setup, profile: &'static Profile, provider: impl Provider)
         .promising(driver.clone())
         .reporting_creations();
     if profile.serves_compute {
-        plugin = plugin.with_instances("compute", driver);
+        plugin = plugin.with_instances("compute", driver.clone());
     }
     if profile.class.dedupes() {
         plugin = plugin.knowing_tokens();
@@ -59,7 +68,7 @@ pub fn plugin(setup: &Setup, profile: &'static Profile, provider: impl Provider)
     if profile.has_power {
         plugin = plugin.starting().restarting().stopping();
     }
-    Ok(if profile.has_console { plugin.with_logs() } else { plugin })
+    Ok((if profile.has_console { plugin.with_logs() } else { plugin }, driver))
 }
 
 struct Driver {

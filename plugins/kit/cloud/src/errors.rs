@@ -118,6 +118,6 @@ pub fn unavailable(message: impl Into<String>) -> Error {
 }
 
 /// To the managers, `Conflict` means a newer leader and `NotFound` a missing instance. Here both are about something else.
-pub(crate) fn retryable(error: Error) -> Error {
+pub fn retryable(error: Error) -> Error {
     if matches!(error.class, Class::Conflict | Class::NotFound) { Error::internal(error) } else { error }
 }

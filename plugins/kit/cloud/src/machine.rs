@@ -69,7 +69,8 @@ impl Machine {
         self.tags.get(tags::INTENT).is_some_and(|it| it == token)
     }
 
-    pub(crate) fn described(&self, id: InstanceId) -> Description {
+    /// The machine as a listing shows it.
+    pub fn described(&self, id: InstanceId) -> Description {
         let state = kit::listing::state;
         let state = match &self.phase {
             Phase::Starting => state(RunStatus::Starting, String::new()),

@@ -29,7 +29,8 @@ pub struct Order {
 }
 
 impl Order {
-    pub(crate) fn new(spec: &InstanceSpec, call: &Call, namespace: &Tags) -> Self {
+    /// The order for a spec, with the tags of the plugin's namespace.
+    pub fn new(spec: &InstanceSpec, call: &Call, namespace: &Tags) -> Self {
         let name = spec.name(call).to_string();
         let token = spec.token(call).cloned().unwrap_or_else(|| name.clone());
         let mut all = spec.tags.clone();
