@@ -1,21 +1,28 @@
-//! Servers of Hetzner Cloud.
+//! Servers, networks, load balancers and other resources of Hetzner Cloud.
 //!
 //! A name is unique in a project, and follows from the token, so the plugin has class B.
 
+mod balancers;
+mod cluster;
 mod errors;
+mod labels;
+mod options;
+mod pace;
+mod project;
 mod properties;
+mod ranges;
+mod resources;
 mod servers;
+mod services;
 
-use cloud::auth::Fixed;
-use cloud::settings::option;
-use cloud::{Profile, Settings};
-use model::plugin::PluginClass;
-use spi::{Kind, KindOption, NotMade, Plugin, Setup};
+use std::sync::Arc;
 
-const OPTIONS: &[KindOption] = cloud::options![
-    option("token", Some("HCLOUD_TOKEN"), "API token of the project, with permission to read and write"),
-    option("endpoint", Some("HCLOUD_ENDPOINT"), "URL of the API [default: https://api.hetzner.cloud/v1]"),
-];
+use cloud::Settings;
+use spi::{Kind, NotMade, Plugin, Setup};
+
+pub use cluster::ClusterBlueprint;
+use options::OPTIONS;
+use project::{PROFILE, Project};
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {
@@ -26,12 +33,10 @@ pub const KIND: Kind = Kind {
     make: |setup| Box::pin(async move { make(&setup) }),
 };
 
-const PROFILE: Profile =
-    Profile { attachment_type: Some("volume"), ..Profile::new(PluginClass::B, 5, 1.0, 11) };
-
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
-    let settings = Settings::new(setup, OPTIONS);
-    let auth = Fixed::bearer(settings.require("token"));
-    let api = settings.api(Ok("https://api.hetzner.cloud/v1".into()), auth, &errors::DIALECT, &PROFILE)?;
-    cloud::plugin(setup, &PROFILE, servers::Servers::new(api))
+    let project = Arc::new(Project::new(&Settings::new(setup, OPTIONS))?);
+    let (plugin, checks) =
+        cloud::plugin_and_preflight(setup, &PROFILE, servers::Servers::new(project.clone()))?;
+    let plugin = resources::add_to(plugin, checks, &project, setup)?;
+    Ok(plugin.with_balancers(Arc::new(balancers::LoadBalancers::new(project, setup)?)))
 }

@@ -1,8 +1,12 @@
 //! The properties of a server. The names are those of the API.
 
+use std::borrow::Cow;
+
+use cloud::json::text;
 use cloud::{Properties, refused, require};
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use spi::Error;
 
 /// The server to create for each member.
@@ -23,12 +27,15 @@ pub(crate) struct ServerProperties {
     pub(crate) ssh_keys: Vec<String>,
     /// The IDs of private networks.
     #[serde(default)]
-    pub(crate) networks: Vec<u64>,
+    pub(crate) networks: Vec<Id>,
+    /// List no address until the server has a private one. Otherwise a new server's first address is briefly its public one.
+    #[serde(default)]
+    pub(crate) require_private_address: bool,
     /// The IDs of firewalls.
     #[serde(default)]
-    pub(crate) firewalls: Vec<u64>,
+    pub(crate) firewalls: Vec<Id>,
     /// The ID of a placement group.
-    pub(crate) placement_group: Option<u64>,
+    pub(crate) placement_group: Option<Id>,
     /// The public addresses. By default, the server has both an IPv4 and an IPv6 address.
     pub(crate) public_net: Option<PublicNet>,
     /// User data, which is joined with the flavor plugin's boot data.
@@ -44,11 +51,41 @@ pub(crate) struct PublicNet {
     enable_ipv6: Option<bool>,
 }
 
+/// The ID of a resource. It may be written as a string, which is what `@depend` gives.
+#[derive(Deserialize, Serialize)]
+#[serde(try_from = "Value")]
+pub(crate) struct Id(pub(crate) u64);
+
+impl TryFrom<Value> for Id {
+    type Error = String;
+
+    fn try_from(value: Value) -> Result<Self, String> {
+        text(&value).parse().map(Self).map_err(|_| format!("{value} is not a numeric ID"))
+    }
+}
+
+impl JsonSchema for Id {
+    fn schema_name() -> Cow<'static, str> {
+        "Id".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({"type": ["integer", "string"], "minimum": 0})
+    }
+}
+
 impl Properties for ServerProperties {
     const KIND: &'static str = "hetzner";
 
     fn check(&self) -> Result<(), Error> {
         require(&[("server_type", &self.server_type), ("image", &self.image)])?;
+        if self.require_private_address && self.networks.is_empty() {
+            return Err(refused(
+                "require_private_address",
+                "the server has no private network",
+                "add one to `networks`",
+            ));
+        }
         match self.public_net {
             Some(PublicNet { enable_ipv4: Some(false), enable_ipv6: Some(false) })
                 if self.networks.is_empty() =>

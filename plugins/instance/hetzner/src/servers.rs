@@ -1,32 +1,29 @@
-//! The calls of the Hetzner Cloud API.
+//! The calls for servers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use cloud::json::{compact, items, non_empty, text, texts};
-use cloud::paging::{Numbered, array};
-use cloud::tags::{Codec, TagMap};
-use cloud::{Api, Created, Machine, Order, Phase, Power, Progress, Provider, Request, async_trait};
-use cloud::{refused, unless_missing};
+use cloud::paging::array;
+use cloud::{Created, Machine, Order, Phase, Power, Progress, Provider, Request, async_trait};
 use kit::memo::Memo;
 use model::tags::Tags;
 use serde_json::{Value, json};
 use spi::Error;
 
-use crate::errors::DIALECT;
+use crate::labels::LABELS;
+use crate::project::{IMAGES, LOCATIONS, NETWORKS, PAGE_SIZE, Project, SERVER_TYPES, SERVERS, progress};
 use crate::properties::ServerProperties;
 
 const MAX_USER_DATA: usize = 32 << 10;
-const LABEL: Codec =
-    Codec { allows: |c| c.is_ascii_alphanumeric() || "-_.".contains(c), escape: 'Z', max_length: 63 };
-const LABELS: TagMap = TagMap { keys: LABEL, values: LABEL, max_count: 64, padding: Some("Zz") };
-const SERVERS: Numbered =
-    Numbered { size: 50, items: "/servers", total: Some("/meta/pagination/total_entries"), id: "id" };
+/// Marks a server with `require_private_address`, because a listing does not know the properties.
+const PRIVATE_ADDRESS_TAG: &str = "infrakit.private-address";
 
 /// Longer than any action.
 const ACTION_MEMORY: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Servers {
-    api: Api,
+    project: Arc<Project>,
     /// The IDs of the actions that create and delete each server. An action outlives its server.
     creations: Memo<u64>,
     deletions: Memo<u64>,
@@ -40,6 +37,10 @@ fn request(order: &Order) -> Result<Value, Error> {
             Error::invalid(format!("the attachment `{id}` is not a number; use the volume's ID"))
         })
     };
+    let mut tags = order.tags.clone();
+    if properties.require_private_address {
+        tags.insert(PRIVATE_ADDRESS_TAG.into(), "required".into());
+    }
     Ok(compact(json!({
         "name": order.name(&properties.name_prefix),
         "server_type": properties.server_type,
@@ -52,7 +53,7 @@ fn request(order: &Order) -> Result<Value, Error> {
         "public_net": properties.public_net,
         "volumes": order.attachments.iter().map(volume).collect::<Result<Vec<u64>, _>>()?,
         "user_data": order.user_data("user_data", &properties.user_data, MAX_USER_DATA)?,
-        "labels": LABELS.encode(&order.tags)?,
+        "labels": LABELS.encode(&tags)?,
     })))
 }
 
@@ -63,6 +64,8 @@ fn machine(server: Value) -> Machine {
         text(&server["public_net"]["ipv4"]["ip"]),
         text(&server["public_net"]["ipv6"]["ip"]).replace("::/64", "::1"),
     ];
+    let awaits_network =
+        server["labels"][PRIVATE_ADDRESS_TAG].is_string() && server["private_net"][0]["ip"].is_null();
     Machine {
         id: text(&server["id"]),
         tags: LABELS.decode(&texts(&server["labels"])),
@@ -74,27 +77,16 @@ fn machine(server: Value) -> Machine {
             "deleting" => Phase::Deleting,
             other => Phase::Unknown(other.into()),
         },
-        addresses: private.chain(public).collect(),
+        addresses: if awaits_network { Vec::new() } else { private.chain(public).collect() },
         zone: text(&server["location"]["name"]),
         details: json!({"Name": server["name"], "ServerType": server["server_type"]["name"], "Status": server["status"], "Created": server["created"]}),
         raw: server,
     }
 }
 
-/// The combined progress of some actions.
-fn progress(actions: &[Value]) -> Progress {
-    if actions.iter().any(|it| it["status"] == "running") {
-        return Progress::Pending;
-    }
-    actions.iter().find(|it| it["status"] == "error").map_or(Progress::Done, |it| {
-        let what = format!("the action {}", text(&it["command"]));
-        Progress::Failed(DIALECT.failure(&what, &text(&it["error"]["code"]), &text(&it["error"]["message"])))
-    })
-}
-
 impl Servers {
-    pub(crate) fn new(api: Api) -> Self {
-        Self { api, creations: Memo::new(ACTION_MEMORY), deletions: Memo::new(ACTION_MEMORY) }
+    pub(crate) fn new(project: Arc<Project>) -> Self {
+        Self { project, creations: Memo::new(ACTION_MEMORY), deletions: Memo::new(ACTION_MEMORY) }
     }
 
     /// The progress of a server's action. If its ID is unknown, it is looked for among the project's latest ones with this status.
@@ -105,11 +97,13 @@ impl Servers {
         status: &str,
     ) -> Result<Progress, Error> {
         if let Some(action) = action {
-            let found = self.api.item(Request::get(format!("/actions/{action}")), "/action", "id").await?;
+            let found =
+                self.project.api.item(Request::get(format!("/actions/{action}")), "/action", "id").await?;
             return Ok(progress(found.as_slice()));
         }
         let request = Request::get("/servers/actions").query("status", status).query("sort", "id:desc");
-        let mut actions = array(&self.api.json(request.query("per_page", SERVERS.size)).await?, "/actions")?;
+        let mut actions =
+            array(&self.project.api.json(request.query("per_page", PAGE_SIZE)).await?, "/actions")?;
         actions.retain(|it| {
             items(&it["resources"]).iter().any(|it| it["type"] == "server" && text(&it["id"]) == server)
         });
@@ -123,24 +117,6 @@ impl Servers {
         }
         Ok(progress)
     }
-
-    /// Refuses the field if its value is neither the ID nor the name of a resource of this kind.
-    async fn require(&self, field: &str, kind: &str, value: &str) -> Result<(), Error> {
-        let path = format!("/{kind}s");
-        let exists = if value.parse::<u64>().is_ok() {
-            unless_missing(self.api.json(Request::get(format!("{path}/{value}"))).await)?.is_some()
-        } else {
-            let request = Request::get(&path)
-                .query("name", value)
-                .optional_query("include_deprecated", (kind == "image").then_some(true));
-            !array(&self.api.json(request).await?, &path)?.is_empty()
-        };
-        if exists {
-            return Ok(());
-        }
-        let remedy = format!("see `hcloud {} list`", kind.replace('_', "-"));
-        Err(refused(field, format!("there is no {} `{value}`", kind.replace('_', " ")), &remedy))
-    }
 }
 
 #[async_trait]
@@ -151,19 +127,19 @@ impl Provider for Servers {
 
     async fn verify(&self, order: &Order) -> Result<(), Error> {
         let properties: ServerProperties = order.properties()?;
-        self.require("image", "image", &properties.image).await?;
-        self.require("server_type", "server_type", &properties.server_type).await?;
+        self.project.require("image", IMAGES, &properties.image).await?;
+        self.project.require("server_type", SERVER_TYPES, &properties.server_type).await?;
         if !properties.location.is_empty() {
-            self.require("location", "location", &properties.location).await?;
+            self.project.require("location", LOCATIONS, &properties.location).await?;
         }
         for (at, id) in properties.networks.iter().enumerate() {
-            self.require(&format!("networks[{at}]"), "network", &id.to_string()).await?;
+            self.project.require(&format!("networks[{at}]"), NETWORKS, &id.0.to_string()).await?;
         }
         Ok(())
     }
 
     async fn create(&self, order: &Order) -> Result<Created, Error> {
-        let reply = self.api.json(Request::post("/servers").json(&request(order)?)).await?;
+        let reply = self.project.api.json(Request::post("/servers").json(&request(order)?)).await?;
         let created = Created::complete(&reply["server"]["id"])?;
         if let Some(action) = reply["action"]["id"].as_u64() {
             self.creations.insert(&created.id, action);
@@ -177,7 +153,7 @@ impl Provider for Servers {
             return self.action_progress(id, self.creations.get(id), "error").await;
         }
         let request = Request::get(format!("/servers/{id}/actions")).query("sort", "id:asc");
-        let actions = array(&self.api.json(request).await?, "/actions")?;
+        let actions = array(&self.project.api.json(request).await?, "/actions")?;
         let has_started =
             actions.iter().any(|it| it["command"] == "start_server" && it["status"] == "success");
         Ok(if has_started { Progress::Done } else { progress(&actions) })
@@ -185,29 +161,21 @@ impl Provider for Servers {
 
     async fn find(&self, order: &Order) -> Result<Option<Machine>, Error> {
         let name = order.name(&order.properties::<ServerProperties>()?.name_prefix);
-        Ok(array(&self.api.json(Request::get("/servers").query("name", name)).await?, SERVERS.items)?
-            .pop()
-            .map(machine))
+        Ok(self.project.find(SERVERS, &name).await?.map(machine))
     }
 
     async fn list(&self) -> Result<Vec<Machine>, Error> {
-        let page = |number| {
-            Request::get("/servers")
-                .query("sort", "id:asc")
-                .query("per_page", SERVERS.size)
-                .query("page", number + 1)
-        };
-        Ok(SERVERS.read(&self.api, page).await?.into_iter().map(machine).collect())
+        Ok(self.project.list(SERVERS, &[("sort", "id:asc")]).await?.into_iter().map(machine).collect())
     }
 
     async fn get(&self, id: &str) -> Result<Option<Machine>, Error> {
-        let Ok(id) = id.parse::<u64>() else { return Ok(None) };
-        Ok(self.api.item(Request::get(format!("/servers/{id}")), "/server", "id").await?.map(machine))
+        Ok(self.project.get(SERVERS, id).await?.map(machine))
     }
 
     async fn label(&self, machine: &Machine, added: &Tags) -> Result<(), Error> {
         let labels = LABELS.merge(texts(&machine.raw["labels"]), added)?;
-        self.api
+        self.project
+            .api
             .json(Request::put(format!("/servers/{}", machine.id)).json(&json!({"labels": labels})))
             .await
             .map(drop)
@@ -221,7 +189,7 @@ impl Provider for Servers {
             });
         }
         if machine.phase != Phase::Deleting {
-            let reply = self.api.json(Request::delete(format!("/servers/{}", machine.id))).await?;
+            let reply = self.project.api.json(Request::delete(format!("/servers/{}", machine.id))).await?;
             if let Some(action) = reply["action"]["id"].as_u64() {
                 self.deletions.insert(&machine.id, action);
             }
@@ -236,6 +204,10 @@ impl Provider for Servers {
 
     async fn power(&self, machine: &Machine, change: Power) -> Result<(), Error> {
         let action = change.named("poweron", "shutdown", "reset");
-        self.api.json(Request::post(format!("/servers/{}/actions/{action}", machine.id))).await.map(drop)
+        self.project
+            .api
+            .json(Request::post(format!("/servers/{}/actions/{action}", machine.id)))
+            .await
+            .map(drop)
     }
 }

@@ -1,0 +1,163 @@
+//! Hetzner's part of a `cluster`.
+
+mod catalog;
+
+use blueprint::{
+    Blueprint, CLUSTER_TAG, CONTROL_PLANE, Cluster, FIREWALL, Features, KUBERNETES_PORT, LOAD_BALANCER,
+    Layout, Machines, NodePool, PluginSettings, api_ports, async_trait, group_name, reference, wrong,
+};
+use cloud::Settings;
+use model::tags::{self, Tags};
+use serde_json::{Value, json};
+use spi::{Error, Setup};
+
+use crate::options::OPTIONS;
+use crate::project::Project;
+use crate::{labels, ranges, resources};
+
+/// How many servers and load balancers one network can have.
+const MAX_ATTACHED: u32 = 100;
+/// The firewall that only the control plane has.
+const API_FIREWALL: &str = "firewall-api";
+const SSH_PORT: u16 = 22;
+
+/// A private network, firewalls, and servers with public addresses in one location.
+pub struct ClusterBlueprint;
+
+#[async_trait]
+impl Blueprint for ClusterBlueprint {
+    fn features(&self) -> Features {
+        Features {
+            location: Some("nbg1"),
+            machine_type: Some("cx33"),
+            image: true,
+            network: true,
+            firewall: true,
+            load_balancer: true,
+            ..Features::default()
+        }
+    }
+
+    fn plugin(&self, _: &str, cluster: &Cluster) -> Result<PluginSettings, Error> {
+        if cluster.provider.options.contains_key("token") {
+            let what = "every viewer of the cluster could read the token";
+            return Err(wrong("Provider.Options.token", what, "set the variable HCLOUD_TOKEN instead"));
+        }
+        let others = resources::subtypes().map(|it| format!("hetzner/{it}"));
+        Ok(PluginSettings {
+            types: std::iter::once("hetzner".to_owned()).chain(others).collect(),
+            variables: vec!["HCLOUD_TOKEN".into(), "HCLOUD_ENDPOINT".into()],
+            ..PluginSettings::default()
+        })
+    }
+
+    async fn resolve(&self, _: &str, cluster: &mut Cluster, setup: &Setup) -> Result<(), Error> {
+        let project = Project::new(&Settings::new(setup, OPTIONS))
+            .map_err(|it| Error::invalid(format!("Provider.Options: {it}")))?;
+        catalog::resolve(&project, cluster).await
+    }
+
+    fn layout(&self, name: &str, cluster: &Cluster) -> Result<Layout, Error> {
+        ranges::check_network("Provider.Network", cluster.provider.network().into())?;
+        let mut layout = Layout { warnings: Vec::from_iter(check_size(cluster)?), ..Layout::default() };
+        let mut add = |resource: &str, subtype: &str, properties: Value| {
+            let entry = json!({"plugin": format!("hetzner/{subtype}"), "properties": properties});
+            layout.resources.insert(resource.to_owned(), entry);
+        };
+        let (range, zone) = (cluster.provider.network().to_string(), catalog::network_zone(cluster)?);
+        add(
+            "network",
+            "network",
+            json!({"ip_range": range, "subnets": [{"ip_range": range, "network_zone": zone}]}),
+        );
+        // Firewalls do not filter the private network, so the machines need no rule for each other.
+        add(FIREWALL, "firewall", firewall(&cluster.access.public_ports, &json!(["0.0.0.0/0", "::/0"])));
+        let sources: Value = cluster.access.from.iter().map(|it| it.trunc().to_string()).collect();
+        add(API_FIREWALL, "firewall", firewall(&[&[SSH_PORT], api_ports(cluster)].concat(), &sources));
+        add("placement", "placement-group", json!({"type": "spread"}));
+        // A generated key, because a project can hold the operator's key only once, and several clusters may use it.
+        add("root-key", "ssh-key", json!({}));
+        if cluster.has_load_balancer {
+            add(LOAD_BALANCER, "load-balancer", load_balancer(name, cluster)?);
+            layout.warnings.push(
+                "ControlPlane.LoadBalancer: Hetzner's firewalls do not cover load balancers, so the APIs are reachable from \
+                 the whole internet, regardless of Access.From; only their own authentication protects them"
+                    .to_owned(),
+            );
+        }
+        for pool in cluster.pools() {
+            layout.machines.insert(pool.name.clone(), machines(name, cluster, pool)?);
+        }
+        Ok(layout)
+    }
+}
+
+/// Refuses a cluster that does not fit into a network. Returns a warning if its replacements may not fit.
+fn check_size(cluster: &Cluster) -> Result<Option<String>, Error> {
+    let total = cluster.pools().map(|it| it.size.max()).sum::<u32>() + u32::from(cluster.has_load_balancer);
+    let what = format!(
+        "a Hetzner network holds {MAX_ATTACHED} servers and load balancers, and the cluster can have {total}"
+    );
+    let Some(spare) = MAX_ATTACHED.checked_sub(total) else {
+        return Err(wrong("Workers", what, "lower Size or Max, and use larger types"));
+    };
+    let is_tight = (spare as usize) < cluster.pools().count();
+    Ok(is_tight
+        .then(|| format!("Workers: {what}; leave room for one more in each pool, or rollouts can stall")))
+}
+
+fn firewall(ports: &[u16], sources: &Value) -> Value {
+    let rule =
+        |port: &u16| json!({"direction": "in", "protocol": "tcp", "port": port, "source_ips": sources});
+    json!({"rules": Vec::from_iter(ports.iter().map(rule))})
+}
+
+/// With a label selector, the load balancer follows the control plane even while the managers have no quorum.
+fn load_balancer(name: &str, cluster: &Cluster) -> Result<Value, Error> {
+    let service = |port: &u16| match *port {
+        KUBERNETES_PORT => json!({"listen_port": port, "health_path": "/readyz", "health_tls": true}),
+        _ => json!({"listen_port": port}),
+    };
+    let members = [(CLUSTER_TAG.into(), name.into()), (tags::GROUP.into(), group_name(name, CONTROL_PLANE))];
+    Ok(json!({
+        "load_balancer_type": "lb11",
+        "location": cluster.provider.location,
+        "network": "@depend('network/ID')@",
+        "services": Vec::from_iter(api_ports(cluster).iter().map(service)),
+        "label_selector": labels::selector(&Tags::from(members))?,
+    }))
+}
+
+fn machines(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Machines, Error> {
+    if !pool.gpus.is_null() {
+        return Err(wrong(&pool.path("GPUs"), "Hetzner Cloud has no servers with GPUs", "remove the field"));
+    }
+    let architecture = catalog::architecture(cluster, pool)?;
+    if pool.architecture.is_some_and(|it| it != architecture) {
+        let what = format!("the Type has the architecture {architecture}");
+        return Err(wrong(&pool.path("Architecture"), what, "remove the field, or choose another Type"));
+    }
+    if cluster.is_kubernetes() && pool.is_control_plane() && catalog::cores(cluster, pool)? == "1" {
+        return Err(wrong(
+            &pool.path("Type"),
+            "the type has one core, and kubeadm needs two",
+            "choose a larger type",
+        ));
+    }
+    let id = |resource: &str| reference(name, &format!("{resource}/ID"));
+    // The firewalls are part of a server's creation. With a label selector, they would apply some seconds later.
+    let mut properties = json!({
+        "server_type": pool.machine_type,
+        "image": catalog::image(cluster, pool)?,
+        "location": cluster.provider.location,
+        "networks": [id("network")],
+        "require_private_address": true,
+        "firewalls": [id(FIREWALL)],
+        "ssh_keys": [reference(name, "root-key/Properties/name")],
+    });
+    if pool.is_control_plane() {
+        properties["firewalls"] = json!([id(FIREWALL), id(API_FIREWALL)]);
+        properties["placement_group"] = id("placement").into();
+    }
+    Ok(Machines { properties, flavor: json!({"BootService": {"Architecture": architecture}}) })
+}

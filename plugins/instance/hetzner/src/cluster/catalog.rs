@@ -1,0 +1,130 @@
+//! Checks a cluster's location, types and images against what Hetzner offers, and stores the facts that its layout needs.
+
+use std::collections::BTreeSet;
+
+use blueprint::{Cluster, NodePool, wrong};
+use cloud::json::{items, text};
+use serde_json::Value;
+use spi::Error;
+
+use crate::project::{IMAGES, LOCATIONS, Project, SERVER_TYPES};
+
+const DEFAULT_IMAGE: &str = "debian-13";
+const DEFAULT_IMAGE_KEY: &str = "hetzner.default-image";
+
+fn location(cluster: &Cluster) -> &str {
+    cluster.provider.location.as_deref().unwrap_or_default()
+}
+
+fn zone_key(cluster: &Cluster) -> String {
+    format!("hetzner.network-zone.{}", location(cluster))
+}
+
+fn type_key(fact: &str, pool: &NodePool) -> String {
+    format!("hetzner.{fact}.{}", pool.machine_type.as_deref().unwrap_or_default())
+}
+
+fn image_name<'a>(cluster: &'a Cluster, pool: &'a NodePool) -> Result<&'a str, Error> {
+    pool.image.as_deref().map_or_else(|| stored(cluster, DEFAULT_IMAGE_KEY), Ok)
+}
+
+fn image_key(cluster: &Cluster, pool: &NodePool) -> Result<String, Error> {
+    Ok(format!("hetzner.image.{}.{}", image_name(cluster, pool)?, architecture(cluster, pool)?))
+}
+
+fn stored<'a>(cluster: &'a Cluster, key: &str) -> Result<&'a str, Error> {
+    let missing = || Error::internal(format!("`{key}` has not been looked up at Hetzner"));
+    cluster.resolved.get(key).map(String::as_str).ok_or_else(missing)
+}
+
+pub(super) fn network_zone(cluster: &Cluster) -> Result<&str, Error> {
+    stored(cluster, &zone_key(cluster))
+}
+
+/// `amd64` or `arm64`.
+pub(super) fn architecture<'a>(cluster: &'a Cluster, pool: &NodePool) -> Result<&'a str, Error> {
+    stored(cluster, &type_key("architecture", pool))
+}
+
+pub(super) fn cores<'a>(cluster: &'a Cluster, pool: &NodePool) -> Result<&'a str, Error> {
+    stored(cluster, &type_key("cores", pool))
+}
+
+/// The ID of a pool's image.
+pub(super) fn image<'a>(cluster: &'a Cluster, pool: &NodePool) -> Result<&'a str, Error> {
+    stored(cluster, &image_key(cluster, pool)?)
+}
+
+pub(super) async fn resolve(project: &Project, cluster: &mut Cluster) -> Result<(), Error> {
+    cluster.resolved.entry(DEFAULT_IMAGE_KEY.to_owned()).or_insert_with(|| DEFAULT_IMAGE.to_owned());
+    if network_zone(cluster).is_err() {
+        let (all, name) = (project.list(LOCATIONS, &[]).await?, location(cluster));
+        let unknown =
+            || wrong("Provider.Location", format!("Hetzner has no location `{name}`"), choices(&all));
+        let zone = text(&all.iter().find(|it| it["name"] == name).ok_or_else(unknown)?["network_zone"]);
+        cluster.resolved.insert(zone_key(cluster), zone);
+    }
+    let (pools, mut types) = (Vec::from_iter(cluster.pools().cloned()), Vec::new());
+    for pool in &pools {
+        if architecture(cluster, pool).is_err() {
+            if types.is_empty() {
+                types = project.list(SERVER_TYPES, &[]).await?;
+            }
+            let found = find_type(&types, location(cluster), pool)?;
+            cluster.resolved.insert(type_key("architecture", pool), architecture_of(found).to_owned());
+            cluster.resolved.insert(type_key("cores", pool), text(&found["cores"]));
+        }
+        if image(cluster, pool).is_err() {
+            let (key, id) = (image_key(cluster, pool)?, find_image(project, cluster, pool).await?);
+            cluster.resolved.insert(key, id);
+        }
+    }
+    Ok(())
+}
+
+fn architecture_of(item: &Value) -> &'static str {
+    if item["architecture"] == "arm" { "arm64" } else { "amd64" }
+}
+
+fn choices<'a>(all: impl IntoIterator<Item = &'a Value>) -> String {
+    let names = BTreeSet::from_iter(all.into_iter().filter_map(|it| it["name"].as_str()));
+    format!("choose one of {}", Vec::from_iter(names).join(", "))
+}
+
+/// A deprecated type is refused even while it can be ordered, because its machines could soon not be replaced.
+fn find_type<'a>(all: &'a [Value], location: &str, pool: &NodePool) -> Result<&'a Value, Error> {
+    let name = pool.machine_type.as_deref().unwrap_or_default();
+    let offer = |kind: &'a Value| items(&kind["locations"]).iter().find(|it| it["name"] == location);
+    let is_offered = |kind: &'a Value| offer(kind).is_some_and(|it| it["deprecation"].is_null());
+    let what = match all.iter().find(|it| it["name"] == name) {
+        Some(found) if is_offered(found) => return Ok(found),
+        Some(found) if offer(found).is_some() => {
+            format!("the server type `{name}` is deprecated in {location}")
+        }
+        Some(_) => format!("the server type `{name}` is not offered in {location}"),
+        None => format!("Hetzner has no server type `{name}`"),
+    };
+    Err(wrong(&pool.path("Type"), what, choices(all.iter().filter(|it| is_offered(it)))))
+}
+
+async fn find_image(project: &Project, cluster: &Cluster, pool: &NodePool) -> Result<String, Error> {
+    let (name, architecture) = (image_name(cluster, pool)?, architecture(cluster, pool)?);
+    let fits = |it: &Value| architecture_of(it) == architecture && it["status"] == "available";
+    let candidates = match name.parse::<u64>() {
+        Ok(_) => Vec::from_iter(project.get(IMAGES, name).await?),
+        Err(_) if name.is_empty() => Vec::new(),
+        Err(_) => project.list(IMAGES, &[("name", name), ("include_deprecated", "true")]).await?,
+    };
+    if let Some(found) = candidates.iter().find(|it| fits(it)) {
+        return Ok(text(&found["id"]));
+    }
+    let mut offered = project.list(IMAGES, &[("type", "system")]).await?;
+    // The flavors install their software with apt.
+    offered.retain(|it| fits(it) && ["debian", "ubuntu"].iter().any(|os| text(&it["name"]).starts_with(os)));
+    let is_shared = cluster.pools().all(|it| it.image == pool.image);
+    Err(wrong(
+        &if is_shared { "Provider.Image".to_owned() } else { pool.path("Image") },
+        format!("Hetzner has no image `{name}` for {architecture}"),
+        format!("{}, or the ID of a snapshot", choices(&offered)),
+    ))
+}

@@ -1,0 +1,15 @@
+//! Tags as Hetzner's labels.
+
+use cloud::tags::{Codec, TagMap};
+use model::tags::Tags;
+use spi::Error;
+
+const LABEL: Codec =
+    Codec { allows: |c| c.is_ascii_alphanumeric() || "-_.".contains(c), escape: 'Z', max_length: 63 };
+pub(crate) const LABELS: TagMap = TagMap { keys: LABEL, values: LABEL, max_count: 64, padding: Some("Zz") };
+
+/// The label selector for everything with these tags. A tag with an empty value matches any value.
+pub(crate) fn selector(tags: &Tags) -> Result<String, Error> {
+    let term = |(key, value): (String, String)| if value.is_empty() { key } else { format!("{key}={value}") };
+    Ok(Vec::from_iter(LABELS.encode(tags)?.into_iter().map(term)).join(","))
+}
