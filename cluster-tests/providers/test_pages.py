@@ -7,6 +7,7 @@ from contextlib import ExitStack, contextmanager, suppress
 import pytest
 import yaml
 from fronts import FRONTS, Hetzner
+from fronts.hetzner_project import HetznerProject
 from fronts.image import Image
 from lab import until
 from page_accounts import Aws, OpenStack
@@ -14,7 +15,7 @@ from page_shell import Shell, check_command, check_spec, wait_for
 from pages import COMPLETED, EXEMPT, Page
 from plugin import FAST_LISTINGS, Plugin
 
-WITH_STARTER = {it.KIND: it for it in [*FRONTS, Aws, OpenStack]}
+WITH_STARTER = {it.KIND: it for it in [*FRONTS, Aws, HetznerProject, OpenStack]}
 FRONT_OF = WITH_STARTER | {"providers": Hetzner, "aws-resources": Aws, "image": Image}
 PAGES = {name: Page(name) for name in FRONT_OF}
 

@@ -1,0 +1,233 @@
+"""`infrakit cluster` against the fake. Its servers do not boot, so a creation gets as far as the first login by SSH."""
+
+import json
+import os
+import random
+import subprocess
+import threading
+import time
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+import yaml
+from fronts.hetzner_project import HetznerProject
+from lab import PROGRAM, until
+from plugin import FAST_LISTINGS, Plugin
+from test_hetzner_resources import create
+
+# Each further seed kills the commands at other points.
+SEEDS = range(int(os.environ.get("INFRAKIT_TEST_SEEDS", "1")))
+ONE_CLUSTER = {"networks": 1, "firewalls": 2, "placement_groups": 1, "ssh_keys": 1, "volumes": 0, "load_balancers": 1, "servers": 1}
+KUBERNETES = {"Swarm": None, "Kubernetes": {"Version": "1.34.3"}}
+SSH = '#!/bin/sh\n: >"$HOME/login"\necho "Connection refused" >&2\nexit 255\n'
+
+
+class LoopbackProject(HetznerProject):
+    """Has no address that leads away from this host, and can kill a command while its request takes effect."""
+
+    on_change = None
+
+    def private_address(self, _):
+        return f"127.78.0.{self.cloud.last_number + 1}"
+
+    def admit(self, request):
+        super().admit(request)
+        if self.on_change and self.is_change(request):
+            self.on_change()
+
+    def counts(self):
+        return {collection: len(names) for collection, names in self.inventory().items()}
+
+
+FRONT = LoopbackProject
+
+
+class Operator:
+    """A user with a separate home directory. All operators of a test have the same SSH key."""
+
+    def __init__(self, front, user="a", name="prod"):
+        self.front, self.name, self.home, self.key = (front, name, front.directory / user, front.directory / "key")
+        (self.home / "bin").mkdir(parents=True)
+        (self.home / "bin/ssh").write_text(SSH)
+        (self.home / "bin/ssh").chmod(0o755)
+        if not self.key.exists():
+            subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.key], check=True)
+        self.environment = front.environment() | {
+            "PATH": f"{self.home}/bin:{os.environ['PATH']}",
+            "HOME": str(self.home),
+            "TMPDIR": str(self.home),
+            "XDG_CONFIG_HOME": str(self.home / "config"),
+            "DOCKER_HOST": f"unix://{self.home}/no-engine",
+        }
+        self.write()
+
+    def write(self, **changes):
+        properties = {
+            "Swarm": {},
+            "Provider": {"Plugin": "hetzner", "Location": "nbg1", "Options": FAST_LISTINGS | {"listing-interval": "500ms"}},
+            "ControlPlane": {"Type": "cx33", "LoadBalancer": True},
+            "Workers": {"general": {"Size": 2, "Type": "cx23"}},
+            "Access": {"SSHKey": f"{self.key}.pub", "From": ["203.0.113.7/32"], "PublicPorts": [443]},
+        }
+        for key, change in changes.items():
+            old = properties.pop(key, {})
+            if change is not None:
+                properties[key] = old | change
+        (self.home / "cluster.yaml").write_text(json.dumps({"kind": "cluster", "metadata": {"name": self.name}, "properties": properties}))
+
+    def output(self):
+        return (self.home / "output").read_text()
+
+    @contextmanager
+    def running(self, verb, *flags):
+        (self.home / "login").unlink(missing_ok=True)
+        with (self.home / "output").open("w") as log:
+            command = [PROGRAM, "cluster", verb, "cluster.yaml", *flags]
+            process = subprocess.Popen(command, cwd=self.home, env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        try:
+            yield process
+        finally:
+            process.kill()
+            process.wait()
+            print(self.output())
+        assert "panicked" not in self.output()
+
+    def run(self, verb, *flags, succeeds=True):
+        with self.running(verb, *flags) as process:
+            assert (process.wait(timeout=180) == 0) == succeeds
+        return " ".join(self.output().split())
+
+    def reaches_ssh(self, process):
+        until("the command logs in or ends", lambda: (self.home / "login").exists() or process.poll() is not None, timeout=180)
+        return process.poll() is None
+
+    def create(self):
+        with self.running("create", "--yes") as process:
+            assert self.reaches_ssh(process)
+
+    def interrupt(self, verb, chance):
+        """Kills the command during or soon after one of its first changes, unless it gets to its end."""
+        remaining, delay, reached = ([chance.randint(1, 4)], chance.choice([0, chance.random() / 2]), threading.Event())
+
+        def count():
+            remaining[0] -= 1
+            if remaining[0] == 0:
+                if not delay:
+                    process.kill()
+                reached.set()
+
+        def has_ended():
+            return process.poll() is not None or (verb == "create" and (self.home / "login").exists())
+
+        with self.running(verb, "--yes") as process:
+            self.front.on_change = count
+            until("the change arrives", lambda: reached.is_set() or has_ended(), timeout=180)
+            time.sleep(delay)
+        self.front.on_change = None
+        assert process.returncode in (0, -9)
+
+
+def open_ports(front):
+    [seed] = front.cloud.own()
+    return {it["port"]: sorted(it["source_ips"]) for it in front.inbound_rules(seed)}
+
+
+def test_a_refusal_names_the_choices_and_creates_nothing(front):
+    operator, types = Operator(front), "choose one of cax11, cpx12, cx23, cx33"
+    for changes, *messages in [
+        ({"Provider": {"Location": "nbg"}}, "Provider.Location", "ash, fsn1, hel1, nbg1"),
+        ({"Provider": {"Location": "ash"}}, "`cx33` is not offered in ash", "choose one of cpx11"),
+        ({"ControlPlane": {"Type": "cx99"}}, "ControlPlane.Type", types),
+        ({"ControlPlane": {"Type": "cpx11"}}, "deprecated in nbg1", types),
+        ({"ControlPlane": {"Architecture": "arm64"}}, "the Type has the architecture amd64"),
+        (KUBERNETES | {"ControlPlane": {"Type": "cpx12"}}, "kubeadm needs two"),
+        ({"Provider": {"Image": "debian-3"}}, "Provider.Image", "debian-12, debian-13, ubuntu-24.04"),
+        ({"Workers": {"arm": {"Size": 1, "Type": "cax11", "Image": "6"}}}, "Workers.arm.Image", "no image `6` for arm64"),
+        ({"Workers": {"more": {"Max": 95, "Type": "cx23"}}}, "holds 100", "can have 101"),
+        ({"Provider": {"Network": "100.64.0.0/16"}}, "Provider.Network"),
+        ({"Provider": {"Options": {"token": front.secret}}}, "Provider.Options"),
+        ({"Provider": {"Properties": {"firewals": []}}}, "did you mean `firewalls`"),
+    ]:
+        operator.write(**changes)
+        output = operator.run("create", "--yes", "--timeout=1s", succeeds=False)
+        assert all(it in output for it in messages), output
+    operator.write()
+    assert "regardless of Access.From" in operator.run("create", "--dry-run")
+    operator.environment["HCLOUD_TOKEN"] = "wrong"
+    assert "credentials are not valid" in operator.run("create", "--yes", succeeds=False)
+    assert front.changes() == []
+
+
+def test_another_machine_updates_the_firewall_and_deletes_all_but_the_data(front):
+    first, second = (Operator(front, it, "the-longest-name-yet") for it in "ab")
+    first.create()
+    assert (front.counts(), front.mailed) == (ONE_CLUSTER, [])
+    public = {"443": ["0.0.0.0/0", "::/0"]}
+    assert open_ports(front) == public | {it: ["203.0.113.7/32"] for it in ("22", "7701")}
+    [balancer], [seed] = front.resources["load_balancers"].values(), front.cloud.own()
+    assert front.backends(balancer) == [seed]
+    assert seed.document["placement_group"] in front.resources["placement_groups"]
+    assert front.secret not in seed.user_data
+    assert "timed out waiting for SSH" in first.run("create", "--yes", "--timeout=1s", succeeds=False)
+    assert "exists" in second.run("create", "--yes", succeeds=False)
+
+    labels = [dict(it["labels"]) for it in front.resources["firewalls"].values()]
+    second.write(Access={"From": ["198.51.100.0/24"]})
+    assert "updated the firewall" in second.run("login", "--update-firewall", succeeds=False)
+    assert open_ports(front) == public | {it: ["198.51.100.0/24"] for it in ("22", "7701")}
+    assert [it["labels"] for it in front.resources["firewalls"].values()] == labels
+
+    with Plugin(front, options=FAST_LISTINGS | {"namespace": f"infrakit.part-of={first.name}"}) as plugin:
+        seed.document["volumes"] = [int(create(plugin, "volume")["ID"])]
+    assert "--delete-data removes it" in second.run("delete", "--yes")
+    assert front.counts() == dict.fromkeys(ONE_CLUSTER, 0) | {"volumes": 1}
+    second.run("delete", "--yes", "--delete-data")
+    assert not any(front.counts().values())
+    if "INFRAKIT_TEST_SCHEMAS" in os.environ:
+        front.check_requests(front.requests)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_killed_commands_continue_and_leave_another_cluster_alone(front, seed):
+    Operator(front, "b", "prod-2").create()
+    front.cloud.add_foreign(2)
+    before, operator, chance = ((front.inventory(), json.dumps(front.resources)), Operator(front), random.Random(seed))
+    for _ in range(3):
+        operator.interrupt("create", chance)
+    operator.create()
+    assert front.counts() == {collection: 2 * count for collection, count in ONE_CLUSTER.items()}
+    assert len(front.cloud.created) == 2
+    for _ in range(2):
+        operator.interrupt("delete", chance)
+    operator.run("delete", "--yes")
+    assert (front.inventory(), json.dumps(front.resources)) == before
+    operator.interrupt("create", chance)
+    operator.run("delete", "--yes")
+    assert (front.inventory(), json.dumps(front.resources)) == before
+
+
+def test_one_of_two_concurrent_creations_remains(front):
+    first, second = Operator(front, "a"), Operator(front, "b")
+    # Neither command sees the other before both have passed their checks.
+    vars(front.cloud.faults).update(lag=3600, boot=3600)
+    with first.running("create", "--yes") as one, second.running("create", "--yes") as other:
+        until("both have begun", lambda: front.counts()["networks"] == 2)
+        vars(front.cloud.faults).update(lag=0, boot=0)
+        assert first.reaches_ssh(one) != second.reaches_ssh(other)
+    assert "another command is creating" in first.output() + second.output()
+    assert front.counts() == ONE_CLUSTER
+    labels = [it["labels"] for items in front.resources.values() for it in items.values()]
+    assert {it["infrakit.owner"] for it in labels} == {front.cloud.own()[0].tags["infrakit.owner"]}
+
+
+@pytest.mark.parametrize(("flavor", "changes"), [("swarm", {}), ("kubernetes", KUBERNETES)])
+def test_a_file_expands_as_in_earlier_releases(front, flavor, changes):
+    """Another expansion would replace the machines of existing clusters. INFRAKIT_TEST_WRITE_GOLDEN=1 writes the files."""
+    operator, golden = (Operator(front), Path(__file__).parent / f"golden/hetzner-{flavor}.yaml")
+    key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB"
+    operator.write(Provider={"Options": {}}, Access={"SSHKey": key}, Workers={"arm": {"Max": 5, "Type": "cax11"}}, **changes)
+    operator.run("render")
+    if "INFRAKIT_TEST_WRITE_GOLDEN" in os.environ:
+        golden.write_text(operator.output())
+    assert list(yaml.safe_load_all(operator.output())) == list(yaml.safe_load_all(golden.read_text()))
