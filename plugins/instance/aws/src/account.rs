@@ -1,12 +1,15 @@
 //! What all types of the plugin share: the client, the namespace, and the handling of eventual consistency.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
+use aws_session::Sessions;
+use kit::http;
 use kit::listing::Freshness;
 use kit::memo::Memo;
 use model::tags::{self, Tags};
 use serde_json::Value;
-use spi::{Call, Error, InstanceSpec};
+use spi::{Call, Error, InstanceSpec, NotMade, Setup};
 use tokio::time::Instant;
 
 use crate::api::Api;
@@ -18,14 +21,36 @@ pub(crate) const CHANGE_TIME: Duration = Duration::from_secs(6);
 pub(crate) struct Account {
     pub(crate) api: Api,
     pub(crate) namespace: Tags,
+    pub(crate) iam_path: String,
     pub(crate) freshness: Freshness,
     /// When AWS first contradicted itself about a token or an ID. A restart of the plugin only prolongs the doubt.
     doubts: Memo<Instant>,
 }
 
 impl Account {
-    pub(crate) fn new(api: Api, namespace: Tags, freshness: Freshness) -> Self {
-        Self { api, namespace, freshness, doubts: Memo::new(freshness.lag + Duration::from_secs(3600)) }
+    pub(crate) fn of(setup: &Setup) -> Result<Self, NotMade> {
+        let option = |key: &str| setup.options.get(key).cloned();
+        let tls = http::Tls { ca_file: option("ca-file").map(PathBuf::from), ..http::Tls::default() };
+        let http = http::Client::new(&http::Config::for_api(tls))
+            .map_err(|it| NotMade::Options(format!("ca-file: {it}")))?;
+        if option("endpoint").is_some_and(|it| !spi::http::is_url(&it) || it.parse::<http::Uri>().is_err()) {
+            return Err(NotMade::Options("endpoint: the value is not an http:// or https:// URL".to_owned()));
+        }
+        // In Docker's InfraKit, `auto` stands for the region of the plugin's machine.
+        let sessions =
+            Sessions::new(option("region").filter(|it| it != "auto"), option("profile"), http.clone());
+        let freshness = Freshness::of(setup, Duration::from_secs(60))?;
+        let iam_path = option("iam-path").unwrap_or_else(|| "/infrakit/".to_owned());
+        if !iam_path.starts_with('/') || !iam_path.ends_with('/') {
+            return Err(NotMade::Options("iam-path: the value must begin and end with a slash".to_owned()));
+        }
+        Ok(Self {
+            api: Api::new(sessions, http, option("endpoint")),
+            namespace: kit::tags::namespace(setup)?,
+            iam_path,
+            freshness,
+            doubts: Memo::new(freshness.lag + Duration::from_secs(3600)),
+        })
     }
 
     /// Whether AWS has had its listing lag to show what `key` names, since this was first asked.

@@ -11,6 +11,7 @@ use spi::{Backend, BalancerState, Balancers, Error, HealthCheck, Route};
 use crate::account::Account;
 use classic::Classic;
 use target_groups::TargetGroups;
+pub(crate) use target_groups::remove_all_routes;
 
 pub(crate) struct LoadBalancers(pub(crate) Arc<Account>);
 

@@ -3,6 +3,7 @@
 mod account;
 mod api;
 mod balancers;
+mod cluster;
 mod errors;
 mod instances;
 mod inventory;
@@ -13,17 +14,13 @@ mod shapes;
 mod tags;
 mod wire;
 
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use aws_session::Sessions;
-use kit::http;
 use kit::listing::Freshness;
 use spi::{Events, Kind, KindOption, NotMade, Plugin, Schema, Setup};
 
 use account::Account;
-use api::Api;
+pub use cluster::ClusterBlueprint;
 use instances::{Ec2, InstanceType};
 use resources::Resources;
 
@@ -58,6 +55,11 @@ pub const KIND: Kind = Kind {
             variable: None,
         },
         KindOption {
+            key: "iam-path",
+            summary: "IAM path below which roles and instance profiles are created and listed [default: /infrakit/]",
+            variable: None,
+        },
+        KindOption {
             key: "endpoint",
             summary: "URL to use for all AWS services [default: from AWS_ENDPOINT_URL, or the region's endpoints]",
             variable: None,
@@ -75,7 +77,7 @@ pub const KIND: Kind = Kind {
 };
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
-    let account = Arc::new(account(setup)?);
+    let account = Arc::new(Account::of(setup)?);
     let types = selected_types(setup)?;
     let events = Events::new(InstanceType::ALL.map(InstanceType::topic));
     let ec2 =
@@ -115,20 +117,6 @@ fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     Ok(plugin
         .listing_at_most_every(interval)
         .with_preflight(Arc::new(preflight::Checks { ec2, serves_instances })))
-}
-
-fn account(setup: &Setup) -> Result<Account, NotMade> {
-    let option = |key: &str| setup.options.get(key).cloned();
-    let tls = http::Tls { ca_file: option("ca-file").map(PathBuf::from), ..http::Tls::default() };
-    let http = http::Client::new(&http::Config::for_api(tls))
-        .map_err(|it| NotMade::Options(format!("ca-file: {it}")))?;
-    if option("endpoint").is_some_and(|it| !spi::http::is_url(&it) || it.parse::<http::Uri>().is_err()) {
-        return Err(NotMade::Options("endpoint: the value is not an http:// or https:// URL".to_owned()));
-    }
-    // In Docker's InfraKit, `auto` stands for the region of the plugin's machine.
-    let sessions = Sessions::new(option("region").filter(|it| it != "auto"), option("profile"), http.clone());
-    let freshness = Freshness::of(setup, Duration::from_secs(60))?;
-    Ok(Account::new(Api::new(sessions, http, option("endpoint")), kit::tags::namespace(setup)?, freshness))
 }
 
 fn selected_types(setup: &Setup) -> Result<Vec<&'static str>, NotMade> {

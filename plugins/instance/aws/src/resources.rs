@@ -7,6 +7,7 @@
 mod data;
 mod definition;
 mod ec2;
+mod elbv2;
 mod iam;
 mod in_place;
 mod rules;
@@ -46,7 +47,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Every type.
 pub(crate) fn all() -> impl Iterator<Item = &'static Definition> {
-    [ec2::TYPES, iam::TYPES, scaling::TYPES, data::TYPES].into_iter().flatten()
+    [ec2::TYPES, iam::TYPES, elbv2::TYPES, scaling::TYPES, data::TYPES].into_iter().flatten()
 }
 
 /// The resources of one type.
@@ -99,6 +100,7 @@ impl Instances for Resources {
         tags::checked(&tags)?;
         let generated = spec.name(call).as_str().replace("instance-", "infrakit-");
         shared.definition.complete(&mut requests.create, &generated, &client_token(&spec, call), &tags);
+        shared.definition.service.apply_options(&shared.account, &mut requests.create);
         let (token, what) =
             (tags[names::INTENT].clone(), format!("the creation of the {}", shared.definition.subtype));
         let key = token.clone();
@@ -144,7 +146,14 @@ impl Instances for Resources {
     }
 
     async fn describe(&self, tags: &Tags, properties: bool) -> Result<Vec<Description>, Error> {
-        Ok(inventory::select(self.shared.listed().await?, tags, properties))
+        // Only the command line selects a whole cluster. It must also find what an interrupted creation has left incomplete.
+        let is_whole_cluster = tags.keys().eq([blueprint::CLUSTER_TAG]);
+        let all = if is_whole_cluster {
+            by_id(self.shared.in_namespace().await?)
+        } else {
+            self.shared.listed().await?
+        };
+        Ok(inventory::select(all, tags, properties))
     }
 }
 
@@ -168,6 +177,10 @@ fn described(Resource { id, tags, mut properties, status }: Resource) -> Descrip
     }
 }
 
+fn by_id(all: Vec<Resource>) -> Listed {
+    all.into_iter().map(described).map(|it| (it.id.clone(), it)).collect()
+}
+
 fn is_pending(tags: &Tags) -> bool {
     tags.get(SETUP_TAG).is_some_and(|it| it == "pending")
 }
@@ -186,14 +199,19 @@ impl Shared {
         Ok(self.inventory.with_flickering(all, before))
     }
 
-    async fn list(&self) -> Result<Listed, Error> {
+    async fn in_namespace(&self) -> Result<Vec<Resource>, Error> {
         let mut all = self.definition.service.list(&self.account).await?;
         all.retain(|it| kit::tags::has_all(&it.tags, &self.account.namespace));
+        Ok(all)
+    }
+
+    async fn list(&self) -> Result<Listed, Error> {
+        let mut all = self.in_namespace().await?;
         let abandoned =
             self.unfinished.abandoned(all.iter().filter(|it| is_pending(&it.tags)).map(|it| &it.id));
         // The managers may stop repeating a creation once they see its resource, and only the repeated call completes the setup.
         all.retain(|it| !is_pending(&it.tags) || abandoned.contains(&it.id));
-        Ok(all.into_iter().map(described).map(|it| (it.id.clone(), it)).collect())
+        Ok(by_id(all))
     }
 
     async fn check_namespace(self: &Arc<Self>, id: &InstanceId) -> Result<(), Failure> {
@@ -272,7 +290,8 @@ impl Shared {
         if let Some(at) = all.iter().position(|it| it.tags.get(names::INTENT).is_some_and(|it| it == token)) {
             return Ok(Some(all.swap_remove(at)));
         }
-        match all.iter().find(|it| self.definition.name_in(&requests.create) == Some(&it.id)) {
+        let name = self.definition.name_in(&requests.create);
+        match all.iter().find(|it| name == Some(self.definition.service.unique_name(it))) {
             Some(other) => Err(Error::internal(format!(
                 "{} exists already; choose another name, or set Updating.MaxSurge to 0 and Updating.MaxUnavailable to 1",
                 other.id

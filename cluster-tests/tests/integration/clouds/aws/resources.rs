@@ -67,6 +67,12 @@ async fn examples(account: &Account) -> Vec<(&'static str, Value, bool)> {
             "ModifyLoadBalancerAttributesInput": {"LoadBalancerAttributes": {"CrossZoneLoadBalancing": {"Enabled": true}}}}),
             true,
         ),
+        (
+            "elbv2-loadbalancer",
+            json!({"CreateLoadBalancerV2Input": {"Type": "network", "Subnets": [subnets[0]]},
+            "ModifyLoadBalancerV2AttributesInput": {"Attributes": [{"Key": "load_balancing.cross_zone.enabled", "Value": "true"}]}}),
+            true,
+        ),
         ("autoscaling-launchconfiguration", json!({"CreateLaunchConfigurationInput": configuration}), true),
         (
             "autoscaling-autoscalinggroup",

@@ -1,5 +1,6 @@
 //! An application or network load balancer. A route is a listener whose default action forwards to a target group.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -8,6 +9,7 @@ use sha2::{Digest, Sha256};
 use spi::{Backend, BackendState, BalancerState, Balancers, Error, HealthCheck, Route};
 
 use crate::account::Account;
+use crate::tags;
 use crate::wire::{items, text};
 
 const PAGING: (&str, &str) = ("Marker", "NextMarker");
@@ -36,6 +38,29 @@ fn from_aws(protocol: &Value) -> String {
 
 fn targets<'a>(ids: impl Iterator<Item = &'a String>) -> Value {
     ids.map(|it| json!({"Id": it})).collect()
+}
+
+/// The start of the names of a route's target groups. By it, a repeated call finds what an interrupted one left.
+fn name_prefix(balancer: &str, port: u32) -> String {
+    let digest = Sha256::digest(format!("{balancer} {port}"));
+    format!("ik-{}-", data_encoding::HEXLOWER.encode(&digest[..7]))
+}
+
+/// Deletes the listeners of the load balancer with this ARN, and the target groups that the plugin has created for it.
+pub(crate) async fn remove_all_routes(account: &Account, balancer: &str) -> Result<(), Error> {
+    let (api, of) = (&account.api, json!({"LoadBalancerArn": balancer}));
+    for listener in api.pages("elbv2:DescribeListeners", of, "Listeners", PAGING).await? {
+        api.call("elbv2:DeleteListener", json!({"ListenerArn": listener["ListenerArn"]})).await?;
+    }
+    // After an interruption, no listener tells the port of a target group.
+    let prefixes: HashSet<String> = (1..=u16::MAX).map(|port| name_prefix(balancer, port.into())).collect();
+    for group in api.pages("elbv2:DescribeTargetGroups", json!({}), "TargetGroups", PAGING).await? {
+        let prefix = String::from_iter(text(&group["TargetGroupName"]).split_inclusive('-').take(2));
+        if prefixes.contains(&prefix) {
+            api.call("elbv2:DeleteTargetGroup", json!({"TargetGroupArn": group["TargetGroupArn"]})).await?;
+        }
+    }
+    Ok(())
 }
 
 impl TargetGroups {
@@ -110,10 +135,16 @@ impl TargetGroups {
         Ok(items(&health["TargetHealthDescriptions"]).iter().filter_map(backend).collect())
     }
 
-    /// The start of the names of a route's target groups. By it, a repeated call finds what an interrupted one left.
     fn prefix(&self, port: u32) -> String {
-        let digest = Sha256::digest(format!("{} {port}", text(&self.description["LoadBalancerArn"])));
-        format!("ik-{}-", data_encoding::HEXLOWER.encode(&digest[..7]))
+        name_prefix(text(&self.description["LoadBalancerArn"]), port)
+    }
+
+    /// The role of a cluster may create only what has its tag. Other policies need not allow tagging.
+    fn tagged(&self, mut input: Value) -> Value {
+        if self.account.namespace.contains_key(blueprint::CLUSTER_TAG) {
+            input["Tags"] = tags::list(&self.account.namespace);
+        }
+        input
     }
 
     async fn own_groups(&self, port: u32) -> Result<Vec<Value>, Error> {
@@ -141,7 +172,9 @@ impl TargetGroups {
         let input = json!({"Name": name, "Protocol": to_aws(&route.protocol), "Port": route.port, "VpcId": self.description["VpcId"]});
         let group = match existing {
             Some(group) => group,
-            None => self.call("elbv2:CreateTargetGroup", input).await?["TargetGroups"][0].clone(),
+            None => {
+                self.call("elbv2:CreateTargetGroup", self.tagged(input)).await?["TargetGroups"][0].clone()
+            }
         };
         if let Some(old) = old.filter(|it| !it.group.is_empty()) {
             let backends = self.backends(&old.group).await?;
@@ -245,7 +278,7 @@ impl Balancers for TargetGroups {
             }
             None => {
                 input["LoadBalancerArn"] = self.description["LoadBalancerArn"].clone();
-                self.call("elbv2:CreateListener", input).await?;
+                self.call("elbv2:CreateListener", self.tagged(input)).await?;
             }
         }
         self.delete_own_groups(route.load_balancer_port, &group).await

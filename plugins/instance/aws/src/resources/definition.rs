@@ -70,6 +70,9 @@ pub(super) trait Service: Sync {
     /// Adds the tags, and what else the type needs, to the creating request. A name is set already.
     fn complete(&self, input: &mut Value, tags: &Tags);
 
+    /// Adds what the plugin's options decide to the creating request.
+    fn apply_options(&self, _: &Account, _input: &mut Value) {}
+
     /// Adjusts a follow-up request, which is the `number`th of its resource.
     fn complete_step(&self, _input: &mut Value, _number: usize) {}
 
@@ -85,6 +88,11 @@ pub(super) trait Service: Sync {
     /// What follow-up requests call the resource with this ID.
     fn name_of<'a>(&self, id: &'a str) -> &'a str {
         id
+    }
+
+    /// The name that a new resource cannot have while this one exists.
+    fn unique_name<'a>(&self, resource: &'a Resource) -> &'a str {
+        &resource.id
     }
 
     /// The resources that are not being deleted.
@@ -147,7 +155,9 @@ impl Definition {
 
     /// The property with the creating request, such as `CreateVpcInput`.
     pub(crate) fn input_name(&self) -> String {
-        format!("{}Input", self.create.split_once(':').unwrap_or_default().1)
+        let (service, action) = self.create.split_once(':').unwrap_or_default();
+        // The offline check recognizes a type by this name, and classic load balancers have the same action.
+        format!("{action}{}Input", if service == "elbv2" { "V2" } else { "" })
     }
 
     pub(super) fn name_in<'a>(&self, input: &'a Value) -> Option<&'a str> {

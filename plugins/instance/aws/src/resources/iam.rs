@@ -13,8 +13,6 @@ use crate::errors::Failure;
 use crate::tags;
 use crate::wire::{items, text};
 
-const PATH: &str = "/infrakit/";
-
 pub(super) static TYPES: &[Definition] = &[
     Definition {
         subtype: "iam-role",
@@ -42,10 +40,10 @@ pub(super) static TYPES: &[Definition] = &[
     },
 ];
 
-fn complete(input: &mut Value, tags: &Tags) {
-    let below = text(&input["Path"]).trim_start_matches(PATH).trim_start_matches('/');
-    input["Path"] = format!("{PATH}{below}").into();
-    add_tags(&mut input["Tags"], tags, None);
+fn place(account: &Account, input: &mut Value) {
+    let path = account.iam_path.as_str();
+    let below = text(&input["Path"]).trim_start_matches(path).trim_start_matches('/');
+    input["Path"] = format!("{path}{below}").into();
 }
 
 /// The name at the end of an ARN, or the name itself.
@@ -60,7 +58,10 @@ async fn list(
     fields: [&str; 3],
 ) -> Result<Vec<Resource>, Error> {
     let [items, name, id] = fields;
-    let all = account.api.pages(list, json!({"PathPrefix": PATH}), items, ("Marker", "Marker")).await?;
+    let mut all =
+        account.api.pages(list, json!({"PathPrefix": account.iam_path}), items, ("Marker", "Marker")).await?;
+    // Some emulators ignore `PathPrefix`.
+    all.retain(|it| text(&it["Path"]).starts_with(&account.iam_path));
     let with_tags = |it: Value| async move {
         let found = if_found(account.api.call(get, json!({name: it[name]})).await)?;
         let resource = |found: Value| Resource {
@@ -80,7 +81,11 @@ struct Roles;
 #[async_trait]
 impl Service for Roles {
     fn complete(&self, input: &mut Value, tags: &Tags) {
-        complete(input, tags);
+        add_tags(&mut input["Tags"], tags, None);
+    }
+
+    fn apply_options(&self, account: &Account, input: &mut Value) {
+        place(account, input);
     }
 
     fn complete_step(&self, input: &mut Value, number: usize) {
@@ -136,7 +141,11 @@ struct InstanceProfiles;
 #[async_trait]
 impl Service for InstanceProfiles {
     fn complete(&self, input: &mut Value, tags: &Tags) {
-        complete(input, tags);
+        add_tags(&mut input["Tags"], tags, None);
+    }
+
+    fn apply_options(&self, account: &Account, input: &mut Value) {
+        place(account, input);
     }
 
     fn complete_step(&self, input: &mut Value, _: usize) {

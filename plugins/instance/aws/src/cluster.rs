@@ -1,0 +1,99 @@
+//! AWS's part of the kind `cluster`.
+
+mod layout;
+mod lookups;
+mod pins;
+mod roles;
+
+use blueprint::{Blueprint, Cluster, Features, Layout, PluginSettings, async_trait, wrong};
+use spi::{Error, Setup};
+
+use crate::account::Account;
+
+/// In the order of deletion.
+const TYPES: [&str; 10] = [
+    "ec2-instance",
+    "elbv2-loadbalancer",
+    "ec2-volume",
+    "iam-instanceprofile",
+    "iam-role",
+    "ec2-securitygroup",
+    "ec2-routetable",
+    "ec2-subnet",
+    "ec2-internetgateway",
+    "ec2-vpc",
+];
+
+/// A cluster in a VPC of its own.
+pub struct ClusterBlueprint;
+
+#[async_trait]
+impl Blueprint for ClusterBlueprint {
+    fn features(&self) -> Features {
+        Features {
+            location: Some("eu-west-1"),
+            machine_type: Some("t3.medium"),
+            image: true,
+            network: true,
+            firewall: true,
+            load_balancer: true,
+            spot: true,
+            hosts: false,
+        }
+    }
+
+    fn plugin(&self, name: &str, cluster: &Cluster) -> Result<PluginSettings, Error> {
+        let region = region(cluster)?;
+        let options = [
+            ("region", region.to_owned()),
+            ("types", TYPES.join(",")),
+            ("iam-path", roles::path(name, region)),
+        ];
+        if let Some((key, _)) = options.iter().find(|it| cluster.provider.options.contains_key(it.0)) {
+            return Err(wrong(
+                &format!("Provider.Options.{key}"),
+                "the cluster sets this option",
+                "remove it",
+            ));
+        }
+        Ok(PluginSettings {
+            types: TYPES.map(|it| format!("aws/{it}")).into(),
+            options: options.map(|(key, value)| (key.to_owned(), value)).into(),
+            // The managers sign in with the role of their machines.
+            manager_options: [("profile".to_owned(), String::new())].into(),
+            ..PluginSettings::default()
+        })
+    }
+
+    async fn resolve(&self, _: &str, cluster: &mut Cluster, setup: &Setup) -> Result<(), Error> {
+        cluster.resolved = lookups::resolve(&connect(setup)?.api, region(cluster)?, cluster).await?;
+        Ok(())
+    }
+
+    async fn prepare(&self, _: &str, cluster: &Cluster, setup: &Setup) -> Result<(), Error> {
+        roles::create_service_roles(&connect(setup)?.api, cluster).await
+    }
+
+    fn layout(&self, name: &str, cluster: &Cluster) -> Result<Layout, Error> {
+        layout::of(name, region(cluster)?, cluster)
+    }
+}
+
+/// The credentials are searched only at the first call.
+fn connect(setup: &Setup) -> Result<Account, Error> {
+    Account::of(setup).map_err(|it| Error::invalid(format!("Provider.Options: {it}")))
+}
+
+fn region(cluster: &Cluster) -> Result<&str, Error> {
+    let region = cluster.provider.location.as_deref().unwrap_or_default();
+    let is_valid = region.rsplit_once('-').is_some_and(|(area, number)| {
+        area.contains('-')
+            && area.chars().all(|it| it.is_ascii_lowercase() || it == '-')
+            && !number.is_empty()
+            && number.chars().all(|it| it.is_ascii_digit())
+    });
+    is_valid.then_some(region).ok_or_else(|| {
+        let remedy = "write a name such as eu-west-1, without the letter of a zone";
+        wrong("Provider.Location", format!("`{region}` is not an AWS region"), remedy)
+    })
+}

@@ -1,0 +1,201 @@
+//! The resources and machines of a cluster. The plugin generates their names, so two concurrent creations share nothing.
+
+use blueprint::{
+    CONTROL_PLANE, Cluster, FIREWALL, LOAD_BALANCER, Layout, Machines, NodePool, api_ports, group_name,
+    reference, wrong,
+};
+use serde_json::{Value, json};
+use spi::Error;
+
+use super::pins::{self, ZONES, image_key, machine_type, type_key};
+use super::roles;
+
+const SSH_PORT: u16 = 22;
+const EVERYWHERE: &str = "0.0.0.0/0";
+
+pub(super) fn of(name: &str, region: &str, cluster: &Cluster) -> Result<Layout, Error> {
+    let zones = Vec::from_iter(pins::get(&cluster.resolved, ZONES)?.split(','));
+    let mut builder = Builder { name, cluster, layout: Layout::default() };
+    let sources = builder.sources()?;
+    builder.add_network(&zones)?;
+    builder.add_firewalls(&sources);
+    builder.add("role", "iam-role", roles::control_plane(name, region));
+    builder.add(
+        "profile",
+        "iam-instanceprofile",
+        json!({"AddRoleToInstanceProfileInput": {"RoleName": id("role")}}),
+    );
+    if cluster.has_load_balancer {
+        builder.add_load_balancer(&zones, &sources);
+    }
+    for pool in cluster.pools() {
+        builder.layout.machines.insert(pool.name.clone(), machines(name, cluster, pool)?);
+    }
+    Ok(builder.layout)
+}
+
+/// How one resource refers to another.
+fn id(resource: &str) -> String {
+    format!("@depend('{resource}/ID')@")
+}
+
+fn subnet(zone: &str) -> String {
+    format!("subnet-{zone}")
+}
+
+fn tcp_rules(ports: &[u16], sources: &[String]) -> Vec<Value> {
+    let ranges = Value::from_iter(sources.iter().map(|it| json!({"CidrIp": it})));
+    ports
+        .iter()
+        .map(|it| json!({"IpProtocol": "tcp", "FromPort": it, "ToPort": it, "IpRanges": ranges}))
+        .collect()
+}
+
+struct Builder<'a> {
+    name: &'a str,
+    cluster: &'a Cluster,
+    layout: Layout,
+}
+
+impl Builder<'_> {
+    fn add(&mut self, key: &str, subtype: &str, mut properties: Value) {
+        properties["Tags"] = json!({"Name": format!("{}-{key}", self.name)});
+        let resource = json!({"plugin": format!("aws/{subtype}"), "properties": properties});
+        self.layout.resources.insert(key.to_owned(), resource);
+    }
+
+    fn sources(&mut self) -> Result<Vec<String>, Error> {
+        const WHY: &str = "the machines have only IPv4 addresses";
+        let all = &self.cluster.access.from;
+        let sources = Vec::from_iter(all.iter().filter(|it| it.addr().is_ipv4()).map(ToString::to_string));
+        if sources.is_empty() {
+            return Err(wrong("Access.From", WHY, "add your IPv4 address"));
+        }
+        if sources.len() < all.len() {
+            self.layout
+                .warnings
+                .push(format!("the IPv6 ranges in Access.From have no effect, because {WHY}"));
+        }
+        Ok(sources)
+    }
+
+    fn add_network(&mut self, zones: &[&str]) -> Result<(), Error> {
+        let network = self.cluster.provider.network();
+        let quarters = network.subnets(network.prefix_len() + 2).ok();
+        let quarters = quarters.filter(|_| (16..=24).contains(&network.prefix_len())).ok_or_else(|| {
+            let what = format!("{network} is too large for a VPC, or too small for its subnets");
+            wrong("Provider.Network", what, "write a range from /16 to /24")
+        })?;
+        let vpc = json!({
+            "CreateVpcInput": {"CidrBlock": network.to_string()},
+            "ModifyVpcAttributeInputs": [{"EnableDnsHostnames": {"Value": true}}],
+        });
+        self.add("network", "ec2-vpc", vpc);
+        self.add(
+            "gateway",
+            "ec2-internetgateway",
+            json!({"AttachInternetGatewayInput": {"VpcId": id("network")}}),
+        );
+        let routes = json!({
+            "CreateRouteTableInput": {"VpcId": id("network")},
+            "CreateRouteInputs": [{"DestinationCidrBlock": EVERYWHERE, "GatewayId": id("gateway")}],
+        });
+        self.add("routes", "ec2-routetable", routes);
+        // The subnets depend on the routes, so no machine boots before it can reach the internet.
+        for (zone, range) in zones.iter().zip(quarters) {
+            let properties = json!({
+                "CreateSubnetInput": {"VpcId": id("network"), "AvailabilityZone": zone, "CidrBlock": range.to_string()},
+                "RouteTableAssociation": {"RouteTableId": id("routes")},
+            });
+            self.add(&subnet(zone), "ec2-subnet", properties);
+        }
+        Ok(())
+    }
+
+    fn add_security_group(&mut self, key: &str, description: &str, rules: &[Value]) {
+        let properties = json!({
+            "CreateSecurityGroupInput": {"VpcId": id("network"), "Description": description},
+            "AuthorizeSecurityGroupIngressInput": {"IpPermissions": rules},
+        });
+        self.add(key, "ec2-securitygroup", properties);
+    }
+
+    fn add_firewalls(&mut self, sources: &[String]) {
+        let mut rules = tcp_rules(&self.cluster.access.public_ports, &[EVERYWHERE.to_owned()]);
+        // The range also admits the health checks of load balancers.
+        let network = self.cluster.provider.network().to_string();
+        rules.push(json!({"IpProtocol": "-1", "IpRanges": [{"CidrIp": network}]}));
+        self.add_security_group("nodes", "Traffic within the cluster, and public ports", &rules);
+        let ports = [&[SSH_PORT][..], api_ports(self.cluster)].concat();
+        self.add_security_group(
+            FIREWALL,
+            "SSH and the APIs of the control plane",
+            &tcp_rules(&ports, sources),
+        );
+    }
+
+    fn add_load_balancer(&mut self, zones: &[&str], sources: &[String]) {
+        let (name, ports) = (self.name, api_ports(self.cluster));
+        let firewall = format!("{FIREWALL}-{LOAD_BALANCER}");
+        self.add_security_group(&firewall, "The load balancer of the APIs", &tcp_rules(ports, sources));
+        let subnets = Vec::from_iter(zones.iter().map(|it| id(&subnet(it))));
+        let properties = json!({
+            "CreateLoadBalancerV2Input": {
+                "Type": "network", "Scheme": "internet-facing", "Subnets": subnets, "SecurityGroups": [id(&firewall)],
+            },
+            // A client may have cached the address of a zone whose machine is being replaced.
+            "ModifyLoadBalancerV2AttributesInput": {
+                "Attributes": [{"Key": "load_balancing.cross_zone.enabled", "Value": "true"}],
+            },
+        });
+        self.add(LOAD_BALANCER, "elbv2-loadbalancer", properties);
+        let route = |it: &u16| json!({"LoadBalancerPort": it, "LoadBalancerProtocol": "tcp", "Port": it, "Protocol": "tcp"});
+        let balancer = reference(name, &format!("{LOAD_BALANCER}/Properties/LoadBalancerName"));
+        self.layout.objects.push(json!({
+            "kind": "ingress",
+            "metadata": {"name": format!("{name}-{LOAD_BALANCER}")},
+            "properties": [{
+                "L4Plugin": format!("aws/{balancer}"),
+                "Routes": Value::from_iter(ports.iter().map(route)),
+                "HealthChecks": Value::from_iter(ports.iter().map(|it| json!({"BackendPort": it}))),
+                "Backends": {"Groups": [format!("group/{}", group_name(name, CONTROL_PLANE))]},
+            }],
+        }));
+    }
+}
+
+fn machines(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Machines, Error> {
+    let pinned = |key: String| pins::get(&cluster.resolved, &key);
+    let id = |resource: &str| reference(name, &format!("{resource}/ID"));
+    let architecture = pinned(type_key(pool, "architecture"))?;
+    if pool.architecture.is_some_and(|it| it != architecture) {
+        let what = format!("`{}` has the architecture {architecture}", machine_type(pool));
+        return Err(wrong(&pool.path("Architecture"), what, "remove this field"));
+    }
+    let image = |field: &str| image_key(pool, architecture, field);
+    let size: u32 = pinned(image("size"))?.parse().map_err(|_| pins::unusable(&image("size")))?;
+    let mut groups = vec![id("nodes")];
+    groups.extend(pool.is_control_plane().then(|| id(FIREWALL)));
+    let subnets = Vec::from_iter(pinned(type_key(pool, "zones"))?.split(',').map(|it| id(&subnet(it))));
+    let mut properties = json!({
+        "InstanceTypes": [machine_type(pool)],
+        "Subnets": subnets,
+        "RunInstancesInput": {
+            "ImageId": pinned(image("id"))?,
+            "NetworkInterfaces": [{"DeviceIndex": 0, "AssociatePublicIpAddress": true, "Groups": groups}],
+            // One hop keeps the role and the user data from containers that have a network of their own.
+            "MetadataOptions": {"HttpEndpoint": "enabled", "HttpTokens": "required", "HttpPutResponseHopLimit": 1},
+            "BlockDeviceMappings": [{
+                "DeviceName": pinned(image("device"))?,
+                "Ebs": {"VolumeSize": size, "VolumeType": "gp3", "Encrypted": true, "DeleteOnTermination": true},
+            }],
+        },
+    });
+    if pool.is_control_plane() {
+        properties["RunInstancesInput"]["IamInstanceProfile"] = json!({"Name": id("profile")});
+    }
+    if pool.is_spot {
+        properties["Spot"] = json!({"FallbackToOnDemand": false});
+    }
+    Ok(Machines { properties, flavor: json!({"BootService": {"Architecture": architecture}}) })
+}

@@ -1,0 +1,51 @@
+//! The IAM roles that a cluster needs.
+
+use blueprint::Cluster;
+use serde_json::{Value, json};
+use spi::Error;
+
+use crate::api::Api;
+
+/// The managers cannot change their own role. A changed policy therefore needs a new file, which only new clusters get.
+const POLICY: &str = include_str!("../../../../../deploy/aws/control-plane-policy.json");
+
+/// IAM is global, so the cluster's tag alone would also select the role of a namesake in another region.
+pub(super) fn path(name: &str, region: &str) -> String {
+    format!("/infrakit/{region}/{name}/")
+}
+
+/// The properties of the control plane's role.
+pub(super) fn control_plane(name: &str, region: &str) -> Value {
+    let partitions = [("cn-", "aws-cn"), ("us-gov-", "aws-us-gov"), ("eusc-", "aws-eusc")];
+    let partition = partitions.iter().find(|it| region.starts_with(it.0)).map_or("aws", |it| it.1);
+    let policy = String::from_iter(POLICY.split_whitespace())
+        .replace("arn:aws:", &format!("arn:{partition}:"))
+        .replace("REGION", region)
+        .replace("CLUSTER", name);
+    let trust = include_str!("trust-policy.json").trim();
+    json!({
+        "CreateRoleInput": {"AssumeRolePolicyDocument": trust},
+        "PutRolePolicyInputs": [{"PolicyName": "control-plane", "PolicyDocument": policy}],
+    })
+}
+
+/// AWS creates these roles at an account's first use of a service, but only for a caller that may write to IAM.
+pub(super) async fn create_service_roles(api: &Api, cluster: &Cluster) -> Result<(), Error> {
+    for (is_needed, service, role) in [
+        (cluster.pools().any(|it| it.is_spot), "spot", "AWSServiceRoleForEC2Spot"),
+        (cluster.has_load_balancer, "elasticloadbalancing", "AWSServiceRoleForElasticLoadBalancing"),
+    ] {
+        // Other failures are ignored, because an `apply` must work without credentials for AWS.
+        if is_needed
+            && api.call("iam:GetRole", json!({"RoleName": role})).await.is_err_and(|it| it.is_not_found())
+        {
+            let input = json!({"AWSServiceName": format!("{service}.amazonaws.com")});
+            match api.call("iam:CreateServiceLinkedRole", input).await {
+                // `InvalidInput` means that the role exists by now.
+                Err(it) if it.code != "InvalidInput" => return Err(it.error),
+                _ => {}
+            }
+        }
+    }
+    Ok(())
+}
