@@ -34,10 +34,25 @@ import boto3
 from ec2_machines import Machines
 from faults import Layer, Request, Response, announce_and_wait, forward, free_port
 from moto.ec2 import ec2_backends
+from moto.ec2.models import elastic_network_interfaces
+from moto.ec2.models.amis import Ami
+from moto.iam.models import SERVICE_NAME_CONVERSION
 from moto.server import ThreadedMotoServer
 
 POLICIES = Path(__file__).parents[2] / "deploy" / "aws"
 ENDED = ("shutting-down", "terminated")
+DISABLED_REGION = "af-south-1"
+SERVICE_NAME_CONVERSION.update(spot="EC2Spot", elasticloadbalancing="ElasticLoadBalancing")
+# moto's own public addresses belong to real machines.
+elastic_network_interfaces.random_public_ip = lambda: "127.54.{}.{}".format(*os.urandom(2))
+# For a creating action: the element with the new ID, and EC2's error while that ID has not propagated.
+NEW_IDS = {
+    "CreateVpc": ("vpcId", "InvalidVpcID.NotFound"),
+    "CreateInternetGateway": ("internetGatewayId", "InvalidInternetGatewayID.NotFound"),
+    "CreateRouteTable": ("routeTableId", "InvalidRouteTableID.NotFound"),
+    "CreateSubnet": ("subnetId", "InvalidSubnetID.NotFound"),
+    "CreateSecurityGroup": ("groupId", "InvalidGroup.NotFound"),
+}
 
 
 def error(status, code, message):
@@ -53,8 +68,10 @@ class Aws(Layer):
     def __init__(self):
         super().__init__()
         # unavailable: patterns of offerings without capacity. quota: an instance type without quota, or True for all. stopping:
-        # stopped instances are listed as still stopping.
-        self.faults.update(unavailable=[], quota=False, stopping=False)
+        # stopped instances are listed as still stopping. propagation: the seconds for which the IDs of a new network are unknown.
+        # profile_lag: the seconds for which launches are refused, from the first that names an instance profile.
+        self.faults.update(unavailable=[], quota=False, stopping=False, propagation=0, profile_lag=0)
+        self.new_ids, self.profiles = {}, {}
         self.moto = free_port()
         ThreadedMotoServer("127.0.0.1", self.moto, verbose=False).start()
         self.ec2 = ec2_backends["123456789012"]["us-east-1"]
@@ -81,8 +98,8 @@ class Aws(Layer):
         return {"AWS_ACCESS_KEY_ID": key["AccessKeyId"], "AWS_SECRET_ACCESS_KEY": key["SecretAccessKey"]}
 
     def control_user(self, policies, without=()):
-        """The keys of a new user with the published policies. moto checks their actions; it cannot check resources or conditions."""
-        documents = [json.loads((POLICIES / f"{name}-policy.json").read_text()) for name in policies]
+        """The keys of a new user with these policies or published policies. moto checks actions, but no resources or conditions."""
+        documents = [json.loads((POLICIES / f"{it}-policy.json").read_text()) if isinstance(it, str) else it for it in policies]
         for document in documents:
             actions = [action for statement in document["Statement"] for action in statement["Action"] if action not in without]
             document["Statement"] = [{"Effect": "Allow", "Action": actions, "Resource": "*"}]
@@ -106,6 +123,11 @@ class Aws(Layer):
             "image": ec2("register_image", Name=f"image{time.time_ns()}", RootDeviceName="/dev/sda1")["ImageId"],
             "group": ec2("create_security_group", VpcId=vpc, GroupName="machines", Description="-")["GroupId"],
         }
+
+    def control_image(self, image, region="us-east-1", **fields):
+        """Publishes an image, also in the name of another account."""
+        ec2 = ec2_backends["123456789012"][region]
+        ec2.amis[image] = Ami(ec2, image, public=True, root_device_name="/dev/xvda", region_name=f"{region}a", **fields)
 
     def control_instances(self):
         """Every instance that was ever created, without lag."""
@@ -154,7 +176,22 @@ class Aws(Layer):
         return error(503, "RequestLimitExceeded", "Request limit exceeded.")
 
     def serve(self, action, request):
-        params = dict(parse_qsl(request.body.decode()))
+        params, now = dict(parse_qsl(request.body.decode())), time.time()
+        if any(f"/{DISABLED_REGION}/" in it for it in request.headers.values()):
+            return error(401, "AuthFailure", "AWS was not able to validate the provided access credentials")
+        for since, code in filter(None, map(self.new_ids.get, params.values())):
+            if now < since + self.faults["propagation"]:
+                return error(400, code, "The ID does not exist")
+        profile = "DryRun" not in params and params.get("IamInstanceProfile.Name")
+        if profile and 0 <= now - self.profiles.setdefault(profile, now) < self.faults["profile_lag"]:
+            return error(400, "InvalidParameterValue", "Invalid IAM Instance Profile name")
+        response = self.serve_propagated(action, params, request)
+        if action in NEW_IDS and response.status == 200:
+            element, code = NEW_IDS[action]
+            self.new_ids.setdefault(ET.fromstring(response.body).findtext(".//{*}" + element), (time.time(), code))
+        return response
+
+    def serve_propagated(self, action, params, request):
         young = [value for name, value in params.items() if re.match(r"(Instance|Resource)Id\b", name) and self.is_young(value)]
         if young:
             return error(400, "InvalidInstanceID.NotFound", f"The instance ID '{young[0]}' does not exist")
@@ -196,7 +233,7 @@ class Aws(Layer):
         return response
 
     def run(self, zone, params, request):
-        user_data, address = base64.b64decode(params.get("UserData", "")), field(params, "PrivateIpAddress")
+        user_data, address = (base64.b64decode(params.get("UserData", "")), field(params, "PrivateIpAddress"))
         offering = f"{params.get('InstanceMarketOptions.MarketType', 'on-demand')} {params.get('InstanceType')} {zone}"
         if len(user_data) > 16384:
             return error(400, "InvalidParameterValue", "User data is limited to 16384 bytes")
@@ -247,4 +284,5 @@ def main():
         os._exit(0)
 
 
-main()
+if __name__ == "__main__":
+    main()
