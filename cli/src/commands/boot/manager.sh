@@ -45,6 +45,7 @@ start() {
 }
 # Takes over from the temporary manager of `cluster create`. The claimed file is emptied before the manager first starts.
 restore_state() {
+    until [ -e step-state ] || [ -e step-claimed-state ] || [ -e step-revoked ]; do sleep 1; done
     [ -e step-claimed-state ] || mv step-state step-claimed-state || give_up "the hand-over was cancelled; delete the cluster"
     [ -s step-claimed-state ] || return 0
     data=/var/lib/infrakit

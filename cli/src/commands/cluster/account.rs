@@ -184,7 +184,7 @@ impl Account {
             failures += u32::from(!is_slow);
             if failures == 3 || began.elapsed() > LISTING_TIMEOUT {
                 return Err(Failure::new(format!("cannot list `{plugin}`")).cause(error.message).remedy(
-                    "check the provider's credentials, Provider.Location and your connection, and run the command again",
+                    "check your access to the provider, its credentials and Provider.Location, and run the command again",
                 ));
             }
             sleep(POLL_INTERVAL * 2).await;

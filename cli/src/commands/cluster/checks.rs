@@ -96,7 +96,7 @@ pub(super) fn plan(file: &ClusterFile, declared: &Declared) -> String {
         format!("cluster `{}`: {orchestrator} on {}{location}\n\n{table}\n", file.name, file.kind());
     if !cluster.access.from.is_empty() {
         let from = Vec::from_iter(cluster.access.from.iter().map(ToString::to_string));
-        text += &format!("\nSSH and the APIs are reachable from {}.\n", from.join(", "));
+        text += &format!("\nThe firewall admits {} to SSH and the APIs.\n", from.join(", "));
     }
     text
 }

@@ -63,7 +63,7 @@ pub(super) async fn run(args: CreateArgs, global: &Global) -> Result<(), Failure
     }
     let plan = match &declared {
         Some(declared) if start != Start::Continue => checks::plan(&file, declared),
-        _ => format!("the creation of cluster `{}` continues; there exist {}", file.name, summary(&assets)),
+        _ => format!("continuing with cluster `{}`, which has {}", file.name, summary(&assets)),
     };
     if args.dry_run {
         return output::done(global.output, plan.trim_end());
@@ -152,6 +152,31 @@ impl Start {
     }
 }
 
+enum Stop {
+    Fail(Failure),
+    Discard(Failure),
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Self {
+        Self::Fail(failure)
+    }
+}
+
+/// Each creation first creates its seed, and then looks for other machines for the listing lag, so at least one of two sees the other.
+/// None continues while it sees another. The one with the lower ID waits for the other to withdraw.
+async fn has_rival(account: &Account, own: &str) -> Result<bool, Failure> {
+    let began = Instant::now();
+    loop {
+        let (waited, lag) = (began.elapsed(), account.lag().await?);
+        match account.machines().await?.iter().map(Asset::owner).filter(|it| *it != own).min() {
+            None if waited >= lag => return Ok(false),
+            Some(other) if other < own || waited > lag + RIVAL_TIMEOUT => return Ok(true),
+            _ => sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
 impl Creation {
     /// Returns the commands that use the cluster.
     async fn finish(&mut self, declared: Option<&Declared>) -> Result<String, Failure> {
@@ -173,29 +198,16 @@ impl Creation {
             self.record.enter(&self.file.name, Phase::Seeded)?;
             self.steps.done(&format!("created the first machine, {}", self.record.seed));
         }
-        if self.record.phase == Phase::Seeded && self.has_rival().await? {
+        // The cluster may have replaced its seed since an earlier run.
+        let has_seed =
+            self.account.machines().await?.iter().any(|it| it.instance.id.as_str() == self.record.seed);
+        if (self.record.phase == Phase::Seeded || self.record.phase == Phase::HandingOver && has_seed)
+            && let Some(failure) = self.boot_seed().await?
+        {
             self.discard().await?;
-            return Err(Failure::new(format!("another command is creating a cluster named `{}`", self.file.name))
-                .remedy("this command has removed what it had created; log in to the other cluster, or use another name")
-                .exit(report::CONFLICT));
+            return Err(failure);
         }
         let Self { file, account, record, until, steps } = self;
-        // The cluster may have replaced its seed since an earlier run.
-        let has_seed = account.machines().await?.iter().any(|it| it.instance.id.as_str() == record.seed);
-        if record.phase == Phase::Seeded || record.phase == Phase::HandingOver && has_seed {
-            let seed = Seed::connect(file, account, &record.seed, *until, steps).await?;
-            seed.check_address()?;
-            if seed.is_unusable().await? {
-                record.enter(&file.name, Phase::Discarding)?;
-                return Err(Failure::new(
-                    "the first machine cannot boot any more, so the next run replaces it",
-                )
-                .cause("its boot token has expired, or its hand-over was cancelled"));
-            }
-            record.enter(&file.name, Phase::HandingOver)?;
-            seed.hand_over(steps).await?;
-            seed.follow(*until, steps).await?;
-        }
         let mut machines = account.machines().await?;
         machines.retain(|it| it.owner() == record.id);
         machines.sort_by_key(|it| it.instance.id.as_str() != record.seed);
@@ -235,23 +247,41 @@ impl Creation {
         session::forget(&self.file.name, &mut self.record)
     }
 
-    /// Each creation first creates its seed, and then looks for other machines for the listing lag, so at least one of two sees the other.
-    /// None continues while it sees another. The one with the lower ID waits for the other to withdraw.
-    async fn has_rival(&mut self) -> Result<bool, Failure> {
-        let began = Instant::now();
-        loop {
-            let (waited, lag) = (began.elapsed(), self.account.lag().await?);
-            let machines = self.account.machines().await?;
-            match machines.iter().map(Asset::owner).filter(|it| *it != self.record.id).min() {
-                None if waited >= lag => return Ok(false),
-                None => self.steps.waits("checking that no other command creates this cluster", ""),
-                Some(other) if other < self.record.id.as_str() || waited > lag + RIVAL_TIMEOUT => {
-                    return Ok(true);
-                }
-                Some(_) => self.steps.waits("waiting for another creation of this name to withdraw", ""),
+    /// Returns why this creation has to be discarded, if it has.
+    async fn boot_seed(&mut self) -> Result<Option<Failure>, Failure> {
+        let Self { file, account, record, until, steps } = self;
+        let start = async {
+            let seed = Seed::connect(file, account, &record.seed, *until, steps).await?;
+            if seed.is_unusable().await? {
+                let failure = Failure::new("the first machine could not boot any more, and was removed")
+                    .cause("its boot token had expired, or its hand-over was cancelled");
+                return Err(Stop::Discard(failure.remedy("run this command again")));
             }
-            sleep(POLL_INTERVAL).await;
-        }
+            seed.check_address()?;
+            seed.start_boot(steps).await?;
+            steps.waits(
+                "booting the first machine, and checking that no other command creates this cluster",
+                "",
+            );
+            Ok(seed)
+        };
+        // The seed can boot meanwhile, because it creates nothing without the state.
+        let check = async {
+            if record.phase == Phase::Seeded && has_rival(account, &record.id).await? {
+                let failure = Failure::new(format!("another command is creating a cluster named `{}`", file.name))
+                    .remedy("this command has removed what it had created; log in to the other cluster, or use another name");
+                return Err(Stop::Discard(failure.exit(report::CONFLICT)));
+            }
+            Ok(())
+        };
+        let seed = match tokio::try_join!(start, check) {
+            Ok((seed, ())) => seed,
+            Err(Stop::Discard(failure)) => return Ok(Some(failure)),
+            Err(Stop::Fail(failure)) => return Err(failure),
+        };
+        record.enter(&file.name, Phase::HandingOver)?;
+        seed.hand_over(steps).await?;
+        seed.follow(*until, steps).await.map(|()| None)
     }
 
     fn next_steps(&self) -> String {

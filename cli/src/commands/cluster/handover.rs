@@ -68,6 +68,10 @@ async fn call(remote: &Remote, commands: &str) -> Result<String, Failure> {
     remote.run(&format!("{FUNCTIONS}\n{commands}")).await
 }
 
+fn write_commands<const N: usize>(files: [(&str, Vec<u8>); N]) -> String {
+    files.map(|(name, bytes)| format!("echo {} | base64 -d >{name}\n", BASE64.encode(&bytes))).concat()
+}
+
 /// Whether it is certain that no manager has run on the seed, and that none will.
 pub(super) async fn revoke(file: &ClusterFile, seed: &Description) -> Result<bool, Failure> {
     Ok(call(&file.logins().remote(seed, None)?, "revoke").await?.ends_with("revoked"))
@@ -157,7 +161,7 @@ impl<'a> Seed<'a> {
     }
 
     /// This can be repeated, and also retries a failed boot step.
-    pub(super) async fn hand_over(&self, steps: &mut Steps) -> Result<(), Failure> {
+    pub(super) async fn start_boot(&self, steps: &mut Steps) -> Result<(), Failure> {
         if self.probe.has("infrakit") {
             return call(&self.remote, "resume").await.map(drop);
         }
@@ -176,19 +180,29 @@ impl<'a> Seed<'a> {
                 self.remote.upload(&std::fs::read(&from).map_err(cannot_use(&from))?, &to).await?;
             }
         }
+        call(&self.remote, &format!("write_files() {{\n{files}}}\nstart\nresume")).await.map(drop)
+    }
+
+    /// The seed accepts the state only once.
+    pub(super) async fn hand_over(&self, steps: &mut Steps) -> Result<(), Failure> {
         steps.waits("handing over: uploading the state", "");
-        call(&self.remote, &format!("write_files() {{\n{files}}}\ncommit\nresume")).await?;
+        let (backup, key) = (self.authenticate().await?.0, raft::Key::draw());
+        let files = write_commands([
+            ("step-new-state", backup.seal(&key)),
+            ("step-state-key", HEXLOWER.encode(key.expose()).into_bytes()),
+        ]);
+        call(&self.remote, &format!("write_files() {{\n{files}}}\ncommit")).await?;
         steps.done("the first machine has the state, and continues by itself");
         Ok(())
     }
 
-    /// The commands that write what the seed would otherwise fetch from a manager, and the state.
-    async fn files(&self) -> Result<String, Failure> {
+    /// Returns the state, and the seed's boot data in it.
+    async fn authenticate(&self) -> Result<(raft::Backup, BootData), Failure> {
         let backup = self.state().await?;
         // A login by key cannot be relayed, so only the real seed can show the token from its user data.
         let boot =
             self.probe.get("token").parse::<JoinToken>().ok().and_then(|it| backup.state.boots.get(&it.id()));
-        let Some(mut data) =
+        let Some(data) =
             boot.and_then(|it| serde_json::from_slice::<BootData>(it.data.as_ref()?.expose()).ok())
         else {
             let _ = std::fs::remove_file(self.file.logins().known_hosts()?);
@@ -198,8 +212,14 @@ impl<'a> Seed<'a> {
             ))
             .cause("another machine may answer at that address"));
         };
+        Ok((backup, data))
+    }
+
+    /// The commands that write what the seed would otherwise fetch from a manager.
+    async fn files(&self) -> Result<String, Failure> {
+        let (_, mut data) = self.authenticate().await?;
         data.join_token = "restore".to_owned();
-        let (key, host) = (raft::Key::draw(), self.address());
+        let host = self.address();
         let manager = host
             .parse::<IpAddr>()
             .map_or(format!("{host}:{MANAGER_PORT}"), |it| SocketAddr::new(it, MANAGER_PORT).to_string());
@@ -208,13 +228,9 @@ impl<'a> Seed<'a> {
             ("managers", manager.into_bytes()),
             ("seed.yaml", format!("instance: {id}\ninstance-plugin: {plugin}\n").into_bytes()),
             ("data", json!(data).to_string().into_bytes()),
-            ("step-state", backup.seal(&key)),
-            ("step-state-key", HEXLOWER.encode(key.expose()).into_bytes()),
             (HANDED_OVER, Vec::new()),
         ];
-        Ok(files
-            .map(|(name, bytes)| format!("echo {} | base64 -d >{name}\n", BASE64.encode(&bytes)))
-            .concat())
+        Ok(write_commands(files))
     }
 
     /// Shows the seed's boot steps until the last has ended.

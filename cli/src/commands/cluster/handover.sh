@@ -19,8 +19,8 @@ probe() {
 }
 
 # The stub runs the program as soon as it has its final name.
-commit() {
-    [ ! -e infrakit ] && [ ! -e step-revoked ] || return 0
+start() {
+    [ ! -e infrakit ] || return 0
     ./uploaded version >/dev/null || { rm uploaded; exit 1; }
     systemctl stop infrakit-boot
     write_files
@@ -33,6 +33,14 @@ resume() {
     # A retry does not count as a reboot.
     [ ! -e failed ] || grep -Lx 'done' step-[0-9]*-state | xargs rm -f failed
     systemctl start infrakit-boot
+}
+
+commit() {
+    [ ! -e step-state ] && [ ! -e step-claimed-state ] && [ ! -e step-revoked ] || return 0
+    write_files
+    sync step-new-state step-state-key
+    mv step-new-state step-state
+    sync .
 }
 
 # The manager's step claims the state by renaming it, so only one of the two succeeds.

@@ -63,7 +63,9 @@ impl ClusterFile {
     /// An error of a check that involves the provider.
     pub(crate) fn refused(&self, error: spi::Error) -> Failure {
         match error.class {
-            spi::Class::InvalidSpec => self.invalid(&error.message),
+            spi::Class::InvalidSpec => {
+                self.invalid(&error.message).remedy("correct that; nothing was changed")
+            }
             _ => Failure::new(format!("cannot use the provider `{}`", self.kind()))
                 .cause(error.message)
                 .remedy("check its credentials and your connection; nothing was changed"),
