@@ -30,7 +30,8 @@ const EXEC: &str = "var/lib/infrakit/init.exec";
 
 /// Needs a shell and nothing else. What it ends with is read only when its line is whole.
 const WRAPPER: &[u8] = b"#!/bin/sh
-/bin/sh /var/lib/infrakit/init </dev/null >/var/lib/infrakit/init.log 2>&1
+hook=/usr/lib/infrakit/before-init
+{ { [ ! -x $hook ] || $hook; } && /bin/sh /var/lib/infrakit/init; } </dev/null >/var/lib/infrakit/init.log 2>&1
 code=$?
 echo $code >/var/lib/infrakit/init.exit
 exit $code

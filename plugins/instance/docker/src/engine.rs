@@ -17,7 +17,7 @@ use crate::archive::{self, File, Tail};
 pub(crate) type Fault = bollard::errors::Error;
 
 /// The usual socket of an engine.
-const SOCKET: &str = "unix:///var/run/docker.sock";
+pub(crate) const SOCKET: &str = "unix:///var/run/docker.sock";
 /// How long a call waits for the engine to say its version: it answers within milliseconds, or is not there.
 const GREETING: Duration = Duration::from_secs(5);
 /// How long the client waits for the first bytes of an answer.

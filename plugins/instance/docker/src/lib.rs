@@ -10,6 +10,7 @@
 mod archive;
 mod boot;
 mod check;
+mod cluster;
 mod config;
 mod credentials;
 mod engine;
@@ -45,6 +46,7 @@ use spi::{
 };
 
 use boot::Boot;
+pub use cluster::ClusterBlueprint;
 pub use config::{Config, configure};
 use engine::Engine;
 use listing::{Found, Listing};
