@@ -121,3 +121,27 @@ suite_kubernetes() {
     timeout --foreground 1800 deploy/kubernetes/bootstrap-demo
     [ "$(deploy/kubernetes/bootstrap-demo -- kubectl get nodes | grep -cw Ready)" = 5 ] || fail "the demo lacks five Ready nodes"
 }
+
+# What a cluster on Docker must leave as it was.
+docker_host_state() {
+    { docker ps --all --quiet; docker network ls --quiet; docker volume ls --quiet; } | sort
+    cut -d ' ' -f 1 /proc/swaps
+    sysctl kernel.{core_pattern,panic,panic_on_oops,pid_max} vm.{max_map_count,overcommit_memory} net.netfilter.nf_conntrack_max
+    cksum ~/.{kube,ssh}/config ~/.docker/contexts/meta/*/* 2>/dev/null || :
+}
+
+check_cluster_demo() { # flavor, the command that lists the nodes
+    local demo=deploy/$1-demo before
+    before=$(docker_host_state)
+    timeout --foreground 2400 "$demo" --workers 1
+    [ "$("$demo" -- "${@:2}" | grep -cw Ready)" = 4 ] || fail "$demo lacks four Ready nodes"
+    "$demo" --stop
+    docker_host_state | diff <(echo "$before") - || fail "$demo has changed this host"
+}
+
+suite_cluster_demos() {
+    has_program micromamba || cannot_run "needs micromamba, to install Kubernetes from conda-forge"
+    trap 'deploy/swarm-demo --stop; deploy/kubernetes-demo --stop' EXIT
+    check_cluster_demo swarm docker node ls
+    check_cluster_demo kubernetes kubectl get nodes
+}
