@@ -107,3 +107,6 @@ class Account(Aws):
 
     def lose(self, server):
         self.ec2.terminate_instances([server])
+
+    def delay_changes(self, seconds):
+        self.control_faults(delay=seconds)

@@ -35,3 +35,6 @@ class FrontAccount:
 
     def lose(self, server):
         del self.cloud.machines[int(server.removeprefix("i-"))]
+
+    def delay_changes(self, seconds):
+        self.cloud.faults.delay = seconds

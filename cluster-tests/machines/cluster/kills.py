@@ -72,8 +72,10 @@ def kills(cluster, points=30):
     neighbour = Cluster(cluster.provider, "swarm", 1, 0, name=f"{cluster.name}-b", network="10.1.0.0/16")
     cluster.delete()
     neighbour.ensure()
+    # Otherwise all resources go within a moment, and no change would take effect after its caller was killed.
+    ACCOUNT.delay_changes(1.5)
     untouched, alone = neighbour.servers(), counts()
-    creating, deleting, whole, partial = Killer(cluster.creation, chance, 8), Killer(cluster.deletion, chance, 2), 0, 0
+    creating, deleting, whole, partial = Killer(cluster.creation, chance, 8), Killer(cluster.deletion, chance, 4), 0, 0
     while (is_whole := creating.kills.total() < points or not creating.at_hand_over()) or deleting.kills.total() < points:
         check(whole + partial < points + 3, f"too few kills: {creating}, {creating.at_hand_over()} at the hand-over; {deleting}")
         cluster.init()
@@ -90,6 +92,7 @@ def kills(cluster, points=30):
         deleting.until_done()
         cluster.check_gone()
         check(neighbour.servers() == untouched, "the second cluster's machine or firewall has changed")
+    ACCOUNT.delay_changes(0)
     neighbour.check_whole()
     neighbour.delete()
     return (

@@ -60,7 +60,7 @@ def now():
 
 
 def node_of(script, address):
-    registration = json.loads(re.search(r"/kubeadm.yaml' '(.*)", script)[1].replace("'\"${", "").replace("}\"'", ""))["nodeRegistration"]
+    registration = json.loads(re.search(r"/kubeadm.yaml' '(.*)", script)[1])["nodeRegistration"]
     flags = {it["name"]: it["value"] for it in registration["kubeletExtraArgs"]}
     labels = dict(it.split("=") for it in flags["node-labels"].split(",")) | {"infrakit.io/boot": "finished"}
     return {

@@ -1,7 +1,7 @@
 """Serves one provider's API, and makes the lab's machines and packet filters follow its state. `lab account` starts this.
 
-The module PROVIDER_account has a class `Account`, with `lock`, `environment`, `servers`, `listeners`, `inventory` and `lose`. The
-trials call its methods by XML-RPC.
+The module PROVIDER_account has a class `Account`, with `lock`, `environment`, `servers`, `listeners`, `inventory`, `lose` and
+`delay_changes`. The trials call its methods by XML-RPC.
 """
 
 import importlib

@@ -66,3 +66,6 @@ class Account:
     def lose(self, server):
         """The host is installed again, with its addresses and its host key."""
         next(it for it in self.hosts.values() if it["id"] == server)["id"] = next(self.ids)
+
+    def delay_changes(self, _):
+        """A claim and a reset are slow already."""
