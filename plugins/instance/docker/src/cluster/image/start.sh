@@ -34,7 +34,16 @@ fi
 # The container has its own cgroup namespace, so only its own subtree becomes writable.
 findmnt --noheadings --list --submounts --output TARGET /sys/fs/cgroup | xargs -n 1 mount -o remount,bind,rw
 mount --make-rshared /
-[ ! -e /sys/fs/cgroup/cgroup.controllers ] || exec /sbin/init
+if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
+    # With cgroup v2, only a cgroup without processes can pass its controllers on, and the boot script may enter this one at any time.
+    # Once the controllers are enabled, the engine starts further processes beside systemd.
+    mkdir -p /sys/fs/cgroup/init.scope
+    for _ in $(seq 50); do
+        xargs -rn 1 </sys/fs/cgroup/cgroup.procs >/sys/fs/cgroup/init.scope/cgroup.procs 2>/dev/null || :
+        if sed 's/[^ ]\+/+&/g' /sys/fs/cgroup/cgroup.controllers >/sys/fs/cgroup/cgroup.subtree_control; then break; fi
+    done
+    exec /sbin/init
+fi
 if grep -q ^0:: /proc/self/cgroup && ! mountpoint -q /sys/fs/cgroup/unified; then
     mkdir -p /sys/fs/cgroup/unified
     mount -t cgroup2 none /sys/fs/cgroup/unified
