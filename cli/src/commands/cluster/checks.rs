@@ -1,9 +1,9 @@
 //! What `cluster create` checks and shows before it creates anything.
 
-use model::Opaque;
 use model::objects::cluster::PoolSize;
 use model::objects::reference;
 use model::objects::resource::Resources;
+use model::{Opaque, PluginName};
 use spi::Instances;
 use spi::boot::BootService;
 
@@ -11,6 +11,7 @@ use super::account::Account;
 use crate::commands::bootstrap;
 use crate::commands::changes::Declared;
 use crate::commands::cluster_access::kubeconfig::Kubeconfigs;
+use crate::commands::cluster_spec::expand::CANNOT_START;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::files::Reading;
 use crate::global::Global;
@@ -29,6 +30,14 @@ pub(super) async fn run(
     if let Some(bad) = account.problems().await.map_err(|it| file.refused(it))?.into_iter().next() {
         let failure = Failure::new(format!("cannot use the provider `{}`", file.kind()));
         return Err(failure.cause(bad.what).remedy(format!("{}; nothing was changed", bad.remedy)));
+    }
+    if !account
+        .plugin
+        .hello()
+        .await?
+        .serves(spi::interface::START, PluginName::new(&file.plugin.types[0]).subtype())
+    {
+        file.cluster.resolved.insert(CANNOT_START.to_owned(), true.to_string());
     }
     file.resolve().await?;
     let expansion = file.expand()?;

@@ -16,6 +16,7 @@ const FLANNEL: &str = include_str!("flannel.yaml");
 
 /// Keys in `Resolved`.
 pub(super) const SSH_KEY: &str = "SSHKey";
+pub(crate) const CANNOT_START: &str = "CannotStartMachines";
 const LAYOUT_KEY: &str = "Layout";
 const RUNS_PODS: &str = "ControlPlaneRunsPods";
 
@@ -120,6 +121,7 @@ impl ClusterFile {
             PoolSize::Fixed(size) => json!({"Size": size}),
             PoolSize::Autoscaled { min, max } => json!({"Min": min, "Max": max}),
         };
+        let can_start = !self.blueprint.features().hosts && !self.cluster.resolved.contains_key(CANNOT_START);
         let instance = patched(machines.properties, [&self.cluster.provider.properties, &pool.properties]);
         let tags = json!({"Plugin": "vanilla", "Properties": {"Tags": {CLUSTER_TAG: self.name}}});
         json!({
@@ -127,7 +129,7 @@ impl ClusterFile {
             "Instance": {"Plugin": self.plugin.types[0], "Properties": instance},
             "Flavor": {"Plugin": "combo", "Properties": [tags, self.flavor(pool, &machines.flavor)]},
             "Updating": patched(json!({"HealthyDeadline": "15m"}), [&pool.updating]),
-            "Healing": patched(json!({"Start": true, "Replace": true, "AbsentFor": "30s"}), [&pool.healing]),
+            "Healing": patched(json!({"Start": can_start, "Replace": true, "AbsentFor": "30s"}), [&pool.healing]),
         })
     }
 

@@ -72,3 +72,11 @@ async fn both_flavors_accept_what_a_pool_expands_to() {
         }
     }
 }
+
+#[tokio::test]
+async fn stopped_machines_are_started_only_if_the_plugin_can() {
+    for (resolved, expected) in [("", true), ("CannotStartMachines: true", false)] {
+        let draft = expand(&format!("{FILE}options: {{Resolved: {{{resolved}}}}}")).await.unwrap();
+        assert!(draft.specs.iter().all(|it| api::spec(it, model::Revision(0)).start_stopped == expected));
+    }
+}
