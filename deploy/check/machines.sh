@@ -46,6 +46,8 @@ cluster_trials() ( # provider, flavor, further arguments of trials.py
     [[ "${1:-} ${2:-}" =~ ^(aws|hetzner|digitalocean|ssh)\ (swarm|kubernetes)$ ]] \
         || fail "a provider and a flavor are required" "name aws, hetzner, digitalocean or ssh, and then swarm or kubernetes"
     export CLOUD=infrakit-$1-$2 INFRAKIT_TEST_FRONTS=$cache/vendor-sdks/bin/python
+    exec {lock}>"$LAB/$CLOUD.lock"
+    flock --nonblock $lock || fail "another run is using $CLOUD" "wait until it ends"
     lab=cluster-tests/machines/lab
     [ -n "${INFRAKIT_BENCH_KEEP:-}" ] || trap '$lab down' EXIT
     if [[ -n ${INFRAKIT_BENCH_KEEP:-} && -e $LAB/$CLOUD/environment && -e /run/netns/$CLOUD ]]; then
@@ -53,7 +55,7 @@ cluster_trials() ( # provider, flavor, further arguments of trials.py
         mv "$LAB/$CLOUD/infrakit" "$LAB/$CLOUD/bin"
     else
         $lab down
-        $lab account "$1"
+        $lab account "$1" {lock}>&-
     fi
     PYTHONPATH=cluster-tests/machines $lab inside "${INFRAKIT_TEST_AWS:?}" -B cluster-tests/machines/cluster/trials.py "$@"
 )
@@ -72,5 +74,5 @@ suite_cluster_trials() {
     cluster_trials aws swarm 1+0 kills
     cluster_trials hetzner swarm 3+2 versus-script lose-everything
     cluster_trials aws kubernetes 3+0 load-balancer create lose-everything
-    cluster_trials digitalocean kubernetes 1+0 many-workers
+    cluster_trials aws kubernetes 1+0 many-workers
 }

@@ -10,17 +10,28 @@ from ipaddress import ip_network
 
 from aws import ENDED, ISOLATED, Aws
 from moto.ec2.models import elastic_network_interfaces
+from moto.ec2.models.core import TaggedEC2Resource
 from moto.elbv2.models import elbv2_backends
 from moto.iam.models import iam_backends
-from topology import INTERNET, Listener, Rule, Server, public_address
+from topology import INTERNET, SIMULATED_TYPE, Listener, Rule, Server, public_address
 
 DEBIAN = {"owner_id": "136693071363", "name": "debian-13-amd64-20251006-2257", "architecture": "x86_64"}
+
+
+def get_tags(resource):
+    """moto's own method searches the tags of all resources, which makes a listing quadratic."""
+    return [{"key": key, "value": value} for key, value in list(resource.ec2_backend.tags.get(resource.id, {}).items())]
+
+
+def user_data(instance):
+    return base64.b64decode(str(instance.user_data or "")).decode()
 
 
 class Account(Aws):
     def __init__(self):
         super().__init__()
         elastic_network_interfaces.random_public_ip = map(public_address, itertools.count(1)).__next__
+        TaggedEC2Resource.get_tags = get_tags
         self.iam, self.elb = iam_backends["123456789012"]["global"], elbv2_backends["123456789012"]["us-east-1"]
         self.control_image("ami-0123456789abcdef0", root_device_type="ebs", **DEBIAN)
         for subnet in self.ec2.describe_subnets():
@@ -49,7 +60,8 @@ class Account(Aws):
     def rules(self, groups):
         found = []
         for rule in (rule for group in groups for rule in group.ingress_rules):
-            peers = [it for it in self.instances() if any(own.id == rule.source_group.get("GroupId") for own in it.nics[0].group_set)]
+            group = rule.source_group.get("GroupId")
+            peers = [it for it in self.instances() if any(own.id == group for own in it.nics[0].group_set)] if group else []
             protocol = None if rule.ip_protocol == "-1" else rule.ip_protocol
             ports = str(rule.from_port) if rule.from_port == rule.to_port else f"{rule.from_port}-{rule.to_port}"
             found += [Rule(source, protocol, ports) for source in (rule.ip_range.get("CidrIp"), *(it.private_ip for it in peers)) if source]
@@ -67,7 +79,7 @@ class Account(Aws):
             public=instance.public_ip if self.has_gateway(instance.nics[0].subnet.id) else None,
             network=None,
             tags={it["key"]: it["value"] for it in instance.get_tags()},
-            user_data=base64.b64decode(str(instance.user_data or "")).decode(),
+            user_data=user_data(instance),
             is_running=instance.state == "running",
             private_rules=rules,
             public_rules=[it for it in rules if not it.source.startswith("10.")],
@@ -75,7 +87,19 @@ class Account(Aws):
         )
 
     def servers(self):
-        return [self.as_server(it) for it in self.instances()]
+        return [self.as_server(it) for it in self.instances() if it.instance_type != SIMULATED_TYPE]
+
+    def simulated(self, skipped):
+        created = [it for it in self.ec2.all_instances() if it.instance_type == SIMULATED_TYPE]
+        return [(it.private_ip, user_data(it)) for it in created[skipped:]]
+
+    def limit_rate(self, rate, burst):
+        """Each of EC2's actions has its own token bucket."""
+        self.control_faults(rates={"RunInstances": (rate, burst), "DescribeInstances": (10, 50), "CreateTags": (10, 100)} if rate else {})
+        self.counts.clear()
+
+    def request_counts(self):
+        return self.control_counts()
 
     def listeners(self):
         """All DNS names have one address, so only one load balancer can use a port."""

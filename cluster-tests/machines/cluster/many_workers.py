@@ -1,4 +1,4 @@
-"""Adds a pool of simulated workers to a real Kubernetes control plane, under DigitalOcean's rate limit.
+"""Adds a pool of simulated workers to a real Kubernetes control plane, under the provider's rate limit.
 
 A simulated worker calls the boot service with the token in its user data, registers its Node with the certificate in its boot data, and
 renews its lease. It downloads nothing, and runs no pod.
@@ -19,10 +19,11 @@ from http.client import HTTPException, HTTPSConnection
 
 from laptops import LAPTOP
 from subject import ACCOUNT, CONTROL_PLANE, KUBERNETES_VERSION
-from support import Failed, check, until
-from topology import SIMULATED_SIZE
+from support import Failed, check, say, until
+from topology import SIMULATED_SIZE, SIMULATED_TYPE
 
-RATE, BURST = 5000 / 3600, 10
+# Requests per second, their burst, and the fields that make a pool simulated.
+PROVIDERS = {"aws": (2, 5, {"Type": SIMULATED_TYPE}), "digitalocean": (5000 / 3600, 10, {"Properties": {"size": SIMULATED_SIZE}})}
 BOOT_SECONDS, REPORT_INTERVAL, LEASE_INTERVAL = 60, 3, 20
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 
@@ -99,13 +100,14 @@ def simulate(address, user_data, api_server, stopped):
 
 
 def many_workers(cluster, size=500):
-    check(cluster.provider == "digitalocean" and cluster.is_kubernetes, "this trial needs digitalocean and kubernetes")
+    check(cluster.provider in PROVIDERS and cluster.is_kubernetes, "this trial needs kubernetes, on aws or digitalocean")
+    rate, burst, fields = PROVIDERS[cluster.provider]
     cluster.ensure()
     spec, earlier, workers, stopped = cluster.read(), len(ACCOUNT.simulated(0)), [], threading.Event()
-    spec["Workers"]["simulated"] = {"Size": size, "Properties": {"size": SIMULATED_SIZE}, "Taints": ["simulated=true:NoSchedule"]}
+    spec["Workers"]["simulated"] = {"Size": size, **fields, "Taints": ["simulated=true:NoSchedule"]}
     cluster.write(spec)
     api_server = f"{cluster.servers(CONTROL_PLANE)[0]['private']}:6443"
-    ACCOUNT.limit_rate(RATE, BURST)
+    ACCOUNT.limit_rate(rate, burst)
     began = time.monotonic()
     with ThreadPoolExecutor(2 * size) as pool, LAPTOP.running("infrakit", "apply", cluster.file, "--wait", "--timeout=30m") as command:
         try:
@@ -121,6 +123,8 @@ def many_workers(cluster, size=500):
         finally:
             stopped.set()
             ACCOUNT.limit_rate(None, 0)
+    least = max(size - burst, 0) / rate + BOOT_SECONDS
+    result = f"{size} ready after {seconds:.0f} s; the rate limit and one boot allow {least:.0f} s: {seconds / least:.2f} times; {requests}"
+    say(result)
     cluster.delete()
-    least = max(size - BURST, 0) / RATE + BOOT_SECONDS
-    return f"{size} ready after {seconds:.0f} s; the rate limit and one boot allow {least:.0f} s: {seconds / least:.2f} times; {requests}"
+    return result

@@ -11,8 +11,8 @@ INTERNET = "192.0.2.10"
 # Where the trials inspect the account. Neither a laptop nor a machine can reach it.
 CONTROL = ("127.0.0.1", 21001)
 CLUSTER_TAG, GROUP_TAG = "infrakit.part-of", "infrakit.group"
-# Droplets of this size are simulated.
-SIMULATED_SIZE = "s-1vcpu-1gb"
+# Droplets of this size, and EC2 instances of this type, are simulated.
+SIMULATED_SIZE, SIMULATED_TYPE = "s-1vcpu-1gb", "t3.small"
 
 
 def public_address(number):
