@@ -221,6 +221,36 @@ def test_one_of_two_concurrent_creations_remains(front):
     assert {it["infrakit.owner"] for it in labels} == {front.cloud.own()[0].tags["infrakit.owner"]}
 
 
+def test_another_project_is_not_mistaken_for_that_of_an_unfinished_attempt(front):
+    operator = Operator(front)
+    operator.create()
+    before = front.inventory()
+    with LoopbackProject(front.directory) as other:
+        operator.environment |= other.environment()
+        operator.write(Provider={"Location": "fsn1"})
+        output = operator.run("create", "--yes", "--timeout=1s", succeeds=False)
+        assert "Provider has changed" in output and "nbg1" in output
+        assert other.changes() == []
+
+        Operator(other, "b").create()
+        with operator.running("delete", "--yes") as process:
+            assert process.wait(timeout=180) == 5
+        assert "another cluster named `prod` exists" in operator.output()
+        assert other.counts() == ONE_CLUSTER
+        operator.run("delete", "--yes")
+        assert not any(other.counts().values())
+    assert front.inventory() == before
+
+
+@pytest.mark.parametrize("flavor", ["swarm", "kubernetes"])
+def test_the_file_that_init_writes_is_accepted(front, flavor):
+    operator = Operator(front)
+    operator.run("init", "--force", "--provider=hetzner", f"--flavor={flavor}", "--from=203.0.113.7", f"--ssh-key={operator.key}.pub")
+    plan = operator.run("create", "--dry-run")
+    assert all(it in plan for it in (flavor.title(), "cluster-control-plane 3", "cluster-general 2", "203.0.113.7")), plan
+    assert front.changes() == []
+
+
 @pytest.mark.parametrize(("flavor", "changes"), [("swarm", {}), ("kubernetes", KUBERNETES)])
 def test_a_file_expands_as_in_earlier_releases(front, flavor, changes):
     """Another expansion would replace the machines of existing clusters. INFRAKIT_TEST_WRITE_GOLDEN=1 writes the files."""
