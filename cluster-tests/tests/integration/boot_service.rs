@@ -177,3 +177,14 @@ async fn the_plugins_and_options_of_a_manager_are_checked_before_a_machine_is_cr
     run("validate", &json!({"Plugins": ["own"], "Options": {"own.any": "x"}}), 0, "infrakit-plugin-own");
     run("validate", &json!({"Options": {"dir": "secret://db"}}), 0, "can read this secret");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_gets_no_health_check_before_its_boot_has_finished() {
+    let (cluster, _) = with_files(1, Options::default()).await;
+    let service = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    service.set_nonblocking(true).unwrap();
+    let flavor = json!({"BootService": {}, "Health": {"TCP": service.local_addr().unwrap().to_string()}});
+    cluster.commit(&spec(&flavor)).await.expect("the spec is valid");
+    shows(&cluster, "why web", "has not contacted a manager yet").await;
+    assert!(service.accept().is_err());
+}

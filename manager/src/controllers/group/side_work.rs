@@ -81,11 +81,17 @@ impl<W: World> Reconciler<W> {
             let lacks_manager =
                 needs_log && known.template.makes_managers() && !self.observed.bounds.hosts.has(&instance);
             let unfinished_boot = world.unfinished_boot(group, &instance);
+            // A flavor may help a new voter to join during its check. The checks of hundreds of booting workers would only overload it.
+            let needs_flavor =
+                unfinished_boot.is_none() || description.tags.contains_key(model::tags::QUORUM);
             self.tasks.spawn_boxed(async move {
                 let _turn = asks.acquire().await;
-                let said = caught(world.health(&known.template.flavor, &description)).await;
+                let said = if needs_flavor {
+                    caught(world.health(&known.template.flavor, &description)).await
+                } else {
+                    None
+                };
                 let mut verdict = said.unwrap_or_else(|| Verdict::new(Health::Unknown, DEFECT.into()));
-                // The flavor is asked all the same, because some flavors help a new member to join during the check.
                 if let Some(verdict) = unfinished_boot {
                     let _ = completion.send(Completion::Health(instance, asked, verdict));
                     return;
