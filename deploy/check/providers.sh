@@ -130,10 +130,26 @@ docker_host_state() {
     cksum ~/.{kube,ssh}/config ~/.docker/contexts/meta/*/* 2>/dev/null || :
 }
 
+# Stands in for a restart of the engine. The newest machine starts first, so dynamic addresses would change.
+check_cluster_restart() { # flavor
+    local machines machine before
+    local format='{{.HostConfig.RestartPolicy.Name}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}'
+    mapfile -t machines < <(docker ps --quiet --filter "label=infrakit.part-of=$1-demo")
+    before=$(docker inspect --format "$format" "${machines[@]}")
+    ! grep -v ^unless-stopped <<<"$before" || fail "a machine would not start with the engine"
+    docker stop "${machines[@]}"
+    for machine in "${machines[@]}"; do docker start "$machine"; done
+    timeout --foreground 300 sh -c "until deploy/$1-demo -- true 2>/dev/null; do sleep 2; done" || fail "no manager answers after the restart"
+    # The nodes are listed as Ready from before the stop. A repeated creation runs the test workload again.
+    timeout --foreground 600 "deploy/$1-demo"
+    docker inspect --format "$format" "${machines[@]}" | diff <(echo "$before") - || fail "a machine was replaced, or has another address"
+}
+
 check_cluster_demo() { # flavor, the command that lists the nodes
     local demo=deploy/$1-demo before
     before=$(docker_host_state)
     timeout --foreground 2400 "$demo" --workers 1
+    check_cluster_restart "$1"
     [ "$("$demo" -- "${@:2}" | grep -cw Ready)" = 4 ] || fail "$demo lacks four Ready nodes"
     "$demo" --stop
     docker_host_state | diff <(echo "$before") - || fail "$demo has changed this host"

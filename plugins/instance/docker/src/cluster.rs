@@ -133,6 +133,8 @@ fn container(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Value, Er
     let socket = format!("{}:{MOUNTED_SOCKET}", resolved(cluster, SOCKET)?);
     Ok(json!({
         "PullPolicy": "Never",
+        // Certificates and the peer lists of etcd and Swarm contain the address.
+        "StaticAddress": true,
         "Config": {
             "Image": machine_image::name(base_image(cluster, pool)?, orchestrator(cluster)),
             // The machine's runtime cannot put overlay file systems on the container's own.
@@ -147,6 +149,7 @@ fn container(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Value, Er
             "DeviceCgroupRules": ["a *:* rwm"],
             // systemd must be process 1, whatever the engine's default is.
             "Init": false,
+            "RestartPolicy": {"Name": "unless-stopped"},
             "SecurityOpt": ["seccomp=unconfined", "apparmor=unconfined", "label=disable", "systempaths=unconfined"],
             "Tmpfs": {"/run": "exec,mode=755"},
         },

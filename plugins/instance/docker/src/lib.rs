@@ -29,6 +29,7 @@ mod pull;
 mod reflect;
 mod resources;
 mod state;
+mod static_address;
 mod stop;
 
 use std::sync::Arc;

@@ -82,7 +82,10 @@ impl Listing {
 }
 
 /// The containers that the engine lists, by one of its filters.
-async fn list(docker: &Docker, filter: Option<(&str, String)>) -> Result<Vec<ContainerSummary>, Error> {
+pub(crate) async fn list(
+    docker: &Docker,
+    filter: Option<(&str, String)>,
+) -> Result<Vec<ContainerSummary>, Error> {
     let mut options = ListContainersOptionsBuilder::default().all(true);
     if let Some((name, value)) = filter {
         options = options.filters(&HashMap::from([(name.to_owned(), vec![value])]));

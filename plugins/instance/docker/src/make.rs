@@ -19,6 +19,7 @@ use crate::making::{ATTEMPT, Attempts};
 use crate::network::{self, Networks};
 use crate::properties::{Network, Properties, PullPolicy};
 use crate::pull::Pulls;
+use crate::static_address::StaticAddresses;
 
 /// What the makings of containers share.
 #[derive(Default)]
@@ -26,6 +27,7 @@ pub(crate) struct Maker {
     pub(crate) attempts: Attempts,
     pub(crate) pulls: Pulls,
     networks: Networks,
+    addresses: StaticAddresses,
 }
 
 impl Maker {
@@ -49,11 +51,12 @@ impl Maker {
             tags.insert(boot::LABEL.to_owned(), "1".to_owned());
         }
         let policy = properties.pull_policy;
+        let addresses = properties.static_address.then_some(&self.addresses);
         let (body, networks) = body_of(spec, properties, tags)?;
         let address = address_of(spec);
         self.fetch(docker, body.image.as_deref().unwrap_or_default(), policy, until).await?;
         self.networks.prepare(docker, &networks, address).await?;
-        let made = make_in(docker, spec, body, &networks, until).await;
+        let made = make_in(docker, spec, body, &networks, addresses, until).await;
         self.networks.done(docker, &networks, made.is_ok()).await;
         made
     }
@@ -140,8 +143,9 @@ fn as_command_line(host: &mut HostConfig) {
 async fn make_in(
     docker: &Docker,
     spec: &InstanceSpec,
-    body: ContainerCreateBody,
+    mut body: ContainerCreateBody,
     networks: &[Network],
+    addresses: Option<&StaticAddresses>,
     until: Instant,
 ) -> Result<InstanceId, Error> {
     let mut options = CreateContainerOptionsBuilder::default();
@@ -149,7 +153,12 @@ async fn make_in(
         options = options.name(&name);
     }
     let made_in = body.host_config.as_ref().and_then(|host| host.network_mode.clone());
+    let reservation = match addresses {
+        Some(addresses) => Some(addresses.assign(docker, &mut body).await?),
+        None => None,
+    };
     let created = docker.create_container(Some(options.build()), body).await;
+    drop(reservation);
     let id = created.map_err(|error| match engine::status(&error) {
         // It was there a moment ago.
         Some(404) => Error::new(Class::Exhausted, format!("docker: {}", engine::message(&error))),

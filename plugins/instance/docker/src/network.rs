@@ -14,7 +14,7 @@ use spi::{Class, Error};
 
 use crate::engine;
 use crate::labels::PLUGIN;
-use crate::properties::Network;
+use crate::properties::{Network, is_predefined};
 
 /// A range of addresses, such as `10.0.0.0/24`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -166,11 +166,6 @@ async fn clear(docker: &Docker, uses: &mut BTreeMap<String, Use>) {
 /// Whether these networks could be made, as far as their properties tell.
 pub(crate) fn check(networks: &[Network]) -> Result<(), Error> {
     networks.iter().try_for_each(|network| request(network, None).map(drop))
-}
-
-/// Networks of every engine, in which nobody chooses an address.
-fn is_predefined(name: &str) -> bool {
-    matches!(name, "bridge" | "host" | "none" | "default")
 }
 
 /// The network with exactly this name. The engine's own filter matches parts of names.

@@ -16,6 +16,7 @@ pub(crate) struct Properties {
     pub(crate) host_config: HostConfig,
     pub(crate) networks: Vec<Network>,
     pub(crate) pull_policy: PullPolicy,
+    pub(crate) static_address: bool,
 }
 
 #[derive(Deserialize, JsonSchema, Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -75,6 +76,15 @@ pub(crate) struct Written {
     #[serde(rename = "PullPolicy", default)]
     #[schemars(extend("default" = "IfNotPresent"))]
     pull_policy: Option<PullPolicy>,
+    /// Give each container a free IPv4 address that it keeps until it is removed. The address is in the network that
+    /// `HostConfig.NetworkMode` names, which must have been created with a subnet.
+    #[serde(rename = "StaticAddress", default)]
+    static_address: bool,
+}
+
+/// Whether every engine has this network. Such a network allows no fixed addresses.
+pub(crate) fn is_predefined(name: &str) -> bool {
+    matches!(name, "bridge" | "host" | "none" | "default")
 }
 
 pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
@@ -96,12 +106,19 @@ pub(crate) fn read(properties: &Opaque) -> Result<Properties, Error> {
     if networks.iter().any(|network| network.name.is_empty()) {
         return Err(Error::invalid("docker: every entry of NetworkAttachments needs a Name"));
     }
+    let mode = written.host_config.as_ref().and_then(|it| it.network_mode.as_deref()).unwrap_or_default();
+    if written.static_address && (mode.is_empty() || is_predefined(mode) || mode.starts_with("container:")) {
+        return Err(Error::invalid(
+            "docker: StaticAddress requires a user-defined network; set HostConfig.NetworkMode to its name",
+        ));
+    }
     Ok(Properties {
         tags: written.tags.unwrap_or_default(),
         config: written.config,
         host_config: written.host_config.unwrap_or_default(),
         networks,
         pull_policy: written.pull_policy.unwrap_or_default(),
+        static_address: written.static_address,
     })
 }
 
@@ -140,6 +157,7 @@ mod tests {
                 "unknown field `HostConfigs`; did you mean `HostConfig`?",
             ),
             (r#"{"Config":{"Image":"x"},"NetworkAttachments":[{"Name":""}]}"#, "needs a Name"),
+            (r#"{"Config":{"Image":"x"},"StaticAddress":true}"#, "set HostConfig.NetworkMode"),
             (
                 r#"{"Config":{"Image":"x","HostConfig":{"Memory":67108864}}}"#,
                 "Config.HostConfig: `HostConfig` would be ignored inside `Config`",
