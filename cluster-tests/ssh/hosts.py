@@ -41,7 +41,7 @@ class Host:
         (cloud.parent / "hostname").write_text(self.name)
         (cloud.parent / "hosts").write_text(f"127.0.0.1 localhost {self.name}\n")
         self.power_cycle()
-        self.sh(f"""{INSTALL} openssh-server
+        self.sh(f"""apt-get -qq update; ssh-keygen -A
             echo '{new_key(KEY)}' >/etc/ssh/keys
             printf 'AuthorizedKeysFile /etc/ssh/keys\nPerSourcePenalties no\n' >/etc/ssh/sshd_config.d/lab.conf
             useradd -m deploy; useradd -m prompted
