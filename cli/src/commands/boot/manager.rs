@@ -76,20 +76,21 @@ pub(super) fn step(data: &BootData, setup: &ManagerSetup) -> String {
     )
 }
 
-/// The script that gives an installed manager's plugins new values.
+/// The script that gives an installed manager's plugins new values, and waits until they serve again.
 pub(crate) fn update_script(
     variables: &BTreeMap<String, String>,
     files: &BTreeMap<String, String>,
 ) -> String {
     let put = |(name, text): (&String, &String)| {
         let (path, text) = (shell_quote(&format!("{FILES_DIR}/{name}")), shell_quote(&file_content(text)));
-        format!("printf %s {text} | install -D -g infrakit -m 640 /dev/stdin {path}\n")
+        format!("put {path} {text}\n")
     };
     // The last assignment of a variable counts.
     let assignments = shell_quote(&String::from_iter(variables.iter().map(assignment)));
     let files = String::from_iter(files.iter().map(put));
     format!(
-        "set -e; umask 077\n{files}printf %s {assignments} >>{ENVIRONMENT_FILE}\nsync\nsystemctl restart infrakit-plugins"
+        "write_files() {{\n{files}printf %s {assignments} >>{ENVIRONMENT_FILE}\n}}\n{}",
+        include_str!("update.sh")
     )
 }
 

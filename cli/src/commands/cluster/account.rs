@@ -65,6 +65,17 @@ pub(super) fn summary<'a>(assets: impl IntoIterator<Item = &'a Asset>) -> String
     if parts.is_empty() { "nothing".to_owned() } else { parts.join(", ") }
 }
 
+/// These commands start the plugin themselves, and have no `--set`.
+fn without_flag_advice(message: &str) -> String {
+    match message.split_once("start the plugin with --set ") {
+        Some((what, advice)) => match advice.split_once(" or the variable ") {
+            Some((_, variable)) => format!("{what}export {variable}"),
+            None => format!("{what}add it to Provider.Options"),
+        },
+        None => message.to_owned(),
+    }
+}
+
 /// The provider's plugin, which runs until this is dropped.
 pub(super) struct Account {
     pub(super) plugin: spi::Client,
@@ -93,9 +104,7 @@ impl Account {
         home::create_directory(&setup.directory)?;
         let options = Vec::from_iter(setup.options.iter().map(|(key, value)| format!("{key}={value}")));
         let served = Served::start(&[setup.name], &options, &setup.directory).await;
-        let served = served.map_err(|it| {
-            file.invalid(format!("Provider: {}", it.what.replace("--set ", "Options."))).cause(it.cause)
-        })?;
+        let served = served.map_err(|it| file.invalid(format!("Provider: {}", it.what)).cause(it.cause))?;
         let began = Instant::now();
         let plugin = loop {
             match Directory::new(&setup.directory).find(&file.cluster.provider.plugin) {
@@ -183,7 +192,7 @@ impl Account {
                 || error.message.contains(spi::STILL_RUNNING);
             failures += u32::from(!is_slow);
             if failures == 3 || began.elapsed() > LISTING_TIMEOUT {
-                return Err(Failure::new(format!("cannot list `{plugin}`")).cause(error.message).remedy(
+                return Err(Failure::new(format!("cannot list `{plugin}`")).cause(without_flag_advice(&error.message)).remedy(
                     "check your access to the provider, its credentials and Provider.Location, and run the command again",
                 ));
             }

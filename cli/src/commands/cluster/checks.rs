@@ -58,7 +58,7 @@ pub(super) async fn run(
             },
         };
         let placed = |it: spi::Error| spi::Error {
-            message: format!("{}: {}", pool.path("Properties"), it.message),
+            message: format!("{}: {}", file.overrides_of(pool), it.message),
             ..it
         };
         checked.map_err(|it| file.refused(placed(it)))?;

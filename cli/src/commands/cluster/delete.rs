@@ -67,7 +67,10 @@ pub(super) async fn run(args: DeleteArgs, global: &Global) -> Result<(), Failure
     };
     let table = output::aligned(&["ACTION", "TYPE", "NAME", "ID"], assets.iter().map(row));
     if args.dry_run {
-        return output::done(global.output, &table);
+        if has_namesake {
+            report::warn(&format!("another cluster named `{name}` has {}", summary(&namesake)));
+        }
+        return output::done(global.output, if assets.is_empty() { "nothing to delete" } else { &table });
     }
     // An interrupted command may have requested something that is not listed yet.
     let exists = assets.iter().any(goes) || !matches!(record.phase, Phase::Absent | Phase::Running);

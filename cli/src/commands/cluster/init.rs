@@ -7,7 +7,7 @@ use std::time::Duration;
 use blueprint::Features;
 use clap::{Args, ValueEnum};
 use model::objects::cluster::check_name;
-use serde_json::Value;
+use serde_json::{Value, json};
 use spi::http::{self, Trust};
 
 use crate::commands::changes::Declared;
@@ -128,7 +128,15 @@ fn text(name: &str, args: &InitArgs, has: Features) -> String {
     } else if has.network {
         format!(" {{Plugin: {plugin}{}}}", field("Location", has.location))
     } else {
-        let (options, properties) = example_properties(plugin);
+        let (options, mut properties) = example_properties(plugin);
+        // These starters have machines that kubeadm refuses.
+        let larger = match plugin.as_str() {
+            "digitalocean" => json!({"size": "s-2vcpu-4gb"}),
+            "ionos" => json!({"Cores": 2}),
+            "sakuracloud" => json!({"Core": 2, "Memory": 4}),
+            _ => Value::Null,
+        };
+        properties = larger.as_object().into_iter().fold(properties, kit::merge_patch::merged);
         let options = if options.is_empty() {
             String::new()
         } else {

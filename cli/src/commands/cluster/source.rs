@@ -19,7 +19,15 @@ pub(crate) struct Source {
 
 impl Source {
     pub(super) async fn read(&self) -> Result<ClusterFile, Failure> {
-        Declared::in_texts(&[self.reading.read(&self.file).await?], &self.reading)?.cluster()?.ok_or_else(|| {
+        let text = self.reading.read(&self.file).await;
+        let text = text.map_err(|it| {
+            if it.remedy.is_empty() && !self.file.exists() {
+                it.remedy("pass the cluster's file, such as prod.yaml")
+            } else {
+                it
+            }
+        })?;
+        Declared::in_texts(&[text], &self.reading)?.cluster()?.ok_or_else(|| {
             Failure::new(format!("{} is not a cluster's file", self.file.display()))
                 .remedy("write one with `infrakit cluster init`; for a file with groups, use `infrakit apply` or `bootstrap`")
                 .exit(report::INVALID_FILE)

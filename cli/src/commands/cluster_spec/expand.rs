@@ -2,9 +2,12 @@
 //!
 //! The groups' templates are a stored format. To change them for new clusters, raise [`LAYOUT`], and keep the output of earlier layouts.
 
+use std::net::IpAddr;
+
 use blueprint::{CLUSTER_TAG, Machines, NodePool, Orchestrator, group_name};
 use kit::merge_patch::merged;
 use model::objects::cluster::PoolSize;
+use model::objects::reference;
 use serde_json::{Value, json};
 
 use super::file::ClusterFile;
@@ -96,7 +99,14 @@ impl ClusterFile {
         }
         for (pool, group) in self.cluster.pools().zip(&groups) {
             let machines = layout.machines.remove(&pool.name).unwrap_or_default();
-            documents.push(document("group", group, self.group(pool, machines)));
+            let generated = machines.properties.to_string();
+            let properties = self.group(pool, machines);
+            layout.warnings.extend(self.check_overrides(
+                pool,
+                &generated,
+                &properties["Instance"].to_string(),
+            )?);
+            documents.push(document("group", group, properties));
             if let PoolSize::Autoscaled { min, max } = pool.size {
                 documents.push(document(
                     "autoscaler",
@@ -104,6 +114,13 @@ impl ClusterFile {
                     json!({"Groups": [group], "Min": min, "Max": max, "Workloads": true}),
                 ));
             }
+        }
+        let from = &self.cluster.access.from;
+        if !from.is_empty() && from.iter().all(|it| !matches!(it.addr(), IpAddr::V4(it) if !it.is_private()))
+        {
+            layout.warnings.push(
+                "Access.From has no public IPv4 range, so you will probably not reach the cluster".to_owned(),
+            );
         }
         let texts = documents
             .iter()
@@ -114,6 +131,39 @@ impl ClusterFile {
             text: (format!("{} (rendered)", self.path), text.into_bytes()),
             warnings: layout.warnings,
         })
+    }
+
+    /// Compares a pool's instance properties before and after the overrides. Returns a warning.
+    fn check_overrides(&self, pool: &NodePool, before: &str, after: &str) -> Result<Option<String>, Failure> {
+        // Only `Type` is checked with the provider, and decides the architecture.
+        if pool
+            .machine_type
+            .as_ref()
+            .map(|it| json!(it).to_string())
+            .is_some_and(|it| before.contains(&it) && !after.contains(&it))
+        {
+            return Err(self.invalid(format!(
+                "{}: the machine type cannot be overridden; set Type",
+                self.overrides_of(pool)
+            )));
+        }
+        let lost = reference::all_in(before).find(|it| !after.contains(&it.to_string()));
+        Ok(lost.map(|it| {
+            format!(
+                "{}: the machines do not use the cluster's `{}`, so they may be exposed or cut off",
+                self.overrides_of(pool),
+                it.name
+            )
+        }))
+    }
+
+    /// The fields with a pool's instance properties, for messages.
+    pub(crate) fn overrides_of(&self, pool: &NodePool) -> String {
+        match (pool.properties.is_null(), self.cluster.provider.properties.is_null()) {
+            (true, _) => "Provider.Properties".to_owned(),
+            (false, true) => pool.path("Properties"),
+            (false, false) => format!("Provider.Properties or {}", pool.path("Properties")),
+        }
     }
 
     fn group(&self, pool: &NodePool, machines: Machines) -> Value {

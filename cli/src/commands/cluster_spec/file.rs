@@ -187,6 +187,12 @@ fn unsupported_fields(cluster: &Cluster, blueprint: &dyn Blueprint) -> Vec<Strin
         problems
             .push("Provider.Options.namespace: the cluster sets this option itself; remove it".to_owned());
     }
+    if let Some(kind) = builtin::kind(plugin) {
+        for key in provider.options.keys().chain(provider.files.keys()).filter(|it| !kind.takes(it)) {
+            let known = Vec::from_iter(kind.options.iter().map(|it| it.key)).join(", ");
+            problems.push(format!("Provider: `{plugin}` has no option `{key}`; its options are {known}"));
+        }
+    }
     let is_credential =
         |key: &&String| ["token", "password", "secret", "api-key"].iter().any(|it| key.ends_with(it));
     for key in provider.options.keys().filter(is_credential) {

@@ -36,6 +36,7 @@ async fn a_mistake_is_refused_with_its_field() {
         ("{SSHKey", "{From: [10.0.0.1/8], SSHKey", "did you mean 10.0.0.0/8"),
         ("AAAA}", "}", "Access.SSHKey"),
         ("digitalocean", "hetzner", "Access.From: `hetzner` needs"),
+        ("digitalocean", "digitalocean, Options: {rate: 1}", "no option `rate`"),
         ("digitalocean", "rackhd", "takes no boot data"),
         ("digitalocean", "digitalocean, Options: {token: x}", "every viewer"),
     ] {

@@ -25,7 +25,7 @@ pub(crate) async fn stored(client: &Client, name: &str) -> Result<(ClusterFile, 
 
 fn not_logged_in(name: &str) -> Failure {
     Failure::new(format!("this machine is not connected to a cluster named `{name}`"))
-        .remedy("run `infrakit cluster create FILE`, or `infrakit cluster login FILE` if it exists; nothing was changed")
+        .remedy("run `infrakit cluster create FILE` (--dry-run shows its plan), or `infrakit cluster login FILE` if it exists; nothing was changed")
         .exit(report::NOT_FOUND)
 }
 
