@@ -7,7 +7,7 @@ from pathlib import Path
 
 import yaml
 from laptops import LAPTOP, OTHER_LAPTOP
-from subject import ACCOUNT, CONTROL_PLANE, KUBERNETES_VERSION, POOL, on
+from subject import ACCOUNT, CONTROL_PLANE, KUBERNETES_VERSION, POOL, kubernetes, on
 from support import check, until
 
 PORTS = [22, 80, 2377, 2379, 6443, 7701, 7946, 10250, 30080]
@@ -88,6 +88,7 @@ def change(cluster):
     check(POOL in original["Workers"], "this trial needs a worker")
     size, kind = original["Workers"][POOL]["Size"], {key: it for key, it in original["Workers"][POOL].items() if key != "Size"}
     before = ACCOUNT.inventory(), cluster.identities()
+    LAPTOP.show("infrakit", "cluster", "update-credentials", cluster.file)
     cluster.apply(original)
     LAPTOP.show("infrakit", "plan", cluster.file, "--detailed-exitcode")
     check((ACCOUNT.inventory(), cluster.identities()) == before, "the unchanged file has changed the account")
@@ -122,6 +123,23 @@ def change(cluster):
     return f"no machine replaced; {', '.join(times)}"
 
 
+def upgrade(cluster):
+    check(cluster.is_kubernetes, "the lab has only one version of Docker")
+    cluster.delete()
+    cluster.init()
+    new = cluster.read()
+    cluster.write(new | {"Kubernetes": kubernetes("1.33.4")})
+    cluster.create()
+    cluster.client("create", "configmap", "kept")
+    before, began = cluster.identities(), time.monotonic()
+    cluster.apply(new)
+    until("kubectl follows the new control plane", cluster.check_whole, 120, 3)
+    versions = set(cluster.client("get", "nodes", "-o", "jsonpath={..kubeletVersion}").split())
+    check(versions == {f"v{KUBERNETES_VERSION}"} and not before & cluster.identities(), f"the nodes have {versions}")
+    cluster.client("get", "configmap", "kept")
+    return f"every machine replaced in {time.monotonic() - began:.0f} s; both contexts follow without a login"
+
+
 def lose_everything(cluster):
     check(cluster.managers >= 3, "this trial needs a control plane of 3")
     cluster.ensure()
@@ -141,6 +159,8 @@ def lose_everything(cluster):
     seconds = time.monotonic() - began
     LAPTOP.show("infrakit", "cluster", "login", cluster.file)
     until("the cluster is whole", cluster.check_whole, 300, 3)
+    # Without its seed, a repeated creation must still recognize the cluster.
+    cluster.create()
     check(len(before - cluster.identities()) == 1, "another machine than the seed was replaced")
     return f"healed after {seconds:.0f} s; `cluster login` works; {delete(cluster)}"
 

@@ -19,9 +19,10 @@ def on(server, script, **options):
     return run(MACHINE, "exec", server["id"], "sh", "-c", script, **options)
 
 
-def checksums():
-    files = sorted(STATE.parent.glob(f"www/release/v{KUBERNETES_VERSION}/bin/linux/amd64/*.sha256"))
-    return {f"{KUBERNETES_VERSION}/amd64/{it.stem}": it.read_text() for it in files}
+def kubernetes(version):
+    """The lab's builds have other checksums than the official ones."""
+    files = sorted(STATE.parent.glob(f"www/release/v{version}/bin/linux/amd64/*.sha256"))
+    return {"Version": version, "Properties": {"Install": {"Checksums": {f"{version}/amd64/{it.stem}": it.read_text() for it in files}}}}
 
 
 def as_text(name, properties):
@@ -80,7 +81,7 @@ class Cluster:
         spec["ControlPlane"] |= {"Size": self.managers} | ({"LoadBalancer": True} if self.has_load_balancer else {})
         spec["Workers"] = {POOL: spec["Workers"][POOL] | {"Size": self.workers}} if self.workers else {}
         if self.is_kubernetes:
-            spec["Kubernetes"] |= {"Version": KUBERNETES_VERSION, "Properties": {"Install": {"Checksums": checksums()}}}
+            spec["Kubernetes"] |= kubernetes(KUBERNETES_VERSION)
         if self.provider == "aws":
             spec["Provider"]["Location"] = "us-east-1"
         elif self.provider == "digitalocean":

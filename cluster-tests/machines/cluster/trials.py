@@ -14,7 +14,8 @@ from subject import ACCOUNT, Cluster, on
 from support import say
 from topology import STATE
 
-ALL = [life.create, life.access, life.change, life.lose_everything, life.delete, life.bad_seed, life.versus_script, kills, many_workers]
+ALL = [life.create, life.access, life.change, life.upgrade, life.lose_everything, life.delete, life.bad_seed]
+ALL += [life.versus_script, kills, many_workers]
 TRIALS = {it.__name__.replace("_", "-"): it for it in ALL}
 
 
