@@ -214,6 +214,8 @@ def test_one_of_two_concurrent_creations_remains(front):
     with first.running("create", "--yes") as one, second.running("create", "--yes") as other:
         until("both have begun", lambda: front.counts()["networks"] == 2)
         vars(front.cloud.faults).update(lag=0, boot=0)
+        # Both may log in, because a seed boots while its command looks for a rival.
+        until("one withdraws", lambda: one.poll() is not None or other.poll() is not None, timeout=180)
         assert first.reaches_ssh(one) != second.reaches_ssh(other)
     assert "another command is creating" in first.output() + second.output()
     assert front.counts() == ONE_CLUSTER
@@ -240,6 +242,21 @@ def test_another_project_is_not_mistaken_for_that_of_an_unfinished_attempt(front
         operator.run("delete", "--yes")
         assert not any(other.counts().values())
     assert front.inventory() == before
+
+
+def test_a_namesake_without_a_machine_is_not_deleted(front):
+    operator = Operator(front)
+    operator.create()
+    with LoopbackProject(front.directory) as other:
+        with Operator(other, "b").running("create", "--yes") as colleague:
+            other.on_change = colleague.kill
+            until("it has a resource", lambda: any(other.counts().values()), timeout=180)
+        before = other.counts()
+        assert before["servers"] == 0
+        operator.environment |= other.environment()
+        with operator.running("delete", "--yes") as process:
+            assert process.wait(timeout=180) == 5
+        assert all(other.counts()[kind] >= count for kind, count in before.items())
 
 
 @pytest.mark.parametrize("flavor", ["swarm", "kubernetes"])

@@ -54,7 +54,8 @@ pub(super) async fn run(args: DeleteArgs, global: &Global) -> Result<(), Failure
     session::check_account(&file, &record, &tagged).await?;
     // The name may belong to the winner of a concurrent creation, or the credentials to another account.
     let known = record.id.clone();
-    let has_namesake = !known.is_empty() && account.machines().await?.iter().any(|it| it.owner() != known);
+    let is_at_risk = |it: &Asset| it.owner() != known && (args.delete_data || !it.holds_data);
+    let has_namesake = !known.is_empty() && tagged.iter().any(is_at_risk);
     let is_meant = |it: &Asset| !has_namesake || it.owner() == known;
     account.owners = tagged.iter().map(|it| it.owner().to_owned()).chain([known.clone()]).collect();
     let (mut assets, namesake): (Vec<_>, Vec<_>) = account.list().await?.into_iter().partition(is_meant);
