@@ -10,18 +10,18 @@ use spi::{Error, Setup};
 
 use crate::account::Account;
 
-/// In the order of deletion.
+/// In the order of deletion. The role is last, because a policy that someone attached to it blocks its deletion.
 const TYPES: [&str; 10] = [
     "ec2-instance",
     "elbv2-loadbalancer",
     "ec2-volume",
-    "iam-instanceprofile",
-    "iam-role",
     "ec2-securitygroup",
     "ec2-routetable",
     "ec2-subnet",
     "ec2-internetgateway",
     "ec2-vpc",
+    "iam-instanceprofile",
+    "iam-role",
 ];
 
 /// A cluster in a VPC of its own.
