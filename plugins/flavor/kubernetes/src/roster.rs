@@ -85,6 +85,11 @@ impl Roster {
         self.0.as_ref().is_none_or(|it| it.windows(2).any(is_succeeded))
     }
 
+    /// True unless every slot is known to have only one machine.
+    fn replaces_a_machine(&self) -> bool {
+        self.0.as_ref().is_none_or(|it| it.windows(2).any(|pair| pair[0].slot == pair[1].slot))
+    }
+
     /// Checks that a new machine may run `kubeadm init`. `founder` is the last machine that was allowed to.
     pub(crate) fn check_founding(&self, new: &Turn, founder: Option<&Turn>) -> Result<(), String> {
         match founder {
@@ -140,6 +145,10 @@ impl Roster {
         match (dead, turn.filter(is_joining)) {
             // A dead voter blocks the machine that is joining, too.
             (Some(member), other) if other.is_none() || !member.is_learner => Admission::Remove(member),
+            // A new control plane boots concurrently. etcd admits one learner at a time, and kubeadm retries until it is admitted.
+            (_, Some(other)) if membership.0.len() == 1 && !self.replaces_a_machine() => {
+                membership.admit_if_healthy(other.clone())
+            }
             (_, Some(other)) => Admission::wait_for(&other.node),
             (_, None) => membership.admit_if_healthy(new),
         }

@@ -176,16 +176,26 @@ fn a_lost_machines_member_is_removed_but_not_an_unlisted_machines() {
 }
 
 #[test]
+fn machines_boot_concurrently_only_while_a_single_voter_grows() {
+    let (first, present) = (turn("a", 0), [listed(0, "old-0", true), listed(1, "a", false)]);
+    let (alone, growing) = (membership("h"), roster(present.clone()));
+    assert_eq!(growing.admit(&alone, "2", turn("b", 5), Some(&first)), Admission::Join(first.clone()));
+    let [old, joining] = present;
+    let replacing = roster([old, pending(0, "b"), joining]);
+    assert_eq!(replacing.admit(&alone, "0", turn("b", 5), Some(&first)), Admission::wait_for("a"));
+}
+
+#[test]
 fn a_turn_ends_with_its_machine_or_its_timeout() {
-    let (alone, joining, first) = (membership("h"), membership("hl"), turn("a", 0));
+    let (voters, joining, first) = (membership("hhh"), membership("hl"), turn("a", 0));
     let (with, without) =
         (roster([listed(0, "old-0", true), listed(1, "a", false)]), roster([listed(0, "old-0", true)]));
-    for cluster in [&alone, &joining] {
+    for cluster in [&voters, &joining] {
         assert_eq!(with.admit(cluster, "2", turn("b", 5), Some(&first)), Admission::wait_for("a"));
         assert!(matches!(with.admit(cluster, "1", turn("a", 5), Some(&first)), Admission::Join(_)));
     }
-    assert!(matches!(with.admit(&alone, "2", turn("b", JOIN_TIMEOUT), Some(&first)), Admission::Join(_)));
-    assert!(matches!(without.admit(&alone, "2", turn("b", 5), Some(&first)), Admission::Join(_)));
+    assert!(matches!(with.admit(&voters, "2", turn("b", JOIN_TIMEOUT), Some(&first)), Admission::Join(_)));
+    assert!(matches!(without.admit(&voters, "2", turn("b", 5), Some(&first)), Admission::Join(_)));
     assert_eq!(without.admit(&joining, "2", turn("b", 5), Some(&first)), Admission::Remove(&joining.0[1]));
 }
 
