@@ -190,6 +190,16 @@ def test_deleting_a_namesake_in_another_region_leaves_the_role(account):
     assert account.inventory() == before
 
 
+def test_a_policy_that_was_attached_to_the_role_does_not_block_the_deletion(account):
+    account.create_seed()
+    [role] = [it["RoleName"] for it in account.listed("iam", "Roles") if it["Path"].startswith("/infrakit/")]
+    document = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "ssm:GetParameter", "Resource": "*"}]}
+    arn = account.call("iam", "create_policy", PolicyName="foreign", PolicyDocument=json.dumps(document))["Policy"]["Arn"]
+    account.call("iam", "attach_role_policy", RoleName=role, PolicyArn=arn)
+    account.run("delete", "--yes")
+    assert account.call("iam", "get_policy", PolicyArn=arn)["Policy"]["AttachmentCount"] == 0
+
+
 def without_orchestrator(account):
     """The rendered objects, with a flavor that needs no booted machine."""
     objects = [it for it in yaml.safe_load_all(account.run("render")) if it["kind"] in ("resource", "group", "ingress")]

@@ -132,6 +132,16 @@ impl Service for Roles {
                 .call("iam:DeleteRolePolicy", json!({"RoleName": name_of(id), "PolicyName": policy}))
                 .await?;
         }
+        match account.api.call("iam:DeleteRole", role.clone()).await {
+            Err(failure) if failure.code == "DeleteConflict" => {}
+            result => return result.map(drop),
+        }
+        // Tools such as Systems Manager attach policies to every role. Only then does the deletion need these permissions.
+        let attached = account.api.call("iam:ListAttachedRolePolicies", role.clone()).await?;
+        for policy in items(&attached["AttachedPolicies"]) {
+            let input = json!({"RoleName": name_of(id), "PolicyArn": policy["PolicyArn"]});
+            account.api.call("iam:DetachRolePolicy", input).await?;
+        }
         account.api.call("iam:DeleteRole", role).await.map(drop)
     }
 }
