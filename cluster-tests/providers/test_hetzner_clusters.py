@@ -173,7 +173,8 @@ def test_another_machine_updates_the_firewall_and_deletes_all_but_the_data(front
     assert "exists" in second.run("create", "--yes", succeeds=False)
 
     labels = [dict(it["labels"]) for it in front.resources["firewalls"].values()]
-    second.write(Access={"From": ["198.51.100.0/24"]})
+    # The type of a running cluster may have been deprecated since.
+    second.write(Access={"From": ["198.51.100.0/24"]}, ControlPlane={"Type": "cpx11"})
     assert "updated the firewall" in second.run("login", "--update-firewall", succeeds=False)
     assert open_ports(front) == public | {it: ["198.51.100.0/24"] for it in ("22", "7701")}
     assert [it["labels"] for it in front.resources["firewalls"].values()] == labels

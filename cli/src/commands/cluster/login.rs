@@ -30,13 +30,13 @@ pub(crate) struct LoginArgs {
 }
 
 pub(super) async fn run(args: LoginArgs, global: &Global) -> Result<(), Failure> {
-    let mut file = args.source.read().await?;
+    let file = args.source.read().await?;
     let _lock = home::lock(&file.name)?;
     let (account, mut record) = (Account::open(&file).await?, Record::load(&file.name)?);
     let assets = account.list().await?;
     session::check_account(&file, &record, &assets).await?;
     if args.update_firewall {
-        update_firewall(&mut file, &account, &assets).await?;
+        update_firewall(&file, &account, &assets).await?;
         report::note(&format!(
             "updated the firewall; run `infrakit apply {}` to store the change",
             file.path
@@ -51,12 +51,11 @@ pub(super) async fn run(args: LoginArgs, global: &Global) -> Result<(), Failure>
 }
 
 /// The managers report the change as drift, and leave it until the next `apply`.
-async fn update_firewall(file: &mut ClusterFile, account: &Account, assets: &[Asset]) -> Result<(), Failure> {
-    file.resolve().await?;
-    let declared = file.blueprint.layout(&file.name, &file.cluster)?.resources;
-    let own =
-        || assets.iter().filter(|it| it.tag(COLLECTION_TAG) == file.name && declared.contains_key(it.name()));
-    let mut firewalls = own().filter(|it| it.name().starts_with(FIREWALL)).peekable();
+async fn update_firewall(file: &ClusterFile, account: &Account, assets: &[Asset]) -> Result<(), Failure> {
+    let declared = file.blueprint.firewalls(&file.name, &file.cluster)?;
+    let own = || assets.iter().filter(|it| it.tag(COLLECTION_TAG) == file.name);
+    let mut firewalls =
+        own().filter(|it| it.name().starts_with(FIREWALL) && declared.contains_key(it.name())).peekable();
     if firewalls.peek().is_none() {
         return Err(Failure::new(format!("the provider lists no firewall of cluster `{}`", file.name))
             .exit(report::NOT_FOUND));

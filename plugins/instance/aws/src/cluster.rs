@@ -77,6 +77,14 @@ impl Blueprint for ClusterBlueprint {
     fn layout(&self, name: &str, cluster: &Cluster) -> Result<Layout, Error> {
         layout::of(name, region(cluster)?, cluster)
     }
+
+    fn firewalls(
+        &self,
+        name: &str,
+        cluster: &Cluster,
+    ) -> Result<serde_json::Map<String, serde_json::Value>, Error> {
+        layout::firewalls(name, cluster)
+    }
 }
 
 /// The credentials are searched only at the first call.

@@ -8,7 +8,7 @@ use blueprint::{
 };
 use cloud::Settings;
 use model::tags::{self, Tags};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use spi::{Error, Setup};
 
 use crate::options::OPTIONS;
@@ -70,10 +70,6 @@ impl Blueprint for ClusterBlueprint {
             "network",
             json!({"ip_range": range, "subnets": [{"ip_range": range, "network_zone": zone}]}),
         );
-        // Firewalls do not filter the private network, so the machines need no rule for each other.
-        add(FIREWALL, "firewall", firewall(&cluster.access.public_ports, &json!(["0.0.0.0/0", "::/0"])));
-        let sources: Value = cluster.access.from.iter().map(|it| it.trunc().to_string()).collect();
-        add(API_FIREWALL, "firewall", firewall(&[&[SSH_PORT], api_ports(cluster)].concat(), &sources));
         add("placement", "placement-group", json!({"type": "spread"}));
         // A generated key, because a project can hold the operator's key only once, and several clusters may use it.
         add("root-key", "ssh-key", json!({}));
@@ -85,10 +81,20 @@ impl Blueprint for ClusterBlueprint {
                     .to_owned(),
             );
         }
+        layout.resources.extend(self.firewalls(name, cluster)?);
         for pool in cluster.pools() {
             layout.machines.insert(pool.name.clone(), machines(name, cluster, pool)?);
         }
         Ok(layout)
+    }
+
+    /// Firewalls do not filter the private network, so the machines need no rule for each other.
+    fn firewalls(&self, _: &str, cluster: &Cluster) -> Result<Map<String, Value>, Error> {
+        let sources: Value = cluster.access.from.iter().map(|it| it.trunc().to_string()).collect();
+        Ok(Map::from_iter([
+            (FIREWALL.to_owned(), firewall(&cluster.access.public_ports, &json!(["0.0.0.0/0", "::/0"]))),
+            (API_FIREWALL.to_owned(), firewall(&[&[SSH_PORT], api_ports(cluster)].concat(), &sources)),
+        ]))
     }
 }
 
@@ -109,7 +115,7 @@ fn check_size(cluster: &Cluster) -> Result<Option<String>, Error> {
 fn firewall(ports: &[u16], sources: &Value) -> Value {
     let rule =
         |port: &u16| json!({"direction": "in", "protocol": "tcp", "port": port, "source_ips": sources});
-    json!({"rules": Vec::from_iter(ports.iter().map(rule))})
+    json!({"plugin": "hetzner/firewall", "properties": {"rules": Vec::from_iter(ports.iter().map(rule))}})
 }
 
 /// With a label selector, the load balancer follows the control plane even while the managers have no quorum.

@@ -70,6 +70,12 @@ pub trait Blueprint: Send + Sync {
     /// A pure function. For the same input, every later release must return the same machines, or an `apply` would replace them.
     fn layout(&self, name: &str, cluster: &Cluster) -> Result<Layout, Error>;
 
+    /// The part of [`Layout::resources`] that has the [`FIREWALL`]s. It needs nothing from [`Blueprint::resolve`], so an operator regains
+    /// access even if the provider has withdrawn the file's types or images.
+    fn firewalls(&self, _name: &str, _cluster: &Cluster) -> Result<Map<String, Value>, Error> {
+        Ok(Map::new())
+    }
+
     /// How the operator reaches a machine by SSH. `None` stands for the user that the boot service creates, at the
     /// [`public_address`] of a control-plane machine, and through such a machine for workers.
     fn login(&self, _cluster: &Cluster, _instance: &Description) -> Option<SshLogin> {

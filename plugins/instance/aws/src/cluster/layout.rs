@@ -4,7 +4,7 @@ use blueprint::{
     CONTROL_PLANE, Cluster, FIREWALL, LOAD_BALANCER, Layout, Machines, NodePool, api_ports, group_name,
     reference, wrong,
 };
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use spi::Error;
 
 use super::pins::{self, ZONES, image_key, machine_type, type_key};
@@ -16,9 +16,8 @@ const EVERYWHERE: &str = "0.0.0.0/0";
 pub(super) fn of(name: &str, region: &str, cluster: &Cluster) -> Result<Layout, Error> {
     let zones = Vec::from_iter(pins::get(&cluster.resolved, ZONES)?.split(','));
     let mut builder = Builder { name, cluster, layout: Layout::default() };
-    let sources = builder.sources()?;
     builder.add_network(&zones)?;
-    builder.add_firewalls(&sources);
+    builder.add_firewalls()?;
     builder.add("role", "iam-role", roles::control_plane(name, region));
     builder.add(
         "profile",
@@ -26,12 +25,22 @@ pub(super) fn of(name: &str, region: &str, cluster: &Cluster) -> Result<Layout, 
         json!({"AddRoleToInstanceProfileInput": {"RoleName": id("role")}}),
     );
     if cluster.has_load_balancer {
-        builder.add_load_balancer(&zones, &sources);
+        builder.add_load_balancer(&zones);
     }
     for pool in cluster.pools() {
         builder.layout.machines.insert(pool.name.clone(), machines(name, cluster, pool)?);
     }
     Ok(builder.layout)
+}
+
+pub(super) fn firewalls(name: &str, cluster: &Cluster) -> Result<Map<String, Value>, Error> {
+    let mut builder = Builder { name, cluster, layout: Layout::default() };
+    builder.add_firewalls()?;
+    Ok(builder.layout.resources)
+}
+
+fn balancer_firewall() -> String {
+    format!("{FIREWALL}-{LOAD_BALANCER}")
 }
 
 /// How one resource refers to another.
@@ -120,7 +129,8 @@ impl Builder<'_> {
         self.add(key, "ec2-securitygroup", properties);
     }
 
-    fn add_firewalls(&mut self, sources: &[String]) {
+    fn add_firewalls(&mut self) -> Result<(), Error> {
+        let sources = &self.sources()?;
         let mut rules = tcp_rules(&self.cluster.access.public_ports, &[EVERYWHERE.to_owned()]);
         // The range also admits the health checks of load balancers.
         let network = self.cluster.provider.network().to_string();
@@ -132,16 +142,19 @@ impl Builder<'_> {
             "SSH and the APIs of the control plane",
             &tcp_rules(&ports, sources),
         );
+        if self.cluster.has_load_balancer {
+            let rules = tcp_rules(api_ports(self.cluster), sources);
+            self.add_security_group(&balancer_firewall(), "The load balancer of the APIs", &rules);
+        }
+        Ok(())
     }
 
-    fn add_load_balancer(&mut self, zones: &[&str], sources: &[String]) {
+    fn add_load_balancer(&mut self, zones: &[&str]) {
         let (name, ports) = (self.name, api_ports(self.cluster));
-        let firewall = format!("{FIREWALL}-{LOAD_BALANCER}");
-        self.add_security_group(&firewall, "The load balancer of the APIs", &tcp_rules(ports, sources));
         let subnets = Vec::from_iter(zones.iter().map(|it| id(&subnet(it))));
         let properties = json!({
             "CreateLoadBalancerV2Input": {
-                "Type": "network", "Scheme": "internet-facing", "Subnets": subnets, "SecurityGroups": [id(&firewall)],
+                "Type": "network", "Scheme": "internet-facing", "Subnets": subnets, "SecurityGroups": [id(&balancer_firewall())],
             },
             // A client may have cached the address of a zone whose machine is being replaced.
             "ModifyLoadBalancerV2AttributesInput": {
