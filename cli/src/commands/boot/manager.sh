@@ -36,8 +36,8 @@ start() {
   systemctl start "$unit" || :
   while [ $(($(date +%s) - began)) -lt 300 ]; do
     if [ "$(systemctl show -p NRestarts --value "$unit")" != 0 ] || ! systemctl -q is-active "$unit"; then problem=exited; break; fi
-    if "$@" >/dev/null 2>&1; then systemctl -q enable "$unit"; return; fi
-    sleep 1
+    if "$@" >/dev/null 2>&1; then systemctl -q --no-reload enable "$unit"; return; fi
+    sleep 0.2
   done
   journalctl -q -t infrakit --since "@$began" -n 12 -o cat
   echo "$unit.service $problem" >&2
@@ -45,7 +45,7 @@ start() {
 }
 # Takes over from the temporary manager of `cluster create`. The claimed file is emptied before the manager first starts.
 restore_state() {
-    until [ -e step-state ] || [ -e step-claimed-state ] || [ -e step-revoked ]; do sleep 1; done
+    until [ -e step-state ] || [ -e step-claimed-state ] || [ -e step-revoked ]; do sleep 0.2; done
     [ -e step-claimed-state ] || mv step-state step-claimed-state || give_up "the hand-over was cancelled; delete the cluster"
     [ -s step-claimed-state ] || return 0
     data=/var/lib/infrakit

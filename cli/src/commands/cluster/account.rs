@@ -263,9 +263,11 @@ impl Account {
                 stream::iter(&batch).map(|it| destroy(it)).buffer_unordered(MAX_CONCURRENT_DELETIONS);
             while let Some((key, result)) = results.next().await {
                 if let Some(failed) = result.err().filter(|it| !it.message.contains(spi::STILL_RUNNING)) {
+                    if failed.shortage() != Some(spi::Shortage::Throttled) {
+                        steps.waits(&format!("retrying {} {}: {}", key.0, key.1, failed.message), "");
+                    }
                     error = failed.message;
                     refused_since.get_or_insert_with(Instant::now);
-                    steps.waits(&format!("retrying {} {}: {error}", key.0, key.1), "");
                 }
                 attempts.insert(key, Instant::now());
             }
