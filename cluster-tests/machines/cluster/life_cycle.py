@@ -191,16 +191,21 @@ def bad_seed(cluster):
     return f"`{step[1]}` fails after {seconds:.0f} s; the corrected file succeeds in {cluster.create():.0f} s"
 
 
-def versus_script(cluster):
-    check(cluster.provider == "hetzner", "the script is written for hetzner")
-    cluster.delete()
+def time_script(cluster, order):
     script, began = str(Path(__file__).with_name("by-hand")), time.monotonic()
     try:
-        LAPTOP.show(script, "up", cluster.flavor, str(cluster.managers), str(cluster.workers), LAPTOP.range, KUBERNETES_VERSION)
-        by_hand = time.monotonic() - began
+        LAPTOP.show(script, "up", cluster.flavor, str(cluster.managers), str(cluster.workers), LAPTOP.range, KUBERNETES_VERSION, order)
+        seconds = time.monotonic() - began
     finally:
         LAPTOP.show(script, "down")
     until("the script's machines have been removed", lambda: not any(LAPTOP.home.parent.glob("i-*/rootfs")))
+    return seconds
+
+
+def versus_script(cluster):
+    check(cluster.provider == "hetzner", "the script is written for hetzner")
+    cluster.delete()
+    by_hand = {order: time_script(cluster, order) for order in ("parallel", "seed-first")}
     cluster.init()
     seconds = cluster.create()
-    return f"{seconds:.0f} s, and {by_hand:.0f} s by the script: {seconds / by_hand:.2f} times"
+    return f"{seconds:.0f} s; " + "; ".join(f"{seconds / it:.2f} times the {order} script's {it:.0f} s" for order, it in by_hand.items())
