@@ -17,6 +17,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("infrakit-aws-session", &["infrakit-spi", "infrakit-kit"]),
     ("infrakit-blueprint", &["infrakit-model", "infrakit-spi"]),
     ("infrakit-cloud", &["infrakit-model", "infrakit-spi", "infrakit-kit"]),
+    ("infrakit-bucket", &["infrakit-spi", "infrakit-kit", "infrakit-aws-session", "infrakit-cloud"]),
     (
         PLUGIN,
         &[
@@ -25,6 +26,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-spi",
             "infrakit-kit",
             "infrakit-aws-session",
+            "infrakit-bucket",
             "infrakit-cloud",
             "infrakit-images",
             "infrakit-blueprint",

@@ -1,5 +1,7 @@
 //! Google Cloud Storage, and the registration of Compute Engine images.
 
+use bucket::Bucket;
+use bucket::xml;
 use cloud::auth::Session;
 use cloud::google::{Credentials, DIALECT};
 use cloud::json::{compact, text};
@@ -8,10 +10,8 @@ use cloud::{Api, Profile, Request, Settings, async_trait, refused, segment};
 use serde_json::json;
 use spi::{Error, NotMade};
 
-use crate::bucket::Bucket;
 use crate::properties::Register;
 use crate::registry::{Import, Registry, Upload};
-use crate::xml;
 
 const STORAGE: &str = "https://storage.googleapis.com";
 

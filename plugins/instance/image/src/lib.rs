@@ -4,12 +4,10 @@
 //! that follows from the token and only if it does not exist, so the plugin has class B.
 
 mod amazon;
-mod bucket;
 mod google;
 mod properties;
 mod registry;
 mod uploads;
-mod xml;
 
 use std::sync::Arc;
 

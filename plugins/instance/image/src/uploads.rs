@@ -5,6 +5,7 @@ use std::io::Read;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bucket::{Bucket, MAX_FILE_SIZE};
 use cloud::json::{text, texts};
 use cloud::tags::pack;
 use cloud::{
@@ -18,7 +19,6 @@ use serde_json::{Value, json};
 use spi::{Class, Error};
 use tokio::task::JoinHandle;
 
-use crate::bucket::{Bucket, MAX_FILE_SIZE};
 use crate::properties::{ImageProperties, of_source};
 use crate::registry::{Import, Registry, Upload};
 

@@ -1,5 +1,8 @@
 //! A bucket, through the XML API that S3 and Google Cloud Storage have in common.
 
+mod signer;
+pub mod xml;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,24 +11,24 @@ use serde_json::Value;
 use spi::{Class, Error};
 use tokio::io::AsyncReadExt;
 
-use crate::xml;
+pub use signer::Signer;
 
 /// The least that the stores accept.
 const PART_SIZE: u64 = 5 << 20;
-pub(crate) const MAX_FILE_SIZE: u64 = 10_000 * PART_SIZE;
+pub const MAX_FILE_SIZE: u64 = 10_000 * PART_SIZE;
 const MAX_ATTEMPTS: u32 = 5;
 /// Enough for a network that carries 1 Mbit/s.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 /// S3 can take several minutes to join the parts.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(900);
 
-pub(crate) struct Bucket {
-    pub(crate) api: Api,
-    pub(crate) name: String,
+pub struct Bucket {
+    pub api: Api,
+    pub name: String,
     /// The scheme of an object's address, such as `s3`.
-    pub(crate) scheme: &'static str,
+    pub scheme: &'static str,
     /// The header with which a write fails if the object exists.
-    pub(crate) only_new: (&'static str, &'static str),
+    pub only_new: (&'static str, &'static str),
 }
 
 impl Bucket {
@@ -33,7 +36,7 @@ impl Bucket {
         format!("/{}/{}", segment(&self.name), key.split('/').map(segment).collect::<Vec<_>>().join("/"))
     }
 
-    pub(crate) async fn keys(&self, prefix: &str) -> Result<Vec<String>, Error> {
+    pub async fn keys(&self, prefix: &str) -> Result<Vec<String>, Error> {
         let first =
             Request::get(format!("/{}", segment(&self.name))).query("list-type", 2).query("prefix", prefix);
         paging::by_marker(|marker| async {
@@ -46,11 +49,11 @@ impl Bucket {
     }
 
     /// A JSON object that has the field `tags`.
-    pub(crate) async fn read(&self, key: &str) -> Result<Option<Value>, Error> {
+    pub async fn read(&self, key: &str) -> Result<Option<Value>, Error> {
         self.api.item(Request::get(self.path(key)), "", "tags").await
     }
 
-    pub(crate) async fn write(&self, key: &str, document: &Value, must_be_new: bool) -> Result<(), Error> {
+    pub async fn write(&self, key: &str, document: &Value, must_be_new: bool) -> Result<(), Error> {
         let request = Request::put(self.path(key)).json(document);
         self.api
             .send(if must_be_new { request.header(self.only_new.0, self.only_new.1) } else { request })
@@ -58,12 +61,12 @@ impl Bucket {
             .map(drop)
     }
 
-    pub(crate) async fn delete(&self, key: &str) -> Result<(), Error> {
+    pub async fn delete(&self, key: &str) -> Result<(), Error> {
         unless_missing(self.api.send(Request::delete(self.path(key))).await).map(drop)
     }
 
     /// Uploads a file in parts. The object appears only when it is complete.
-    pub(crate) async fn upload(&self, key: &str, file: &Path) -> Result<(), Error> {
+    pub async fn upload(&self, key: &str, file: &Path) -> Result<(), Error> {
         let begin =
             Request::post(self.path(key) + "?uploads=").header("content-type", "application/octet-stream");
         let other = begin.unanswered("the reply has no upload ID");

@@ -3,7 +3,7 @@
 use cloud::{Dialect, Reply};
 
 /// The texts of all elements with this name. None if the reply is not XML, or its root is another one.
-pub(crate) fn texts(reply: &Reply, root: &str, name: &str) -> Option<Vec<String>> {
+pub fn texts(reply: &Reply, root: &str, name: &str) -> Option<Vec<String>> {
     let text = reply.text();
     let document = roxmltree::Document::parse(text.trim_start()).ok()?;
     let found = document
@@ -14,11 +14,11 @@ pub(crate) fn texts(reply: &Reply, root: &str, name: &str) -> Option<Vec<String>
 }
 
 /// The text of the first element with this name.
-pub(crate) fn text(reply: &Reply, name: &str) -> Option<String> {
+pub fn text(reply: &Reply, name: &str) -> Option<String> {
     texts(reply, "", name)?.into_iter().next()
 }
 
-pub(crate) const DIALECT: Dialect = Dialect {
+pub const DIALECT: Dialect = Dialect {
     throttled: &["SlowDown", "RequestLimitExceeded"],
     quota: &["ResourceCountLimitExceeded", "ResourceCountExceeded", "SnapshotLimitExceeded"],
     conflict: &["InvalidAMIName.Duplicate", "InvalidSnapshot.InUse"],
