@@ -28,6 +28,7 @@ mod object_state;
 mod objects;
 mod order;
 mod prune;
+mod rebuild;
 mod records;
 mod recovery;
 mod relations;

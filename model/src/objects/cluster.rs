@@ -1,8 +1,10 @@
 //! `kind: cluster`: a whole Kubernetes cluster or Swarm. The command line expands it into groups and other objects, and applies it
 //! together with them. The stored object keeps the values that were resolved for it.
 
+mod backups;
 mod pool;
 mod ranges;
+mod webhook;
 
 use std::collections::BTreeMap;
 
@@ -13,7 +15,9 @@ use super::field::Field;
 use super::spec::{Kind, Relations};
 use crate::ids::{GroupId, ObjectKey, PluginName};
 
+pub use backups::{BackupLocation, Backups};
 pub use pool::{CONTROL_PLANE, NodePool, PoolSize, check_name};
+pub use webhook::Webhook;
 
 pub const KIND: Kind = Kind {
     name: "cluster",
@@ -41,6 +45,9 @@ pub struct Cluster {
     pub has_load_balancer: bool,
     pub workers: Vec<NodePool>,
     pub access: Access,
+    pub backups: Option<Backups>,
+    /// By their names.
+    pub notifications: BTreeMap<String, Webhook>,
     /// In a stored spec: defaults and looked-up values, which stay the same in later releases.
     pub resolved: BTreeMap<String, String>,
     /// In a stored spec: the groups of the pools.
@@ -87,7 +94,17 @@ pub fn is_cluster(key: &ObjectKey) -> bool {
 impl Cluster {
     pub fn read(root: &Field<'_>) -> Self {
         let stored = root.get("options").with_only(&["Resolved", "Groups"]);
-        let keys = ["Kubernetes", "Swarm", "Provider", "ControlPlane", "Workers", "Access", "TestImage"];
+        let keys = [
+            "Kubernetes",
+            "Swarm",
+            "Provider",
+            "ControlPlane",
+            "Workers",
+            "Access",
+            "Backups",
+            "Notifications",
+            "TestImage",
+        ];
         let it = root.get("properties").required().with_only(&keys);
         let provider = Provider::read(it.get("Provider").required());
         let orchestrator = Orchestrator::read(&it, &provider);
@@ -109,6 +126,8 @@ impl Cluster {
                 .map(|(name, pool)| NodePool::read_workers(name, pool, &it))
                 .collect(),
             access: Access::read(it.get("Access").required()),
+            backups: Backups::read(it.get("Backups")),
+            notifications: Webhook::read_all(&it.get("Notifications")),
             resolved: stored.get("Resolved").tags(),
             groups: stored.get("Groups").texts().iter().map(GroupId::new).collect(),
         }

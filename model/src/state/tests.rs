@@ -1,6 +1,7 @@
 mod boots;
 mod object_resize;
 mod objects;
+mod rebuild;
 mod seats;
 mod terraform;
 

@@ -1,0 +1,49 @@
+//! The field `Notifications` of a cluster.
+
+use std::collections::BTreeMap;
+
+use super::pool::check_name;
+use crate::objects::field::Field;
+use crate::time::Millis;
+
+const MAX_WEBHOOKS: usize = 8;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Webhook {
+    /// It may refer to a secret.
+    pub url: String,
+    pub is_slack: bool,
+    /// How long a problem, or its absence, must last before it is reported.
+    pub after: Millis,
+}
+
+impl Webhook {
+    pub(super) fn read_all(all: &Field<'_>) -> BTreeMap<String, Self> {
+        let entries = all.entries();
+        if entries.len() > MAX_WEBHOOKS {
+            all.wrong(format!("there are more than {MAX_WEBHOOKS} webhooks"), "remove some");
+            return BTreeMap::new();
+        }
+        entries.into_iter().map(|(name, it)| (name.to_owned(), Self::read(name, it))).collect()
+    }
+
+    fn read(name: &str, it: Field<'_>) -> Self {
+        if let Err(remedy) = check_name(name) {
+            it.wrong("this is not a valid name for a webhook", remedy);
+        }
+        let it = it.with_only(&["URL", "Format", "After"]);
+        let url = it.get("URL").required().text();
+        if url
+            .as_ref()
+            .is_some_and(|url| !["https://", "http://", "secret://"].iter().any(|it| url.starts_with(it)))
+        {
+            it.get("URL")
+                .wrong("this is not a URL", "write it like https://example.com/hook or secret://webhook");
+        }
+        Self {
+            url: url.unwrap_or_default(),
+            is_slack: it.get("Format").choice(&["json", "slack"]) == Some("slack"),
+            after: it.get("After").delay(Millis::seconds(60)),
+        }
+    }
+}
