@@ -264,6 +264,7 @@ impl pb::Condition {
     pub fn is_trouble(&self) -> bool {
         match self.r#type.as_str() {
             "UnexpectedInstance" | "Duplicated" | "Stalled" | "Degraded" | "ImageWatchStopped" => true,
+            "BackupLate" | "NotificationsFailing" => true,
             "Healthy" => self.status == "False",
             _ => false,
         }

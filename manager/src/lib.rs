@@ -9,6 +9,7 @@ mod budget;
 mod call_gate;
 mod clock;
 mod cluster;
+pub mod cluster_backup;
 mod controllers;
 mod daemon;
 mod disk;

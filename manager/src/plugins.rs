@@ -25,6 +25,7 @@ mod scope_types;
 mod scopes;
 mod tend;
 mod validate;
+mod webhook;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -462,6 +463,14 @@ impl World for Plugins {
         let value = self.query_prometheus(source).await;
         let shown = |why: String| model::problem::excerpt(&self.redact(&why));
         value.map(|it| it.map_err(shown)).map_err(shown)
+    }
+
+    async fn notify(&self, url: &str, body: String) -> Result<(), String> {
+        self.call_webhook(url, body).await.map_err(|why| self.redact(&why))
+    }
+
+    async fn back_up(&self) -> Result<(), String> {
+        crate::cluster_backup::request().await.map(drop).map_err(|why| self.redact(&why))
     }
 
     async fn can_suspend(&self, plugin: &PluginName) -> Result<(), spi::Error> {

@@ -294,6 +294,16 @@ pub trait World: Send + Sync + 'static {
         async { Err("there is no Prometheus server".to_owned()) }
     }
 
+    /// Posts a JSON document to a webhook, whose URL may refer to a secret.
+    fn notify(&self, _url: &str, _body: String) -> impl Future<Output = Result<(), String>> + Send {
+        async { Err("there is no receiver".to_owned()) }
+    }
+
+    /// Takes a backup of the `cluster`.
+    fn back_up(&self) -> impl Future<Output = Result<(), String>> + Send {
+        async { Err("there is no backup service".to_owned()) }
+    }
+
     /// Checks that instances of this plugin can be stopped and started again.
     fn can_suspend(&self, plugin: &PluginName) -> impl Future<Output = Result<(), spi::Error>> + Send {
         async move { Err(spi::Error::new(spi::Class::InvalidSpec, format!("`{plugin}` cannot stop instances"))) }

@@ -171,15 +171,14 @@ fn groups(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
 
 async fn stalled_objects(client: &Client) -> Vec<Finding> {
     let finding = |it: &pb::Object| {
-        reported(&format!("{}: {}", it.name, it.summary), &format!("run `infrakit why {}`", it.name))
+        let stalled = (it.state == "Stalled").then(|| (&it.summary, format!("infrakit why {}", it.name)));
+        let others = it.conditions.iter().filter(|it| it.is_trouble() && it.r#type != "Stalled");
+        let all = stalled.into_iter().chain(others.map(|it| (&it.message, it.next.clone())));
+        Vec::from_iter(
+            all.map(|(what, next)| reported(&format!("{}: {what}", it.name), &format!("run `{next}`"))),
+        )
     };
-    reads::objects(client, "")
-        .await
-        .unwrap_or_default()
-        .iter()
-        .filter(|it| it.state == "Stalled")
-        .map(finding)
-        .collect()
+    reads::objects(client, "").await.unwrap_or_default().iter().flat_map(finding).collect()
 }
 
 /// What the flavors report about the systems that they run. The managers of earlier releases have no such check.

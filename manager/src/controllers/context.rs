@@ -23,7 +23,7 @@ use super::background::Background;
 use super::balancer_states::RecentStates;
 use super::observer::Latest;
 use super::shared::{Assessment, Shared};
-use super::status::{Item, Progress, Status};
+use super::status::{Item, Problems, Progress, Status};
 use super::traffic::Ingresses;
 use crate::world::World;
 
@@ -197,6 +197,11 @@ impl<W: World> Context<W> {
     /// The latest status of another object. A change of it causes no pass.
     pub(super) fn status_of(&self, key: &ObjectKey) -> Option<Arc<Status>> {
         self.shared.assessments.status(key).map(|(_, it)| it)
+    }
+
+    /// `None` until this leader has computed them. A change causes no pass.
+    pub(super) fn problems(&self) -> Option<Problems> {
+        self.shared.assessments.problems()
     }
 
     /// The same as [`Context::group`], for a group that belongs to this object.

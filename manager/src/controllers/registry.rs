@@ -8,7 +8,7 @@ use crate::world::World;
 pub(crate) fn controller<W: World>(spec: &ObjectSpec) -> Box<dyn Controller<W>> {
     match spec.key.kind.as_str() {
         "autoscaler" => Box::new(super::autoscaler::AutoscalerController::new(spec)),
-        "cluster" => Box::new(super::cluster::ClusterController),
+        "cluster" => Box::new(super::cluster::ClusterController::new(spec)),
         "enrollment" => Box::new(super::enrollment::EnrollmentController::new(spec)),
         "gc" => Box::new(super::gc::GcController::new(spec)),
         "ingress" => Box::new(super::ingress::IngressController::new(spec)),

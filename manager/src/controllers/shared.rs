@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::balancer_states::RecentStates;
 use super::observer::Observers;
-use super::status::{Progress, Status};
+use super::status::{Problems, Progress, Status};
 use super::users::Users;
 use crate::call_gate::CallGate;
 use crate::clock::Clock;
@@ -39,6 +39,8 @@ struct Latest {
     statuses: BTreeMap<ObjectKey, (Revision, Arc<Status>)>,
     /// The few statuses that have unserved members.
     with_unserved: BTreeMap<ObjectKey, Arc<Status>>,
+    /// Computed only while a cluster has notifications.
+    problems: Option<Problems>,
 }
 
 impl Latest {
@@ -163,6 +165,14 @@ impl Assessments {
             false => all.with_unserved.insert(key.clone(), status.clone()),
         };
         all.statuses.insert(key.clone(), (revision, status));
+    }
+
+    pub(crate) fn put_problems(&self, problems: Option<Problems>) {
+        self.all().problems = problems;
+    }
+
+    pub(super) fn problems(&self) -> Option<Problems> {
+        self.all().problems.clone()
     }
 
     pub(super) fn drop_status(&self, key: &ObjectKey) {

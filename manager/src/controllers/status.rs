@@ -1,6 +1,6 @@
 //! What the controller of an object reports to users. It is not replicated: a new leader computes it again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::observed::Item as Instance;
@@ -78,11 +78,24 @@ pub(crate) struct Status {
     pub(crate) items: Vec<Arc<Item>>,
     /// Empty unless the object is an ingress.
     pub(super) traffic: Traffic,
+    /// Conditions, by their types, that need an operator but do not keep the object from converging.
+    pub(crate) troubles: Vec<(&'static str, Problem)>,
 }
+
+/// Something that needs an operator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Problem {
+    pub(crate) message: String,
+    /// The command to run.
+    pub(crate) next: String,
+}
+
+/// What is not known to be healthy, by names such as `group/web`. `None` if it is changing, or has not been observed yet.
+pub(crate) type Problems = BTreeMap<String, Option<Problem>>;
 
 impl Status {
     pub(super) fn new(totals: String, items: Vec<Item>) -> Self {
-        Self { totals, items: items.into_iter().map(Arc::new).collect(), traffic: Traffic::default() }
+        Self { totals, items: items.into_iter().map(Arc::new).collect(), ..Self::default() }
     }
 
     /// That of the worst item.

@@ -137,6 +137,7 @@ async fn lead(term: Term, parts: Parts, service: Service, bootstrap: Option<Comm
             return tracing::warn!("{}", Assessments::PAUSED);
         }
         tokio::join!(
+            service.clone().publish_problems(),
             service.image_watch().run(),
             controllers::run(term, replica.clone(), world, assessments.clone(), clock.clone(), gate),
         );

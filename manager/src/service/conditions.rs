@@ -69,6 +69,9 @@ pub(super) fn of_object(
             ));
         }
     }
+    for (name, it) in status.iter().flat_map(|it| &it.troubles) {
+        all.push(holds(name, "NeedsOperator", it.message.clone(), it.next.clone()));
+    }
     all.extend(pending_prune(state, key));
     all
 }

@@ -5,6 +5,7 @@ mod events;
 mod feed;
 mod history;
 mod members;
+mod problems;
 mod row;
 mod shared;
 

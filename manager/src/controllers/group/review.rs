@@ -7,6 +7,7 @@ use model::{Actor, Change, Command, GroupState, InstanceRef, Millis, Revision, T
 use spi::{Review, interface};
 
 use super::{Completion, Reconciler};
+use crate::cluster_backup::holds_rollout;
 use crate::controllers::caught::{DEFECT, caught};
 use crate::task::SpawnBoxed;
 use crate::world::World;
@@ -15,6 +16,8 @@ const BUSY_INTERVAL: Millis = Millis::seconds(1);
 const IDLE_INTERVAL: Millis = Millis::seconds(10);
 /// A group without a scope gets one only by a new template or an upgrade of its plugin.
 const NO_SCOPE_INTERVAL: Millis = Millis::seconds(300);
+const AWAITS_BACKUP: &str =
+    "a backup has to succeed first, unless the cluster has `Backups.BeforeRollout: false`";
 
 fn is_converged(group: &GroupState) -> bool {
     group.phase.is_complete() && group.intents.is_empty() && group.roster.ready() == group.desired()
@@ -59,11 +62,14 @@ impl<W: World> Reconciler<W> {
     ) {
         (self.reviews.is_running, self.reviews.last) = (false, Some((target, now)));
         self.reviews.has_no_scope = matches!(result, Ok(None));
-        let review = match result {
+        let mut review = match result {
             Ok(review) => review.unwrap_or_default(),
             // A flavor that does not answer holds the rollout, but the `ProgressDeadline` keeps running.
             Err(message) => return self.observed.hold = Some((target, message)),
         };
+        if review.hold.is_empty() && holds_rollout(&self.shared.replica.published().state, group) {
+            (review.hold, self.reviews.has_no_scope) = (AWAITS_BACKUP.to_owned(), false);
+        }
         self.observed.hold = (!review.hold.is_empty()).then_some((target, review.hold));
         if self.observed.hold.is_some() {
             self.observed.held_at = now;

@@ -39,10 +39,11 @@ pub(super) fn of_group(group: &pb::Group) -> pb::OverviewRow {
 
 pub(super) fn of_object(object: pb::Object) -> pb::OverviewRow {
     let (kind, name) = object.name.split_once('/').unwrap_or_default();
-    let (health, next) = match object.state.as_str() {
-        "Converged" => (HEALTHY, String::new()),
-        "Stalled" => (ATTENTION, format!("infrakit why {}", object.name)),
-        _ => (CHANGING, String::new()),
+    let trouble = object.conditions.into_iter().find(|it| it.is_trouble());
+    let (health, message, next) = match trouble {
+        Some(it) => (ATTENTION, it.message, it.next),
+        None if object.state == "Converged" => (HEALTHY, object.summary, String::new()),
+        None => (CHANGING, object.summary, String::new()),
     };
     pb::OverviewRow {
         kind: kind.to_owned(),
@@ -50,7 +51,7 @@ pub(super) fn of_object(object: pb::Object) -> pb::OverviewRow {
         revision: object.revision,
         state: object.state,
         health: health.to_owned(),
-        message: object.summary,
+        message,
         next,
         ..Default::default()
     }
