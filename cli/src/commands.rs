@@ -8,6 +8,7 @@ pub(crate) mod changes;
 mod cloud_config;
 pub(crate) mod cluster;
 mod cluster_access;
+mod cluster_backup;
 pub(crate) mod cluster_spec;
 pub(crate) mod context;
 pub(crate) mod dev;

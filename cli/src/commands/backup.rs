@@ -1,6 +1,6 @@
 //! `infrakit backup`: the whole state of the cluster in a file.
 
-mod key;
+pub(super) mod key;
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -78,17 +78,22 @@ pub(crate) async fn run(args: BackupArgs, global: &Global) -> Result<u8, Failure
     }
     // Checked first: a backup that cannot be encrypted is not taken.
     let key = key::for_new_backup(&file, key_file.as_deref(), global).await?;
-    let mut chunks =
-        client(global).await?.call(async |c| c.cluster().backup(pb::BackupRequest {}).await).await?;
-    let mut bytes = Vec::new();
-    while let Some(chunk) = chunks.next().await {
-        bytes.extend(chunk.map_err(api::Error::from)?.data);
-    }
+    let bytes = fetch(&client(global).await?).await?;
     let (head, sealed) = Backup::seal_encoded(bytes.into(), &key)
         .map_err(|error| Failure::new("the managers sent an invalid backup").cause(error.to_string()))?;
     save(&file, &sealed)
         .map_err(|error| Failure::new(format!("cannot write {}", file.display())).cause(error.to_string()))?;
     show(&head, global)
+}
+
+/// The managers' state, as [`Backup::encode`] writes it.
+pub(super) async fn fetch(client: &api::Client) -> Result<Vec<u8>, Failure> {
+    let mut chunks = client.call(async |c| c.cluster().backup(pb::BackupRequest {}).await).await?;
+    let mut bytes = Vec::new();
+    while let Some(chunk) = chunks.next().await {
+        bytes.extend(chunk.map_err(api::Error::from)?.data);
+    }
+    Ok(bytes)
 }
 
 /// Reads and decrypts a backup. Without `key_file`, the key is looked for next to the backup and in `data_dir`.

@@ -1,18 +1,24 @@
 //! `infrakit cluster` and `infrakit ssh`: a whole Kubernetes cluster or Swarm from one file.
 
 mod account;
+mod backups;
 mod checks;
 mod create;
 mod delete;
 mod growth;
 mod handover;
 mod init;
+mod local_backup;
 mod login;
+mod recover;
 mod refresh;
+mod repair;
+mod restore;
 mod seed;
 mod session;
 pub(crate) mod shell;
 mod source;
+mod upgrade;
 
 use clap::Subcommand;
 
@@ -40,8 +46,34 @@ pub(crate) enum ClusterVerb {
     Login(login::LoginArgs),
     /// Forward local ports to a cluster's APIs and private nodes over SSH, until you press Ctrl-C
     Tunnel(shell::TunnelArgs),
-    /// Give the managers your current provider credentials, without replacing a machine
+    /// Give the managers your current credentials for the provider and the backups, without replacing a machine
     UpdateCredentials(Source),
+    /// Back up a cluster now, to the storage in its field Backups
+    Backup(Source),
+    /// List a cluster's backups; this needs only the storage
+    Backups(Source),
+    /// Rebuild a cluster from a backup, after the loss of its whole control plane
+    ///
+    /// Verifies the backup, destroys what remains of the control plane, and creates a new one with the backup's data.
+    /// Surviving workers and volumes stay. If it fails or is interrupted, run it again.
+    Restore(restore::RestoreArgs),
+    /// Repair a cluster that has lost its quorum, from one surviving control-plane machine
+    ///
+    /// That machine becomes the only voter of etcd or the Swarm, and of the managers, and then creates the others again.
+    /// The command needs no backup, and repairs nothing while the cluster has its quorums.
+    Recover(recover::RecoverArgs),
+    /// Install this release of InfraKit on a cluster's managers, without replacing a machine
+    ///
+    /// Restarts one manager at a time. A manager that does not come back gets its old program again, and the command
+    /// stops. To upgrade Kubernetes or Docker, change the version in the file, and run `infrakit apply`.
+    Upgrade(upgrade::UpgradeArgs),
+    /// Take a backup on this control-plane machine; systemd starts this command
+    #[command(hide = true)]
+    TakeBackup {
+        /// Have systemd start it
+        #[arg(long)]
+        through_socket: bool,
+    },
     /// Delete a cluster with its machines and its network
     ///
     /// Lists what goes, and asks for the cluster's name. The command needs only the provider's credentials, so it
@@ -63,6 +95,14 @@ pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failur
         ClusterVerb::Login(args) => Box::pin(login::run(args, global)).await,
         ClusterVerb::Tunnel(args) => Box::pin(shell::tunnel(args)).await,
         ClusterVerb::UpdateCredentials(source) => Box::pin(login::update_credentials(&source, global)).await,
+        ClusterVerb::Backup(source) => Box::pin(backups::take(&source, global)).await,
+        ClusterVerb::Backups(source) => Box::pin(backups::list(&source, global)).await,
+        ClusterVerb::Restore(args) => Box::pin(restore::run(args, global)).await,
+        ClusterVerb::Recover(args) => Box::pin(recover::run(args, global)).await,
+        ClusterVerb::Upgrade(args) => Box::pin(upgrade::run(args, global)).await,
+        ClusterVerb::TakeBackup { through_socket } => {
+            Box::pin(super::cluster_backup::service::run(through_socket)).await
+        }
         ClusterVerb::Delete(args) => Box::pin(delete::run(args, global)).await,
         ClusterVerb::Refresh { name } => refresh::run(&name).await,
     }

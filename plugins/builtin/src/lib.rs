@@ -1,5 +1,7 @@
 //! The kinds of plugins that are built into the program: the dependencies of this crate.
 
+#[cfg(feature = "kubernetes")]
+pub use kubernetes::etcd_snapshot;
 use spi::Kind;
 
 /// Every kind that is built in, by name.

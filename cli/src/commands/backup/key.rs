@@ -11,11 +11,11 @@ use crate::commands::client;
 use crate::global::Global;
 use crate::report::{self, Failure, INVALID_FILE};
 
-fn load(path: &Path, may_create: bool) -> Result<Key, Failure> {
+pub(crate) fn load(path: &Path, may_create: bool) -> Result<Key, Failure> {
     key(path, may_create).map_err(|error| {
         Failure::new("cannot load the backup key")
             .cause(error.to_string())
-            .remedy("pass the key file with --key-file; nothing was changed")
+            .remedy("pass the key file with --key-file, and give it mode 600; nothing was changed")
     })
 }
 
@@ -51,7 +51,7 @@ pub(super) async fn of_cluster_for(head: &Head, global: &Global) -> Option<Key> 
     fetch(&client, false).await.ok().filter(|it| it.id() == head.key_id)
 }
 
-async fn fetch(client: &api::Client, exported: bool) -> Result<Key, api::Error> {
+pub(crate) async fn fetch(client: &api::Client, exported: bool) -> Result<Key, api::Error> {
     let reply =
         client.call(async |c| c.cluster().backup_key(pb::BackupKeyRequest { exported }).await).await?;
     let bytes = reply

@@ -10,6 +10,8 @@ use crate::report::Failure;
 /// The fetched boot data, and the script of the current step. Both contain secrets.
 pub(super) const DATA: &str = "data";
 pub(super) const SCRIPT: &str = "step-script";
+/// The orchestrator's data, on the first machine of `cluster restore`.
+const SNAPSHOT: &str = "step-snapshot";
 /// The managers' addresses, separated by spaces.
 pub(super) const MANAGERS: &str = "managers";
 /// The address of this machine's own manager, once manager.sh has installed that.
@@ -65,7 +67,7 @@ impl Directory {
     }
 
     pub(super) fn remove_secrets(&self) {
-        for name in [DATA, SCRIPT] {
+        for name in [DATA, SCRIPT, SNAPSHOT] {
             let _ = std::fs::remove_file(self.path.join(name));
         }
     }

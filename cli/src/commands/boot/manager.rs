@@ -9,6 +9,12 @@ use template::shell_quote;
 const SCRIPT: &str = include_str!("manager.sh");
 const MANAGER_UNIT: &str = include_str!("../../../../deploy/systemd/infrakit.service");
 const PLUGINS_UNIT: &str = include_str!("../../../../deploy/systemd/infrakit-plugins.service");
+const UNITS: [(&str, &str); 4] = [
+    ("infrakit.service", MANAGER_UNIT),
+    ("infrakit-plugins.service", PLUGINS_UNIT),
+    ("infrakit-backup.socket", include_str!("infrakit-backup.socket")),
+    ("infrakit-backup@.service", include_str!("infrakit-backup@.service")),
+];
 const ENVIRONMENT_FILE: &str = "/etc/infrakit/plugins.env";
 
 pub(crate) const FILES_DIR: &str = "/etc/infrakit/files";
@@ -37,6 +43,15 @@ fn assignment((name, value): (&String, &String)) -> String {
     format!("{name}=\"{}\"\n", value.replace('\\', r"\\").replace('"', "\\\""))
 }
 
+fn put(path: &str, text: &str, mode: &str) -> String {
+    format!("put {} {} {mode}\n", shell_quote(path), shell_quote(text))
+}
+
+/// A call of the shell function `put PATH TEXT MODE` for each systemd unit.
+pub(crate) fn put_units() -> String {
+    UNITS.map(|(name, text)| put(&format!("/lib/systemd/system/{name}"), text, "644")).concat()
+}
+
 pub(super) fn step(data: &BootData, setup: &ManagerSetup) -> String {
     let plugins = plugins(data, setup);
     let options = setup.options.iter().map(|(key, value)| unit_word(&format!("--set={key}={value}")));
@@ -44,12 +59,8 @@ pub(super) fn step(data: &BootData, setup: &ManagerSetup) -> String {
     let drop_in = format!(
         "[Service]\nEnvironmentFile={ENVIRONMENT_FILE}\nExecStart=\nExecStart=/usr/bin/infrakit plugin start {arguments}\n"
     );
-    let put = |path: &str, text: &str, mode: &str| {
-        format!("put {} {} {mode}\n", shell_quote(path), shell_quote(text))
-    };
     let mut files = vec![
-        put("/lib/systemd/system/infrakit.service", MANAGER_UNIT, "644"),
-        put("/lib/systemd/system/infrakit-plugins.service", PLUGINS_UNIT, "644"),
+        put_units(),
         put("/etc/systemd/system/infrakit-plugins.service.d/boot.conf", &drop_in, "644"),
         put(ENVIRONMENT_FILE, &String::from_iter(setup.environment.iter().map(assignment)), "600"),
     ];

@@ -36,7 +36,7 @@ start() {
   systemctl start "$unit" || :
   while [ $(($(date +%s) - began)) -lt 300 ]; do
     if [ "$(systemctl show -p NRestarts --value "$unit")" != 0 ] || ! systemctl -q is-active "$unit"; then problem=exited; break; fi
-    if "$@" >/dev/null 2>&1; then systemctl -q --no-reload enable "$unit"; return; fi
+    if "$@" >/dev/null 2>&1; then systemctl -q enable "$unit"; return; fi
     sleep 0.2
   done
   journalctl -q -t infrakit --since "@$began" -n 12 -o cat
@@ -99,7 +99,8 @@ $([ -z "$is_first" ] || cat seed.yaml)
 [ "$token" != restore ] || restore_state
 sync
 echo "$host:7701" >step-own-manager
-systemctl daemon-reload
+# This also reloads the other units.
+systemctl -q enable --now infrakit-backup.socket
 systemctl stop infrakit infrakit-plugins
 for it in $plugins; do rm -f "/run/infrakit/plugins/$it"; done
 # A manager must not join without its plugins, because it may become the leader.

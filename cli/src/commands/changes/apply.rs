@@ -85,13 +85,12 @@ pub(crate) async fn commit_declared(
 impl Declared {
     /// Applies specs of which none may exist yet, without printing anything.
     pub(crate) async fn create(&self, client: &Client) -> Result<(), Failure> {
-        self.create_in("", client).await
+        request::apply(client, &self.request(false, Some(0))).await.map(drop).map_err(|it| self.placed(it))
     }
 
-    /// The same, as members of an apply set.
-    pub(crate) async fn create_in(&self, apply_set: &str, client: &Client) -> Result<(), Failure> {
-        let asked =
-            pb::ApplyObjectsRequest { apply_set: apply_set.to_owned(), ..self.request(false, Some(0)) };
+    /// Applies specs to an apply set, without pruning or printing anything.
+    pub(crate) async fn apply_in(&self, apply_set: &str, client: &Client) -> Result<(), Failure> {
+        let asked = pb::ApplyObjectsRequest { apply_set: apply_set.to_owned(), ..self.request(false, None) };
         request::apply(client, &asked).await.map(drop).map_err(|it| self.placed(it))
     }
 

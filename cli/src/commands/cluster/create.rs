@@ -3,16 +3,17 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use template::shell_quote;
 use tokio::time::sleep;
 
 use super::account::{Account, Asset, POLL_INTERVAL, summary};
 use super::handover::{self, Seed};
+use super::local_backup::LocalBackup;
 use super::session::{self, Session};
 use super::source::Source;
-use super::{checks, growth, seed};
+use super::{backups, checks, growth, repair, seed};
 use crate::commands::changes::Declared;
 use crate::commands::cluster_access::home::{self, Phase, Record};
+use crate::commands::cluster_backup::credentials;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::commands::cluster_spec::update::stored;
 use crate::commands::{confirm, duration};
@@ -21,7 +22,6 @@ use crate::output;
 use crate::progress::Steps;
 use crate::report::{self, Failure};
 
-const TEST_IMAGE: &str = "busybox:1.37";
 /// How long a concurrent creation gets to withdraw.
 const RIVAL_TIMEOUT: Duration = Duration::from_secs(120);
 const SUMMARY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -41,12 +41,14 @@ pub(crate) struct CreateArgs {
     timeout: String,
 }
 
-struct Creation {
-    file: ClusterFile,
-    account: Account,
-    record: Record,
-    until: Instant,
-    steps: Steps,
+pub(super) struct Creation {
+    pub(super) file: ClusterFile,
+    pub(super) account: Account,
+    pub(super) record: Record,
+    /// A restore is a creation that starts from this.
+    pub(super) backup: Option<LocalBackup>,
+    pub(super) until: Instant,
+    pub(super) steps: Steps,
 }
 
 pub(super) async fn run(args: CreateArgs, global: &Global) -> Result<(), Failure> {
@@ -60,6 +62,7 @@ pub(super) async fn run(args: CreateArgs, global: &Global) -> Result<(), Failure
     let mut declared = None;
     if start != Start::Continue || record.phase == Phase::Creating {
         declared = Some(checks::run(&mut file, &account, global).await?);
+        credentials::check_storage(&file.name, file.cluster.backups.as_ref()).await?;
     }
     let plan = match &declared {
         Some(declared) if start != Start::Continue => checks::plan(&file, declared),
@@ -83,28 +86,9 @@ pub(super) async fn run(args: CreateArgs, global: &Global) -> Result<(), Failure
         (Start::Again, _) => record.enter(&file.name, Phase::Discarding)?,
         (Start::Continue, _) => {}
     }
-    let mut creation =
-        Creation { file, account, record, until: Instant::now() + timeout, steps: Steps::new() };
-    let result = tokio::select! {
-        biased;
-        _ = tokio::signal::ctrl_c() => None,
-        result = creation.finish(declared.as_ref()) => Some(result),
-    };
-    let commands = match result {
-        Some(Ok(commands)) => commands,
-        Some(Err(failure)) => return Err(creation.explain(failure).await),
-        None => {
-            return Err(Failure::new("interrupted").remedy(creation.next_steps()).exit(report::INTERRUPTED));
-        }
-    };
-    drop(creation.steps);
-    output::done(
-        global.output,
-        &format!(
-            "cluster `{}` is ready, and no longer needs this machine; try:\n{commands}",
-            creation.file.name
-        ),
-    )
+    Creation { file, account, record, backup: None, until: Instant::now() + timeout, steps: Steps::new() }
+        .run(declared, global)
+        .await
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,6 +108,15 @@ impl Start {
         let is_elsewhere =
             own().next().is_none() && record.properties["Provider"] != file.properties["Provider"];
         Ok(match record.phase {
+            // The cluster would get the old keys without the old data.
+            phase if record.restores.is_some() && phase != Phase::Running => {
+                return Err(Failure::new(format!("a restore of cluster `{}` is unfinished", file.name))
+                    .remedy(format!(
+                        "run `infrakit cluster restore {}` again; nothing was changed",
+                        file.path
+                    ))
+                    .exit(report::CONFLICT));
+            }
             Phase::Creating | Phase::Seeded | Phase::HandingOver if is_elsewhere => {
                 return Err(file
                     .invalid("Provider has changed, so the unfinished earlier attempt cannot be found")
@@ -165,11 +158,21 @@ impl From<Failure> for Stop {
 
 /// Each creation first creates its seed, and then looks for other machines for the listing lag, so at least one of two sees the other.
 /// None continues while it sees another. The one with the lower ID waits for the other to withdraw.
-async fn has_rival(account: &Account, own: &str) -> Result<bool, Failure> {
+///
+/// Two restores have the same owner, so they compare the IDs of their seeds.
+async fn has_rival(account: &Account, record: &Record) -> Result<bool, Failure> {
     let began = Instant::now();
     loop {
         let (waited, lag) = (began.elapsed(), account.lag().await?);
-        match account.machines().await?.iter().map(Asset::owner).filter(|it| *it != own).min() {
+        let machines = account.machines().await?;
+        let (own, all): (_, Vec<_>) = match record.restores {
+            None => (&record.id, machines.iter().map(|it| it.owner().to_owned()).collect()),
+            Some(_) => (
+                &record.seed,
+                account.control_plane_in(&machines).iter().map(|it| it.id.to_string()).collect(),
+            ),
+        };
+        match all.iter().filter(|it| *it != own).min() {
             None if waited >= lag => return Ok(false),
             Some(other) if other < own || waited > lag + RIVAL_TIMEOUT => return Ok(true),
             _ => sleep(POLL_INTERVAL).await,
@@ -178,6 +181,29 @@ async fn has_rival(account: &Account, own: &str) -> Result<bool, Failure> {
 }
 
 impl Creation {
+    pub(super) async fn run(mut self, declared: Option<Declared>, global: &Global) -> Result<(), Failure> {
+        let result = tokio::select! {
+            biased;
+            _ = tokio::signal::ctrl_c() => None,
+            result = self.finish(declared.as_ref()) => Some(result),
+        };
+        let commands = match result {
+            Some(Ok(commands)) => commands,
+            Some(Err(failure)) => return Err(self.explain(failure).await),
+            None => {
+                return Err(Failure::new("interrupted").remedy(self.next_steps()).exit(report::INTERRUPTED));
+            }
+        };
+        drop(self.steps);
+        output::done(
+            global.output,
+            &format!(
+                "cluster `{}` is ready, and no longer needs this machine; try:\n{commands}",
+                self.file.name
+            ),
+        )
+    }
+
     /// Returns the commands that use the cluster.
     async fn finish(&mut self, declared: Option<&Declared>) -> Result<String, Failure> {
         if self.record.phase == Phase::Discarding {
@@ -207,40 +233,51 @@ impl Creation {
             self.discard().await?;
             return Err(failure);
         }
-        let Self { file, account, record, until, steps } = self;
+        let Self { file, account, record, backup, until, steps } = self;
         let mut machines = account.machines().await?;
         machines.retain(|it| it.owner() == record.id);
         machines.sort_by_key(|it| it.instance.id.as_str() != record.seed);
         let session = Session::open(file, &account.control_plane_in(&machines)).await?;
         steps.done(&format!("the first manager runs; see `{}`", session.save_context(file, record).await?));
-        if stored(&session.client, &file.name).await?.0.properties != file.properties {
+        let (applied, _) = stored(&session.client, &file.name).await?;
+        if applied.properties != file.properties {
             report::warn(&format!(
                 "the cluster differs from the file; run `infrakit apply {}` to change it",
                 file.path
             ));
         }
+        if let Some(backup) = backup {
+            repair::reconnect_workers(file, &machines, &record.seed, &backup.managers.state).await;
+        }
+        // The data is back, so a later restore is a new one.
+        if record.restores.take().is_some() {
+            record.enter(&file.name, Phase::Running)?;
+            LocalBackup::remove(&file.name)?;
+        }
+        // The first backup is taken before the cluster is complete.
+        if file.cluster.backups.is_some() {
+            credentials::save_key(&session.client, &file.name).await?;
+        }
         growth::follow(&session.client, &file.control_plane(), *until, steps).await?;
         // The operator needs these to examine a failed test.
         let commands = session.save_all(file, record).await?;
-        steps.waits("running a test workload", "");
-        let script = if file.cluster.is_kubernetes() {
-            include_str!("test_kubernetes.sh")
-        } else {
-            include_str!("test_swarm.sh")
-        };
-        let image = shell_quote(file.cluster.test_image.as_deref().unwrap_or(TEST_IMAGE));
-        let result = session.remote.run(&format!("image={image}\n{script}")).await;
-        steps.done(
-            result
-                .map_err(|it| Failure::new("the test workload failed").cause(it.cause))?
-                .lines()
-                .last()
-                .unwrap_or_default(),
-        );
+        growth::run_test_workload(file, &session.remote, steps).await?;
+        if backup.is_none() && applied.cluster.backups.is_some() {
+            steps.waits("taking a backup", "");
+            steps.done(&backups::describe(&backups::take_on(&session.remote).await?));
+        }
         Ok(commands)
     }
 
     async fn discard(&mut self) -> Result<(), Failure> {
+        // The network and the surviving workers are not a restore's own.
+        if self.record.restores.is_some() {
+            self.record.enter(&self.file.name, Phase::Fencing)?;
+            let is_seed = |it: &Asset| {
+                it.name() == self.file.control_plane() && it.instance.id.as_str() == self.record.seed
+            };
+            return self.account.destroy(is_seed, self.until, &mut self.steps).await.map(drop);
+        }
         self.record.enter(&self.file.name, Phase::Discarding)?;
         let is_own = |it: &Asset| it.owner() == self.record.id && !it.holds_data;
         self.account.destroy(is_own, self.until, &mut self.steps).await?;
@@ -249,7 +286,7 @@ impl Creation {
 
     /// Returns why this creation has to be discarded, if it has.
     async fn boot_seed(&mut self) -> Result<Option<Failure>, Failure> {
-        let Self { file, account, record, until, steps } = self;
+        let Self { file, account, record, backup, until, steps } = self;
         let start = async {
             let seed = Seed::connect(file, account, &record.seed, *until, steps).await?;
             if seed.is_unusable().await? {
@@ -258,6 +295,9 @@ impl Creation {
                 return Err(Stop::Discard(failure.remedy("run this command again")));
             }
             seed.check_address()?;
+            if let Some(backup) = backup {
+                seed.load(backup, &account.machines().await?, steps).await?;
+            }
             seed.start_boot(steps).await?;
             steps.waits(
                 "booting the first machine, and checking that no other command creates this cluster",
@@ -267,7 +307,7 @@ impl Creation {
         };
         // The seed can boot meanwhile, because it creates nothing without the state.
         let check = async {
-            if record.phase == Phase::Seeded && has_rival(account, &record.id).await? {
+            if record.phase == Phase::Seeded && has_rival(account, record).await? {
                 let failure = Failure::new(format!("another command is creating a cluster named `{}`", file.name))
                     .remedy("this command has removed what it had created; log in to the other cluster, or use another name");
                 return Err(Stop::Discard(failure.exit(report::CONFLICT)));
@@ -285,6 +325,12 @@ impl Creation {
     }
 
     fn next_steps(&self) -> String {
+        if self.backup.is_some() && self.record.restores.is_none() {
+            return format!(
+                "the data is restored; `infrakit cluster create {}` waits for the remaining machines",
+                self.file.path
+            );
+        }
         format!(
             "run this command again to continue, or remove everything with `infrakit cluster delete {}`",
             self.file.path

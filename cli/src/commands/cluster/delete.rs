@@ -26,7 +26,7 @@ const STOP_MANAGER: &str = "systemctl -q disable infrakit-boot; systemctl kill -
     for it in infrakit-plugins infrakit; do systemctl -q disable --now $it; done; :";
 const START_MANAGER: &str = "systemctl -q enable --now --no-block infrakit-boot infrakit-plugins infrakit";
 /// A dead cluster must not delay its deletion for long.
-const CONTACT_TIMEOUT: Duration = Duration::from_secs(45);
+pub(super) const CONTACT_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[derive(Args)]
 pub(crate) struct DeleteArgs {
@@ -135,8 +135,8 @@ pub(super) async fn run(args: DeleteArgs, global: &Global) -> Result<(), Failure
     }
 }
 
-/// Returns what was not selected.
-async fn tear_down(
+/// Stops these managers, and destroys the selected assets. Returns the others.
+pub(super) async fn tear_down(
     file: &ClusterFile,
     account: &Account,
     control_plane: &[Description],
@@ -149,7 +149,9 @@ async fn tear_down(
     let run_on_all = |script: &'static str| {
         join_all(control_plane.iter().map(|it| timeout(CONTACT_TIMEOUT, run(it, script))))
     };
-    steps.waits("stopping the managers", "");
+    if !control_plane.is_empty() {
+        steps.waits("stopping the managers", "");
+    }
     run_on_all(STOP_MANAGER).await;
     let result = account.destroy(goes, until, &mut steps).await;
     // With read-only credentials, the cluster would otherwise stay without its managers.

@@ -1,17 +1,21 @@
-//! Follows a new cluster until all its machines are ready.
+//! Follows a new cluster until all its machines are ready, and tests it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use api::{Client, Code, proto as pb};
 use diagnosis::reads;
+use template::shell_quote;
 
 use crate::commands::bootstrap::Growth;
+use crate::commands::cluster_access::ssh::Remote;
+use crate::commands::cluster_spec::file::ClusterFile;
 use crate::progress::Steps;
 use crate::report::{self, Failure};
 
 /// A larger group shows only its totals and its failures.
 const MAX_SHOWN_MEMBERS: u64 = 20;
+const TEST_IMAGE: &str = "busybox:1.37";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn follow(
@@ -42,9 +46,33 @@ pub(super) async fn follow(
         .exit(report::DEADLINE))
 }
 
+pub(super) async fn run_test_workload(
+    file: &ClusterFile,
+    manager: &Remote,
+    steps: &mut Steps,
+) -> Result<(), Failure> {
+    steps.waits("running a test workload", "");
+    let script = if file.cluster.is_kubernetes() {
+        include_str!("test_kubernetes.sh")
+    } else {
+        include_str!("test_swarm.sh")
+    };
+    let image = shell_quote(file.cluster.test_image.as_deref().unwrap_or(TEST_IMAGE));
+    let result = manager.run(&format!("image={image}\n{script}")).await;
+    steps.done(
+        result
+            .map_err(|it| Failure::new("the test workload failed").cause(it.cause))?
+            .lines()
+            .last()
+            .unwrap_or_default(),
+    );
+    Ok(())
+}
+
 async fn read(client: &Client, control_plane: &str) -> Result<(Growth, Vec<pb::Group>), api::Error> {
     let (mut status, mut groups) = (client.status().await?, Vec::new());
     status.groups.retain(|it| it.flavor_plugin != model::objects::owned::NO_FLAVOR);
+    status.groups.retain(|it| it.id == control_plane || it.state != "Paused");
     for group in &status.groups {
         groups.push(reads::group(client, &group.id).await?);
     }

@@ -14,7 +14,9 @@ use spi::Location;
 use spi::boot::{Architecture, BootData};
 use tokio::time::sleep;
 
-use super::account::{Account, POLL_INTERVAL};
+use super::account::{Account, Asset, POLL_INTERVAL};
+use super::local_backup::LocalBackup;
+use super::repair;
 use super::seed::data_directory;
 use crate::commands::boot::{HANDED_OVER, STATE_DIR};
 use crate::commands::cluster_access::home::cannot_use;
@@ -37,6 +39,21 @@ pub(super) fn program(architecture: Architecture) -> Result<PathBuf, Failure> {
         Failure::new(format!("the cluster has {name} machines, and this machine has no `infrakit` for {name}"))
             .remedy(format!("save that program as infrakit-{name} in a directory, and name the directory in INFRAKIT_PROGRAMS_DIR"))
     })
+}
+
+pub(super) fn read_program(architecture: Architecture) -> Result<Vec<u8>, Failure> {
+    let path = program(architecture)?;
+    std::fs::read(&path).map_err(cannot_use(&path))
+}
+
+/// Gives a manager the programs that this machine has for other architectures than the manager's own.
+pub(super) async fn upload_other_programs(remote: &Remote, own: Architecture) -> Result<(), Failure> {
+    for other in Architecture::ALL.iter().filter(|it| **it != own && program(**it).is_ok()) {
+        remote
+            .upload(read_program(*other)?, &format!("/usr/lib/infrakit/programs/infrakit-{}", other.as_str()))
+            .await?;
+    }
+    Ok(())
 }
 
 /// The output of the function `probe`.
@@ -157,7 +174,36 @@ impl<'a> Seed<'a> {
     }
 
     async fn state(&self) -> Result<raft::Backup, Failure> {
-        Ok(Survivor::read(&data_directory(&self.file.name)?, None).await?.into_backup())
+        let mut backup = Survivor::read(&data_directory(&self.file.name)?, None).await?.into_backup();
+        backup.state.end_rebuild();
+        Ok(backup)
+    }
+
+    /// Uploads what the flavor's boot script needs to start from the backup. `machines` are those that the cluster still has.
+    pub(super) async fn load(
+        &self,
+        backup: &LocalBackup,
+        machines: &[Asset],
+        steps: &mut Steps,
+    ) -> Result<(), Failure> {
+        if self.probe.has("infrakit") {
+            return Ok(());
+        }
+        self.authenticate().await?;
+        steps.waits("handing over: uploading the backup", "");
+        self.remote
+            .upload_stream(
+                backup.snapshot_bytes,
+                backup.snapshot().await?,
+                &format!("{STATE_DIR}/step-snapshot"),
+            )
+            .await?;
+        self.remote
+            .upload(
+                repair::restore_script(self.file, machines).into_bytes(),
+                &format!("{STATE_DIR}/step-restore"),
+            )
+            .await
     }
 
     /// This can be repeated, and also retries a failed boot step.
@@ -172,13 +218,8 @@ impl<'a> Seed<'a> {
         })?;
         if !self.probe.has("uploaded") {
             steps.waits("handing over: uploading infrakit", "");
-            let others = Architecture::ALL.iter().filter(|it| **it != own);
-            let others = others.filter_map(|it| {
-                Some((program(*it).ok()?, format!("/usr/lib/infrakit/programs/infrakit-{}", it.as_str())))
-            });
-            for (from, to) in others.chain([(program(own)?, format!("{STATE_DIR}/uploaded"))]) {
-                self.remote.upload(&std::fs::read(&from).map_err(cannot_use(&from))?, &to).await?;
-            }
+            upload_other_programs(&self.remote, own).await?;
+            self.remote.upload(read_program(own)?, &format!("{STATE_DIR}/uploaded")).await?;
         }
         call(&self.remote, &format!("write_files() {{\n{files}}}\nstart\nresume")).await.map(drop)
     }

@@ -12,6 +12,7 @@ use super::account::{Account, Asset, POLL_INTERVAL};
 use super::session::{self, Session};
 use super::source::Source;
 use crate::commands::cluster_access::home::{self, Record};
+use crate::commands::cluster_backup::credentials;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::commands::cluster_spec::update::{client_of, stored};
 use crate::global::Global;
@@ -93,6 +94,10 @@ pub(super) async fn update_credentials(source: &Source, global: &Global) -> Resu
         return Err(Failure::new(format!("these credentials list no machine of cluster `{}`", file.name))
             .remedy("use credentials for the cluster's account; nothing was changed")
             .exit(report::REFUSED));
+    }
+    if let Some(backups) = applied.cluster.backups.as_ref().filter(|_| credentials::access_key().is_ok()) {
+        credentials::check_storage(&file.name, Some(backups)).await?;
+        credentials::store_access_key(&client, Some(backups)).await?;
     }
     // Only `apply` checks a changed list of hosts.
     (file.cluster.resolved, file.plugin.files) = (applied.cluster.resolved, applied.plugin.files);

@@ -15,11 +15,13 @@ use super::account::Account;
 use super::session::free_ports;
 use crate::commands::changes::Declared;
 use crate::commands::cluster_access::home::{self, Phase, Record};
+use crate::commands::cluster_backup::credentials::store_access_key;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::commands::{addresses, bootstrap, manager::configured, serve_built_in};
 use crate::progress::Steps;
 use crate::report::{self, Failure};
 
+pub(super) const MANAGER_NAME: &str = "temporary";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A provider may not know its own new resources for a while.
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(90);
@@ -49,7 +51,7 @@ pub(super) async fn create(
     std::os::unix::fs::symlink(&data, &link).map_err(home::cannot_use(&link))?;
     let address = format!("127.0.0.1:{}", free_ports()?[0]);
     let mut words =
-        Vec::from(["--name=temporary", "--no-tools-socket", "--listen", &address].map(OsStr::new));
+        Vec::from(["--name", MANAGER_NAME, "--no-tools-socket", "--listen", &address].map(OsStr::new));
     words.extend([
         "--data-dir".as_ref(),
         link.as_os_str(),
@@ -68,8 +70,9 @@ pub(super) async fn create(
         (record.id, record.properties) = (status.cluster, file.properties.clone());
         record.enter(&file.name, Phase::Creating)?;
         file.credentials()?.store(&client).await?;
-        if reads::objects(&client, "cluster").await?.is_empty() {
-            declared.create_in(&file.apply_set(), &client).await?;
+        store_access_key(&client, file.cluster.backups.as_ref()).await?;
+        if status.groups.iter().all(|it| it.id != file.control_plane()) {
+            declared.apply_in(&file.apply_set(), &client).await?;
         }
         wait_for_seed(file, &client, until, steps).await
     };
@@ -86,8 +89,9 @@ async fn wait_for_seed(
 ) -> Result<String, Failure> {
     let (mut has_resources, mut rejected_since) = (false, None::<Instant>);
     loop {
-        let (resources, group) =
+        let (mut resources, group) =
             (reads::objects(client, "resource").await?, reads::group(client, &file.control_plane()).await?);
+        resources.retain(|it| it.name.strip_prefix("resource/") == Some(&file.name));
         let (step, why) = match resources.iter().find(|it| it.state != "Converged") {
             Some(open) => ("creating the resources", open.summary.as_str()),
             None => {

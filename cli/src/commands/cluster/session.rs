@@ -17,6 +17,7 @@ use crate::commands::cluster_access::docker;
 use crate::commands::cluster_access::home::{self, Phase, Record};
 use crate::commands::cluster_access::kubeconfig::Kubeconfigs;
 use crate::commands::cluster_access::ssh::{Remote, cannot_start};
+use crate::commands::cluster_backup::credentials::save_key;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::contexts::{self, Context, ManagedCluster};
 use crate::report::{self, Failure};
@@ -154,7 +155,7 @@ impl Session {
         home::remove_directory(&home::directory(&file.name)?.join("manager")).map(|()| command)
     }
 
-    /// Also saves the kubeconfig entry or the Docker context. Returns the commands to try, as indented lines.
+    /// Also saves the kubeconfig entry or the Docker context, and the backup key. Returns the commands to try, as indented lines.
     pub(super) async fn save_all(&self, file: &ClusterFile, record: &mut Record) -> Result<String, Failure> {
         let status = self.save_context(file, record).await?;
         let endpoint = refresh::renew(&self.client, &file.name, record).await?;
@@ -169,7 +170,11 @@ impl Session {
         let tunnel = record
             .tunnel
             .map(|_| format!("  infrakit cluster tunnel {} &    # only SSH is reachable\n", file.path));
-        Ok(format!("{}  {nodes}\n  {status}", tunnel.unwrap_or_default()))
+        let key = match file.cluster.backups {
+            Some(_) => format!("\n{}", save_key(&self.client, &file.name).await?),
+            None => String::new(),
+        };
+        Ok(format!("{}  {nodes}\n  {status}{key}", tunnel.unwrap_or_default()))
     }
 }
 

@@ -18,6 +18,8 @@ const RECORD: &str = "cluster.json";
 pub(crate) enum Phase {
     #[default]
     Absent,
+    /// A restore is destroying the old control plane.
+    Fencing,
     /// The temporary manager may run. It runs in no other phase.
     Creating,
     /// The seed exists, and has no state yet.
@@ -40,6 +42,8 @@ pub(crate) struct Record {
     /// The file's properties when the creation began.
     pub(crate) properties: Value,
     pub(crate) seed: String,
+    /// The backup of an unfinished restore.
+    pub(crate) restores: Option<String>,
     /// The name of the InfraKit context.
     pub(crate) context: Option<String>,
     pub(crate) kubeconfig: Option<PathBuf>,

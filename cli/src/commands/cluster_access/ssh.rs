@@ -6,6 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use blueprint::{Blueprint, Cluster, SshLogin, public_address};
+use futures_util::stream::{self, LocalBoxStream, StreamExt, TryStreamExt};
 use model::Description;
 use spi::Location;
 use spi::boot::ADMIN_USER;
@@ -24,8 +25,10 @@ const OPTIONS: &str = "ConnectTimeout 8\nServerAliveInterval 10\nPreferredAuthen
     GlobalKnownHostsFile /dev/null\nUpdateHostKeys no\nForwardAgent no\nControlPath none\nRemoteCommand none\nLogLevel ERROR\n";
 /// The exit status of `ssh` itself.
 const NO_CONNECTION: i32 = 255;
-/// Longer than the test workload, and than an upload over a slow line.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(1200);
+/// Longer than a backup, and than an upload over a slow line.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(7200);
+
+type Input<'a> = LocalBoxStream<'a, Result<Vec<u8>, Failure>>;
 
 /// What is needed to log in to the machines of one cluster.
 pub(crate) struct Logins<'a> {
@@ -195,16 +198,24 @@ impl Remote {
     /// Runs a script as root, and returns its output. A failure of the connection has the exit code [`report::UNREACHABLE`].
     pub(crate) async fn run(&self, script: &str) -> Result<String, Failure> {
         // The input keeps secrets out of command lines. With the braces, a script that is cut off does not run at all.
-        self.pipe("sh", format!("{{\n{script}\n}} </dev/null\n").as_bytes()).await
+        self.pipe(
+            "sh",
+            stream::iter([Ok(format!("{{\n{script}\n}} </dev/null\n").into_bytes())]).boxed_local(),
+        )
+        .await
     }
 
     /// Writes a program, completely or not at all.
-    pub(crate) async fn upload(&self, bytes: &[u8], path: &str) -> Result<(), Failure> {
-        let script = r#"trap "rm -f $0.$$" EXIT; install -Dm 755 /dev/stdin $0.$$; [ $(wc -c <$0.$$) = $1 ]; sync $0.$$; mv $0.$$ $0"#;
-        self.pipe(&format!("sh -ec {} {path} {}", shell_quote(script), bytes.len()), bytes).await.map(drop)
+    pub(crate) async fn upload(&self, bytes: Vec<u8>, path: &str) -> Result<(), Failure> {
+        self.upload_stream(bytes.len() as u64, stream::iter([Ok(bytes)]).boxed_local(), path).await
     }
 
-    async fn pipe(&self, command: &str, input: &[u8]) -> Result<String, Failure> {
+    pub(crate) async fn upload_stream(&self, size: u64, input: Input<'_>, path: &str) -> Result<(), Failure> {
+        let script = r#"trap "rm -f $0.$$" EXIT; install -Dm 755 /dev/stdin $0.$$; [ $(wc -c <$0.$$) = $1 ]; sync $0.$$; mv $0.$$ $0"#;
+        self.pipe(&format!("sh -ec {} {path} {size}", shell_quote(script)), input).await.map(drop)
+    }
+
+    async fn pipe(&self, command: &str, mut input: Input<'_>) -> Result<String, Failure> {
         let SshLogin { address, user, .. } = &self.login;
         let mut ssh = self.ssh(&["-T", "-oBatchMode=yes"]);
         ssh.arg(if user == "root" { command.to_owned() } else { format!("sudo -n {command}") });
@@ -216,11 +227,16 @@ impl Remote {
             .map_err(cannot_start)?;
         let mut stdin = child.stdin.take().expect("the input is piped");
         // The exit status explains a failed write.
-        let write = async move { drop(stdin.write_all(input).await) };
+        let write = async move {
+            while let Some(chunk) = input.try_next().await?
+                && stdin.write_all(&chunk).await.is_ok()
+            {}
+            Ok::<_, Failure>(())
+        };
+        let output = async { child.wait_with_output().await.map_err(cannot_start) };
         let failed = || Failure::new(format!("a command failed on {address}"));
-        let both =
-            tokio::time::timeout(COMMAND_TIMEOUT, async { tokio::join!(write, child.wait_with_output()).1 });
-        let output = both.await.map_err(|_| failed().cause("it timed out"))?.map_err(cannot_start)?;
+        let both = tokio::time::timeout(COMMAND_TIMEOUT, async { tokio::try_join!(write, output) });
+        let ((), output) = both.await.map_err(|_| failed().cause("it timed out"))??;
         let cause = String::from_utf8_lossy(&output.stderr[output.stderr.len().saturating_sub(2000)..])
             .trim()
             .replace('\r', "");

@@ -2,12 +2,14 @@
 
 use api::{Client, Code};
 use blueprint::Cluster;
+use manager::cluster_backup::location;
 
 use super::expand::SSH_KEY;
 use super::file::ClusterFile;
 use super::settings::PluginCredentials;
 use crate::commands::cluster_access::home::Record;
 use crate::commands::cluster_access::members;
+use crate::commands::cluster_backup::credentials;
 use crate::commands::{client, confirm, named_host};
 use crate::global::Global;
 use crate::report::{self, Failure};
@@ -38,6 +40,17 @@ pub(crate) async fn client_of(name: &str, global: &Global) -> Result<Client, Fai
     client(&Global { host: Some(host), ..global.clone() }).await
 }
 
+/// Checks that the file can follow the stored cluster, and gives it the values that were resolved for that.
+pub(crate) fn inherit(file: &mut ClusterFile, old: &ClusterFile) -> Result<(), Failure> {
+    let fields = fixed_fields(&old.cluster).into_iter().zip(fixed_fields(&file.cluster));
+    if let Some(((field, was), (_, is))) = fields.into_iter().find(|(was, is)| was != is) {
+        let failure = file.invalid(format!("{field} cannot change from `{was}` to `{is}`"));
+        return Err(failure.remedy("restore it, or create a cluster with another name; nothing was changed"));
+    }
+    file.cluster.resolved = old.cluster.resolved.clone();
+    Ok(())
+}
+
 pub(crate) struct ClusterUpdate {
     pub(crate) file: ClusterFile,
     pub(crate) revision: u64,
@@ -49,14 +62,7 @@ pub(crate) struct ClusterUpdate {
 impl ClusterUpdate {
     pub(crate) async fn new(mut file: ClusterFile, client: &Client) -> Result<Self, Failure> {
         let (old, revision) = stored(client, &file.name).await?;
-        let fields = fixed_fields(&old.cluster).into_iter().zip(fixed_fields(&file.cluster));
-        if let Some(((field, was), (_, is))) = fields.into_iter().find(|(was, is)| was != is) {
-            let failure = file.invalid(format!("{field} cannot change from `{was}` to `{is}`"));
-            return Err(
-                failure.remedy("restore it, or create a cluster with another name; nothing was changed")
-            );
-        }
-        file.cluster.resolved = old.cluster.resolved.clone();
+        inherit(&mut file, &old)?;
         if file.cluster.access.ssh_key != old.cluster.access.ssh_key {
             file.cluster.resolved.remove(SSH_KEY);
         } else if file.public_key().is_ok_and(|it| Some(&it) != old.cluster.resolved.get(SSH_KEY)) {
@@ -110,6 +116,14 @@ impl ClusterUpdate {
             record.identities.retain(|it| !self.file.identities().contains(it));
             record.identities.splice(0..0, self.file.identities());
             record.enter(name, record.phase)?;
+        }
+        let backups = cluster.backups.as_ref();
+        if backups.map(location) != self.old.backups.as_ref().map(location) {
+            credentials::check_storage(name, backups).await?;
+            credentials::store_access_key(client, backups).await?;
+            if backups.is_some() {
+                report::note(&credentials::save_key(client, name).await?);
+            }
         }
         self.file.prepare().await?;
         // An apply that failed after this step has left its hosts on the managers.

@@ -61,6 +61,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "infrakit-kit",
             "infrakit-images",
             "infrakit-blueprint",
+            "infrakit-bucket",
             "infrakit-api",
             "infrakit-diagnosis",
             "infrakit-manager",

@@ -1,4 +1,4 @@
-//! A client for the four calls of etcd's gRPC API that membership changes need.
+//! A client for the calls of etcd's gRPC API that membership changes and backups need.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
 use prost::Message;
 use rustls::ClientConfig;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 
 use crate::connect::{self, TIMEOUT, root_cause};
 use crate::membership::{Member, Membership};
@@ -71,6 +71,12 @@ struct StatusResponse {
     errors: Vec<String>,
 }
 
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct SnapshotResponse {
+    #[prost(bytes = "vec", tag = "3")]
+    pub(crate) blob: Vec<u8>,
+}
+
 #[derive(Clone)]
 pub(crate) struct Etcd(Arc<ClientConfig>);
 
@@ -81,23 +87,37 @@ impl Etcd {
     }
 
     /// Each call has its own connection, so that none waits on the connection to a machine that has been replaced.
+    async fn connect(&self, at: IpAddr) -> Result<tonic::client::Grpc<Channel>, String> {
+        let (tls, to) = (self.0.clone(), SocketAddr::new(at, CLIENT_PORT));
+        let connector = tower::service_fn(move |_| {
+            let connecting = connect::tls(tls.clone(), to);
+            async move { connecting.await.map(TokioIo::new) }
+        });
+        let endpoint = Endpoint::from_shared(format!("http://{to}")).map_err(|it| root_cause(&it))?;
+        let mut client = tonic::client::Grpc::new(
+            endpoint.connect_with_connector(connector).await.map_err(|it| root_cause(&it))?,
+        );
+        client.ready().await.map_err(|it| root_cause(&it))?;
+        Ok(client)
+    }
+
+    /// Fails without a quorum, because the member's data may then be of any age.
+    pub(crate) async fn snapshot(&self, at: IpAddr) -> Result<tonic::Streaming<SnapshotResponse>, String> {
+        self.list(at).await.map_err(|why| format!("etcd has no quorum, or cannot be reached ({why})"))?;
+        let (request, codec) = (tonic::Request::new(Empty {}), tonic_prost::ProstCodec::default());
+        let method = PathAndQuery::from_static("/etcdserverpb.Maintenance/Snapshot");
+        let response = self.connect(at).await?.server_streaming(request, method, codec).await;
+        response.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
+    }
+
     async fn call<R: Message + Default + 'static>(
         &self,
         at: IpAddr,
         method: &'static str,
         request: impl Message + 'static,
     ) -> Result<R, String> {
-        let (tls, to) = (self.0.clone(), SocketAddr::new(at, CLIENT_PORT));
-        let connector = tower::service_fn(move |_| {
-            let connecting = connect::tls(tls.clone(), to);
-            async move { connecting.await.map(TokioIo::new) }
-        });
         let call = async {
-            let endpoint = Endpoint::from_shared(format!("http://{to}")).map_err(|it| root_cause(&it))?;
-            let mut client = tonic::client::Grpc::new(
-                endpoint.connect_with_connector(connector).await.map_err(|it| root_cause(&it))?,
-            );
-            client.ready().await.map_err(|it| root_cause(&it))?;
+            let mut client = self.connect(at).await?;
             let codec = tonic_prost::ProstCodec::default();
             let response =
                 client.unary(tonic::Request::new(request), PathAndQuery::from_static(method), codec).await;

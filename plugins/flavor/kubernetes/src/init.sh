@@ -44,6 +44,10 @@ reset() (
   rm -rf manifests && mv pods.kept manifests
 )
 
+# `cluster restore` has put this script on the machine.
+hook=/var/lib/infrakit-boot/step-restore
+restore() { [ ! -e $hook ] || sh $hook "$1" "$node"; }
+
 # No other machine joins before `kubeadm init` has succeeded, so it can start again. Its etcd data is only moved aside.
 init() {
   if [ -e "$state/attempted" ] || [ -e /etc/kubernetes/admin.conf ] || [ -e /var/lib/etcd/member ]; then
@@ -53,7 +57,10 @@ init() {
     write_files
   fi
   skip=$skipped
+  # A backup has CoreDNS and kube-proxy, with the user's changes.
+  [ ! -e $hook ] || skip=addon,$skip
   for phase in preflight 'certs all' 'kubeconfig all' 'etcd local' kubelet-start; do
+    [ "$phase" != kubelet-start ] || restore data || return
     case ,$skip, in *,"${phase% *}",*) continue ;; esac
     # A failed preflight has written nothing that needs a reset.
     [ "$phase" = preflight ] || { : >"$state/attempted"; sync "$state"; }
@@ -62,5 +69,5 @@ init() {
     skip=${phase% *},$skip
   done
   forbid_new_etcd || { echo 'kubernetes: etcd did not start' >&2; return 1; }
-  kubeadm init --skip-token-print --config "$dir/kubeadm.yaml" --skip-phases "${skip%,}"
+  kubeadm init --skip-token-print --config "$dir/kubeadm.yaml" --skip-phases "${skip%,}" && restore nodes
 }

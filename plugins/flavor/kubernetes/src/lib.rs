@@ -30,6 +30,7 @@ mod record;
 mod review;
 mod roster;
 mod script;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 mod topology;
@@ -43,6 +44,7 @@ use spi::{Kind, Plugin, Schema};
 
 use flavor::Flavor;
 use properties::{Properties, Role};
+pub use snapshot::etcd_snapshot;
 
 /// The kind of this plugin.
 pub const KIND: Kind = Kind {

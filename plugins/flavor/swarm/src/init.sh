@@ -149,6 +149,8 @@ enter() {
   done
   return 1
 }
+# `cluster restore` has put this script on the first machine.
+[ ! -e $boot/step-restore ] || sh $boot/step-restore "$ADDRESS"
 tries=0 entered=
 until member; do
   case $(engine '{{.Swarm.LocalNodeState}}') in

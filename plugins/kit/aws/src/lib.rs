@@ -41,6 +41,7 @@ pub struct Sessions {
     region: Option<String>,
     profile: Option<String>,
     http: http::Client,
+    given: Option<Session>,
     latest: tokio::sync::Mutex<Option<Found>>,
 }
 
@@ -52,10 +53,20 @@ struct Found {
 
 impl Sessions {
     pub fn new(region: Option<String>, profile: Option<String>, http: http::Client) -> Self {
-        Self { region, profile, http, latest: Default::default() }
+        Self { region, profile, http, given: None, latest: Default::default() }
+    }
+
+    /// With these keys only, whatever the environment has.
+    pub fn with_keys(region: &str, id: &str, secret: &str, http: http::Client) -> Self {
+        let credentials = Credentials::new(id, secret, None, None, "given");
+        let given = Some(Session { region: region.to_owned(), credentials, endpoint: None });
+        Self { given, ..Self::new(None, None, http) }
     }
 
     pub async fn current(&self) -> Result<Session, Error> {
+        if let Some(session) = &self.given {
+            return Ok(session.clone());
+        }
         let mut latest = self.latest.lock().await;
         if let Some(found) = latest.as_ref().filter(|it| Instant::now() < it.renew_at) {
             return found.session.clone();

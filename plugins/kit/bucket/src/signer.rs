@@ -51,15 +51,10 @@ impl Auth for Signer {
     /// The region can come from a profile, which is read only when the first request is made.
     async fn default_endpoint(&self) -> Option<Result<String, Error>> {
         let of_session = |session: Session| {
-            let domain = match session.region.split('-').next() {
-                Some("cn") => "amazonaws.com.cn",
-                Some("eusc") => "amazonaws.eu",
-                _ => "amazonaws.com",
-            };
             let own =
                 variable(&format!("AWS_ENDPOINT_URL_{}", self.service.to_uppercase())).or(session.endpoint);
             own.map_or_else(
-                || format!("https://{}.{}.{domain}", self.service, session.region),
+                || endpoint_of(self.service, &session.region),
                 |it| it.trim_end_matches('/').to_owned(),
             )
         };
@@ -75,4 +70,13 @@ impl Auth for Signer {
         self.sessions.renew_soon().await;
         true
     }
+}
+
+pub(crate) fn endpoint_of(service: &str, region: &str) -> String {
+    let domain = match region.split('-').next() {
+        Some("cn") => "amazonaws.com.cn",
+        Some("eusc") => "amazonaws.eu",
+        _ => "amazonaws.com",
+    };
+    format!("https://{service}.{region}.{domain}")
 }

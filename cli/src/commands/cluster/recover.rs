@@ -1,0 +1,163 @@
+//! `infrakit cluster recover`: makes one surviving machine the only voter of the orchestrator and of the managers.
+
+use std::time::Instant;
+
+use clap::Args;
+use futures_util::future::join_all;
+use model::Description;
+
+use super::account::{Account, Asset};
+use super::delete::tear_down;
+use super::session::{self, Session};
+use super::source::Source;
+use super::{growth, repair};
+use crate::commands::cluster_access::home::{self, Record};
+use crate::commands::{confirm, duration};
+use crate::global::Global;
+use crate::output;
+use crate::progress::Steps;
+use crate::report::{self, Failure};
+
+#[derive(Args)]
+pub(crate) struct RecoverArgs {
+    #[command(flatten)]
+    source: Source,
+    /// The machine whose data is kept, if the provider lists several; the others are destroyed
+    #[arg(long, value_name = "INSTANCE")]
+    survivor: Option<String>,
+    /// With the provider `ssh`: confirm that the unreachable control-plane hosts are switched off
+    #[arg(long)]
+    hosts_are_off: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    /// How long to wait before exiting with code 3, such as 30s or 10m
+    #[arg(long, default_value = "45m", value_name = "TIME")]
+    timeout: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Condition {
+    /// It is part of both quorums.
+    Working,
+    /// It is part of the orchestrator's quorum only, and so has the current data.
+    Voting,
+    /// It has the data of both.
+    Intact,
+    Unusable(String),
+}
+
+pub(super) async fn run(args: RecoverArgs, global: &Global) -> Result<(), Failure> {
+    let (time, file) = (duration(&args.timeout)?, args.source.read().await?);
+    let (name, logins, _lock) = (&file.name, file.logins(), home::lock(&file.name)?);
+    let (account, mut record) = (Account::open(&file).await?, Record::load(name)?);
+    let assets = account.machines().await?;
+    session::check_account(&file, &record, &assets).await?;
+    let mut others = account.control_plane_in(&assets);
+    let call = async |it: &Description, function: &str| {
+        logins.remote(it, None)?.run(&repair::script(&file, function)).await
+    };
+    let examine = async |it: &Description| {
+        let condition = match call(it, "examine").await {
+            Ok(output) if output.ends_with("working") => Condition::Working,
+            Ok(output) if output.ends_with("intact") => Condition::Intact,
+            Ok(output) if output.ends_with("voting") => Condition::Voting,
+            Ok(_) => Condition::Unusable("it lacks the cluster's data".to_owned()),
+            Err(failure) => Condition::Unusable(format!("{}: {}", failure.what, failure.cause)),
+        };
+        (it.id.to_string(), condition)
+    };
+    report::note("examining the control plane");
+    let conditions = join_all(others.iter().map(|it| examine(it))).await;
+    let chosen = choose(&conditions, args.survivor.as_deref())?;
+    let survivor = others.remove(chosen);
+    if conditions[chosen].1 == Condition::Working {
+        report::note("the cluster has its quorums, so nothing is repaired");
+    } else {
+        repair::check_can_fence(&file, &others, args.hosts_are_off).await?;
+        // The others may have the only usable data.
+        if !others.is_empty() {
+            call(&survivor, "rehearse")
+                .await
+                .map_err(|it| it.remedy("correct that, or name another survivor; nothing was changed"))?;
+        }
+        let ids = String::from_iter(others.iter().map(|it| format!(", destroys {}", it.id)));
+        let effect = format!(
+            "This makes {} the only voter of cluster `{name}`{ids}, and loses any write that it lacks",
+            survivor.id
+        );
+        confirm(args.yes, &effect, name).await?;
+        let is_fenced = |it: &Asset| {
+            it.name() == file.control_plane() && others.iter().any(|other| other.id == it.instance.id)
+        };
+        let remaining = tear_down(&file, &account, &others, is_fenced, Instant::now() + time).await?;
+        if account.control_plane_in(&remaining).len() > 1 {
+            return Err(Failure::new("the provider now lists another control-plane machine")
+                .remedy("run the command again")
+                .exit(report::CONFLICT));
+        }
+        report::note(&format!("repairing the quorums on {}", survivor.id));
+        call(&survivor, "recover")
+            .await
+            .map_err(|it| it.remedy("run the command again; the machine keeps its earlier data"))?;
+    }
+    let session = Session::open(&file, &[survivor]).await?;
+    session.save_context(&file, &mut record).await?;
+    let mut steps = Steps::new();
+    growth::follow(&session.client, &file.control_plane(), Instant::now() + time, &mut steps).await?;
+    let commands = session.save_all(&file, &mut record).await?;
+    growth::run_test_workload(&file, &session.remote, &mut steps).await?;
+    drop(steps);
+    output::done(global.output, &format!("cluster `{name}` is whole; try:\n{commands}"))
+}
+
+/// A machine that cannot be reached may only be stopped, and may have newer data, so it is destroyed only if the operator names another.
+fn choose(all: &[(String, Condition)], named: Option<&str>) -> Result<usize, Failure> {
+    let is_meant = |id: &str| named.map_or(all.len() == 1, |it| it == id);
+    let best = if all.iter().any(|(_, it)| *it == Condition::Voting) {
+        Condition::Voting
+    } else {
+        Condition::Intact
+    };
+    let working = all.iter().position(|(_, it)| *it == Condition::Working);
+    working.or_else(|| all.iter().position(|(id, it)| *it == best && is_meant(id))).ok_or_else(|| {
+        let lines = all.iter().map(|(id, it)| match it {
+            Condition::Unusable(why) => format!("{id}: {why}"),
+            Condition::Voting => format!("{id}: it has the current data; only InfraKit lacks its quorum"),
+            _ => format!("{id}: it has the cluster's data, but no quorum"),
+        });
+        let failure = match all.iter().any(|(_, it)| *it == best) {
+            true => Failure::new("the survivor has to be named").remedy(
+                "start a majority of the machines and their managers if you can, which loses nothing; otherwise pass --survivor with one that has the latest data; nothing was changed",
+            ),
+            false => Failure::new("no reachable control-plane machine has the cluster's data")
+                .remedy("start the machines, check your access to them, or run `infrakit cluster restore`; nothing was changed"),
+        };
+        failure.cause(Vec::from_iter(lines).join("\n")).exit(report::REFUSED)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Condition::*;
+    use super::*;
+
+    #[test]
+    fn a_working_quorum_is_never_replaced_and_no_machine_is_given_up_by_default() {
+        let off = || Unusable(String::new());
+        for (conditions, named, expected) in [
+            (vec![], None, None),
+            (vec![Intact], None, Some(0)),
+            (vec![Intact], Some("9"), None),
+            (vec![Intact, off()], None, None),
+            (vec![Intact, off()], Some("0"), Some(0)),
+            (vec![Intact, off()], Some("1"), None),
+            (vec![Intact, Voting], Some("0"), None),
+            (vec![Intact, Voting], Some("1"), Some(1)),
+            (vec![Intact, Working], Some("0"), Some(1)),
+        ] {
+            let all = Vec::from_iter((0..).map(|it: u8| it.to_string()).zip(conditions));
+            assert_eq!(choose(&all, named).ok(), expected, "{all:?} {named:?}");
+        }
+    }
+}

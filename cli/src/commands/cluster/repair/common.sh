@@ -1,0 +1,42 @@
+# shellcheck shell=sh disable=SC2034 # The orchestrator's script follows, and uses the variables.
+set -eu
+# A repair continues if the operator's connection breaks.
+trap '' HUP PIPE
+boot=/var/lib/infrakit-boot
+snapshot=$boot/step-snapshot
+fail() { echo "$*" >&2; exit 1; }
+
+within() { # seconds, command
+    deadline=$(($(date +%s) + $1))
+    shift
+    until "$@" >/dev/null 2>&1; do
+        [ "$(date +%s)" -lt $deadline ] || return 1
+        sleep 0.5
+    done
+}
+
+# Only a leader answers this.
+has_leader() { timeout 5 /usr/bin/infrakit --host /var/lib/infrakit/manager.sock secret ls; }
+is_working() { has_leader && has_quorum; }
+
+examine() {
+    # This is longer than an election.
+    if within 20 is_working; then echo working
+    elif [ -e $boot/finished ] && [ -d /var/lib/infrakit/db ] && has_data; then
+        if has_quorum >/dev/null 2>&1; then echo voting; else echo intact; fi
+    else echo empty; fi
+}
+
+# The manager starts last, so an interrupted recovery never looks finished.
+recover() {
+    exec 9>/run/infrakit-repair.lock
+    flock 9
+    systemctl stop infrakit
+    force_quorum
+    within 180 has_quorum || fail "the orchestrator has not started again"
+    cd /var/lib/infrakit
+    runuser -u infrakit -- /usr/bin/infrakit recover --data-dir "$PWD" --force --yes >/dev/null
+    systemctl reset-failed infrakit 2>/dev/null || :
+    systemctl -q enable --now infrakit-plugins infrakit
+    within 60 has_leader || fail "the manager has not started again; see journalctl -u infrakit"
+}

@@ -1,0 +1,80 @@
+# shellcheck shell=sh disable=SC2154 # common.sh and repair.rs set the variables.
+manifest=/etc/kubernetes/manifests/etcd.yaml
+flag() { sed -n "s/^ *- --$1=//p" $manifest; }
+kube() { kubectl --kubeconfig /etc/kubernetes/admin.conf --request-timeout 30s "$@"; }
+
+has_data() { [ -s "$(flag data-dir)/member/snap/db" ] || [ -d "$(flag data-dir)/restored/member" ]; }
+has_quorum() { curl -fs --noproxy '*' -m 5 "$(flag listen-metrics-urls | cut -d, -f1)/health?exclude=NOSPACE"; }
+
+# Writes the data of a new cluster of one member to DATA_DIR/restored, with the tool in etcd's own image.
+rebuild() { # database, options
+    [ -z "$(flag wal-dir)" ] || fail "an etcd with --wal-dir cannot be restored"
+    image=$(sed -n 's/^ *image: //p' $manifest) root=$(mktemp -d) url=$(flag initial-advertise-peer-urls) status=0
+    snapshotter=$(containerd config dump 2>/dev/null | sed -n "s/^ *snapshotter = [\"']\([a-z].*\)[\"']/\1/p" | head -n 1)
+    ctr -n k8s.io images mount --snapshotter "$snapshotter" "$image" "$root" >/dev/null
+    # The images of etcd 3.5 may have only etcdctl.
+    tool=$root/usr/local/bin/etcdutl
+    [ -x "$tool" ] || tool=$(command -v etcdutl) || tool=$root/usr/local/bin/etcdctl
+    rm -rf "$data/restored"
+    # Clients keep their caches unless the revision exceeds all that they have seen, also after an earlier restore. So it follows the clock.
+    revision=$("$tool" snapshot status "$1" -w json 2>&1 | sed -n 's/.*"revision":\([0-9]*\).*/\1/p')
+    bump=$(($(date +%s) * 1000000 - ${revision:-0}))
+    log=$("$tool" snapshot restore "$@" --data-dir "$data/restored" --name "$(flag name)" --initial-cluster "$(flag name)=$url" \
+        --initial-advertise-peer-urls "$url" --initial-cluster-token "restored-$(date +%s)" \
+        --bump-revision $((bump > 1000000 ? bump : 1000000)) --mark-compacted 2>&1) || status=$?
+    ctr -n k8s.io images unmount --snapshotter "$snapshotter" --rm "$root" >/dev/null && rmdir "$root"
+    [ $status = 0 ] || fail "cannot rebuild etcd's data with ${tool##*/} (etcd 3.6 needs etcdutl in its image or on the machine): $log"
+    sync
+}
+
+rehearse() {
+    data=$(flag data-dir)
+    [ -d "$data/member" ] || return 0
+    trap 'rm -rf "$data/rehearsal" "$data/restored"' EXIT
+    cp "$data/member/snap/db" "$data/rehearsal"
+    rebuild "$data/rehearsal" --skip-hash-check
+}
+
+use_rebuilt() { mv "$data/restored/member" "$data"; rmdir "$data/restored"; sync; }
+
+# The IDs of the running containers of a static pod. A workload may have processes with the same names.
+tasks() {
+    ctr -n k8s.io containers ls -q "labels.\"io.kubernetes.pod.namespace\"==kube-system,labels.\"io.kubernetes.container.name\"==$1" |
+        while read -r id; do ctr -n k8s.io tasks ls | awk -v id="$id" '$1 == id && $3 == "RUNNING" { print id }'; done
+}
+signal() { for id in $(tasks "$2"); do ctr -n k8s.io tasks kill -s "$1" "$id" || :; done; }
+# etcd locks its database.
+is_stopped() { [ ! -d "$data/member" ] || flock -n "$data/member/snap/db" true; }
+
+force_quorum() {
+    data=$(flag data-dir)
+    systemctl stop kubelet
+    trap 'systemctl start kubelet' EXIT
+    for it in kube-apiserver kube-controller-manager kube-scheduler; do signal KILL $it; done
+    signal TERM etcd
+    within 20 is_stopped || { signal KILL etcd; within 20 is_stopped; } || fail "etcd does not stop"
+    if [ -d "$data/member" ]; then
+        rebuild "$data/member/snap/db" --skip-hash-check
+        mv "$data/member" "$(mktemp -d "$data/before-recovery-XXXXXX")"
+    fi
+    use_rebuilt
+    systemctl start kubelet
+}
+
+# The flavor calls this before etcd first starts, and after `kubeadm init`.
+restore() { # data or nodes, the name of this Node
+    if [ "$1" = data ]; then
+        data=$(flag data-dir)
+        rebuild "$snapshot"
+        use_rebuilt
+        return
+    fi
+    # The local proxy would follow the old addresses.
+    kube -n kube-system delete configmap infrakit-api-servers --ignore-not-found
+    nodes=$(kube get nodes -l "infrakit.io/group in ($groups)" -o 'jsonpath={.items[*].metadata.name}')
+    for it in $nodes; do
+        case " $2 $existing " in *" $it "*) continue ;; esac
+        # This only saves time, so an admission webhook that is not running yet must not fail the restore.
+        { kube delete node "$it" --wait=false && kube delete pods -A --field-selector "spec.nodeName=$it" --force --wait=false; } || :
+    done
+}

@@ -1,0 +1,157 @@
+//! `infrakit cluster upgrade`: replaces the managers' program in place. New machines download theirs from the managers, so no spec changes.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use api::{Client, proto as pb};
+use clap::Args;
+use data_encoding::HEXLOWER;
+use sha2::{Digest, Sha256};
+use spi::boot::Architecture;
+
+use super::handover::{read_program, upload_other_programs};
+use super::source::Source;
+use super::{backups, repair};
+use crate::commands::boot::manager::put_units;
+use crate::commands::cluster_access::ssh::Remote;
+use crate::commands::cluster_access::{home, members};
+use crate::commands::cluster_spec::file::ClusterFile;
+use crate::commands::cluster_spec::update::{client_of, stored};
+use crate::commands::confirm;
+use crate::global::Global;
+use crate::output;
+use crate::progress::Steps;
+use crate::report::{self, Failure};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Args)]
+pub(crate) struct UpgradeArgs {
+    #[command(flatten)]
+    source: Source,
+    /// Do not take a backup first
+    #[arg(long)]
+    no_backup: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+}
+
+pub(super) async fn run(args: UpgradeArgs, global: &Global) -> Result<(), Failure> {
+    let file = args.source.read().await?;
+    let (name, _lock, client) = (&file.name, home::lock(&file.name)?, client_of(&file.name, global).await?);
+    let mut needs_backup = stored(&client, name).await?.0.cluster.backups.is_some() && !args.no_backup;
+    check_no_downgrade(&settled_managers(&client, &file).await?)?;
+    confirm(
+        args.yes,
+        &format!("This restarts the managers of cluster `{name}` one at a time, with InfraKit {VERSION}"),
+        name,
+    )
+    .await?;
+    let (mut steps, mut seen) = (Steps::new(), BTreeSet::new());
+    // The leader is last, so the leadership moves only once.
+    while let Some(node) = settled_managers(&client, &file)
+        .await?
+        .into_iter()
+        .filter(|it| !seen.contains(&it.id))
+        .min_by_key(|it| it.role == "Leader")
+    {
+        seen.insert(node.id);
+        let machines = members::of_group(&client, &file.control_plane()).await?;
+        let Some(machine) = machines.iter().find(|it| it.id.as_str() == node.instance) else {
+            report::warn(&format!(
+                "manager `{}` is not on a control-plane machine; upgrade it yourself",
+                node.name
+            ));
+            continue;
+        };
+        let remote = file.logins().remote(machine, None)?;
+        let probe = call(&file, &remote, "probe").await?;
+        let architecture = probe.lines().find_map(Architecture::named);
+        let architecture = architecture
+            .ok_or_else(|| Failure::new(format!("`{}` has an unsupported architecture", machine.id)))?;
+        let program = read_program(architecture)?;
+        if probe.matches(&HEXLOWER.encode(&Sha256::digest(&program))).count() < 2 {
+            if std::mem::take(&mut needs_backup) {
+                let taken = backups::take_on(&remote).await;
+                steps
+                    .done(&backups::describe(&taken.map_err(|it| {
+                        it.remedy("correct that, or pass --no-backup; nothing was changed")
+                    })?));
+            }
+            steps.waits(&format!("upgrading manager `{}`", node.name), "");
+            remote.upload(program, "/usr/bin/infrakit.next").await?;
+            // The upload may have taken minutes.
+            settled_managers(&client, &file).await?;
+            call(&file, &remote, "upgrade").await.map_err(|it| {
+                Failure::new(format!("the upgrade of manager `{}` failed", node.name))
+                    .cause(it.cause)
+                    .remedy("no further manager was changed; see `infrakit node ls`, and run the command again with a working program")
+            })?;
+        }
+        call(&file, &remote, "install_units").await?;
+        upload_other_programs(&remote, architecture).await?;
+        steps.done(&format!("manager `{}` runs the new program", node.name));
+    }
+    drop(steps);
+    output::done(global.output, &format!("the control plane of cluster `{name}` runs InfraKit {VERSION}"))
+}
+
+async fn call(file: &ClusterFile, remote: &Remote, function: &str) -> Result<String, Failure> {
+    let commands = format!("put_units() {{\n{}}}\n{}{function}", put_units(), include_str!("upgrade.sh"));
+    remote.run(&repair::script(file, &commands)).await
+}
+
+fn check_no_downgrade(managers: &[pb::Node]) -> Result<(), Failure> {
+    let numbers = |version: &str| {
+        Vec::from_iter(version.split(['.', '-', '+']).take(3).map(|it| it.parse::<u32>().ok()))
+    };
+    managers.iter().find(|it| numbers(&it.version) > numbers(VERSION)).map_or(Ok(()), |it| {
+        Err(Failure::new(format!("manager `{}` runs {}, and this program is {VERSION}", it.name, it.version))
+            .remedy("run the command with that release or a later one; nothing was changed")
+            .exit(report::REFUSED))
+    })
+}
+
+/// Waits until one manager can restart without costing the quorum.
+async fn settled_managers(client: &Client, file: &ClusterFile) -> Result<Vec<pb::Node>, Failure> {
+    let began = Instant::now();
+    loop {
+        let status = client.status().await?;
+        let group = status.groups.iter().find(|it| it.id == file.control_plane());
+        let why = match (status.nodes.iter().find(|it| it.status != "Reachable"), group) {
+            (Some(it), _) => format!("manager `{}` is not reachable", it.name),
+            (None, Some(it)) if it.converged => return Ok(status.nodes),
+            (None, group) => group.map(|it| it.summary.clone()).unwrap_or_default(),
+        };
+        if began.elapsed() > SETTLE_TIMEOUT {
+            return Err(Failure::new("the control plane is not settled, so no manager is restarted now")
+                .cause(why)
+                .remedy(format!(
+                    "see `infrakit why {}`, and run the command again afterwards",
+                    file.control_plane()
+                ))
+                .exit(report::REFUSED));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_program_is_refused() {
+        for (version, is_allowed) in
+            [("0.4.0", true), (VERSION, true), ("0.100.0", false), ("99.0.0-rc.1", false)]
+        {
+            assert_eq!(
+                check_no_downgrade(&[pb::Node { version: version.into(), ..Default::default() }]).is_ok(),
+                is_allowed
+            );
+        }
+    }
+}

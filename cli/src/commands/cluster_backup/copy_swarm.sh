@@ -1,0 +1,27 @@
+# shellcheck shell=sh
+# Prints an archive of this manager's Swarm state, while Docker keeps running.
+#
+# The Raft log only grows, so a copy is like the disk after a crash, unless the log is compacted or a key is rotated meanwhile.
+set -eu
+umask 077
+fail() { echo "$*" >&2; exit 1; }
+engine() { timeout 30 docker "$@"; }
+layout() { find raft -type f ! -name '*.tmp' | sort; cat certificates/*; }
+
+# This call needs a quorum, without which the state may be of any age.
+address=$(engine node inspect --format '{{.ManagerStatus.Addr}}' self)
+[ "$(engine info --format '{{.Swarm.Cluster.Spec.EncryptionConfig.AutoLockManagers}}')" = false ] ||
+    fail "a Swarm with autolock cannot be restored; run docker swarm update --autolock=false"
+cd "$(engine info --format '{{.DockerRootDir}}')/swarm"
+# systemd removes the service's own /var/tmp.
+copy=$(mktemp -d -p /var/tmp)
+for _ in 1 2 3 4 5; do
+    before=$(layout)
+    if cp -a --sparse=always certificates raft "$copy" && [ "$(layout)" = "$before" ]; then
+        echo "${address%:*}" >"$copy/address"
+        exec tar -C "$copy" --sparse --exclude '*.tmp' -cz .
+    fi
+    rm -rf "${copy:?}"/*
+    sleep 2
+done
+fail "it has changed during each of five attempts"

@@ -1,0 +1,69 @@
+//! The access key for the storage, and this machine's copy of the key that encrypts the backups.
+
+use std::path::PathBuf;
+
+use api::{Client, proto as pb};
+use model::objects::cluster::{BackupLocation, Backups};
+
+use super::store::{AccessKey, Store};
+use crate::commands::backup::key::fetch;
+use crate::commands::cluster_access::home::{cannot_use, create_directory};
+use crate::commands::request_id;
+use crate::contexts;
+use crate::report::{self, Failure};
+
+/// Not AWS's own variables, or the cluster would silently get its operator's credentials.
+const VARIABLES: [&str; 2] = ["INFRAKIT_BACKUP_ACCESS_KEY_ID", "INFRAKIT_BACKUP_SECRET_ACCESS_KEY"];
+pub(super) const SECRETS: [&str; 2] = ["cluster.backup.access-key-id", "cluster.backup.secret-access-key"];
+
+pub(crate) fn access_key() -> Result<AccessKey, Failure> {
+    let key = VARIABLES.map(|it| std::env::var(it).unwrap_or_default().trim().to_owned());
+    if key.iter().any(String::is_empty) {
+        return Err(Failure::usage("the bucket in Backups.To needs an access key")
+            .remedy(format!("set {}; nothing was changed", VARIABLES.join(" and "))));
+    }
+    Ok(key)
+}
+
+/// Checks what can be checked from this machine, and warns if the backups would be lost with the cluster.
+pub(crate) async fn check_storage(cluster: &str, spec: Option<&Backups>) -> Result<(), Failure> {
+    match spec {
+        None => report::warn(
+            "the cluster takes no backups, so its data is lost with its control plane; add `Backups: {To: s3://BUCKET}`",
+        ),
+        Some(Backups { to: BackupLocation::Directory(path), .. }) => {
+            report::warn(&format!(
+                "no backup leaves the cluster, unless {path} is a network file system on every control-plane machine"
+            ));
+        }
+        Some(spec) => _ = Store::open(spec, access_key)?.list(cluster).await?,
+    }
+    Ok(())
+}
+
+/// Gives the cluster the access key, if it needs one and this machine has one.
+pub(crate) async fn store_access_key(client: &Client, spec: Option<&Backups>) -> Result<(), Failure> {
+    let key =
+        access_key().ok().filter(|_| spec.is_some_and(|it| matches!(it.to, BackupLocation::Bucket { .. })));
+    for (name, value) in SECRETS.into_iter().zip(key.into_iter().flatten()) {
+        let request =
+            pb::SetSecretRequest { request_id: request_id(), name: name.to_owned(), value: value.into() };
+        client.call(async |it| it.secrets().set(request.clone()).await).await?;
+    }
+    Ok(())
+}
+
+/// It is outside the cluster's directory, because backups outlive `cluster delete`.
+pub(crate) fn key_path(cluster: &str, key_id: &str) -> Result<PathBuf, Failure> {
+    Ok(contexts::config_dir()?.join("backup-keys").join(format!("{cluster}-{key_id}.key")))
+}
+
+/// Saves the cluster's backup key on this machine. Returns the sentence that tells the operator.
+pub(crate) async fn save_key(client: &Client, cluster: &str) -> Result<String, Failure> {
+    let key = fetch(client, false).await?;
+    let path = key_path(cluster, &key.id())?;
+    create_directory(&path.with_file_name(""))?;
+    manager::backup::save_key(&path, &key).map_err(cannot_use(&path))?;
+    fetch(client, true).await?;
+    Ok(format!("a restore needs the key in {}; keep a copy off this machine", path.display()))
+}

@@ -1,0 +1,166 @@
+//! Where backups are stored: a directory, or a bucket. A backup gets its name only when it is complete.
+
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
+use model::objects::cluster::{BackupLocation, Backups};
+
+use super::archive::{Chunks, chunks_of};
+use super::names::BackupName;
+use crate::commands::cluster_access::home::cannot_use;
+use crate::report::Failure;
+
+const UNFINISHED: &str = ".partial";
+/// The directory may share its disk with etcd, which must never find it full.
+const MIN_FREE_BYTES: u64 = 1 << 30;
+
+/// The ID and the secret of an access key.
+pub(crate) type AccessKey = [String; 2];
+
+pub(crate) enum Store {
+    Directory(PathBuf),
+    /// With the prefix of the keys.
+    #[cfg(feature = "s3")]
+    Bucket(Box<bucket::Bucket>, String),
+}
+
+/// The client's own advice is about the options of a plugin.
+#[cfg(feature = "s3")]
+fn refused(error: spi::Error) -> Failure {
+    let cause = error.message.split("; ").next().unwrap_or_default();
+    Failure::new("cannot use the backup storage").cause(cause).remedy(
+        "check that the bucket exists, Backups.Endpoint and Region, and that the access key may list, read, write and delete there",
+    )
+}
+
+pub(crate) fn read_file(path: PathBuf) -> Chunks<'static> {
+    async move { tokio::fs::File::open(&path).await.map(chunks_of).map_err(cannot_use(&path)) }
+        .try_flatten_stream()
+        .boxed_local()
+}
+
+/// Writes all of it, or nothing. The directory is not created, because a missing one may be a file system that is not mounted.
+pub(crate) async fn write_file(path: &Path, mut chunks: Chunks<'_>) -> Result<(), Failure> {
+    let (directory, mut unfinished) = (path.with_file_name(""), path.as_os_str().to_owned());
+    unfinished.push(UNFINISHED);
+    let failed = &cannot_use(&directory);
+    let result = async {
+        let mut file = std::fs::File::options()
+            .create(true)
+            .truncate(true)
+            .write(true)
+            .mode(0o600)
+            .open(&unfinished)
+            .map_err(failed)?;
+        while let Some(chunk) = chunks.try_next().await? {
+            if rustix::fs::fstatvfs(&file)
+                .is_ok_and(|it| it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < MIN_FREE_BYTES)
+            {
+                return Err(failed(io::Error::other("less than 1 GiB is free there")));
+            }
+            file.write_all(&chunk).map_err(failed)?;
+        }
+        let renamed = file.sync_all().and_then(|()| std::fs::rename(&unfinished, path));
+        renamed.and_then(|()| std::fs::File::open(&directory)?.sync_all()).map_err(failed)
+    };
+    result.await.inspect_err(|_| drop(std::fs::remove_file(&unfinished)))
+}
+
+fn files_in(directory: &Path) -> Result<Vec<String>, Failure> {
+    let entries = std::fs::read_dir(directory).map_err(cannot_use(directory))?;
+    entries
+        .map(|it| Ok(it.map_err(cannot_use(directory))?.file_name().to_string_lossy().into_owned()))
+        .collect()
+}
+
+impl Store {
+    #[cfg_attr(not(feature = "s3"), allow(unused_variables))]
+    pub(crate) fn open(
+        spec: &Backups,
+        access_key: impl FnOnce() -> Result<AccessKey, Failure>,
+    ) -> Result<Self, Failure> {
+        match &spec.to {
+            BackupLocation::Directory(path) => Ok(Self::Directory(path.into())),
+            #[cfg(feature = "s3")]
+            BackupLocation::Bucket { name, prefix } => {
+                let bucket =
+                    bucket::Bucket::with_keys(name, spec.endpoint.as_deref(), &spec.region, &access_key()?);
+                let invalid =
+                    |why| Failure::new(format!("Backups.Endpoint: {why}")).exit(crate::report::INVALID_FILE);
+                Ok(Self::Bucket(Box::new(bucket.map_err(invalid)?), prefix.clone()))
+            }
+            #[cfg(not(feature = "s3"))]
+            BackupLocation::Bucket { .. } => Err(Failure::new("this build lacks the feature `s3`")),
+        }
+    }
+
+    /// The backups of every cluster with this name, the oldest first.
+    pub(crate) async fn list(&self, cluster: &str) -> Result<Vec<BackupName>, Failure> {
+        let names = match self {
+            Self::Directory(path) => files_in(path)?,
+            #[cfg(feature = "s3")]
+            Self::Bucket(bucket, prefix) => {
+                let keys = bucket.keys(&format!("{prefix}{cluster}-")).await.map_err(refused)?;
+                keys.iter().filter_map(|it| it.strip_prefix(prefix)).map(str::to_owned).collect()
+            }
+        };
+        let mut all = Vec::from_iter(
+            names.iter().filter_map(|it| BackupName::parse(it)).filter(|it| it.cluster == cluster),
+        );
+        all.sort();
+        Ok(all)
+    }
+
+    pub(crate) fn read(&self, name: &BackupName) -> Chunks<'_> {
+        match self {
+            Self::Directory(path) => read_file(path.join(name.to_string())),
+            #[cfg(feature = "s3")]
+            Self::Bucket(bucket, prefix) => {
+                bucket.download(format!("{prefix}{name}")).map_err(refused).boxed_local()
+            }
+        }
+    }
+
+    pub(super) async fn write(&self, name: &BackupName, chunks: Chunks<'_>) -> Result<(), Failure> {
+        match self {
+            Self::Directory(path) => write_file(&path.join(name.to_string()), chunks).await,
+            #[cfg(feature = "s3")]
+            Self::Bucket(bucket, prefix) => {
+                let mut of_source = None;
+                let chunks = chunks.map_err(|it| spi::Error::internal(of_source.insert(it).what.clone()));
+                let result = bucket.upload_stream(&format!("{prefix}{name}"), chunks).await;
+                result.map_err(|it| of_source.unwrap_or_else(|| refused(it)))
+            }
+        }
+    }
+
+    pub(super) async fn remove(&self, name: &BackupName) -> Result<(), Failure> {
+        match self {
+            Self::Directory(path) => {
+                std::fs::remove_file(path.join(name.to_string())).map_err(cannot_use(path))
+            }
+            #[cfg(feature = "s3")]
+            Self::Bucket(bucket, prefix) => bucket.delete(&format!("{prefix}{name}")).await.map_err(refused),
+        }
+    }
+
+    /// Removes what interrupted backups have left before this one.
+    pub(super) async fn remove_unfinished(&self, before: &BackupName) -> Result<(), Failure> {
+        let is_earlier =
+            |name: Option<&str>| name.and_then(BackupName::parse).is_some_and(|it| it.precedes(before));
+        match self {
+            Self::Directory(path) => {
+                let mut left =
+                    files_in(path)?.into_iter().filter(|it| is_earlier(it.strip_suffix(UNFINISHED)));
+                left.try_for_each(|it| std::fs::remove_file(path.join(it))).map_err(cannot_use(path))
+            }
+            #[cfg(feature = "s3")]
+            Self::Bucket(bucket, prefix) => bucket
+                .abort_uploads(prefix, |key| is_earlier(key.strip_prefix(prefix)))
+                .await
+                .map_err(refused),
+        }
+    }
+}
