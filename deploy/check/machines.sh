@@ -46,6 +46,8 @@ cluster_trials() ( # provider, flavor, further arguments of trials.py
     [[ "${1:-} ${2:-}" =~ ^(aws|hetzner|digitalocean|ssh)\ (swarm|kubernetes)$ ]] \
         || fail "a provider and a flavor are required" "name aws, hetzner, digitalocean or ssh, and then swarm or kubernetes"
     export CLOUD=infrakit-$1-$2 INFRAKIT_TEST_FRONTS=$cache/vendor-sdks/bin/python
+    need_conda_packages "$cache/conda-seaweedfs" seaweedfs=4.18
+    export INFRAKIT_TEST_WEED=$cache/conda-seaweedfs/bin/weed
     exec {lock}>"$LAB/$CLOUD.lock"
     flock --nonblock $lock || fail "another run is using $CLOUD" "wait until it ends"
     lab=cluster-tests/machines/lab
@@ -76,4 +78,11 @@ suite_cluster_trials() {
     cluster_trials hetzner swarm 3+2 versus-script lose-everything
     cluster_trials aws kubernetes 3+0 load-balancer create lose-everything
     cluster_trials aws kubernetes 1+0 many-workers
+}
+
+suite_cluster_disasters() {
+    cluster_trials hetzner swarm 3+2 restore recover new-program delete
+    cluster_trials hetzner kubernetes 3+2 restore recover new-program delete
+    cluster_trials hetzner swarm 1+1 backups roll-back undelete delete
+    cluster_trials aws kubernetes 1+1 roll-back large-backup delete
 }

@@ -61,4 +61,5 @@ suite ssh               all "$LAB_PACKAGES openssh-client" 'moto lab vendor-sdks
 
 CLUSTER_PACKAGES="$LAB_PACKAGES openssh-client nftables docker.io"
 suite clusters          all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
+suite cluster-disasters all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite cluster-trials    all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'

@@ -7,15 +7,18 @@ The defaults are 3+2, and `create access change delete`. N is the least number o
 import re
 import sys
 
+import disasters
 import life_cycle as life
 from kills import kills
 from many_workers import many_workers
+from new_program import new_program
 from subject import ACCOUNT, Cluster, on
 from support import say
 from topology import STATE
 
 ALL = [life.create, life.access, life.change, life.upgrade, life.lose_everything, life.delete, life.bad_seed]
-ALL += [life.versus_script, kills, many_workers]
+ALL += [life.versus_script, kills, many_workers, new_program]
+ALL += [disasters.backups, disasters.restore, disasters.roll_back, disasters.undelete, disasters.recover, disasters.large_backup]
 TRIALS = {it.__name__.replace("_", "-"): it for it in ALL}
 
 

@@ -1,0 +1,202 @@
+"""The trials of backups, of restoring one, and of recovering a quorum."""
+
+import json
+import re
+import shutil
+import time
+
+import storage
+from laptops import LAPTOP
+from life_cycle import add_earlier_entries
+from subject import ACCOUNT, CONTROL_PLANE, POOL, on
+from support import check, repeating, until
+from topology import STATE
+
+IMAGE = "busybox:1.37"
+
+
+def command(cluster, verb, *options):
+    return "infrakit", "cluster", verb, cluster.file, *options
+
+
+def ensure_backups(cluster):
+    """Returns the seconds that the creation took, if there was one."""
+    backups = {"Backups": storage.start()}
+    if cluster.exists():
+        before = cluster.identities()
+        cluster.apply(cluster.read() | backups)
+        check(cluster.identities() == before, "the field Backups has replaced a machine")
+        return None
+    cluster.init()
+    cluster.write(cluster.read() | backups)
+    return cluster.create()
+
+
+def back_up(cluster):
+    return json.loads(LAPTOP.run(*command(cluster, "backup", "-o", "json"), timeout=900))
+
+
+def plant(cluster):
+    """Stores a new name in the orchestrator, with a workload, and in the managers."""
+    name = f"mark-{time.time_ns()}"
+    if cluster.is_kubernetes:
+        cluster.client("create", "secret", "generic", name, f"--from-literal=value={name}")
+        cluster.client("create", "deployment", name, f"--image={IMAGE}", "--", "sleep", "99999")
+    else:
+        cluster.client("secret", "create", name, "-", text=name)
+        script = f"grep {name} /run/secrets/{name} && sleep 99999"
+        cluster.client("service", "create", "-d", f"--name={name}", f"--secret={name}", "--no-resolve-image", IMAGE, "sh", "-c", script)
+    cluster.infrakit("var", "set", name, "planted")
+    return name
+
+
+def check_marks(cluster, kept, lost=None):
+    secrets = cluster.client("get", "secrets") if cluster.is_kubernetes else cluster.client("secret", "ls")
+    for listed in (secrets, cluster.infrakit("var", "ls")):
+        check(kept in listed and not (lost and lost in listed), f"expected {kept} and not {lost} in: {listed}")
+    # The status in a backup says that the workload runs, so this looks at the machines.
+    find = f"docker ps -q -f name={kept}"
+    if cluster.is_kubernetes:
+        find = f"grep -lsz HOSTNAME={kept} /proc/[0-9]*/environ || :"
+    until("the workload runs", lambda: any(on(it, find) for it in cluster.servers()), 180, 2)
+
+
+def lose(servers):
+    for it in servers:
+        ACCOUNT.lose(it["id"])
+    until("the machines are gone", lambda: not any((STATE / it["id"] / "rootfs").exists() for it in servers))
+
+
+def check_refusals(cluster, name):
+    whole, before = storage.read(name), ACCOUNT.inventory()
+    (LAPTOP.home / "damaged").write_bytes(whole[:-100] + bytes([whole[-100] ^ 1]) + whole[-99:])
+    (LAPTOP.home / "short").write_bytes(whole[:-21])
+    (LAPTOP.home / "wrong.key").write_text("ab" * 32)
+    (LAPTOP.home / "wrong.key").chmod(0o600)
+    for options, words in [
+        (["--force", "--from=./damaged"], "it is damaged"),
+        (["--force", "--from=./short"], "truncated"),
+        (["--force", "--key-file=wrong.key"], "needs the key"),
+        ([f"--from={name}"], "still has machines"),
+    ]:
+        error = LAPTOP.show(*command(cluster, "restore", "--yes", *options), succeeds=False)
+        check(words in error and ACCOUNT.inventory() == before, f"{options}: {error}")
+
+
+def restore(cluster):
+    """Every machine is destroyed, and the operator has only the file, the SSH key and the backup key."""
+    creation, kept = ensure_backups(cluster), plant(cluster)
+    name = back_up(cluster)["name"]
+    lost = plant(cluster)
+    check_refusals(cluster, name)
+    key = (LAPTOP.home / f".config/infrakit/backup-keys/{cluster.name}-{name[-19:-7]}.key").read_text()
+    LAPTOP.wipe()
+    add_earlier_entries()
+    (LAPTOP.home / "backup.key").write_text(key)
+    (LAPTOP.home / "backup.key").chmod(0o600)
+    lose(cluster.servers())
+    began = time.monotonic()
+    LAPTOP.show(*command(cluster, "restore", "--yes", "--key-file=backup.key"))
+    seconds = time.monotonic() - began
+    check_marks(cluster, kept, lost)
+    until("the cluster is whole", cluster.check_whole, 180, 3)
+    return f"restored in {seconds:.0f} s" + (f", {seconds / creation:.2f} times the creation's {creation:.0f} s" if creation else "")
+
+
+def roll_back(cluster):
+    """Restores over a running cluster, and kills the command after each of its steps."""
+    ensure_backups(cluster)
+    kept, name = plant(cluster), back_up(cluster)["name"]
+    lost, workers, old = plant(cluster), cluster.identities(POOL), cluster.identities(CONTROL_PLANE)
+    restoring = command(cluster, "restore", "--yes", "--force", f"--from={name}")
+    steps = ["deleting", "creating the first machine", "created the first", "uploading the backup", "has the state"]
+    for step in steps:
+        with LAPTOP.running(*restoring) as process:
+            until(step, lambda step=step, process=process: step in "".join(process.lines) or process.poll() is not None, interval=0.05)
+            check(process.poll() is None, f"the restore has ended before: {step}")
+            process.kill()
+        if step == "created the first":
+            check("is unfinished" in LAPTOP.show(*cluster.creation, succeeds=False), "a creation would lose the data")
+    LAPTOP.show(*restoring)
+    until("the cluster is whole", cluster.check_whole, 180, 3)
+    check_marks(cluster, kept, lost)
+    check(cluster.identities(POOL) == workers and not old & cluster.identities(), "a worker is gone, or an old manager remains")
+    return f"restored through {len(steps)} kills, and the workers have stayed"
+
+
+def undelete(cluster):
+    ensure_backups(cluster)
+    kept, name = plant(cluster), back_up(cluster)["name"]
+    LAPTOP.show(*cluster.deletion)
+    LAPTOP.show(*command(cluster, "restore", "--yes", f"--from={name}"))
+    check_marks(cluster, kept)
+    until("the cluster is whole", cluster.check_whole, 180, 3)
+    return "a deleted cluster is back, with a new network"
+
+
+def recover(cluster):
+    check(cluster.managers >= 3, "this trial needs a control plane of 3")
+    cluster.ensure()
+    kept, before = plant(cluster), cluster.identities()
+    check("nothing is repaired" in LAPTOP.show(*command(cluster, "recover", "--yes")), "a working cluster was repaired")
+    lose(cluster.servers(CONTROL_PLANE)[:-1])
+    began = time.monotonic()
+    LAPTOP.show(*command(cluster, "recover", "--yes"))
+    seconds = time.monotonic() - began
+    until("the cluster is whole", cluster.check_whole, 180, 3)
+    check_marks(cluster, kept)
+    check(len(before - cluster.identities()) == cluster.managers - 1, "a surviving machine was replaced")
+    return f"{cluster.managers} healthy voters with the survivor's data after {seconds:.0f} s"
+
+
+def backups(cluster):
+    """The schedule, retention, and a rollout while the storage refuses the access key."""
+    ensure_backups(cluster)
+    original, first = cluster.read(), back_up(cluster)["name"]
+    cluster.apply(original | {"Backups": original["Backups"] | {"Interval": "1m", "Keep": 1, "KeepDays": 0}})
+    until("a scheduled backup has replaced the earlier one", lambda: first not in storage.names(), 120)
+    cluster.apply(original)
+    cluster.infrakit("secret", "set", "cluster.backup.secret-access-key", text="no-longer-valid")
+    names, machines = storage.names(), cluster.identities()
+    changed = original | {"ControlPlane": original["ControlPlane"] | {"Labels": {"round": f"r{time.time_ns()}"}}}
+    cluster.write(changed)
+    LAPTOP.show("infrakit", "apply", cluster.file)
+    until("the doctor reports it", lambda: "the backup fails" in cluster.infrakit("doctor", codes=range(9)), 60)
+    why = ("why", f"{cluster.name}-{CONTROL_PLANE}")
+    until("the rollout waits", lambda: "a backup has to succeed" in cluster.infrakit(*why, codes=range(9)), 60)
+    LAPTOP.show(*command(cluster, "backup"), succeeds=False)
+    check((storage.names(), cluster.identities()) == (names, machines), "a backup or a machine has changed")
+    LAPTOP.show(*command(cluster, "update-credentials"))
+    until("the rollout begins", lambda: cluster.identities() != machines, 120, 0.2)
+    check(len(storage.names()) > len(names), "the rollout has begun without a backup")
+    cluster.apply(changed)
+    until("the cluster is whole", cluster.check_whole, 180, 3)
+    LAPTOP.show(*command(cluster, "backups"))
+    return "backups follow their schedule, a failure is reported, and a rollout waits for a new backup"
+
+
+def large_backup(cluster, megabytes=1000):
+    check(cluster.is_kubernetes and cluster.managers == 1, "this trial needs Kubernetes with a control plane of 1")
+    ensure_backups(cluster)
+    [server], names = cluster.servers(CONTROL_PLANE), storage.names()
+    shutil.copy(STATE.parent / "tools/usr/bin/etcdctl", STATE / server["id"] / "rootfs/srv")
+    put = "head -c 1000000 /dev/urandom | /srv/etcdctl --cacert ca.crt --cert peer.crt --key peer.key --command-timeout 1m put /filler/$n"
+    on(server, f"cd /etc/kubernetes/pki/etcd && for n in $(seq {megabytes}); do {put} || exit; done", timeout=900)
+    with LAPTOP.running(*command(cluster, "backup")) as process:
+        until("the upload has begun", storage.unfinished, interval=0.1)
+        time.sleep(1)
+        on(server, "pkill -KILL -f 'take-backup$'")
+        process.output(succeeds=False)
+    check(storage.names() == names, "the killed upload has left an object")
+
+    def kibibytes(pattern, field):
+        status = on(server, f"for it in $(pgrep -f '{pattern}'); do cat /proc/$it/status || :; done")
+        return sum(map(int, re.findall(rf"{field}:\s+(\d+)", status)))
+
+    peaks, began, before = [], time.monotonic(), kibibytes("^/usr/bin/infrakit", "RssAnon")
+    with repeating(lambda: peaks.append((kibibytes("take-backup$", "VmHWM"), kibibytes("^/usr/bin/infrakit", "RssAnon") - before)), 0.3):
+        size = back_up(cluster)["bytes"]
+    check(not storage.unfinished(), "the parts of the killed upload remain")
+    own, total = (max(it) / 1024 for it in zip(*peaks, strict=True))
+    memory = f"peak resident memory {own:.0f} MiB with the program's code; all InfraKit processes' heaps grew by {total:.0f} MiB"
+    return f"{size / 1e9:.2f} GB in {time.monotonic() - began:.0f} s; {memory}; a killed upload left no object"

@@ -1,0 +1,44 @@
+"""The trial of `cluster upgrade`."""
+
+import hashlib
+import time
+
+from laptops import LAPTOP
+from subject import CONTROL_PLANE, on
+from support import check, repeating
+from topology import STATE
+
+# It passes the first check, and then cannot run a manager.
+BROKEN = b'#!/bin/sh\n[ "$1" = version ] || { echo "cannot read its data" >&2; exit 1; }\n'
+
+
+def running_programs(cluster):
+    script = "for it in infrakit infrakit-plugins; do sha256sum </proc/$(systemctl show -p MainPID --value $it)/exe | cut -c-64; done"
+    return {digest for it in cluster.servers(CONTROL_PLANE) for digest in on(it, script).split()}
+
+
+def new_program(cluster):
+    cluster.ensure()
+    machines, old, answers = cluster.identities(), running_programs(cluster), []
+    path, new = LAPTOP.home / "infrakit-amd64", (STATE / "bin/infrakit").read_bytes() + str(time.time()).encode()
+    upgrade = ("env", "INFRAKIT_PROGRAMS_DIR=.", "infrakit", "cluster", "upgrade", cluster.file, "--yes")
+    request = ("get", "nodes") if cluster.is_kubernetes else ("node", "ls")
+
+    def ask():
+        answers.append("timed out")
+        answers[-1] = cluster.client(*request, codes=range(256))
+
+    with repeating(ask, 0.5):
+        path.write_bytes(BROKEN)
+        error = LAPTOP.show(*upgrade, succeeds=False)
+        check("the old program runs again" in error and running_programs(cluster) == old, f"no rollback: {error}")
+        path.write_bytes(new)
+        began = time.monotonic()
+        LAPTOP.show(*upgrade)
+        seconds = time.monotonic() - began
+    check(running_programs(cluster) == {hashlib.sha256(new).hexdigest()}, "a manager or its plugins have the old program")
+    check("upgrading" not in LAPTOP.show(*upgrade), "a second run has restarted a manager")
+    failed = [it for it in answers if " Ready " not in it]
+    check(answers and not failed and cluster.identities() == machines, f"a machine was replaced, or requests failed: {failed}")
+    cluster.check_whole()
+    return f"a broken program is rolled back; upgraded in {seconds:.0f} s; no machine replaced; 0 of {len(answers)} requests failed"
