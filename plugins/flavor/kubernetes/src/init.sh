@@ -44,9 +44,9 @@ reset() (
   rm -rf manifests && mv pods.kept manifests
 )
 
-# `cluster restore` has put this script on the machine.
-hook=/var/lib/infrakit-boot/step-restore
-restore() { [ ! -e $hook ] || sh $hook "$1" "$node"; }
+# `cluster restore` has put this script on the machine. Without the boot service, script.rs leaves out every line with `restore`.
+restore_hook=/var/lib/infrakit-boot/step-restore
+restore() { [ ! -e $restore_hook ] || sh $restore_hook "$1" "$node"; }
 
 # No other machine joins before `kubeadm init` has succeeded, so it can start again. Its etcd data is only moved aside.
 init() {
@@ -58,7 +58,7 @@ init() {
   fi
   skip=$skipped
   # A backup has CoreDNS and kube-proxy, with the user's changes.
-  [ ! -e $hook ] || skip=addon,$skip
+  [ ! -e $restore_hook ] || skip=addon,$skip
   for phase in preflight 'certs all' 'kubeconfig all' 'etcd local' kubelet-start; do
     [ "$phase" != kubelet-start ] || restore data || return
     case ,$skip, in *,"${phase% *}",*) continue ;; esac
@@ -69,5 +69,6 @@ init() {
     skip=${phase% *},$skip
   done
   forbid_new_etcd || { echo 'kubernetes: etcd did not start' >&2; return 1; }
-  kubeadm init --skip-token-print --config "$dir/kubeadm.yaml" --skip-phases "${skip%,}" && restore nodes
+  kubeadm init --skip-token-print --config "$dir/kubeadm.yaml" --skip-phases "${skip%,}" || return
+  restore nodes
 }

@@ -103,6 +103,9 @@ impl Script<'_> {
         // The script's `--skip-phases` overrides the list in the configuration.
         let skipped = settings.get("skipPhases").and_then(Value::as_array);
         let skipped: Vec<&str> = skipped.into_iter().flatten().filter_map(Value::as_str).collect();
+        // A restore needs the boot service, and user data has no room for its hooks.
+        let is_needed = |line: &&str| fields.boot_service.is_some() || !line.contains("restore");
+        let functions = String::from_iter(functions.split_inclusive('\n').filter(is_needed));
         let report = if fields.boot_service.is_some() { BOOT_SERVICE_REPORT } else { REPORT };
         format!(
             "#!/bin/sh\n(\nnode={} version={} command={command} skipped={}\nproxy={}\nwrite_files() {{\n{}}}\nfinish() {{\n:\n{finish}}}\n{})\n[ $? = 0 ] || exit 1\n",
@@ -111,7 +114,7 @@ impl Script<'_> {
             shell_quote(&skipped.join(",")),
             shell_quote(&self.proxy.unwrap_or_default()),
             self.files.iter().map(write).collect::<String>(),
-            kit::boot::minify(&[functions, BODY].concat().replace(REPORT, report)),
+            kit::boot::minify(&(functions + BODY).replace(REPORT, report)),
         )
     }
 }
