@@ -18,7 +18,10 @@ fn a_rebuild_forgets_only_lost_members_without_data_and_keeps_an_operators_pause
             machine.apply(Change::Object { key: ObjectKey::group(&web), verb: Verb::Pause });
         }
         let state = &mut machine.state;
-        Arc::make_mut(state.groups.get_mut(&web).unwrap()).holds_data = holds_data;
+        let group = Arc::make_mut(state.groups.get_mut(&web).unwrap());
+        let member = group.members().next().unwrap().clone();
+        group.roster.update_instance(&member, |it| it.health = crate::state::Verdict::Ready);
+        group.holds_data = holds_data;
 
         state.begin_rebuild(&control, &crate::objects::key("resource/prod").unwrap(), &|_| is_gone);
         assert!(state.group(&control).is_none() && state.groups[&web].paused.is_some());
