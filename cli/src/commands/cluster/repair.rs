@@ -81,5 +81,5 @@ pub(super) async fn reconnect_workers(file: &ClusterFile, machines: &[Asset], se
             .filter_map(|it| backup.group(&GroupId::new(it)))
             .any(|it| it.occupied(&member).is_some())
     });
-    stream::iter(workers).for_each_concurrent(MAX_CONCURRENT_LOGINS, |it| reconnect(it)).await;
+    stream::iter(workers).for_each_concurrent(MAX_CONCURRENT_LOGINS, reconnect).await;
 }
