@@ -38,6 +38,10 @@ pub struct Cluster {
     pub orchestrator: Orchestrator,
     /// A merge patch for the flavor properties of every pool.
     pub flavor: Value,
+    /// A merge patch for the Kubernetes flavor's `AddOns`, or null.
+    pub add_ons: Value,
+    /// `Kubernetes.CloudController`, as written.
+    pub cloud_controller: Option<bool>,
     /// The image of the test workload.
     pub test_image: Option<String>,
     pub provider: Provider,
@@ -103,6 +107,7 @@ impl Cluster {
             "Access",
             "Backups",
             "Notifications",
+            "MaxAge",
             "TestImage",
         ];
         let it = root.get("properties").required().with_only(&keys);
@@ -117,6 +122,8 @@ impl Cluster {
         Self {
             orchestrator,
             flavor: it.get("Kubernetes").or(it.get("Swarm")).get("Properties").map(),
+            add_ons: it.get("Kubernetes").get("AddOns").map(),
+            cloud_controller: it.get("Kubernetes").get("CloudController").flag(),
             test_image: it.get("TestImage").text(),
             provider,
             has_load_balancer: control_plane.get("LoadBalancer").flag().unwrap_or(false),
@@ -158,7 +165,9 @@ impl Orchestrator {
             let address_pool = ranges::separate(&it, "AddressPool", ranges::OVERLAYS, &mut taken);
             return Self::Swarm { version: it.get("Version").text(), address_pool };
         }
-        let it = kubernetes.with_only(&["Version", "PodSubnet", "ServiceSubnet", "CNI", "Properties"]);
+        let keys =
+            ["Version", "PodSubnet", "ServiceSubnet", "CNI", "AddOns", "CloudController", "Properties"];
+        let it = kubernetes.with_only(&keys);
         Self::Kubernetes {
             version: it.get("Version").required().text().unwrap_or_default(),
             pod_subnet: ranges::separate(&it, "PodSubnet", ranges::PODS, &mut taken),

@@ -1,11 +1,14 @@
 //! Refuses commands that would have to destroy the machines of all voting managers, and so could never finish.
 
+use serde_json::Value;
+
 use super::group::{GroupState, Lifecycle};
 use super::{Occupied, State};
 use crate::answer::Refusal;
 use crate::command::{Change, Order, Steer, Verb};
-use crate::group::spec::{GroupSpec, Spec};
+use crate::group::spec::{GroupSpec, Spec, Template};
 use crate::ids::{GroupId, InstanceRef, NodeId, ObjectKey, Slot};
+use crate::part::Opaque;
 
 impl State {
     pub(super) fn check_keeps_a_manager(&self, change: &Change) -> Result<(), Refusal> {
@@ -39,13 +42,13 @@ impl State {
             Change::DeleteObjects { keys, orphan: false } => {
                 keys.iter().filter_map(ObjectKey::as_group).collect()
             }
-            Change::Object { key, verb: Verb::Rollout(Steer::Restart) } => Vec::from_iter(
-                key.as_group().and_then(|id| if_group(&id, &|it| has_no_successor(it, &it.spec))),
-            ),
+            Change::Object { key, verb: Verb::Rollout(Steer::Restart) } => {
+                Vec::from_iter(key.as_group().and_then(|id| if_group(&id, &GroupState::has_no_successor)))
+            }
             Change::Resize { group, size: 0, .. } => Vec::from_iter(if_group(group, &|_| true)),
             Change::Member(it) => Vec::from_iter(if_group(&it.group, &|group| {
                 let stops_first = matches!(it.order, Order::Destroy | Order::Shrink) && group.desired() == 1
-                    || it.order == Order::Replace && has_no_successor(group, &group.spec);
+                    || it.order == Order::Replace && group.has_no_successor();
                 stops_first && self.voters().all(|node| self.machine_in(group, node) == Some(&it.instance))
             })),
             Change::Declare { items } | Change::DeclareObjects { groups: items, .. } => {
@@ -71,7 +74,13 @@ impl State {
             (None, Some(Slot::Ordinal(_))) => true,
             _ => false,
         };
-        let is_outdated = |it: &Occupied| group.templates.get(&it.template).is_none_or(|it| it.hash != hash);
+        let wanted = without_add_ons(&spec.template);
+        let is_outdated = |it: &Occupied| {
+            group
+                .templates
+                .get(&it.template)
+                .is_none_or(|it| it.hash != hash && without_add_ons(&it.template) != wanted)
+        };
         let machines = self.voters().filter_map(|node| self.machine_in(group, node));
         let mut staying = machines.filter(|it| keeps_slot(it)).filter_map(|it| group.occupied(it));
         hash != group.template().hash && staying.any(|it| it.health.is_settled() && is_outdated(it))
@@ -82,6 +91,33 @@ impl State {
         let machine = self.managers.get(&node)?.instance.as_ref()?;
         group.roster.with_id(&machine.id).find(|it| machine.may_be(it))
     }
+}
+
+impl GroupState {
+    /// Whether the group can have only one machine at a time.
+    pub fn has_no_successor(&self) -> bool {
+        has_no_successor(self, &self.spec)
+    }
+}
+
+/// The managers apply a flavor's `AddOns`, also inside a `combo`, so those need no new machine.
+fn without_add_ons(template: &Template) -> Template {
+    fn strip(value: &mut Value) {
+        match value {
+            Value::Array(items) => items.iter_mut().for_each(strip),
+            Value::Object(fields) => {
+                fields.retain(|key, _| !key.eq_ignore_ascii_case("AddOns"));
+                fields.values_mut().for_each(strip);
+            }
+            _ => {}
+        }
+    }
+    let mut template = template.clone();
+    if let Ok(mut properties) = serde_json::from_str(template.flavor.properties.as_json()) {
+        strip(&mut properties);
+        template.flavor.properties = Opaque::from_json(properties.to_string());
+    }
+    template
 }
 
 /// Whether the spec allows the group only one machine at a time.

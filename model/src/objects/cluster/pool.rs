@@ -5,6 +5,7 @@ use serde_json::Value;
 use crate::group::spec::GroupSpec;
 use crate::objects::field::Field;
 use crate::tags::Tags;
+use crate::time::Millis;
 
 /// The name of the control plane among the pools.
 pub const CONTROL_PLANE: &str = "control-plane";
@@ -22,6 +23,7 @@ const COMMON_KEYS: &[&str] = &[
     "Flavor",
     "Updating",
     "Healing",
+    "MaxAge",
 ];
 
 #[derive(Debug, Clone, PartialEq)]
@@ -35,6 +37,8 @@ pub struct NodePool {
     pub labels: Tags,
     pub taints: Option<Vec<String>>,
     pub is_spot: bool,
+    /// Its own, or that of the cluster.
+    pub max_age: Option<Millis>,
     /// As the flavors take it, or null.
     pub gpus: Value,
     /// Merge patches for the instance properties, the flavor properties, `Updating` and `Healing`. Each may be null.
@@ -71,6 +75,21 @@ pub fn check_name(name: &str) -> Result<(), String> {
     is_valid.then_some(()).ok_or_else(|| {
         format!("use up to {MAX_NAME} lower-case letters, digits and inner hyphens, and begin with a letter")
     })
+}
+
+fn read_max_age(it: &Field<'_>) -> Option<Millis> {
+    const REMEDY: &str = "write it like 30d, or write `never`";
+    let text = it.text().filter(|text| text != "never")?;
+    let age = Millis::parse_go(&text).ok().filter(|age| *age >= Millis::seconds(60));
+    match age {
+        None => it.wrong(format!("`{text}` is not a duration of at least a minute"), REMEDY),
+        // `3m` may have been meant as three months.
+        Some(age) if age < Millis::seconds(24 * 3600) => {
+            it.warn(format!("`{text}` replaces the machines several times a day"), REMEDY);
+        }
+        Some(_) => {}
+    }
+    age
 }
 
 impl NodePool {
@@ -131,6 +150,7 @@ impl NodePool {
             labels: it.get("Labels").tags(),
             taints: (!taints.is_absent()).then(|| taints.texts()),
             is_spot: it.get("Spot").flag().unwrap_or(false),
+            max_age: read_max_age(&it.get("MaxAge").or(cluster.get("MaxAge"))),
             gpus: it.get("GPUs").with_only(&["Count", "Model"]).map(),
             properties: it.get("Properties").map(),
             flavor: it.get("Flavor").map(),

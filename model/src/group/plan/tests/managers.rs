@@ -181,7 +181,16 @@ fn a_command_that_needs_the_last_managers_machine_destroyed_is_refused() {
         let allocation = Allocation::LogicalIds(ids.iter().copied().map(LogicalId::from).collect());
         Change::Declare { items: vec![Declaration::of(managers(version, allocation))] }
     };
+    let with_field = |name: &str| {
+        let mut spec = managers("v1", one.clone());
+        let properties =
+            spec.template.flavor.properties.as_json().replacen('{', &format!("{{\"{name}\":1,"), 1);
+        spec.template.flavor.properties = crate::Opaque::from_json(properties);
+        Change::Declare { items: vec![Declaration::of(spec)] }
+    };
     for (allocation, change, is_refused) in [
+        (&one, with_field("AddOns"), false),
+        (&one, with_field("Version"), true),
         (&one, declare("v1", &["a"]), false),
         (&one, declare("v2", &["a"]), true),
         (&one, declare("v2", &["b"]), false),
