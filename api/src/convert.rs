@@ -264,7 +264,7 @@ impl pb::Condition {
     pub fn is_trouble(&self) -> bool {
         match self.r#type.as_str() {
             "UnexpectedInstance" | "Duplicated" | "Stalled" | "Degraded" | "ImageWatchStopped" => true,
-            "BackupLate" | "NotificationsFailing" => true,
+            "BackupLate" | "NotificationsFailing" | "AddOnsDegraded" | "MachinesOverdue" => true,
             "Healthy" => self.status == "False",
             _ => false,
         }

@@ -12,6 +12,7 @@ use model::tags::Tags;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::bounds::shorten;
 use crate::finding::Finding;
 
 /// Values of secrets, by their full names.
@@ -167,6 +168,41 @@ pub struct Review {
     pub stage: String,
     /// Results for `infrakit doctor`.
     pub findings: Vec<Finding>,
+    /// What the flavor installs in the group's system. A read-only review may leave this empty.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub add_ons: Vec<AddOnStatus>,
+}
+
+/// The state of an add-on.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct AddOnStatus {
+    /// Its name in the spec.
+    pub name: String,
+    /// It matches the spec, and works.
+    pub ready: bool,
+    /// What it waits for, or what is wrong.
+    pub message: String,
+    /// What to do. Empty unless it needs an operator.
+    pub remedy: String,
+}
+
+impl AddOnStatus {
+    /// A status with all its fields.
+    pub fn new(name: &str, ready: bool, message: &str, remedy: &str) -> Self {
+        let [name, message, remedy] = [name, message, remedy].map(|it| shorten(it.to_owned()));
+        Self { name, ready, message, remedy }
+    }
+
+    /// Cuts a plugin's list to the limits.
+    pub(crate) fn bounded(all: &[Self]) -> Vec<Self> {
+        const MAX_ADD_ONS: usize = 100;
+        all.iter()
+            .take(MAX_ADD_ONS)
+            .map(|it| Self::new(&it.name, it.ready, &it.message, &it.remedy))
+            .collect()
+    }
 }
 
 /// A request for a user's credentials for the system that a group runs.

@@ -129,7 +129,7 @@ pub mod workloads;
 pub use bounds::{LONGEST_ID, LONGEST_TEXT};
 pub use call::{Call, Epoch, since_boot};
 pub use client::Client;
-pub use context::{Context, CredentialsRequest, Peer, PeerMember, Review, Scope, SecretValues};
+pub use context::{AddOnStatus, Context, CredentialsRequest, Peer, PeerMember, Review, Scope, SecretValues};
 pub use directory::{Directory, Found};
 pub use error::{Class, Error, STILL_RUNNING};
 pub use file::{read_limited, replace_file};

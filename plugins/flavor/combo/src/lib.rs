@@ -318,6 +318,7 @@ impl Flavors for Combo {
             }
             whole.stage.push_str(&part.stage);
             whole.findings.extend(part.findings);
+            whole.add_ons.extend(part.add_ons);
         }
         Ok(whole)
     }

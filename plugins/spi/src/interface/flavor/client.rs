@@ -14,7 +14,7 @@ use super::{Flavors, Index, Source, Verdict, no_maintenance};
 use crate::bounds;
 use crate::call::Call;
 use crate::client::{Client, Remote};
-use crate::context::{Context, CredentialsRequest, Review, Scope, SecretValues};
+use crate::context::{AddOnStatus, Context, CredentialsRequest, Review, Scope, SecretValues};
 use crate::error::{Class, Error};
 use crate::finding::Finding;
 use crate::interface::instance::{InstanceSpec, Spec};
@@ -182,6 +182,7 @@ impl Flavors for Remote {
         Ok(Review {
             hold: bounds::shorten(review.hold),
             findings: Finding::bounded(review.findings),
+            add_ons: AddOnStatus::bounded(&review.add_ons),
             ..review
         })
     }
