@@ -1,16 +1,19 @@
-//! `kind: cluster`: reports the state of the cluster's groups, schedules its backups, and sends its notifications.
+//! `kind: cluster`: reports the state of the cluster's groups, schedules its backups and renewals, and sends its notifications.
 
 mod alert;
 mod backups;
 mod notifier;
+mod renewal;
 
 use async_trait::async_trait;
 use model::objects::ObjectSpec;
 use model::objects::cluster::Cluster;
+use model::{GroupId, Millis};
+use spi::AddOnStatus;
 
 use super::context::Context;
 use super::controller::{Controller, Preview, Proposal};
-use super::status::{Item, Status, counted};
+use super::status::{Item, Progress, Status, counted};
 use crate::world::World;
 use backups::{BackupSchedule, BackupStatus};
 use notifier::Notifier;
@@ -18,15 +21,34 @@ use notifier::Notifier;
 pub(super) struct ClusterController {
     backups: Option<BackupSchedule>,
     notifiers: Vec<Notifier>,
+    /// The control plane of a Kubernetes cluster.
+    with_add_ons: Option<GroupId>,
+    /// Each group with its `MaxAge`, the control plane first.
+    pools: Vec<(GroupId, Option<Millis>)>,
 }
 
 impl ClusterController {
     pub(super) fn new(spec: &ObjectSpec) -> Self {
-        let Cluster { backups, groups, notifications, .. } = spec.read(Cluster::read);
+        let cluster = spec.read(Cluster::read);
+        let Cluster { backups, groups, notifications, .. } = cluster.clone();
         Self {
+            with_add_ons: groups.first().filter(|_| cluster.is_kubernetes()).cloned(),
+            pools: groups.iter().cloned().zip(cluster.pools().map(|it| it.max_age)).collect(),
             backups: backups.zip(groups.into_iter().next()).map(|(it, group)| BackupSchedule::new(it, group)),
             notifiers: notifications.into_iter().map(|(name, it)| Notifier::new(name, it)).collect(),
         }
+    }
+}
+
+fn add_on_items(all: Option<Vec<AddOnStatus>>) -> Vec<Item> {
+    let item = |it: AddOnStatus| {
+        let unready = if it.remedy.is_empty() { Progress::Converging } else { Progress::Stalled };
+        let progress = if it.ready { Progress::Converged } else { unready };
+        progress.of(format!("add-on {}", it.name), it.message)
+    };
+    match all {
+        Some(all) => all.into_iter().map(item).collect(),
+        None => vec![Progress::Converging.of("add-ons", "not checked yet")],
     }
 }
 
@@ -48,8 +70,24 @@ impl<W: World> Controller<W> for ClusterController {
                 items.push(Item { instance: None, ..group.item(id.as_str()) });
             }
         }
-        let (mut status, mut problems) =
-            (Status::new(counted(machines, "machine"), items), context.problems());
+        let mut problems = context.problems();
+        if let Some(group) = self.with_add_ons.as_ref().and_then(|it| context.group(it)) {
+            let add_ons = add_on_items(context.add_ons(&group));
+            // A new leader gives a broken add-on time again, which does not end its alert.
+            if let Some(all) = &mut problems
+                && add_ons.iter().any(|it| it.progress != Progress::Converged)
+            {
+                all.entry(format!("group/{}", group.state.spec.id)).or_default();
+            }
+            items.extend(add_ons);
+        }
+        let mut status = Status::new(counted(machines, "machine"), items);
+        if let Some(problem) = renewal::advance(&self.pools, context).await {
+            status.troubles.push(("MachinesOverdue", problem.clone()));
+            if let Some(all) = &mut problems {
+                all.insert("max-age".to_owned(), Some(problem));
+            }
+        }
         match self.backups.as_mut().map(|it| it.advance(context)) {
             None => {}
             Some(BackupStatus::Current(name)) => status.totals += &format!("; last backup {name}"),

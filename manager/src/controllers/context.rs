@@ -204,6 +204,11 @@ impl<W: World> Context<W> {
         self.shared.assessments.problems()
     }
 
+    /// `None` until this leader has reviewed the group.
+    pub(super) fn add_ons(&self, group: &GroupView) -> Option<Vec<spi::AddOnStatus>> {
+        self.shared.assessments.add_ons(&group.state)
+    }
+
     /// The same as [`Context::group`], for a group that belongs to this object.
     pub(super) fn owned(&mut self, id: &GroupId) -> Option<GroupView> {
         if self.object.owned.contains(id) { self.group(id) } else { None }

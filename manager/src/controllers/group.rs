@@ -105,6 +105,7 @@ struct Reviews {
     last: Option<(Revision, Timestamp)>,
     is_running: bool,
     has_no_scope: bool,
+    awaits_add_ons: bool,
     stage: String,
     /// The stage changed in the latest review. A call that was under way may still be refused for the old stage.
     stage_is_new: bool,

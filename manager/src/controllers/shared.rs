@@ -7,6 +7,7 @@ use model::{
     GroupId, GroupState, Health, InstanceRef, Millis, ObjectKey, Observed, Plan, Revision, Term, tags,
 };
 use raft::Replica;
+use spi::AddOnStatus;
 use tokio::sync::watch;
 
 use super::balancer_states::RecentStates;
@@ -39,6 +40,8 @@ struct Latest {
     statuses: BTreeMap<ObjectKey, (Revision, Arc<Status>)>,
     /// The few statuses that have unserved members.
     with_unserved: BTreeMap<ObjectKey, Arc<Status>>,
+    /// From the latest review of each group, with the template that it was about.
+    add_ons: BTreeMap<GroupId, (Revision, Vec<AddOnStatus>)>,
     /// Computed only while a cluster has notifications.
     problems: Option<Problems>,
 }
@@ -135,6 +138,7 @@ impl Assessments {
     pub(super) fn drop_group(&self, group: &GroupId) {
         self.all().by_group.remove(group);
         self.all().retiring.remove(group);
+        self.all().add_ons.remove(group);
         self.all().wake_watchers(group);
         self.changed.send_replace(());
     }
@@ -165,6 +169,15 @@ impl Assessments {
             false => all.with_unserved.insert(key.clone(), status.clone()),
         };
         all.statuses.insert(key.clone(), (revision, status));
+    }
+
+    pub(super) fn put_add_ons(&self, group: &GroupId, target: Revision, add_ons: Vec<AddOnStatus>) {
+        self.all().add_ons.insert(group.clone(), (target, add_ons));
+    }
+
+    /// `None` until this leader has reviewed the group's latest template.
+    pub(crate) fn add_ons(&self, group: &GroupState) -> Option<Vec<AddOnStatus>> {
+        self.all().add_ons.get(&group.spec.id).filter(|it| it.0 == group.target).map(|it| it.1.clone())
     }
 
     pub(crate) fn put_problems(&self, problems: Option<Problems>) {

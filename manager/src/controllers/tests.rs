@@ -6,6 +6,7 @@ mod healing;
 mod health;
 mod in_place;
 mod objects;
+mod renewal;
 mod rollout;
 
 use std::time::Duration;

@@ -6,7 +6,7 @@ use api::{Code, proto as pb};
 use model::problem::excerpt;
 use model::tags::{self, Tags};
 use model::{Allocation, Generation, GroupSpec, Slot};
-use spi::{Class, Error, Flavors, Index, InstanceSpec, Preflight, interface};
+use spi::{Class, Error, Finding, Flavors, Index, InstanceSpec, Preflight, interface};
 use tokio::sync::Semaphore;
 
 use super::boot_service::{encode, replace_by_stub};
@@ -55,6 +55,24 @@ impl Plugins {
         }
         let error = instances?.client.check(part.plugin.subtype(), &prepared).await.err()?;
         (error.class == Class::InvalidSpec).then(|| rejection(part, false, self.redact_error(error)))
+    }
+
+    /// For `infrakit doctor`: repeats the checks of a commit for a group with `BootService`, because images and credentials expire.
+    pub(crate) async fn check_replacement(&self, spec: &GroupSpec) -> Option<Finding> {
+        model::boot::settings_in(&spec.template.flavor.properties).pop()?;
+        let (rejections, of_boot) = tokio::join!(self.validate_among(spec, &[]), self.check_prepared(spec));
+        let first = self.check_boot_settings(spec).into_iter().chain(rejections).chain(of_boot).next();
+        Some(match first {
+            None => Finding::good("its plugins still accept the spec of a new machine"),
+            Some(it) if it.absent => Finding::bad(
+                format!("cannot tell whether a new machine could be created: {}", it.message),
+                format!("check the plugin `{}` and its access to the provider", it.plugin),
+            ),
+            Some(it) => Finding::bad(
+                format!("a lost machine could not be replaced: {}", it.message),
+                "correct the spec, or the provider's credentials",
+            ),
+        })
     }
 
     /// A warning if the template of the group's boot script prints `<no value>`.

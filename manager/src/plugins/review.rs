@@ -33,8 +33,11 @@ impl Plugins {
             }
         };
         let mut review = review.await.map_err(|error| self.redact_error(error))?;
-        if let Some(Review { hold, findings, .. }) = &mut review {
+        if let Some(Review { hold, findings, add_ons, .. }) = &mut review {
             *hold = self.redact(hold);
+            for it in add_ons {
+                (it.message, it.remedy) = (self.redact(&it.message), self.redact(&it.remedy));
+            }
             findings
                 .iter_mut()
                 .for_each(|it| *it = Finding::bad(self.redact(&it.what), self.redact(&it.remedy)));

@@ -27,6 +27,21 @@ pub(super) fn pending_prune(state: &State, key: &ObjectKey) -> Option<pb::Condit
         .then(|| holds("PendingPrune", "AwaitsSuccessors", message.to_owned(), "infrakit status".to_owned()))
 }
 
+pub(super) fn of_add_ons(all: &[spi::AddOnStatus]) -> Vec<pb::Condition> {
+    let degraded = all.iter().filter(|it| !it.remedy.is_empty()).map(|it| {
+        let message = format!("Add-on {}: {}; {}", it.name, it.message, it.remedy);
+        holds("AddOnsDegraded", "NeedsOperator", message, String::new())
+    });
+    let ready = match all.iter().find(|it| !it.ready) {
+        None => holds("AddOnsReady", "AsDeclared", "All add-ons are ready.".to_owned(), String::new()),
+        Some(it) => pb::Condition {
+            status: "False".to_owned(),
+            ..holds("AddOnsReady", "InProgress", format!("Add-on {}: {}", it.name, it.message), String::new())
+        },
+    };
+    (!all.is_empty()).then_some(ready).into_iter().chain(degraded).collect()
+}
+
 /// `shown` has the object's state and its redacted summary.
 pub(super) fn of_object(
     state: &State,

@@ -50,17 +50,26 @@ impl Flavors for Service {
 impl Service {
     /// A plugin that cannot be reached is reported by other checks.
     async fn findings_of(&self, spec: &GroupSpec) -> Vec<pb::FlavorFinding> {
-        let findings =
-            match tokio::time::timeout(DIAGNOSIS_TIMEOUT, self.world.review_group(spec, None)).await {
-                Ok(Ok(review)) => review.unwrap_or_default().findings,
-                Ok(Err(error)) if error.class == Class::Unavailable => Vec::new(),
-                Ok(Err(error)) => {
-                    vec![Finding::bad(format!("the flavor's check failed: {error}"), "see the plugin's log")]
-                }
-                Err(_) => vec![Finding::bad("the flavor's check timed out", "see the plugin's log")],
-            };
+        let (review, replacement) = tokio::join!(
+            tokio::time::timeout(DIAGNOSIS_TIMEOUT, self.world.review_group(spec, None)),
+            tokio::time::timeout(DIAGNOSIS_TIMEOUT, self.world.check_replacement(spec)),
+        );
+        let replacement = replacement.unwrap_or_else(|_| {
+            Some(Finding::bad(
+                "cannot tell whether a new machine could be created: the check timed out",
+                "run the command again",
+            ))
+        });
+        let findings = match review {
+            Ok(Ok(review)) => review.unwrap_or_default().findings,
+            Ok(Err(error)) if error.class == Class::Unavailable => Vec::new(),
+            Ok(Err(error)) => {
+                vec![Finding::bad(format!("the flavor's check failed: {error}"), "see the plugin's log")]
+            }
+            Err(_) => vec![Finding::bad("the flavor's check timed out", "see the plugin's log")],
+        };
         let named =
             |it: Finding| pb::FlavorFinding { group: spec.id.to_string(), what: it.what, remedy: it.remedy };
-        findings.into_iter().map(named).collect()
+        findings.into_iter().chain(replacement).map(named).collect()
     }
 }

@@ -321,6 +321,8 @@ impl Service {
                 ..Default::default()
             });
         }
+        let add_ons = assessment.and_then(|_| self.assessments.add_ons(group));
+        shown.conditions.extend(super::conditions::of_add_ons(&add_ons.unwrap_or_default()));
         for (slot, status) in shown.slots.iter_mut().zip(slots) {
             if let Some(location) = assessment.and_then(|it| self.location(group, it, status)) {
                 (slot.addresses, slot.zone) = (location.addresses, location.zone);

@@ -96,7 +96,8 @@ export const countdown = (untilMs) => untilMs > now() && h("span.countdown", { t
 export function waits(group) {
   const ordered = group.waits.toSorted((a, b) => (b.acts === "Operator") - (a.acts === "Operator"));
   const troubles = group.conditions.filter(
-    (it) => (["UnexpectedInstance", "Duplicated", "Stalled", "Degraded"].includes(it.type) || (it.type === "Healthy" && it.status === "False"))
+    (it) => (["UnexpectedInstance", "Duplicated", "Stalled", "Degraded", "AddOnsDegraded"].includes(it.type)
+      || (it.type === "Healthy" && it.status === "False"))
       && !ordered.some((wait) => wait.reason === it.reason),
   );
   const callout = (tone, title, it) =>

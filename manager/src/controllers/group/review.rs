@@ -33,7 +33,7 @@ impl<W: World> Reconciler<W> {
         }
         let interval = match self.reviews.has_no_scope {
             true => NO_SCOPE_INTERVAL,
-            false if is_converged(group) => IDLE_INTERVAL,
+            false if is_converged(group) && !self.reviews.awaits_add_ons => IDLE_INTERVAL,
             false => BUSY_INTERVAL,
         };
         match self.reviews.last.filter(|(target, _)| *target == group.target) {
@@ -67,6 +67,8 @@ impl<W: World> Reconciler<W> {
             // A flavor that does not answer holds the rollout, but the `ProgressDeadline` keeps running.
             Err(message) => return self.observed.hold = Some((target, message)),
         };
+        self.reviews.awaits_add_ons = review.add_ons.iter().any(|it| !it.ready && it.remedy.is_empty());
+        self.shared.assessments.put_add_ons(&self.id, target, review.add_ons);
         if review.hold.is_empty() && holds_rollout(&self.shared.replica.published().state, group) {
             (review.hold, self.reviews.has_no_scope) = (AWAITS_BACKUP.to_owned(), false);
         }

@@ -1,0 +1,98 @@
+//! `MaxAge`.
+
+use model::GroupSpec;
+use model::command::{Declaration, MemberOrder, Order, Steer};
+use model::spec::{OnFailure, Window, Windows};
+use serde_json::json;
+
+use super::*;
+
+const POOLS: [&str; 2] = ["control", "web"];
+
+/// A cluster whose machines may be ten minutes old.
+async fn cluster(adjust: impl Fn(&mut GroupSpec, &Alone)) -> (Tabletop, Alone) {
+    let world = Tabletop::new();
+    world.boots_in(Duration::from_secs(20));
+    let manager = Alone::with(world.clone()).await;
+    let properties = json!({
+        "Swarm": {}, "Provider": {"Plugin": "tabletop"}, "Workers": {"web": {"Size": 3}}, "Access": {"SSHKey": "key"}, "MaxAge": "10m",
+    });
+    let (spec, _) = model::objects::check(key(), properties, json!({"Groups": POOLS})).unwrap();
+    let mut groups = POOLS.map(|it| group(it, 3, "v1"));
+    groups.iter_mut().for_each(|it| adjust(it, &manager));
+    let (objects, groups, (origin, renames)) =
+        (vec![spec.into()], groups.map(Declaration::of).into(), Default::default());
+    manager.propose(Change::DeclareObjects { objects, groups, origin, prune: None, renames }).await;
+    pass(500).await;
+    assert_eq!(deeds(&world), 6, "young machines stay");
+    (world, manager)
+}
+
+fn key() -> ObjectKey {
+    model::objects::key("cluster/prod").unwrap()
+}
+
+fn is_overdue(manager: &Alone) -> bool {
+    manager.assessments.status(&key()).unwrap().1.troubles.iter().any(|it| it.0 == "MachinesOverdue")
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_machines_are_replaced_once_and_one_at_a_time_unless_protected() {
+    let (world, manager) = cluster(|_, _| {}).await;
+    let instance = manager.group("control").members().next().unwrap().clone();
+    manager
+        .propose(Change::Member(MemberOrder { group: "control".into(), instance, order: Order::Protect }))
+        .await;
+    for _ in 0..600 {
+        pass(1).await;
+        assert!((6..=7).contains(&world.see(|it| it.living().count())));
+    }
+    assert_eq!((calls(&world, CallKind::Destroy).len(), is_overdue(&manager)), (5, false));
+    pass(600).await;
+    assert_eq!(calls(&world, CallKind::Destroy).len(), 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_failure_stops_every_pool_until_an_operator_acts() {
+    for (on_failure, steer) in [(OnFailure::Pause, Steer::Resume), (OnFailure::Rollback, Steer::Restart)] {
+        let (world, manager) = cluster(|it, _| {
+            (it.updating.on_failure, it.updating.healthy_deadline) = (on_failure, Some(Millis::seconds(60)));
+        })
+        .await;
+        let members = || {
+            POOLS.map(|it| {
+                Vec::from_iter(
+                    manager.group(it).roster.values().map(|it| it.occupied().unwrap().instance.clone()),
+                )
+            })
+        };
+        let old = members();
+        world.boots_in(Duration::from_secs(100_000));
+        pass(800).await;
+        let tried = Vec::from_iter(POOLS.into_iter().filter(|it| manager.group(it).revision.0 > 1));
+        assert!(is_overdue(&manager) && tried.len() == 1 && members() == old, "{on_failure:?} {tried:?}");
+        assert_eq!(calls(&world, CallKind::Provision).len(), 7, "{on_failure:?}");
+        world.boots_in(Duration::from_secs(20));
+        manager
+            .propose(Change::Object { key: ObjectKey::group(&tried[0].into()), verb: Verb::Rollout(steer) })
+            .await;
+        pass(400).await;
+        assert!(
+            !is_overdue(&manager) && members().concat().iter().all(|it| !old.concat().contains(it)),
+            "{on_failure:?}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closed_window_holds_only_its_own_pool() {
+    let (_, manager) = cluster(|it, manager| {
+        let opens = ((manager.state().time.0 / 3_600_000 + 6) % 24 * 60) as u16;
+        if it.id.as_str() == "control" {
+            it.updating.windows = Windows::new(&[Window::new(0x7f, opens, opens + 59).unwrap()]).unwrap();
+        }
+    })
+    .await;
+    pass(500).await;
+    assert_eq!(POOLS.map(|it| manager.group(it).revision.0), [1, 2]);
+}
