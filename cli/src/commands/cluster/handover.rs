@@ -106,15 +106,18 @@ impl<'a> Seed<'a> {
         const STEP: &str = "waiting for SSH on the first machine";
         let began = Instant::now();
         loop {
-            let listed = account.machines().await?.into_iter().find(|it| it.instance.id.as_str() == id);
-            let mut why = match listed {
-                None if began.elapsed() > account.lag().await? + HINT_DELAY => {
+            let listed = account.machines().await;
+            let mut why = match listed.map(|all| all.into_iter().find(|it| it.instance.id.as_str() == id)) {
+                // A host may be rebooting after its patches, and a listing needs most hosts.
+                Err(failure) if file.blueprint.features().hosts => failure.cause,
+                Err(failure) => return Err(failure),
+                Ok(None) if began.elapsed() > account.lag().await? + HINT_DELAY => {
                     return Err(Failure::new(format!(
                         "the provider no longer lists the first machine, {id}"
                     )));
                 }
-                None => "it is not listed yet".to_owned(),
-                Some(it) => match Self::ready(file, it.instance).await {
+                Ok(None) => "it is not listed yet".to_owned(),
+                Ok(Some(it)) => match Self::ready(file, it.instance).await {
                     Ok(seed) => return Ok(seed),
                     Err(why) => why,
                 },
@@ -139,7 +142,8 @@ impl<'a> Seed<'a> {
             .map_err(|it| it.cause.lines().last().unwrap_or_default().to_owned())?;
         let seed = Self { file, machine, remote, probe };
         if !seed.probe.has("token") {
-            return Err("it has not run its user data yet".to_owned());
+            let state = seed.machine.state.filter(|it| it.status == model::RunStatus::Failed);
+            return Err(state.map_or("it has not run its user data yet".to_owned(), |it| it.message));
         }
         // Hetzner's private interface can appear minutes after the boot.
         let address = seed.address();

@@ -13,6 +13,7 @@ use spi::{Call, Error, InstanceSpec, Shortage};
 use crate::declaration::DeclaredHost;
 use crate::fleet::{Fleet, problems};
 use crate::record::{Claim, ClaimPhase, HostRecord};
+use crate::session::quoted;
 
 /// An attempt fails if another process races for the host, or if the host fails at that moment.
 const MAX_ATTEMPTS: usize = 4;
@@ -27,6 +28,8 @@ pub(crate) struct SshProperties {
     pool: String,
     /// Shell commands that undo your own boot script. They run as root with `sh -e` before the built-in reset, until they succeed.
     reset: Vec<String>,
+    /// Upgrades the host's packages with apt, and reboots it, before the boot script runs.
+    patch: bool,
 }
 
 impl SshProperties {
@@ -88,6 +91,10 @@ impl ClaimRequest {
             tags: spec.tags.clone(),
         };
         let candidates = properties.candidates(hosts, claim.logical_id.as_deref().unwrap_or_default())?;
+        let boot = match properties.patch {
+            true => format!("#!/bin/sh\nboot={}\n{}", quoted(&[boot]), include_str!("patch.sh")),
+            false => boot,
+        };
         Ok(Self { claim, candidates, boot, reset })
     }
 

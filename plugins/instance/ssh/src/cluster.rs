@@ -97,7 +97,10 @@ impl Blueprint for ClusterBlueprint {
     fn layout(&self, _name: &str, cluster: &Cluster) -> Result<Layout, Error> {
         let (hosts, mut layout) = (checked(cluster)?, Layout::default());
         for pool in cluster.pools() {
-            let properties = json!({"Pool": host_pool(pool, &hosts)});
+            let mut properties = json!({"Pool": host_pool(pool, &hosts)});
+            if pool.max_age.is_some() {
+                properties["Patch"] = json!(true);
+            }
             layout.machines.insert(pool.name.clone(), Machines { properties, flavor: Value::Null });
         }
         for demand in demands(cluster, &hosts).values() {

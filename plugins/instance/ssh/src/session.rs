@@ -165,7 +165,7 @@ async fn read_errors(stderr: ChildStderr) -> String {
     kit::process::tail(&bytes, MAX_STDERR)
 }
 
-fn quoted(words: &[impl AsRef<str>]) -> String {
+pub(crate) fn quoted(words: &[impl AsRef<str>]) -> String {
     let words: Vec<_> = words.iter().map(|it| format!("'{}'", it.as_ref().replace('\'', r"'\''"))).collect();
     words.join(" ")
 }
