@@ -159,17 +159,21 @@ impl Bucket {
     ) -> Result<(), Error> {
         let (mut chunks, mut rest, mut parts) = (Box::pin(chunks.fuse()), Vec::new(), String::new());
         for number in 1.. {
-            let mut data = rest;
-            while (data.len() as u64) < PART_SIZE
-                && let Some(chunk) = chunks.try_next().await?
-            {
-                data.extend_from_slice(&chunk);
+            // A buffer that grows by doubling would need several times the size of a part.
+            let mut data = Vec::with_capacity(PART_SIZE as usize);
+            loop {
+                // Some services require parts of equal size.
+                let next = rest.split_off(rest.len().min(PART_SIZE as usize - data.len()));
+                data.append(&mut std::mem::replace(&mut rest, next));
+                if data.len() == PART_SIZE as usize {
+                    break;
+                }
+                let Some(chunk) = chunks.try_next().await? else { break };
+                rest = chunk;
             }
             if data.is_empty() {
                 break;
             }
-            // Some services require parts of equal size.
-            rest = data.split_off(data.len().min(PART_SIZE as usize));
             let request = Request::put(self.path(key))
                 .query("partNumber", number)
                 .query("uploadId", id)
