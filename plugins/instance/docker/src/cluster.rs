@@ -5,9 +5,11 @@ mod machine_image;
 mod subnet;
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use async_trait::async_trait;
 use blueprint::{Blueprint, Cluster, Features, Layout, Machines, NodePool, PluginSettings, wrong};
+use model::objects::cluster::BackupLocation;
 use serde_json::{Value, json};
 use spi::{Error, Setup};
 
@@ -131,6 +133,19 @@ fn check_pool(pool: &NodePool) -> Result<(), Error> {
 
 fn container(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Value, Error> {
     let socket = format!("{}:{MOUNTED_SOCKET}", resolved(cluster, SOCKET)?);
+    let mut binds = vec![socket];
+    // Backups in a container would be lost with it.
+    if let Some(BackupLocation::Directory(path)) = cluster.backups.as_ref().map(|it| &it.to) {
+        // The backup service has its own /tmp, and may not write to the system's directories.
+        let is_unusable =
+            ["/tmp", "/var/tmp", "/etc", "/usr", "/boot"].iter().any(|it| Path::new(path).starts_with(it));
+        if is_unusable || path.contains(':') {
+            let remedy = "create a directory such as /srv/backups on this host, outside /tmp and without `:` in its path";
+            return Err(wrong("Backups.To", "the machines cannot mount this directory", remedy));
+        }
+        binds.push(format!("{path}:{path}"));
+    }
+    binds.retain(|_| pool.is_control_plane());
     Ok(json!({
         "PullPolicy": "Never",
         // Certificates and the peer lists of etcd and Swarm contain the address.
@@ -142,7 +157,7 @@ fn container(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Value, Er
         },
         "HostConfig": {
             "NetworkMode": blueprint::reference(name, "network/ID"),
-            "Binds": Vec::from_iter(pool.is_control_plane().then_some(socket)),
+            "Binds": binds,
             "CapAdd": CAPABILITIES,
             "CgroupnsMode": "private",
             // A privileged pod, such as kube-proxy, starts only if its parent cgroup allows every device.
