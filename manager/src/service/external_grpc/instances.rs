@@ -2,16 +2,20 @@
 //!
 //! The `kubernetes` flavor gives a Node the provider ID `infrakit:///CLUSTER/NODE`, and its instance a tag with `NODE`. A slot
 //! without a listed instance gets a placeholder, `infrakit:///CLUSTER/pending/GROUP/SLOT`, which also carries the slot's failure.
+//! With the flavor's `CloudProvider`, a Node has that cloud's own ID, and its instance has a tag with the cloud's name.
 
 use api::external_grpc::proto as pb;
 use api::{Code, Error};
 use model::remediation::Asked;
 use model::state::{Incarnation, Occupied, Verdict};
-use model::{InstanceRef, Observed, RunStatus, Slot, State};
+use model::{Description, InstanceRef, Observed, RunStatus, Slot, State};
 
 use super::node_group::NodeGroup;
 
 const NODE_TAG: &str = "infrakit.kubernetes.node";
+const CLOUD_TAG: &str = "infrakit.kubernetes.cloud";
+const AWS_PREFIX: &str = "aws:///";
+const HETZNER_PREFIX: &str = "hcloud://";
 /// The label of a Node with the name of its group, without any punctuation at its end.
 const GROUP_LABEL: &str = "infrakit.io/group";
 
@@ -70,6 +74,27 @@ fn node_name<'a>(observed: &'a Observed, member: &InstanceRef) -> Option<&'a str
     observed.seen(member)?.tag(NODE_TAG)
 }
 
+fn provider_id(group: &NodeGroup, observed: &Observed, member: &InstanceRef) -> Option<String> {
+    let seen = observed.seen(member)?;
+    match seen.tag(CLOUD_TAG) {
+        Some(cloud) => native_id(cloud, &seen.description.unpack()),
+        None => Some(format!("{}{}", id_prefix(group), seen.tag(NODE_TAG)?)),
+    }
+}
+
+fn native_id(cloud: &str, instance: &Description) -> Option<String> {
+    // A selector puts the name of its choice before the ID.
+    let id = instance.id.as_str().rsplit("::").next()?;
+    match cloud {
+        "aws" => {
+            let zone = spi::Location::of(instance).zone;
+            (!zone.is_empty()).then(|| format!("{AWS_PREFIX}{zone}/{id}"))
+        }
+        "hetzner" => Some(format!("{HETZNER_PREFIX}{id}")),
+        _ => None,
+    }
+}
+
 /// The leader's observations, once they cover the plugins of all members. Until then the members' IDs are unknown.
 pub(super) fn listed<'a>(group: &NodeGroup, observed: Option<&'a Observed>) -> Result<&'a Observed, Error> {
     let state = &group.state;
@@ -85,7 +110,7 @@ pub(super) fn listed<'a>(group: &NodeGroup, observed: Option<&'a Observed>) -> R
 
 /// Whether the Node can belong to the group, judging by the Node alone.
 pub(super) fn may_have(group: &NodeGroup, node: &pb::NodeRef) -> bool {
-    node.provider_id.starts_with(&id_prefix(group))
+    [id_prefix(group).as_str(), AWS_PREFIX, HETZNER_PREFIX].iter().any(|it| node.provider_id.starts_with(it))
         && node.labels.get(GROUP_LABEL).is_none_or(|it| group.id().as_str().starts_with(it.as_str()))
 }
 
@@ -94,12 +119,17 @@ pub(super) fn has(group: &NodeGroup, observed: Option<&Observed>, id: &str) -> R
     if id.starts_with(&placeholder_prefix(group)) {
         return Ok(true);
     }
-    let Some(name) = id.strip_prefix(&id_prefix(group)) else { return Ok(false) };
     let observed = listed(group, observed)?;
-    Ok(group.state.members().any(|it| node_name(observed, it) == Some(name)))
+    // Reading a member's zone is slow, so the last part of the ID is compared first.
+    let last = id.rsplit('/').next().unwrap_or_default();
+    let mut candidates = group
+        .state
+        .members()
+        .filter(|it| it.id.as_str().ends_with(last) || node_name(observed, it) == Some(last));
+    Ok(candidates.any(|it| provider_id(group, observed, it).is_some_and(|it| it == id)))
 }
 
-/// All instances, including those that the target size still calls for. A member that has been ready and whose Node name is
+/// All instances, including those that the target size still calls for. A member that has been ready and whose provider ID is
 /// unknown is left out: under any other ID, the autoscaler would take it for a machine that never joined.
 pub(super) fn list(
     cluster: &State,
@@ -107,7 +137,7 @@ pub(super) fn list(
     observed: Option<&Observed>,
 ) -> Result<Vec<Instance>, Error> {
     let (state, observed) = (&group.state, listed(group, observed)?);
-    let (prefix, pending) = (id_prefix(group), placeholder_prefix(group));
+    let pending = placeholder_prefix(group);
     let missing = |slot: &Slot| Instance {
         id: format!("{pending}{slot}"),
         member: None,
@@ -121,8 +151,8 @@ pub(super) fn list(
         }
         for it in member.instances() {
             let life = Life::of(group, it);
-            let id = match node_name(observed, &it.instance) {
-                Some(name) => format!("{prefix}{name}"),
+            let id = match provider_id(group, observed, &it.instance) {
+                Some(id) => id,
                 None if life == Life::Creating && member.incoming.is_none() => format!("{pending}{slot}"),
                 None => continue,
             };
@@ -165,4 +195,28 @@ fn failure(group: &NodeGroup, observed: &Observed, slot: &Slot) -> Option<pb::In
         return None;
     };
     Some(pb::InstanceError { code: code.into(), message: backoff.message.clone(), class: class.into() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_native_id_is_that_of_the_kubelet_or_unknown() {
+        for (cloud, id, zone, expected) in [
+            ("hetzner", "42", "nbg1", Some("hcloud://42")),
+            ("aws", "spot::i-0a", "eu-west-1a", Some("aws:///eu-west-1a/i-0a")),
+            ("aws", "i-0a", "", None),
+        ] {
+            let properties = Some(model::Opaque::from_json(format!(r#"{{"Addresses":[],"Zone":"{zone}"}}"#)));
+            let instance = Description {
+                id: id.into(),
+                logical_id: None,
+                tags: Default::default(),
+                properties,
+                state: None,
+            };
+            assert_eq!(native_id(cloud, &instance).as_deref(), expected);
+        }
+    }
 }

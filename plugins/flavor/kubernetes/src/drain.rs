@@ -8,14 +8,16 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod, Toleration};
+use k8s_openapi::api::storage::v1::VolumeAttachment;
 use kube::ResourceExt;
+use kube::api::ListParams;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::api::ApiServer;
+use crate::api::{ApiServer, timed};
 use crate::cluster::Cluster;
 use crate::machine::{Machine, belongs_to_node, readiness};
-use crate::properties::Role;
+use crate::properties::{Properties, Role};
 
 /// The annotation with the time of the latest call that drained a Node in order to destroy it.
 pub(crate) const DRAINING: &str = "infrakit.io/draining";
@@ -32,7 +34,11 @@ const WAS_CORDONED: &str = "infrakit.io/was-cordoned";
 
 /// The annotation with the time of the first eviction.
 const EVICTING_SINCE: &str = "infrakit.io/evicting-since";
+/// The annotation with the time from which a drain has waited only for VolumeAttachments.
+const DETACHING_SINCE: &str = "infrakit.io/detaching-since";
 
+/// A broken CSI driver must not block replacements. The plugins of both `CloudProvider`s keep the volumes of a destroyed machine.
+const DETACH_TIMEOUT: SignedDuration = SignedDuration::from_mins(3);
 /// How long one call waits for pods to end.
 const EVICTION_WAIT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -107,16 +113,47 @@ async fn check_detached(api: &ApiServer, node: &Node, remaining: &[Pod]) -> Resu
         .map_or(Ok(()), |it| Err(format!("waiting for the volume {it} to detach")))
 }
 
+/// A PersistentVolume that is attached to the Node, and that none of the remaining pods uses.
+fn unused_attachment<'a>(
+    node: &str,
+    attachments: &'a [VolumeAttachment],
+    claims: &[String],
+    volumes: &[PersistentVolume],
+) -> Option<&'a str> {
+    let claim_of = |name: &str| {
+        let claim = volumes.iter().find(|it| it.name_any() == name)?.spec.as_ref()?.claim_ref.as_ref()?;
+        Some(format!("{}/{}", claim.namespace.as_ref()?, claim.name.as_ref()?))
+    };
+    let own = attachments.iter().filter(|it| it.spec.node_name == node);
+    own.filter_map(|it| it.spec.source.persistent_volume_name.as_deref())
+        .find(|it| claim_of(it).is_none_or(|it| !claims.contains(&it)))
+}
+
+/// A Node's status drops a volume when the detachment begins. Its VolumeAttachment stays until the provider has finished.
+async fn check_attachments_gone(api: &ApiServer, node: &Node, remaining: &[Pod]) -> Result<(), String> {
+    let (name, claims, now) = (node.name_any(), claims_of(remaining), Timestamp::now());
+    let attachments = timed(api.all::<VolumeAttachment>().list(&ListParams::default())).await?.items;
+    let volumes = if claims.is_empty() { Vec::new() } else { api.volumes().await? };
+    let Some(volume) = unused_attachment(&name, &attachments, &claims, &volumes) else { return Ok(()) };
+    let since = node.annotations().get(DETACHING_SINCE).and_then(|it| it.parse().ok()).unwrap_or(now);
+    if now.duration_since(since) > DETACH_TIMEOUT {
+        tracing::warn!(node = name, volume, "the volume did not detach in time; the drain continues");
+        return Ok(());
+    }
+    api.patch_node(&name, json!({"metadata": {"annotations": {DETACHING_SINCE: since.to_string()}}})).await?;
+    Err(format!("waiting for the volume {volume} to detach"))
+}
+
 /// The patch that undoes the drain of a Node that stays after all.
 pub(crate) fn undo_drain(node: &Node) -> Value {
-    let mut patch = json!({"metadata": {"annotations": {DRAINING: null, DRAINED: null, CORDONED: null, EVICTING_SINCE: null}}});
+    let mut patch = json!({"metadata": {"annotations": {DRAINING: null, DRAINED: null, CORDONED: null, EVICTING_SINCE: null, DETACHING_SINCE: null}}});
     if node.annotations().contains_key(CORDONED) {
         patch["spec"] = json!({"unschedulable": null});
     }
     patch
 }
 
-async fn evict_all(api: &ApiServer, name: &str) -> Result<(), String> {
+async fn evict_all(api: &ApiServer, name: &str, properties: &Properties) -> Result<(), String> {
     let Some(node) = api.node(name).await? else { return Ok(()) };
     let since =
         node.annotations().get(EVICTING_SINCE).and_then(|it| it.parse().ok()).unwrap_or_else(Timestamp::now);
@@ -128,7 +165,12 @@ async fn evict_all(api: &ApiServer, name: &str) -> Result<(), String> {
             .await?
             .into_iter()
             .partition(|it| must_leave(it, Timestamp::now()) && !has_returned(it, since));
-        let Some(first) = pods.first() else { return check_detached(api, &node, &remaining).await };
+        let Some(first) = pods.first() else {
+            return match properties.fields.cloud_provider {
+                Some(_) => check_attachments_gone(api, &node, &remaining).await,
+                None => check_detached(api, &node, &remaining).await,
+            };
+        };
         let waiting = format!(
             "waiting for {} pods to end, such as {}/{}",
             pods.len(),
@@ -190,7 +232,7 @@ impl Cluster<'_> {
         api.patch_node(&machine.node, patch).await?;
         // A dead machine never confirms an eviction, and a budget would protect pods that no longer run.
         if !machine.is_stopped && readiness(&node).0 == "True" {
-            evict_all(&api, &machine.node).await?;
+            evict_all(&api, &machine.node, &self.properties).await?;
         }
         api.patch_node(&machine.node, json!({"metadata": {"annotations": {DRAINED: "true"}}})).await
     }
@@ -225,7 +267,7 @@ impl Cluster<'_> {
             patch["metadata"]["annotations"][MAINTAINED] = "true".into();
         }
         api.patch_node(&machine.node, patch).await?;
-        evict_all(&api, &machine.node).await
+        evict_all(&api, &machine.node, &self.properties).await
     }
 
     pub(crate) async fn leave_maintenance(&self, machine: &Machine) -> Result<(), String> {
@@ -246,7 +288,7 @@ fn enter_maintenance(node: &Node) -> Value {
 }
 
 fn leave_maintenance(node: &Node) -> Value {
-    let mut patch = json!({"metadata": {"annotations": {EVICTING_SINCE: null, WAS_CORDONED: null}}});
+    let mut patch = json!({"metadata": {"annotations": {EVICTING_SINCE: null, DETACHING_SINCE: null, WAS_CORDONED: null}}});
     if node.annotations().get(WAS_CORDONED).is_none_or(|it| it != "true") {
         patch["spec"] = json!({"unschedulable": null});
     }
@@ -256,6 +298,21 @@ fn leave_maintenance(node: &Node) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_drain_waits_only_for_unused_attachments_of_its_node() {
+        let attachment =
+            json!({"spec": {"attacher": "a", "nodeName": "n", "source": {"persistentVolumeName": "pv"}}});
+        let attachments = [serde_json::from_value(attachment).expect("a VolumeAttachment")];
+        let volume =
+            json!({"metadata": {"name": "pv"}, "spec": {"claimRef": {"namespace": "ns", "name": "data"}}});
+        let volumes = [serde_json::from_value(volume).expect("a PersistentVolume")];
+        for (node, claim, expected) in
+            [("n", "ns/other", Some("pv")), ("n", "ns/data", None), ("m", "ns/other", None)]
+        {
+            assert_eq!(unused_attachment(node, &attachments, &[claim.to_owned()], &volumes), expected);
+        }
+    }
 
     #[test]
     fn maintenance_leaves_a_cordon_that_it_did_not_make() {

@@ -9,6 +9,7 @@ use kube::ResourceExt;
 use model::Health;
 use spi::Verdict;
 
+use crate::cloud_controller::check_initialized;
 use crate::cluster::Cluster;
 use crate::machine::{BOOT_LABEL, CONTROL_PLANE_LABEL, Machine, readiness};
 use crate::membership::Membership;
@@ -112,10 +113,17 @@ impl Cluster<'_> {
                 false => unhealthy(format!("the Node {name} does not exist")),
             };
         };
-        self.note_zone(machine, &node);
+        let has_cloud_controller = self.properties.fields.cloud_provider.is_some();
+        // A cloud controller has its own names for the zones.
+        if !has_cloud_controller {
+            self.note_zone(machine, &node);
+        }
         let (status, message) = readiness(&node);
         if status != "True" {
             return unhealthy(format!("the Node {name} is not Ready: {message}"));
+        }
+        if has_cloud_controller && unfinished_boot(&node).is_none() {
+            check_initialized(&node)?;
         }
         if self.role == Role::Worker {
             let of_gpus = || self.properties.gpu_count().map(|it| gpu_health(&node, it, is_new));

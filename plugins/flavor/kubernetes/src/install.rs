@@ -72,6 +72,7 @@ impl Installation<'_> {
                     ("checksums", &lines(&install.checksums).to_ascii_lowercase()),
                     ("built_in", BUILT_IN_CHECKSUMS),
                     ("node", self.node),
+                    ("cloud", properties.fields.cloud_provider.map_or("", |it| it.name())),
                     ("control_plane", servers.first().map_or("", String::as_str)),
                 ],
                 &[COMMON, PROGRAMS, KUBELET],

@@ -100,12 +100,17 @@ impl Registration<'_> {
         }
         let labels = self.properties.labels.iter().map(|(key, value)| (key.as_str(), value));
         let labels = labels.chain(self.labels.iter().map(|(key, value)| (*key, value)));
+        // Only the machine knows a cloud's own ID, so install/kubelet.sh sets that.
+        let has_own_id = self.properties.fields.cloud_provider.is_none();
         let own = [
             (
                 "node-labels",
                 Some(labels.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")),
             ),
-            ("provider-id", Some(format!("infrakit:///{}/{}", self.properties.cluster, self.node))),
+            (
+                "provider-id",
+                has_own_id.then(|| format!("infrakit:///{}/{}", self.properties.cluster, self.node)),
+            ),
             ("register-with-taints", self.taint_flag()),
             ("node-ip", self.address.clone()),
         ];

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use model::{Allocation, tags};
 use spi::{Attachment, Error, InstanceSpec};
 
+use crate::cloud_controller::{CLOUD_TAG, check_successor_helps};
 use crate::cluster::{Cluster, not_yet};
 use crate::install::Installation;
 use crate::keys::KeyKind;
@@ -33,6 +34,11 @@ fn slot_label(spec: &InstanceSpec) -> String {
     short_hash(slot(spec))
 }
 
+/// The label selector for the Nodes of the instance's slot.
+fn in_slot(group: &str, spec: &InstanceSpec) -> String {
+    format!("{GROUP_LABEL}={},{SLOT_LABEL}={}", group_label(group), slot_label(spec))
+}
+
 impl Cluster<'_> {
     pub(crate) async fn prepare(
         &self,
@@ -47,6 +53,17 @@ impl Cluster<'_> {
         let address = spec.logical_id.as_ref().and_then(|id| id.as_str().parse::<IpAddr>().ok());
         let salt = self.key(KeyKind::Cluster).map(|it| it.public).unwrap_or_default();
         let node = machine::node_name(group, &spec.tags, &salt);
+        if let Some(cloud) = self.properties.fields.cloud_provider {
+            spec.tags.insert(CLOUD_TAG.to_owned(), cloud.name().to_owned());
+            // The admission below decides what an unreachable cluster means.
+            if self.is_established()
+                && !is_dry_run
+                && let Ok(api) = self.api().await
+            {
+                let nodes = api.nodes_with(&in_slot(group, &spec)).await.map_err(not_yet)?;
+                check_successor_helps(&nodes, &node).map_err(not_yet)?;
+            }
+        }
         let step = match (self.role, address) {
             (Role::Worker, _) if is_dry_run => Step::JoinWorker,
             (Role::Worker, _) => self.admit_worker().await?,
@@ -195,9 +212,12 @@ impl Cluster<'_> {
             }
         };
         let api = self.api().await.map_err(not_yet)?;
-        let in_slot = format!("{GROUP_LABEL}={},{SLOT_LABEL}={}", group_label(group), slot_label(spec));
-        for before in
-            api.nodes_with(&in_slot).await.map_err(not_yet)?.into_iter().filter_map(|it| it.metadata.name)
+        for before in api
+            .nodes_with(&in_slot(group, spec))
+            .await
+            .map_err(not_yet)?
+            .into_iter()
+            .filter_map(|it| it.metadata.name)
         {
             // With assigned addresses, the predecessor may still be running.
             if before != new.node && self.roster().is_none() {
