@@ -7,10 +7,10 @@ const INTRODUCTION: &str = "# Cluster providers
 What each plugin supports in a [cluster's file](../clusters.md). Every provider has both orchestrators, pools, autoscaling and raw `Properties`.
 
 **Nothing was run against a real account.** The test machines are containers with Debian 13, systemd and sshd. They run the real Docker, kubeadm, etcd and
-CoreDNS, but a stand-in for Flannel's images.
+CoreDNS, but stand-ins for Flannel, the cloud controllers and the CSI drivers.
 
-| Plugin | Creates a network | Firewall | API load balancer | `Type` | `Image` | `Spot` | Whole clusters were created on |
-|---|---|---|---|---|---|---|---|
+| Plugin | Creates a network | Firewall | API load balancer | `Type` | `Image` | `Spot` | [Cloud controller](../cloud-controllers.md) | Whole clusters were created on |
+|---|---|---|---|---|---|---|---|---|
 ";
 
 fn verification(plugin: &str) -> &'static str {
@@ -30,8 +30,15 @@ pub(super) fn page() -> String {
     let mut page = INTRODUCTION.to_owned();
     for plugin in builtin::BLUEPRINTS.iter().map(|it| it.0).chain(GENERIC) {
         let has = blueprint_of(plugin).expect("it is suitable").features();
-        let cells =
-            [has.network, has.firewall, has.load_balancer, has.machine_type.is_some(), has.image, has.spot];
+        let cells = [
+            has.network,
+            has.firewall,
+            has.load_balancer,
+            has.machine_type.is_some(),
+            has.image,
+            has.spot,
+            has.cloud_controller,
+        ];
         let cells = cells.map(|it| if it { "yes" } else { "no" }).join(" | ");
         page += &format!("| [`{plugin}`](../plugins/{plugin}.md) | {cells} | {} |\n", verification(plugin));
     }

@@ -82,7 +82,7 @@ impl ClusterFile {
         group_name(&self.name, CONTROL_PLANE)
     }
 
-    pub(super) fn local_path(&self, written: &str) -> PathBuf {
+    pub(crate) fn local_path(&self, written: &str) -> PathBuf {
         let path = match written.strip_prefix("~/").zip(std::env::home_dir()) {
             Some((rest, home)) => home.join(rest),
             None => Path::new(&self.path).with_file_name("").join(written),
@@ -174,6 +174,13 @@ fn unsupported_fields(cluster: &Cluster, blueprint: &dyn Blueprint) -> Vec<Strin
     );
     check("Access.PublicPorts", !access.public_ports.is_empty(), has.firewall, None, OWN_FIREWALL);
     check("ControlPlane.LoadBalancer", cluster.has_load_balancer, has.load_balancer, None, "remove it");
+    check(
+        "Kubernetes.CloudController",
+        cluster.cloud_controller == Some(true),
+        has.cloud_controller,
+        None,
+        "remove it",
+    );
     for pool in cluster.pools() {
         check(&pool.path("Type"), pool.machine_type.is_some(), false, has.machine_type, RAW);
         check(&pool.path("Image"), pool.image.is_some(), has.image, None, RAW);

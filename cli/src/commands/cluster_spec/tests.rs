@@ -26,6 +26,7 @@ async fn a_mistake_is_refused_with_its_field() {
         ("Size: 3", "Size: 4", "f:6:18: properties.ControlPlane.Size: 4 machines"),
         ("1.34.3", "1.34.3, PodSubnet: 10.0.0.0/8", "overlaps Provider.Network"),
         ("1.34.3", "1.34.3, ServiceSubnet: 10.245.0.0/16", "overlaps PodSubnet"),
+        ("1.34.3", "1.34.3, CloudController: true", "CloudController: `digitalocean` does not support"),
         ("  Workers:", "  Swarm: {}\n  Workers:", "exactly one of"),
         ("Size: 2", "Size: 2, Max: 3", "either Size, or Min and Max"),
         ("Size: 2", "Min: 4, Max: 3", "general.Min"),

@@ -1,7 +1,7 @@
 //! A cluster's file as a change to the running cluster.
 
 use api::{Client, Code};
-use blueprint::Cluster;
+use blueprint::{Cluster, cloud_controller};
 use manager::cluster_backup::location;
 
 use super::expand::SSH_KEY;
@@ -42,7 +42,10 @@ pub(crate) async fn client_of(name: &str, global: &Global) -> Result<Client, Fai
 
 /// Checks that the file can follow the stored cluster, and gives it the values that were resolved for that.
 pub(crate) fn inherit(file: &mut ClusterFile, old: &ClusterFile) -> Result<(), Failure> {
-    let fields = fixed_fields(&old.cluster).into_iter().zip(fixed_fields(&file.cluster));
+    let had_controller = cloud_controller::is_enabled(&old.cluster);
+    let fields = fixed_fields(&old.cluster, had_controller)
+        .into_iter()
+        .zip(fixed_fields(&file.cluster, had_controller));
     if let Some(((field, was), (_, is))) = fields.into_iter().find(|(was, is)| was != is) {
         let failure = file.invalid(format!("{field} cannot change from `{was}` to `{is}`"));
         return Err(failure.remedy("restore it, or create a cluster with another name; nothing was changed"));
@@ -140,7 +143,7 @@ impl ClusterUpdate {
 }
 
 /// A change of these would cut the new machines off from the old ones.
-fn fixed_fields(cluster: &Cluster) -> Vec<(&'static str, String)> {
+fn fixed_fields(cluster: &Cluster, had_controller: bool) -> Vec<(&'static str, String)> {
     let provider = &cluster.provider;
     let is_tuning =
         |key: &str| ["rate-limit", "listing-lag", "listing-interval", "abandon-after"].contains(&key);
@@ -159,6 +162,10 @@ fn fixed_fields(cluster: &Cluster) -> Vec<(&'static str, String)> {
     fields.extend(cluster.orchestrator.ranges().into_iter().map(|(name, it)| (name, it.to_string())));
     if let blueprint::Orchestrator::Kubernetes { has_cni, .. } = cluster.orchestrator {
         fields.push(("Kubernetes.CNI", if has_cni { "flannel" } else { "none" }.to_owned()));
+        fields.push((
+            "Kubernetes.CloudController",
+            cluster.cloud_controller.unwrap_or(had_controller).to_string(),
+        ));
     }
     fields
 }

@@ -1,10 +1,13 @@
 //! AWS's part of the kind `cluster`.
 
+mod add_ons;
 mod layout;
 mod lookups;
 mod pins;
 mod roles;
+mod service_resources;
 
+use blueprint::cloud_controller::{self, ServiceResources};
 use blueprint::{Blueprint, Cluster, Features, Layout, PluginSettings, async_trait, wrong};
 use spi::{Error, Setup};
 
@@ -38,6 +41,7 @@ impl Blueprint for ClusterBlueprint {
             firewall: true,
             load_balancer: true,
             spot: true,
+            cloud_controller: true,
             hosts: false,
         }
     }
@@ -66,6 +70,10 @@ impl Blueprint for ClusterBlueprint {
     }
 
     async fn resolve(&self, _: &str, cluster: &mut Cluster, setup: &Setup) -> Result<(), Error> {
+        let is_new = !cluster.resolved.contains_key(pins::ZONES);
+        if is_new {
+            cloud_controller::record_at_creation(cluster);
+        }
         cluster.resolved = lookups::resolve(&connect(setup)?.api, region(cluster)?, cluster).await?;
         Ok(())
     }
@@ -76,6 +84,17 @@ impl Blueprint for ClusterBlueprint {
 
     fn layout(&self, name: &str, cluster: &Cluster) -> Result<Layout, Error> {
         layout::of(name, region(cluster)?, cluster)
+    }
+
+    fn service_resources(
+        &self,
+        name: &str,
+        setup: &Setup,
+    ) -> Result<Option<Box<dyn ServiceResources>>, Error> {
+        Ok(Some(Box::new(service_resources::LoadBalancers {
+            api: connect(setup)?.api,
+            tag: add_ons::cluster_tag(name),
+        })))
     }
 
     fn firewalls(

@@ -80,8 +80,10 @@ pub(crate) struct Ec2 {
     terminated: Memo<()>,
     /// When a caller last asked for the instances.
     listed_at: Mutex<Option<Instant>>,
-    /// What AWS said about images, instance types, subnets and dry runs. The managers validate every group every five minutes.
+    /// What AWS said about subnets, keys, security groups and dry runs. The managers validate every group every five minutes.
     lookups: Memo<Value>,
+    /// The same for images and instance types, which AWS can publish or withdraw at any time. Only a burst of calls shares an answer.
+    catalog: Memo<Value>,
     refusals: refusals::Refusals,
     /// The volumes that are being attached, and when and why the last attempt failed for an instance.
     attaching: spi::Turns,
@@ -112,6 +114,7 @@ impl Ec2 {
             account,
             listed_at: Mutex::default(),
             lookups: Memo::new(Duration::from_secs(3600)),
+            catalog: Memo::new(Duration::from_secs(10)),
             refusals: refusals::Refusals::default(),
             attaching: spi::Turns::default(),
             attach_errors: Memo::new(Duration::from_secs(120)),

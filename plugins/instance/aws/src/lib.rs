@@ -5,6 +5,7 @@ mod api;
 mod balancers;
 mod cluster;
 mod errors;
+mod images;
 mod instances;
 mod inventory;
 mod preflight;

@@ -1,7 +1,10 @@
 //! Hetzner's part of a `cluster`.
 
+mod add_ons;
 mod catalog;
+mod service_resources;
 
+use blueprint::cloud_controller::{self, ServiceResources};
 use blueprint::{
     Blueprint, CLUSTER_TAG, CONTROL_PLANE, Cluster, FIREWALL, Features, KUBERNETES_PORT, LOAD_BALANCER,
     Layout, Machines, NodePool, PluginSettings, api_ports, async_trait, group_name, reference, wrong,
@@ -34,6 +37,7 @@ impl Blueprint for ClusterBlueprint {
             network: true,
             firewall: true,
             load_balancer: true,
+            cloud_controller: true,
             ..Features::default()
         }
     }
@@ -52,9 +56,15 @@ impl Blueprint for ClusterBlueprint {
     }
 
     async fn resolve(&self, _: &str, cluster: &mut Cluster, setup: &Setup) -> Result<(), Error> {
-        let project = Project::new(&Settings::new(setup, OPTIONS))
-            .map_err(|it| Error::invalid(format!("Provider.Options: {it}")))?;
-        catalog::resolve(&project, cluster).await
+        let is_new = catalog::network_zone(cluster).is_err();
+        if is_new {
+            cloud_controller::record_at_creation(cluster);
+        }
+        catalog::resolve(&connect(setup)?, cluster).await
+    }
+
+    fn service_resources(&self, _: &str, setup: &Setup) -> Result<Option<Box<dyn ServiceResources>>, Error> {
+        Ok(Some(Box::new(service_resources::LoadBalancers(connect(setup)?))))
     }
 
     fn layout(&self, name: &str, cluster: &Cluster) -> Result<Layout, Error> {
@@ -96,6 +106,11 @@ impl Blueprint for ClusterBlueprint {
             (API_FIREWALL.to_owned(), firewall(&[&[SSH_PORT], api_ports(cluster)].concat(), &sources)),
         ]))
     }
+}
+
+fn connect(setup: &Setup) -> Result<Project, Error> {
+    Project::new(&Settings::new(setup, OPTIONS))
+        .map_err(|it| Error::invalid(format!("Provider.Options: {it}")))
 }
 
 /// Refuses a cluster that does not fit into a network. Returns a warning if its replacements may not fit.
@@ -151,10 +166,16 @@ fn machines(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Machines, 
         ));
     }
     let id = |resource: &str| reference(name, &format!("{resource}/ID"));
+    // Hetzner resolves a name at each creation.
+    let image = if pool.max_age.is_some() {
+        catalog::image_name(cluster, pool)?
+    } else {
+        catalog::image(cluster, pool)?
+    };
     // The firewalls are part of a server's creation. With a label selector, they would apply some seconds later.
     let mut properties = json!({
         "server_type": pool.machine_type,
-        "image": catalog::image(cluster, pool)?,
+        "image": image,
         "location": cluster.provider.location,
         "networks": [id("network")],
         "require_private_address": true,
@@ -165,5 +186,13 @@ fn machines(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Machines, 
         properties["firewalls"] = json!([id(FIREWALL), id(API_FIREWALL)]);
         properties["placement_group"] = id("placement").into();
     }
-    Ok(Machines { properties, flavor: json!({"BootService": {"Architecture": architecture}}) })
+    let mut flavor = json!({"BootService": {"Architecture": architecture}});
+    if cloud_controller::is_enabled(cluster) {
+        properties["name_tag"] = "infrakit.kubernetes.node".into();
+        flavor["CloudProvider"] = "hetzner".into();
+        if pool.is_control_plane() {
+            flavor["AddOns"] = add_ons::of(name, cluster);
+        }
+    }
+    Ok(Machines { properties, flavor })
 }

@@ -14,6 +14,7 @@ mod ranges;
 mod resources;
 mod servers;
 mod services;
+mod verification;
 
 use std::sync::Arc;
 

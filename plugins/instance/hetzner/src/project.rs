@@ -124,8 +124,8 @@ impl Project {
     }
 
     /// Refuses the field if its value is neither the ID nor the name of an item.
-    pub(crate) async fn require(&self, field: &str, of: Collection, value: &str) -> Result<(), Error> {
-        self.find(of, value).await?.map(drop).ok_or_else(|| {
+    pub(crate) async fn require(&self, field: &str, of: Collection, value: &str) -> Result<Value, Error> {
+        self.find(of, value).await?.ok_or_else(|| {
             let remedy = format!("see `hcloud {} list`", of.singular().replace('_', "-"));
             refused(field, format!("there is no {} `{value}`", of.noun()), &remedy)
         })

@@ -22,6 +22,10 @@ pub(crate) struct ServerProperties {
     /// The beginning of the server's name. Defaults to the name of the group.
     #[serde(default)]
     pub(crate) name_prefix: String,
+    /// A tag whose value is the server's whole name, such as `infrakit.kubernetes.node`. The value must be unique, and the same in every
+    /// attempt to create one server. A server without the tag is named by `name_prefix`.
+    #[serde(default)]
+    pub(crate) name_tag: String,
     /// The names of SSH keys of the project.
     #[serde(default)]
     pub(crate) ssh_keys: Vec<String>,

@@ -80,7 +80,7 @@ impl Instances for Resources {
         match with_timeout(VERIFICATION_TIMEOUT, lookup).await {
             // An outage says nothing about the spec.
             Err(error) if error.class != Class::InvalidSpec => Ok(()),
-            result => result,
+            result => result.map(drop),
         }
     }
 

@@ -12,8 +12,9 @@ use serde_json::{Value, json};
 use spi::Error;
 
 use crate::labels::LABELS;
-use crate::project::{IMAGES, LOCATIONS, NETWORKS, PAGE_SIZE, Project, SERVER_TYPES, SERVERS, progress};
+use crate::project::{PAGE_SIZE, Project, SERVERS, progress};
 use crate::properties::ServerProperties;
+use crate::verification;
 
 const MAX_USER_DATA: usize = 32 << 10;
 /// Marks a server with `require_private_address`, because a listing does not know the properties.
@@ -21,12 +22,19 @@ const PRIVATE_ADDRESS_TAG: &str = "infrakit.private-address";
 
 /// Longer than any action.
 const ACTION_MEMORY: Duration = Duration::from_secs(3600);
+/// The groups of one `plan` share a check of the token.
+const TOKEN_MEMORY: Duration = Duration::from_secs(60);
 
 pub(crate) struct Servers {
     project: Arc<Project>,
     /// The IDs of the actions that create and delete each server. An action outlives its server.
     creations: Memo<u64>,
     deletions: Memo<u64>,
+    accepted_token: Memo<()>,
+}
+
+fn name(order: &Order, properties: &ServerProperties) -> String {
+    order.tags.get(&properties.name_tag).cloned().unwrap_or_else(|| order.name(&properties.name_prefix))
 }
 
 fn request(order: &Order) -> Result<Value, Error> {
@@ -42,7 +50,7 @@ fn request(order: &Order) -> Result<Value, Error> {
         tags.insert(PRIVATE_ADDRESS_TAG.into(), "required".into());
     }
     Ok(compact(json!({
-        "name": order.name(&properties.name_prefix),
+        "name": name(order, &properties),
         "server_type": properties.server_type,
         "image": properties.image,
         "location": non_empty(&properties.location),
@@ -86,7 +94,12 @@ fn machine(server: Value) -> Machine {
 
 impl Servers {
     pub(crate) fn new(project: Arc<Project>) -> Self {
-        Self { project, creations: Memo::new(ACTION_MEMORY), deletions: Memo::new(ACTION_MEMORY) }
+        Self {
+            project,
+            creations: Memo::new(ACTION_MEMORY),
+            deletions: Memo::new(ACTION_MEMORY),
+            accepted_token: Memo::new(TOKEN_MEMORY),
+        }
     }
 
     /// The progress of a server's action. If its ID is unknown, it is looked for among the project's latest ones with this status.
@@ -125,17 +138,13 @@ impl Provider for Servers {
         request(order).map(drop)
     }
 
+    /// The driver ignores every error of `verify` that is not about the spec, so the token is checked here.
+    async fn check_sources(&self, _: &Order) -> Result<(), Error> {
+        self.accepted_token.get_or_fetch("", verification::check_token(&self.project)).await
+    }
+
     async fn verify(&self, order: &Order) -> Result<(), Error> {
-        let properties: ServerProperties = order.properties()?;
-        self.project.require("image", IMAGES, &properties.image).await?;
-        self.project.require("server_type", SERVER_TYPES, &properties.server_type).await?;
-        if !properties.location.is_empty() {
-            self.project.require("location", LOCATIONS, &properties.location).await?;
-        }
-        for (at, id) in properties.networks.iter().enumerate() {
-            self.project.require(&format!("networks[{at}]"), NETWORKS, &id.0.to_string()).await?;
-        }
-        Ok(())
+        verification::check_references(&self.project, &order.properties()?).await
     }
 
     async fn create(&self, order: &Order) -> Result<Created, Error> {
@@ -160,7 +169,7 @@ impl Provider for Servers {
     }
 
     async fn find(&self, order: &Order) -> Result<Option<Machine>, Error> {
-        let name = order.name(&order.properties::<ServerProperties>()?.name_prefix);
+        let name = name(order, &order.properties()?);
         Ok(self.project.find(SERVERS, &name).await?.map(machine))
     }
 

@@ -4,6 +4,9 @@
 
 #![warn(missing_docs)]
 
+pub mod cloud_controller;
+mod service_resources;
+
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
@@ -76,6 +79,15 @@ pub trait Blueprint: Send + Sync {
         Ok(Map::new())
     }
 
+    /// Access to what the cloud controller has created. `setup` has the options of the plugin on this machine.
+    fn service_resources(
+        &self,
+        _name: &str,
+        _setup: &Setup,
+    ) -> Result<Option<Box<dyn service_resources::ServiceResources>>, Error> {
+        Ok(None)
+    }
+
     /// How the operator reaches a machine by SSH. `None` stands for the user that the boot service creates, at the
     /// [`public_address`] of a control-plane machine, and through such a machine for workers.
     fn login(&self, _cluster: &Cluster, _instance: &Description) -> Option<SshLogin> {
@@ -100,6 +112,8 @@ pub struct Features {
     pub load_balancer: bool,
     /// `Spot`.
     pub spot: bool,
+    /// `Kubernetes.CloudController`.
+    pub cloud_controller: bool,
     /// `Provider.Hosts`, which is then required. Such machines have a login already, and get no further user.
     pub hosts: bool,
 }

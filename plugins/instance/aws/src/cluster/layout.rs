@@ -1,16 +1,20 @@
 //! The resources and machines of a cluster. The plugin generates their names, so two concurrent creations share nothing.
 
 use blueprint::{
-    CONTROL_PLANE, Cluster, FIREWALL, LOAD_BALANCER, Layout, Machines, NodePool, api_ports, group_name,
-    reference, wrong,
+    CONTROL_PLANE, Cluster, FIREWALL, LOAD_BALANCER, Layout, Machines, NodePool, api_ports, cloud_controller,
+    group_name, reference, wrong,
 };
 use serde_json::{Map, Value, json};
 use spi::Error;
 
+use super::add_ons::{self, OWNED, cluster_tag};
 use super::pins::{self, ZONES, image_key, machine_type, type_key};
 use super::roles;
+use crate::images::ImageLookup;
 
 const SSH_PORT: u16 = 22;
+/// The security group to which the cloud controller adds the rules of its load balancers.
+const SERVICES: &str = "services";
 const EVERYWHERE: &str = "0.0.0.0/0";
 
 pub(super) fn of(name: &str, region: &str, cluster: &Cluster) -> Result<Layout, Error> {
@@ -18,7 +22,7 @@ pub(super) fn of(name: &str, region: &str, cluster: &Cluster) -> Result<Layout, 
     let mut builder = Builder { name, cluster, layout: Layout::default() };
     builder.add_network(&zones)?;
     builder.add_firewalls()?;
-    builder.add("role", "iam-role", roles::control_plane(name, region));
+    builder.add("role", "iam-role", roles::control_plane(name, region, cluster));
     builder.add(
         "profile",
         "iam-instanceprofile",
@@ -26,6 +30,9 @@ pub(super) fn of(name: &str, region: &str, cluster: &Cluster) -> Result<Layout, 
     );
     if cluster.has_load_balancer {
         builder.add_load_balancer(&zones);
+    }
+    if cloud_controller::is_enabled(cluster) {
+        builder.add_service_group();
     }
     for pool in cluster.pools() {
         builder.layout.machines.insert(pool.name.clone(), machines(name, cluster, pool)?);
@@ -68,7 +75,7 @@ struct Builder<'a> {
 
 impl Builder<'_> {
     fn add(&mut self, key: &str, subtype: &str, mut properties: Value) {
-        properties["Tags"] = json!({"Name": format!("{}-{key}", self.name)});
+        properties["Tags"]["Name"] = format!("{}-{key}", self.name).into();
         let resource = json!({"plugin": format!("aws/{subtype}"), "properties": properties});
         self.layout.resources.insert(key.to_owned(), resource);
     }
@@ -112,10 +119,13 @@ impl Builder<'_> {
         self.add("routes", "ec2-routetable", routes);
         // The subnets depend on the routes, so no machine boots before it can reach the internet.
         for (zone, range) in zones.iter().zip(quarters) {
-            let properties = json!({
+            let mut properties = json!({
                 "CreateSubnetInput": {"VpcId": id("network"), "AvailabilityZone": zone, "CidrBlock": range.to_string()},
                 "RouteTableAssociation": {"RouteTableId": id("routes")},
             });
+            if cloud_controller::is_enabled(self.cluster) {
+                properties["Tags"] = json!({cluster_tag(self.name): OWNED, "kubernetes.io/role/elb": "1"});
+            }
             self.add(&subnet(zone), "ec2-subnet", properties);
         }
         Ok(())
@@ -127,6 +137,15 @@ impl Builder<'_> {
             "AuthorizeSecurityGroupIngressInput": {"IpPermissions": rules},
         });
         self.add(key, "ec2-securitygroup", properties);
+    }
+
+    /// Only one security group of an instance may have the tag. This group declares no rules, so the controller's are not drift.
+    fn add_service_group(&mut self) {
+        let properties = json!({
+            "CreateSecurityGroupInput": {"VpcId": id("network"), "Description": "The load balancers of Kubernetes Services"},
+            "Tags": {cluster_tag(self.name): OWNED},
+        });
+        self.add(SERVICES, "ec2-securitygroup", properties);
     }
 
     fn add_firewalls(&mut self) -> Result<(), Error> {
@@ -189,6 +208,7 @@ fn machines(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Machines, 
     let size: u32 = pinned(image("size"))?.parse().map_err(|_| pins::unusable(&image("size")))?;
     let mut groups = vec![id("nodes")];
     groups.extend(pool.is_control_plane().then(|| id(FIREWALL)));
+    groups.extend(cloud_controller::is_enabled(cluster).then(|| id(SERVICES)));
     let subnets = Vec::from_iter(pinned(type_key(pool, "zones"))?.split(',').map(|it| id(&subnet(it))));
     let mut properties = json!({
         "InstanceTypes": [machine_type(pool)],
@@ -210,5 +230,21 @@ fn machines(name: &str, cluster: &Cluster, pool: &NodePool) -> Result<Machines, 
     if pool.is_spot {
         properties["Spot"] = json!({"FallbackToOnDemand": false});
     }
-    Ok(Machines { properties, flavor: json!({"BootService": {"Architecture": architecture}}) })
+    if let Some(lookup) =
+        ImageLookup::debian(pins::image_name(pool), architecture).filter(|_| pool.max_age.is_some())
+    {
+        properties["ImageLookup"] = json!(lookup);
+        if let Some(input) = properties["RunInstancesInput"].as_object_mut() {
+            input.remove("ImageId");
+        }
+    }
+    let mut flavor = json!({"BootService": {"Architecture": architecture}});
+    if cloud_controller::is_enabled(cluster) {
+        properties["Tags"] = json!({cluster_tag(name): OWNED});
+        flavor["CloudProvider"] = "aws".into();
+        if pool.is_control_plane() {
+            flavor["AddOns"] = add_ons::of(name, cluster);
+        }
+    }
+    Ok(Machines { properties, flavor })
 }

@@ -10,10 +10,9 @@ use spi::Error;
 use super::pins::{self, Pins, ZONES, image_key, image_name, machine_type, type_key};
 use crate::api::Api;
 use crate::errors::Failure;
+use crate::images::ImageLookup;
 use crate::wire::{items, text};
 
-/// The account of the Debian project. Anyone can publish an image with Debian's names.
-const DEBIAN_OWNER: &str = "136693071363";
 const MAX_ZONES: usize = 3;
 /// In GiB. Debian's own 8 leave no room for container images.
 const MIN_DISK_SIZE: u32 = 40;
@@ -139,18 +138,16 @@ impl Lookups<'_> {
     }
 
     async fn image(&self, name: &str, architecture: &str) -> Result<Option<Value>, Error> {
-        let input = if name.strip_prefix("debian-").is_some_and(|it| it.parse::<u8>().is_ok()) {
-            let filter = json!({"Name": "name", "Values": [format!("{name}-{architecture}-*")]});
-            json!({"Owners": [DEBIAN_OWNER], "Filters": [filter]})
-        } else if name.starts_with("ami-") {
-            json!({"ImageIds": [name]})
-        } else {
+        if let Some(lookup) = ImageLookup::debian(name, architecture) {
+            let found = unless_unknown(lookup.newest(self.api).await.map(Value::from))?;
+            return Ok(Some(found).filter(Value::is_object));
+        }
+        if !name.starts_with("ami-") {
             return Ok(None);
-        };
-        let response = unless_unknown(self.api.call("ec2:DescribeImages", input).await)?;
-        let available = items(&response["ImagesSet"]).iter().filter(|it| it["ImageState"] == "available");
-        // Debian's names end with the date of the build.
-        Ok(available.max_by_key(|it| text(&it["Name"])).cloned())
+        }
+        let response =
+            unless_unknown(self.api.call("ec2:DescribeImages", json!({"ImageIds": [name]})).await)?;
+        Ok(items(&response["ImagesSet"]).iter().find(|it| it["ImageState"] == "available").cloned())
     }
 }
 

@@ -17,7 +17,7 @@ const SSM_PREFIX: &str = "resolve:ssm:";
 const MAX_SECURITY_GROUPS: usize = 16;
 
 /// Why a check did not pass.
-enum CheckError {
+pub(super) enum CheckError {
     /// AWS objects to the properties, the credentials or the permissions.
     Refused(Error),
     /// AWS gave no answer, which says nothing about the properties.
@@ -43,7 +43,7 @@ fn objection(failure: Failure, path: &str, remedy: &str) -> CheckError {
     }
 }
 
-fn refusal(result: Result<Value, CheckError>) -> Option<Error> {
+fn refusal<T>(result: Result<T, CheckError>) -> Option<Error> {
     match result.err()? {
         CheckError::Refused(error) => Some(error),
         CheckError::Unknown(error) => {
@@ -85,6 +85,22 @@ impl Ec2 {
         }))
     }
 
+    /// Sets the request's `ImageId` from `ImageLookup`.
+    pub(super) async fn choose_image(&self, launch: &mut Launch) -> Result<(), CheckError> {
+        let Some(lookup) = &launch.image_lookup else { return Ok(()) };
+        let (path, remedy) = ("ImageLookup", "check Owner, Name and the plugin's region");
+        let fetch = async {
+            let found = lookup.newest(&self.account.api).await.map_err(|it| objection(it, path, remedy))?;
+            found.map(|it| it["ImageId"].clone()).ok_or_else(|| {
+                let what = format!("{} has no available image `{}`", lookup.owner, lookup.name);
+                CheckError::Refused(Error::in_properties("aws", vec![problem(path, what, remedy)]))
+            })
+        };
+        let image = self.catalog.get_or_fetch(&json!(lookup).to_string(), fetch).await?;
+        launch.input["ImageId"] = image;
+        Ok(())
+    }
+
     /// Describes one thing by its ID. `fields` are the request's list of IDs and the response's list.
     async fn look_up(
         &self,
@@ -98,6 +114,8 @@ impl Ec2 {
             let response = self.account.api.call(operation, json!({fields.0: [id]})).await;
             let found =
                 items(&response.map_err(|it| objection(it, path, remedy))?[fields.1]).first().cloned();
+            // EC2 still describes an image for a while after its withdrawal.
+            let found = found.filter(|it| !matches!(text(&it["ImageState"]), "deregistered" | "disabled"));
             found.ok_or_else(|| {
                 CheckError::Refused(Error::in_properties(
                     "aws",
@@ -105,7 +123,9 @@ impl Ec2 {
                 ))
             })
         };
-        self.lookups.get_or_fetch(&format!("{operation} {id}"), fetch).await
+        let is_in_catalog = matches!(operation, "ec2:DescribeImages" | "ec2:DescribeInstanceTypes");
+        let memo = if is_in_catalog { &self.catalog } else { &self.lookups };
+        memo.get_or_fetch(&format!("{operation} {id}"), fetch).await
     }
 
     pub(super) async fn subnet(&self, id: &str) -> Result<Value, Error> {
@@ -115,7 +135,7 @@ impl Ec2 {
     }
 
     pub(super) async fn validate(&self, kind: InstanceType, properties: &Opaque) -> Result<(), Error> {
-        let launch = Launch::read(properties)?;
+        let mut launch = Launch::read(properties)?;
         // Missing credentials are reported once, and not for each lookup.
         self.account.api.sessions.current().await?;
         let mut problems = Vec::new();
@@ -182,6 +202,9 @@ impl Ec2 {
             problems.extend(error.problems);
         }
         none_of(problems)?;
+        if let failed @ Err(_) = self.choose_image(&mut launch).await {
+            return refusal(failed).map_or(Ok(()), Err);
+        }
         let result = self.lookups.get_or_fetch(properties.as_json(), self.dry_run(kind, &launch)).await;
         refusal(result).map_or(Ok(()), Err)
     }

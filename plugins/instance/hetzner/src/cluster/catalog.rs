@@ -24,7 +24,7 @@ fn type_key(fact: &str, pool: &NodePool) -> String {
     format!("hetzner.{fact}.{}", pool.machine_type.as_deref().unwrap_or_default())
 }
 
-fn image_name<'a>(cluster: &'a Cluster, pool: &'a NodePool) -> Result<&'a str, Error> {
+pub(super) fn image_name<'a>(cluster: &'a Cluster, pool: &'a NodePool) -> Result<&'a str, Error> {
     pool.image.as_deref().map_or_else(|| stored(cluster, DEFAULT_IMAGE_KEY), Ok)
 }
 
