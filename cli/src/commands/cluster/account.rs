@@ -5,9 +5,11 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use blueprint::CLUSTER_TAG;
+use blueprint::cloud_controller::{self, CREATED_FOR_TAG, ServiceResource, ServiceResources};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, stream};
-use model::objects::owned::ENTRY_TAG;
+use kit::memo::Memo;
+use model::objects::owned::{COLLECTION_TAG, ENTRY_TAG};
 use model::objects::resource::is_data_type;
 use model::tags::{self, Tags};
 use model::{Description, PluginName};
@@ -34,6 +36,10 @@ const MAX_CONCURRENT_DELETIONS: usize = 32;
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 /// A network is in use for some minutes after its load balancer has gone. Longer refusals will not end by themselves.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(360);
+/// Unlike the plugin's listings, each listing of the Services' load balancers counts against the provider's rate limit.
+const SERVICE_LISTING_INTERVAL: Duration = Duration::from_secs(3);
+/// The tags in which the CSI drivers store the name of a volume's claim.
+const CLAIM_TAGS: [&str; 2] = ["pvc-name", "kubernetes.io/created-for/pvc/name"];
 
 /// A machine or another resource of the cluster.
 pub(super) struct Asset {
@@ -47,13 +53,27 @@ impl Asset {
         self.instance.tags.get(key).map_or("", String::as_str)
     }
 
-    pub(super) fn owner(&self) -> &str {
-        self.tag(tags::OWNER)
+    fn first_tag(&self, keys: impl IntoIterator<Item = &'static str>) -> &str {
+        keys.into_iter().map(|it| self.tag(it)).find(|it| !it.is_empty()).unwrap_or_default()
     }
 
-    /// The name of its resource or its group.
+    pub(super) fn owner(&self) -> &str {
+        self.first_tag([tags::OWNER, CREATED_FOR_TAG])
+    }
+
+    /// The name of its resource, its group or its claim.
     pub(super) fn name(&self) -> &str {
-        Some(self.tag(ENTRY_TAG)).filter(|it| !it.is_empty()).unwrap_or(self.tag(tags::GROUP))
+        self.first_tag([ENTRY_TAG, tags::GROUP].into_iter().chain(CLAIM_TAGS))
+    }
+
+    /// A Service's load balancer has the owner of its network.
+    fn of_service(resource: ServiceResource, network: &Self) -> Self {
+        let tags = Tags::from([
+            (tags::OWNER.to_owned(), network.owner().to_owned()),
+            (ENTRY_TAG.to_owned(), resource.name),
+        ]);
+        let instance = Description { id: resource.id, logical_id: None, tags, properties: None, state: None };
+        Self { plugin: PluginName::new(resource.kind), instance, holds_data: false }
     }
 }
 
@@ -76,6 +96,29 @@ fn without_flag_advice(message: &str) -> String {
     }
 }
 
+/// Repeats a listing that is slow or has failed.
+async fn listing<T, F>(what: &str, list: impl Fn() -> F) -> Result<T, Failure>
+where
+    F: Future<Output = Result<T, spi::Error>>,
+{
+    let (began, mut failures) = (Instant::now(), 0);
+    loop {
+        let error = match list().await {
+            Ok(all) => return Ok(all),
+            Err(error) => error,
+        };
+        let is_slow = matches!(error.class, Class::Exhausted | Class::Unsure)
+            || error.message.contains(spi::STILL_RUNNING);
+        failures += u32::from(!is_slow);
+        if failures == 3 || began.elapsed() > LISTING_TIMEOUT {
+            return Err(Failure::new(format!("cannot list {what}")).cause(without_flag_advice(&error.message)).remedy(
+                "check your access to the provider, its credentials and Provider.Location, and run the command again",
+            ));
+        }
+        sleep(POLL_INTERVAL * 2).await;
+    }
+}
+
 /// The provider's plugin, which runs until this is dropped.
 pub(super) struct Account {
     pub(super) plugin: spi::Client,
@@ -88,6 +131,9 @@ pub(super) struct Account {
     types: Vec<(PluginName, bool)>,
     /// Without a namespace, the instances of the user's own groups have only their owner's tag.
     pub(super) owners: BTreeSet<String>,
+    services: Option<Box<dyn ServiceResources>>,
+    /// By the ID of their network.
+    service_listings: Memo<Vec<ServiceResource>>,
     _served: Served,
     _directory: TempDir,
 }
@@ -101,6 +147,10 @@ impl Account {
         if is_small && builtin::kind(file.kind()).is_some_and(|it| it.takes("rate-limit")) {
             setup.options.entry("listing-interval".to_owned()).or_insert_with(|| "6s".to_owned());
         }
+        let services = match cloud_controller::may_be_enabled(&file.cluster) {
+            true => file.blueprint.service_resources(&file.name, &setup).map_err(|it| file.refused(it))?,
+            false => None,
+        };
         home::create_directory(&setup.directory)?;
         let options = Vec::from_iter(setup.options.iter().map(|(key, value)| format!("{key}={value}")));
         let served = Served::start(&[setup.name], &options, &setup.directory).await;
@@ -127,6 +177,8 @@ impl Account {
             ),
             types: types.collect(),
             owners: BTreeSet::new(),
+            services,
+            service_listings: Memo::new(SERVICE_LISTING_INTERVAL),
             _served: served,
             _directory: directory,
         })
@@ -139,11 +191,34 @@ impl Account {
 
     /// In the order of deletion.
     pub(super) async fn list(&self) -> Result<Vec<Asset>, Failure> {
-        Ok(try_join_all(self.types.iter().map(|it| self.list_type(it)))
-            .await?
-            .into_iter()
-            .flatten()
-            .collect())
+        let mut by_type = try_join_all(self.types.iter().map(|it| self.list_type(it))).await?;
+        for (position, asset) in self.list_services(&by_type).await?.into_iter().rev() {
+            by_type[position].insert(0, asset);
+        }
+        Ok(by_type.into_iter().flatten().collect())
+    }
+
+    fn position(&self, plugin: &str) -> Option<usize> {
+        self.types.iter().position(|it| it.0.as_str() == plugin)
+    }
+
+    /// What the cloud controller has created, each with the position of the type before which it is deleted.
+    async fn list_services(&self, by_type: &[Vec<Asset>]) -> Result<Vec<(usize, Asset)>, Failure> {
+        let Some(services) = &self.services else { return Ok(Vec::new()) };
+        let (machines, mut found) = (Vec::from_iter(by_type[0].iter().map(|it| &it.instance)), Vec::new());
+        let is_network =
+            |it: &&Asset| it.tag(COLLECTION_TAG) == self.name && it.name() == cloud_controller::NETWORK;
+        for network in Vec::from_iter(by_type.iter().flatten().filter(is_network)) {
+            let id = &network.instance.id;
+            let fetch = listing("the load balancers of Services", || services.list(id, &machines));
+            for it in self.service_listings.get_or_fetch(id.as_str(), fetch).await? {
+                found.push((
+                    self.position(it.deleted_before).unwrap_or_default(),
+                    Asset::of_service(it, network),
+                ));
+            }
+        }
+        Ok(found)
     }
 
     pub(super) async fn machines(&self) -> Result<Vec<Asset>, Failure> {
@@ -182,22 +257,8 @@ impl Account {
     }
 
     async fn list_type(&self, (plugin, holds_data): &(PluginName, bool)) -> Result<Vec<Asset>, Failure> {
-        let (began, mut failures) = (Instant::now(), 0);
-        let all = loop {
-            let error = match self.plugin.instances(plugin.subtype()).describe(&self.query, true).await {
-                Ok(all) => break all,
-                Err(error) => error,
-            };
-            let is_slow = matches!(error.class, Class::Exhausted | Class::Unsure)
-                || error.message.contains(spi::STILL_RUNNING);
-            failures += u32::from(!is_slow);
-            if failures == 3 || began.elapsed() > LISTING_TIMEOUT {
-                return Err(Failure::new(format!("cannot list `{plugin}`")).cause(without_flag_advice(&error.message)).remedy(
-                    "check your access to the provider, its credentials and Provider.Location, and run the command again",
-                ));
-            }
-            sleep(POLL_INTERVAL * 2).await;
-        };
+        let instances = self.plugin.instances(plugin.subtype());
+        let all = listing(&format!("`{plugin}`"), || instances.describe(&self.query, true)).await?;
         let assets = all.into_iter().map(|instance| Asset {
             plugin: plugin.clone(),
             instance,
@@ -208,6 +269,18 @@ impl Account {
             name => name == self.name,
         };
         Ok(assets.filter(belongs).collect())
+    }
+
+    async fn destroy_one(&self, Asset { plugin, instance, .. }: &Asset) -> Result<(), spi::Error> {
+        match self.services.as_ref().filter(|_| self.position(plugin.as_str()).is_none()) {
+            Some(services) => services.delete(plugin.as_str(), &instance.id).await,
+            None => {
+                self.plugin
+                    .instances(plugin.subtype())
+                    .destroy(&instance.id, "terminate", &Call::default())
+                    .await
+            }
+        }
     }
 
     /// Destroys the selected assets, one type after another. Returns the others.
@@ -255,10 +328,7 @@ impl Account {
             let key = |it: &Asset| (it.plugin.clone(), it.instance.id.clone());
             batch
                 .retain(|it| attempts.get(&key(it)).is_none_or(|at: &Instant| at.elapsed() > RETRY_INTERVAL));
-            let destroy = async |it: &Asset| {
-                let instances = self.plugin.instances(it.plugin.subtype());
-                (key(it), instances.destroy(&it.instance.id, "terminate", &Call::default()).await)
-            };
+            let destroy = async |it: &Asset| (key(it), self.destroy_one(it).await);
             let mut results =
                 stream::iter(&batch).map(|it| destroy(it)).buffer_unordered(MAX_CONCURRENT_DELETIONS);
             while let Some((key, result)) = results.next().await {
