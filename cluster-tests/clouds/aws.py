@@ -258,6 +258,10 @@ class Aws(Layer):
         # EC2 would refuse. The plugin should not even ask.
         if action == "AttachVolume" and self.ec2.get_volume(params["VolumeId"]).attachment:
             self.counts["attached twice"] += 1
+        if action == "DeleteSecurityGroup":
+            others = [it for it in self.ec2.describe_security_groups() if it.id != params["GroupId"]]
+            if any(rule.source_group.get("GroupId") == params["GroupId"] for it in others for rule in it.ingress_rules):
+                return error(400, "DependencyViolation", f"resource {params['GroupId']} has a dependent object")
         if action == "StopInstances" and self.ec2.get_instance(params["InstanceId.1"]).lifecycle == "spot":
             return error(400, "UnsupportedOperation", "You can't stop a Spot Instance that has a one-time request.")
         response = forward(self.moto, request)

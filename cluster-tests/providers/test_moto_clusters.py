@@ -11,6 +11,7 @@ import pytest
 import requests
 import yaml
 from lab import PROGRAM, TOP, Cluster, until
+from vendor_controllers import AwsController, Service, settings_in
 
 DEBIAN = "136693071363"
 IMAGES = {
@@ -19,11 +20,11 @@ IMAGES = {
     "ami-00000003": (DEBIAN, "debian-13-arm64-20251006-2257", "arm64"),
     "ami-00000004": ("111111111111", "debian-13-amd64-20991231-9999", "x86_64"),
 }
-GOLDEN = Path(__file__).with_name("aws-cluster.golden.yaml")
 PROVIDER = {"Plugin": "aws", "Location": "us-east-1", "Options": {"listing-lag": "3s"}}
 ACCESS = {"SSHKey": "key.pub", "From": ["203.0.113.7/32"], "PublicPorts": [443]}
 CONTROL_PLANE = {"Size": 3, "Type": "t3.medium"}
 BALANCED = CONTROL_PLANE | {"LoadBalancer": True}
+KUBERNETES = {"Version": "1.34.3"}
 LISTS = {
     "ec2": {"Vpcs": "VpcId", "Subnets": "SubnetId", "InternetGateways": "InternetGatewayId", "RouteTables": "RouteTableId"}
     | {"SecurityGroups": "GroupId", "Volumes": "VolumeId"},
@@ -63,6 +64,7 @@ class Account:
 
     def inventory(self):
         ids = {it[key] for service, lists in LISTS.items() for name, key in lists.items() for it in self.listed(service, name)}
+        ids |= {it["LoadBalancerName"] for it in self.call("elb", "describe_load_balancers")["LoadBalancerDescriptions"]}
         return {it for it in ids if "/aws-service-role/" not in it} | {it["InstanceId"] for it in self.machines()}
 
     def admitted(self, groups):
@@ -71,6 +73,8 @@ class Account:
 
     def write(self, **fields):
         properties = {"Swarm": {}, "Provider": PROVIDER, "ControlPlane": CONTROL_PLANE, "Access": ACCESS} | fields
+        if "Kubernetes" in fields:
+            del properties["Swarm"]
         self.file.write_text(json.dumps({"kind": "cluster", "metadata": {"name": "prod"}, "properties": properties}))
 
     def run(self, command, *options, succeeds=True):
@@ -200,6 +204,30 @@ def test_a_policy_that_was_attached_to_the_role_does_not_block_the_deletion(acco
     assert account.call("iam", "get_policy", PolicyArn=arn)["Policy"]["AttachmentCount"] == 0
 
 
+def test_only_the_clusters_own_load_balancers_and_volumes_are_deleted(account):
+    # This has the controller's tag, but is in another VPC.
+    fields = {"Name": "foreign", "Type": "network", "Tags": [{"Key": "kubernetes.io/cluster/infrakit-prod", "Value": "owned"}]}
+    subnets = [it["SubnetId"] for it in account.listed("ec2", "Subnets")[:2]]
+    [foreign] = account.call("elbv2", "create_load_balancer", Subnets=subnets, **fields)["LoadBalancers"]
+    before = account.inventory()
+    account.write(Kubernetes=KUBERNETES, ControlPlane=BALANCED)
+    rendered, seed = account.run("render"), account.create_seed()
+    [owner] = [it["Value"] for it in seed["Tags"] if it["Key"] == "infrakit.owner"]
+    arguments, _ = settings_in(rendered, "csi-driver", "csi-controller", seed["VpcId"], owner)
+    controller = AwsController(account.call, seed["InstanceId"], arguments)
+    for service in (Service("classic"), Service("nlb", is_nlb=True)):
+        controller.create_balancer(service, [seed["InstanceId"]])
+    volume = controller.create_volume("pvc-1", "data", "us-east-1a")
+    kinds = re.findall(r"aws/service-(\S+)", account.run("delete", "--dry-run"))
+    assert kinds == ["classic-loadbalancer", "loadbalancer", "targetgroup", "securitygroup"]
+    account.kill_at("delete", "DeleteTargetGroup")
+    assert f"{volume} (data); --delete-data removes it" in account.run("delete", "--yes")
+    assert account.inventory() == before | {volume}
+    account.run("create", "--dry-run")
+    account.run("delete", "--yes", "--delete-data")
+    account.call("elbv2", "delete_load_balancer", LoadBalancerArn=foreign["LoadBalancerArn"])
+
+
 def without_orchestrator(account):
     """The rendered objects, with a flavor that needs no booted machine."""
     objects = [it for it in yaml.safe_load_all(account.run("render")) if it["kind"] in ("resource", "group", "ingress")]
@@ -258,13 +286,54 @@ def test_the_role_has_every_action_that_the_managers_send(account):
     account.kill_at("delete", "DeleteTargetGroup")
 
 
-def test_the_expansion_stays_the_same(account):
+def test_a_pool_with_a_maximum_age_gets_the_newest_image_until_that_is_withdrawn(account):
+    def publish(day, **fields):
+        account.control(
+            "image", image=f"ami-000000{day}", owner_id=DEBIAN, name=f"debian-12-amd64-202601{day}", architecture="x86_64", **fields
+        )
+
+    def images():
+        return sorted(it["ImageId"] for it in account.machines())
+
+    def refusal():
+        command = [PROGRAM, "instance", "validate", "aws/ec2-instance", "-"]
+        return subprocess.run(
+            command, env=managers.environment, input=json.dumps(properties), capture_output=True, text=True, check=False
+        ).stderr
+
+    publish(11)
+    pool = {"Size": 1, "Type": "t3.small"}
+    account.write(MaxAge="30d", ControlPlane=pool | {"Image": "ami-00000001"}, Workers={"new": pool | {"Image": "debian-12"}})
+    objects = without_orchestrator(account)
+    properties = {"InstanceTypes": ["t3.small"], "ImageLookup": {"Owner": DEBIAN, "Name": "debian-12-amd64-*"}}
+    with Cluster(size=1) as managers:
+        managers.environment = {key: it for key, it in managers.environment.items() if "AWS_" not in key} | account.environment
+        options = ["namespace=infrakit.part-of=prod", "iam-path=/infrakit/us-east-1/prod/", "listing-lag=2s"]
+        managers.start("aws", "plugin", "start", "aws", *(f"--set={it}" for it in options))
+        managers.wait_for_plugin("aws")
+        managers.apply(objects, "--timeout", "120s")
+        assert images() == ["ami-00000001", "ami-00000011"]
+        publish(11, state="deregistered")
+        until("the withdrawal is reported", lambda: "has no available image" in refusal(), timeout=30, pause=2)
+        publish(12)
+        publish(13)
+        assert without_orchestrator(account) == objects
+        account.call("ec2", "terminate_instances", InstanceIds=[it["InstanceId"] for it in account.machines()])
+        until("both are replaced", lambda: images() == ["ami-00000001", "ami-00000013"], timeout=120, pause=1)
+        [user] = [it["UserName"] for it in account.listed("iam", "Users")][-1:]
+        account.call("iam", "delete_access_key", UserName=user, AccessKeyId=account.environment["AWS_ACCESS_KEY_ID"])
+        account.environment |= account.control("user", policies=["operator"])
+        until("the credentials are reported", lambda: "credentials" in refusal(), timeout=30, pause=2)
+
+
+@pytest.mark.parametrize(("name", "fields"), [("cluster", {}), ("kubernetes", {"Kubernetes": KUBERNETES, "MaxAge": "30d"})])
+def test_the_expansion_stays_the_same(account, name, fields):
     """A difference replaces the machines of existing clusters, or their role."""
     key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
     workers = {"cheap": {"Size": 2, "Type": "t4g.small", "Spot": True}}
-    account.write(ControlPlane=BALANCED, Workers=workers, Access=ACCESS | {"SSHKey": key})
-    rendered = account.run("render")
-    assert "AWS_" not in rendered
+    account.write(ControlPlane=BALANCED, Workers=workers, Access=ACCESS | {"SSHKey": key}, **fields)
+    rendered, golden = account.run("render"), Path(__file__).with_name(f"aws-{name}.golden.yaml")
+    assert "AWS_" not in rendered.replace("AWS_REGION", "")
     if os.environ.get("INFRAKIT_UPDATE_REFERENCE"):
-        GOLDEN.write_text(rendered)
-    assert rendered == GOLDEN.read_text()
+        golden.write_text(rendered)
+    assert rendered == golden.read_text()

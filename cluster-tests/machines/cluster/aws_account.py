@@ -8,12 +8,23 @@ import itertools
 import json
 from ipaddress import ip_network
 
+import boto3
 from aws import ENDED, ISOLATED, Aws
 from moto.ec2.models import elastic_network_interfaces
 from moto.ec2.models.core import TaggedEC2Resource
+from moto.elb.models import elb_backends
 from moto.elbv2.models import elbv2_backends
 from moto.iam.models import iam_backends
-from topology import INTERNET, SIMULATED_TYPE, Listener, Rule, Server, public_address
+from topology import (
+    INTERNET,
+    SIMULATED_TYPE,
+    Listener,
+    Rule,
+    Server,
+    metadata_files,
+    public_address,
+)
+from vendor_controllers import AwsController
 
 DEBIAN = {"owner_id": "136693071363", "name": "debian-13-amd64-20251006-2257", "architecture": "x86_64"}
 
@@ -57,6 +68,19 @@ class Account(Aws):
         defaults = f"[Manager]\nDefaultEnvironment={' '.join(pairs)}\n"
         return {"etc/environment": "\n".join(pairs) + "\n", "etc/systemd/system.conf.d/lab.conf": defaults}
 
+    def controller(self, server, arguments, _):
+        """It has the role of its machine."""
+        role = self.ec2.iam_instance_profile_associations[server.id].iam_instance_profile.roles[0].id
+        keys = {name.lower(): value for name, value in self.role_keys[role].items()}
+
+        def call(service, action, **params):
+            with self.lock:
+                if (role, service) not in self.clients:
+                    self.clients[role, service] = boto3.client(service, endpoint_url=self.url, **keys)
+            return getattr(self.clients[role, service], action)(**params)
+
+        return AwsController(call, server.id, arguments)
+
     def rules(self, groups):
         found = []
         for rule in (rule for group in groups for rule in group.ingress_rules):
@@ -83,7 +107,7 @@ class Account(Aws):
             is_running=instance.state == "running",
             private_rules=rules,
             public_rules=[it for it in rules if not it.source.startswith("10.")],
-            files=self.credential_files(instance),
+            files=self.credential_files(instance) | metadata_files(instance.id, instance.private_ip, instance._placement.zone),
         )
 
     def servers(self):
@@ -123,6 +147,7 @@ class Account(Aws):
             "security groups": [it.id for it in ec2.describe_security_groups() if it.name != "default"],
             # Service-linked roles belong to the account.
             "roles": [it.name for it in self.iam.roles.values() if not it.name.startswith("AWSServiceRole")],
+            "classic load balancers": elb_backends["123456789012"]["us-east-1"].load_balancers,
             "instance profiles": self.iam.instance_profiles,
         }
         found |= {it: getattr(ec2, it) for it in ("vpcs", "route_tables", "internet_gateways", "volumes")}

@@ -4,7 +4,8 @@ from ipaddress import ip_network
 
 from front_account import FrontAccount
 from fronts.hetzner_project import HetznerProject
-from topology import Listener, Rule, public_address
+from topology import Listener, Rule, metadata_files, public_address
+from vendor_controllers import HetznerController
 
 
 class Account(FrontAccount, HetznerProject):
@@ -26,11 +27,15 @@ class Account(FrontAccount, HetznerProject):
         network = self.resources["networks"][document["networks"][0]]["ip_range"]
         server = self.as_server(machine, private=document["private_ip"], public=document["public_ip"], network=network, tags=machine.tags)
         server.private_rules = [Rule(network)]
+        server.files = metadata_files(machine.number, server.private, document.get("location"))
         if rules is not None:
             server.public_rules = [
                 Rule(source, it["protocol"], None if it["port"] == "any" else it["port"]) for it in rules for source in it["source_ips"]
             ]
         return server
+
+    def controller(self, _, arguments, variables):
+        return HetznerController(self.url, arguments, variables)
 
     def listeners(self):
         found = []

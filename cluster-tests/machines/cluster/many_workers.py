@@ -1,7 +1,7 @@
 """Adds a pool of simulated workers to a real Kubernetes control plane, under the provider's rate limit.
 
 A simulated worker calls the boot service with the token in its user data, registers its Node with the certificate in its boot data, and
-renews its lease. It downloads nothing, and runs no pod.
+renews its lease. It downloads nothing, runs no pod, and does not wait for a cloud controller.
 """
 
 import base64
@@ -66,7 +66,7 @@ def node_of(script, address):
     labels = dict(it.split("=") for it in flags["node-labels"].split(",")) | {"infrakit.io/boot": "finished"}
     return {
         "metadata": {"name": registration["name"], "labels": labels},
-        "spec": {"providerID": flags["provider-id"], "taints": registration["taints"]},
+        "spec": {"providerID": flags.get("provider-id"), "taints": registration["taints"]},
         "status": {
             "addresses": [{"type": "InternalIP", "address": address}],
             "capacity": {"cpu": "1", "memory": "1Gi", "pods": "110"},

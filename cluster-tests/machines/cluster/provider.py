@@ -11,6 +11,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from xmlrpc.server import SimpleXMLRPCServer
 
+from controllers import start_controllers
 from mirror import start_mirror
 from router import Router
 from support import run
@@ -45,6 +46,7 @@ class Control(SimpleXMLRPCServer):
 def main(provider):
     account, router, known = importlib.import_module(f"{provider}_account").Account(), Router(), {}
     start_mirror(INTERNET)
+    start_controllers(account)
     threading.Thread(target=Control(account).serve_forever, daemon=True).start()
     (STATE / "environment").write_text("".join(f"{name}={value}\n" for name, value in account.environment().items()))
     while not time.sleep(0.2):

@@ -10,6 +10,8 @@ MACHINE = str(Path(__file__).parents[1] / "machine")
 INTERNET = "192.0.2.10"
 # Where the trials inspect the account. Neither a laptop nor a machine can reach it.
 CONTROL = ("127.0.0.1", 21001)
+# While this file exists, the cloud controller does nothing.
+BROKEN_CONTROLLER = STATE / "controller-is-broken"
 CLUSTER_TAG, GROUP_TAG = "infrakit.part-of", "infrakit.group"
 # Droplets of this size, and EC2 instances of this type, are simulated.
 SIMULATED_SIZE, SIMULATED_TYPE = "s-1vcpu-1gb", "t3.small"
@@ -17,6 +19,12 @@ SIMULATED_SIZE, SIMULATED_TYPE = "s-1vcpu-1gb", "t3.small"
 
 def public_address(number):
     return f"198.18.{number // 250}.{number % 250 + 1}"
+
+
+def metadata_files(instance, address, zone):
+    """What cloud-init would read from the provider's metadata service."""
+    text = f"instance-id: '{instance}'\nlocal-hostname: ip-{address.replace('.', '-')}\navailability-zone: {zone}\n"
+    return {"var/lib/cloud/seed/nocloud/meta-data": text}
 
 
 @dataclass(frozen=True)

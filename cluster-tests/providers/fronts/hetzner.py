@@ -28,7 +28,8 @@ FAILURES = {
 
 
 def valid(labels):
-    for text in [*labels, *filter(None, labels.values())]:
+    """A key may have a prefix, as in `hcloud-ccm/service-uid`."""
+    for text in [*(part for key in labels for part in key.split("/", 1)), *filter(None, labels.values())]:
         check(re.fullmatch(r"[a-zA-Z0-9]([\w.-]{0,61}[a-zA-Z0-9])?", text, re.ASCII), "a label is not valid")
     return labels
 

@@ -7,6 +7,7 @@ options:
   - prod-arm
   - prod-general
   Resolved:
+    CloudController: "true"
     ControlPlaneRunsPods: "false"
     Layout: "1"
     SSHKey: ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB
@@ -132,6 +133,296 @@ properties:
           infrakit.part-of: prod
     - Plugin: kubernetes/manager
       Properties:
+        AddOns:
+          cloud-controller:
+            Manifest: |
+              # The cloud controller runs before any Node is initialized, so it depends on neither the CNI nor cluster DNS. Its pods elect a leader.
+              apiVersion: v1
+              kind: ServiceAccount
+              metadata: {name: cloud-controller, namespace: kube-system}
+              ---
+              apiVersion: rbac.authorization.k8s.io/v1
+              kind: ClusterRole
+              metadata: {name: "infrakit:cloud-controller"}
+              rules:
+                - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch, update, patch, delete]}
+                - {apiGroups: [""], resources: [services], verbs: [get, list, watch, update, patch]}
+                - {apiGroups: [""], resources: [nodes/status, services/status], verbs: [update, patch]}
+                - {apiGroups: [""], resources: [events], verbs: [create, update, patch]}
+              ---
+              apiVersion: rbac.authorization.k8s.io/v1
+              kind: ClusterRoleBinding
+              metadata: {name: "infrakit:cloud-controller"}
+              roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "infrakit:cloud-controller"}
+              subjects: [{kind: ServiceAccount, name: cloud-controller, namespace: kube-system}]
+              ---
+              apiVersion: rbac.authorization.k8s.io/v1
+              kind: Role
+              metadata: {name: "infrakit:cloud-controller", namespace: kube-system}
+              rules:
+                - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, list, watch, create, update]}
+                - {apiGroups: [""], resources: [configmaps], verbs: [get, list, watch]}
+              ---
+              apiVersion: rbac.authorization.k8s.io/v1
+              kind: RoleBinding
+              metadata: {name: "infrakit:cloud-controller", namespace: kube-system}
+              roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "infrakit:cloud-controller"}
+              subjects: [{kind: ServiceAccount, name: cloud-controller, namespace: kube-system}]
+              ---
+              apiVersion: v1
+              kind: Secret
+              metadata: {name: cloud-controller, namespace: kube-system}
+              stringData: {"HCLOUD_LOAD_BALANCERS_DISABLE_PRIVATE_INGRESS":"true","HCLOUD_LOAD_BALANCERS_LOCATION":"nbg1","HCLOUD_LOAD_BALANCERS_USE_PRIVATE_IP":"true","HCLOUD_METRICS_ENABLED":"false","HCLOUD_NETWORK":"@depend('prod/network/ID')@","HCLOUD_NETWORK_ROUTES_ENABLED":"false","HCLOUD_TOKEN":"secret://cluster.variable.HCLOUD_TOKEN"}
+              ---
+              apiVersion: apps/v1
+              kind: DaemonSet
+              metadata: {name: cloud-controller, namespace: kube-system}
+              spec:
+                selector: {matchLabels: {app: cloud-controller}}
+                template:
+                  metadata: {labels: {app: cloud-controller}}
+                  spec:
+                    hostNetwork: true
+                    nodeSelector: {node-role.kubernetes.io/control-plane: ""}
+                    priorityClassName: system-cluster-critical
+                    serviceAccountName: cloud-controller
+                    tolerations: [{operator: Exists}]
+                    containers:
+                      - name: controller
+                        image: docker.io/hetznercloud/hcloud-cloud-controller-manager:v1.31.1
+                        args: ["--cloud-provider=hcloud","--allow-untagged-cloud","--bind-address=127.0.0.1","--webhook-secure-port=0"]
+                        envFrom: [{secretRef: {name: cloud-controller}}]
+                        resources: {requests: {cpu: 50m, memory: 50Mi}}
+          csi-driver:
+            Manifest: |
+              # The driver's controller runs on the control plane, which has the credentials. Only the host's network reaches EC2's metadata.
+              apiVersion: storage.k8s.io/v1
+              kind: CSIDriver
+              metadata: {name: csi.hetzner.cloud}
+              spec: {attachRequired: true, fsGroupPolicy: File}
+              ---
+              apiVersion: storage.k8s.io/v1
+              kind: StorageClass
+              metadata: {name: hcloud-volumes, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}
+              provisioner: csi.hetzner.cloud
+              parameters: {"csi.storage.k8s.io/fstype":"ext4"}
+              allowVolumeExpansion: true
+              volumeBindingMode: WaitForFirstConsumer
+              ---
+              apiVersion: v1
+              kind: ServiceAccount
+              metadata: {name: csi-controller, namespace: kube-system}
+              ---
+              apiVersion: rbac.authorization.k8s.io/v1
+              kind: ClusterRole
+              metadata: {name: "infrakit:csi-controller"}
+              rules:
+                - {apiGroups: [""], resources: [nodes, pods], verbs: [get, list, watch]}
+                - {apiGroups: [""], resources: [persistentvolumes], verbs: [get, list, watch, create, update, patch, delete]}
+                - {apiGroups: [""], resources: [persistentvolumeclaims, persistentvolumeclaims/status], verbs: [get, list, watch, update, patch]}
+                - {apiGroups: [""], resources: [events], verbs: [list, watch, create, update, patch]}
+                - {apiGroups: [storage.k8s.io], resources: [csinodes, storageclasses, volumeattributesclasses], verbs: [get, list, watch]}
+                - {apiGroups: [storage.k8s.io], resources: [volumeattachments, volumeattachments/status], verbs: [get, list, watch, update, patch]}
+                - {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshots, volumesnapshotcontents], verbs: [get, list, watch]}
+              ---
+              apiVersion: rbac.authorization.k8s.io/v1
+              kind: ClusterRoleBinding
+              metadata: {name: "infrakit:csi-controller"}
+              roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "infrakit:csi-controller"}
+              subjects: [{kind: ServiceAccount, name: csi-controller, namespace: kube-system}]
+              ---
+              apiVersion: rbac.authorization.k8s.io/v1
+              kind: Role
+              metadata: {name: "infrakit:csi-controller", namespace: kube-system}
+              rules:
+                - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, list, watch, create, update]}
+              ---
+              apiVersion: rbac.authorization.k8s.io/v1
+              kind: RoleBinding
+              metadata: {name: "infrakit:csi-controller", namespace: kube-system}
+              roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "infrakit:csi-controller"}
+              subjects: [{kind: ServiceAccount, name: csi-controller, namespace: kube-system}]
+              ---
+              apiVersion: v1
+              kind: Secret
+              metadata: {name: csi-controller, namespace: kube-system}
+              stringData: {"ENABLE_METRICS":"false","HCLOUD_TOKEN":"secret://cluster.variable.HCLOUD_TOKEN","HCLOUD_VOLUME_DEFAULT_LOCATION":"nbg1","HCLOUD_VOLUME_EXTRA_LABELS":"infrakit.part-of=prod,infrakit.created-for=@depend('prod/network/Tags/infrakit.owner')@"}
+              ---
+              apiVersion: apps/v1
+              kind: DaemonSet
+              metadata: {name: csi-controller, namespace: kube-system}
+              spec:
+                selector: {matchLabels: {app: csi-controller}}
+                template:
+                  metadata: {labels: {app: csi-controller}}
+                  spec:
+                    hostNetwork: true
+                    nodeSelector: {node-role.kubernetes.io/control-plane: ""}
+                    priorityClassName: system-cluster-critical
+                    serviceAccountName: csi-controller
+                    tolerations: [{operator: Exists}]
+                    volumes: [{name: socket, emptyDir: {}}]
+                    containers:
+                      - name: driver
+                        image: docker.io/hetznercloud/hcloud-csi-driver:v2.21.2
+                        args: ["-controller"]
+                        env: [{name: CSI_ENDPOINT, value: "unix:///run/csi/socket"}]
+                        envFrom: [{secretRef: {name: csi-controller}}]
+                        resources: {requests: {cpu: 20m, memory: 100Mi}}
+                        volumeMounts: [{name: socket, mountPath: /run/csi}]
+                      - name: provisioner
+                        image: registry.k8s.io/sig-storage/csi-provisioner:v6.2.0
+                        args: [--leader-election, --timeout=60s, --default-fstype=ext4, --extra-create-metadata]
+                        volumeMounts: [{name: socket, mountPath: /run/csi}]
+                      - name: attacher
+                        image: registry.k8s.io/sig-storage/csi-attacher:v4.11.0
+                        args: [--leader-election, --timeout=60s, --default-fstype=ext4]
+                        volumeMounts: [{name: socket, mountPath: /run/csi}]
+                      - name: resizer
+                        image: registry.k8s.io/sig-storage/csi-resizer:v2.1.0
+                        args: [--leader-election, --timeout=60s, --handle-volume-inuse-error=false]
+                        volumeMounts: [{name: socket, mountPath: /run/csi}]
+              ---
+              apiVersion: v1
+              kind: ServiceAccount
+              metadata: {name: csi-node, namespace: kube-system}
+              ---
+              apiVersion: rbac.authorization.k8s.io/v1
+              kind: ClusterRole
+              metadata: {name: "infrakit:csi-node"}
+              rules:
+                - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
+                - {apiGroups: [storage.k8s.io], resources: [csinodes], verbs: [get]}
+              ---
+              apiVersion: rbac.authorization.k8s.io/v1
+              kind: ClusterRoleBinding
+              metadata: {name: "infrakit:csi-node"}
+              roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "infrakit:csi-node"}
+              subjects: [{kind: ServiceAccount, name: csi-node, namespace: kube-system}]
+              ---
+              apiVersion: v1
+              kind: Secret
+              metadata: {name: csi-node, namespace: kube-system}
+              stringData: {"ENABLE_METRICS":"false"}
+              ---
+              apiVersion: apps/v1
+              kind: DaemonSet
+              metadata: {name: csi-node, namespace: kube-system}
+              spec:
+                selector: {matchLabels: {app: csi-node}}
+                updateStrategy: {rollingUpdate: {maxUnavailable: 10%}}
+                template:
+                  metadata: {labels: {app: csi-node}}
+                  spec:
+                    hostNetwork: true
+                    nodeSelector: {kubernetes.io/os: linux}
+                    priorityClassName: system-node-critical
+                    serviceAccountName: csi-node
+                    tolerations: [{operator: Exists}]
+                    volumes:
+                      - {name: socket, hostPath: {path: /var/lib/kubelet/plugins/csi.hetzner.cloud, type: DirectoryOrCreate}}
+                      - {name: registration, hostPath: {path: /var/lib/kubelet/plugins_registry, type: Directory}}
+                      - {name: kubelet, hostPath: {path: /var/lib/kubelet, type: Directory}}
+                      - {name: devices, hostPath: {path: /dev, type: Directory}}
+                    containers:
+                      - name: driver
+                        image: docker.io/hetznercloud/hcloud-csi-driver:v2.21.2
+                        args: ["-node"]
+                        env:
+                          - {name: CSI_ENDPOINT, value: "unix:///run/csi/socket"}
+                          - {name: CSI_NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+                        envFrom: [{secretRef: {name: csi-node}}]
+                        resources: {requests: {cpu: 10m, memory: 40Mi}}
+                        securityContext: {privileged: true}
+                        volumeMounts:
+                          - {name: socket, mountPath: /run/csi}
+                          - {name: kubelet, mountPath: /var/lib/kubelet, mountPropagation: Bidirectional}
+                          - {name: devices, mountPath: /dev}
+                      - name: registrar
+                        image: registry.k8s.io/sig-storage/csi-node-driver-registrar:v2.16.0
+                        args: [--kubelet-registration-path=/var/lib/kubelet/plugins/csi.hetzner.cloud/socket]
+                        volumeMounts: [{name: socket, mountPath: /run/csi}, {name: registration, mountPath: /registration}]
+          flannel:
+            Manifest: |
+              # Flannel with VXLAN. The names are those of Flannel's own manifest, so that its documentation applies.
+              apiVersion: v1
+              kind: Namespace
+              metadata: {name: kube-flannel, labels: {pod-security.kubernetes.io/enforce: privileged}}
+              ---
+              apiVersion: v1
+              kind: ServiceAccount
+              metadata: {name: flannel, namespace: kube-flannel}
+              ---
+              apiVersion: rbac.authorization.k8s.io/v1
+              kind: ClusterRole
+              metadata: {name: flannel}
+              rules:
+                - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
+                - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
+                - {apiGroups: [""], resources: [pods], verbs: [get]}
+              ---
+              apiVersion: rbac.authorization.k8s.io/v1
+              kind: ClusterRoleBinding
+              metadata: {name: flannel}
+              roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: flannel}
+              subjects: [{kind: ServiceAccount, name: flannel, namespace: kube-flannel}]
+              ---
+              apiVersion: v1
+              kind: ConfigMap
+              metadata: {name: kube-flannel-cfg, namespace: kube-flannel}
+              data:
+                net-conf.json: |
+                  {"Network": "10.244.0.0/14", "Backend": {"Type": "vxlan"}}
+                cni-conf.json: |
+                  {"cniVersion": "0.3.1", "name": "cbr0", "plugins": [
+                    {"type": "flannel", "delegate": {"hairpinMode": true, "isDefaultGateway": true}},
+                    {"type": "portmap", "capabilities": {"portMappings": true}}]}
+              ---
+              apiVersion: apps/v1
+              kind: DaemonSet
+              metadata: {name: kube-flannel-ds, namespace: kube-flannel}
+              spec:
+                selector: {matchLabels: {app: flannel, k8s-app: flannel}}
+                template:
+                  metadata: {labels: {app: flannel, k8s-app: flannel}}
+                  spec:
+                    hostNetwork: true
+                    nodeSelector: {kubernetes.io/os: linux}
+                    priorityClassName: system-node-critical
+                    serviceAccountName: flannel
+                    tolerations: [{operator: Exists}]
+                    volumes:
+                      - {name: flannel-cfg, configMap: {name: kube-flannel-cfg}}
+                      - {name: cni-plugin, hostPath: {path: /opt/cni/bin, type: DirectoryOrCreate}}
+                      - {name: cni, hostPath: {path: /etc/cni/net.d, type: DirectoryOrCreate}}
+                      - {name: run, hostPath: {path: /run/flannel, type: DirectoryOrCreate}}
+                      - {name: xtables-lock, hostPath: {path: /run/xtables.lock, type: FileOrCreate}}
+                    initContainers:
+                      - name: install-cni-plugin
+                        image: ghcr.io/flannel-io/flannel-cni-plugin:v1.8.0-flannel1
+                        command: [cp, -f, /flannel, /opt/cni/bin/flannel]
+                        volumeMounts: [{name: cni-plugin, mountPath: /opt/cni/bin}]
+                      - name: install-cni
+                        image: ghcr.io/flannel-io/flannel:v0.27.4
+                        command: [cp, -f, /etc/kube-flannel/cni-conf.json, /etc/cni/net.d/10-flannel.conflist]
+                        volumeMounts: [{name: cni, mountPath: /etc/cni/net.d}, {name: flannel-cfg, mountPath: /etc/kube-flannel}]
+                    containers:
+                      - name: kube-flannel
+                        image: ghcr.io/flannel-io/flannel:v0.27.4
+                        # Without --iface, Flannel uses the interface of the default route, which is public on Hetzner and DigitalOcean.
+                        command: [/opt/bin/flanneld, --kube-subnet-mgr, --ip-masq, "--iface=$(NODE_IP)"]
+                        env:
+                          - {name: NODE_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+                          - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+                          - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+                          - {name: EVENT_QUEUE_DEPTH, value: "5000"}
+                          - {name: CONT_WHEN_CACHE_NOT_READY, value: "false"}
+                        resources: {requests: {cpu: 100m, memory: 50Mi}}
+                        securityContext: {capabilities: {add: [NET_ADMIN, NET_RAW]}}
+                        volumeMounts:
+                          - {name: flannel-cfg, mountPath: /etc/kube-flannel}
+                          - {name: run, mountPath: /run/flannel}
+                          - {name: xtables-lock, mountPath: /run/xtables.lock}
         BootService:
           Architecture: amd64
           AuthorizedKeys:
@@ -143,88 +434,7 @@ properties:
             Files: {}
             Options:
               hetzner.namespace: infrakit.part-of=prod
-        KubeAddOns:
-        - Manifest: |
-            # Flannel with VXLAN. The names are those of Flannel's own manifest, so that its documentation applies.
-            apiVersion: v1
-            kind: Namespace
-            metadata: {name: kube-flannel, labels: {pod-security.kubernetes.io/enforce: privileged}}
-            ---
-            apiVersion: v1
-            kind: ServiceAccount
-            metadata: {name: flannel, namespace: kube-flannel}
-            ---
-            apiVersion: rbac.authorization.k8s.io/v1
-            kind: ClusterRole
-            metadata: {name: flannel}
-            rules:
-              - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
-              - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
-              - {apiGroups: [""], resources: [pods], verbs: [get]}
-            ---
-            apiVersion: rbac.authorization.k8s.io/v1
-            kind: ClusterRoleBinding
-            metadata: {name: flannel}
-            roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: flannel}
-            subjects: [{kind: ServiceAccount, name: flannel, namespace: kube-flannel}]
-            ---
-            apiVersion: v1
-            kind: ConfigMap
-            metadata: {name: kube-flannel-cfg, namespace: kube-flannel}
-            data:
-              net-conf.json: |
-                {"Network": "10.244.0.0/14", "Backend": {"Type": "vxlan"}}
-              cni-conf.json: |
-                {"cniVersion": "0.3.1", "name": "cbr0", "plugins": [
-                  {"type": "flannel", "delegate": {"hairpinMode": true, "isDefaultGateway": true}},
-                  {"type": "portmap", "capabilities": {"portMappings": true}}]}
-            ---
-            apiVersion: apps/v1
-            kind: DaemonSet
-            metadata: {name: kube-flannel-ds, namespace: kube-flannel}
-            spec:
-              selector: {matchLabels: {app: flannel, k8s-app: flannel}}
-              template:
-                metadata: {labels: {app: flannel, k8s-app: flannel}}
-                spec:
-                  hostNetwork: true
-                  nodeSelector: {kubernetes.io/os: linux}
-                  priorityClassName: system-node-critical
-                  serviceAccountName: flannel
-                  tolerations: [{operator: Exists}]
-                  volumes:
-                    - {name: flannel-cfg, configMap: {name: kube-flannel-cfg}}
-                    - {name: cni-plugin, hostPath: {path: /opt/cni/bin, type: DirectoryOrCreate}}
-                    - {name: cni, hostPath: {path: /etc/cni/net.d, type: DirectoryOrCreate}}
-                    - {name: run, hostPath: {path: /run/flannel, type: DirectoryOrCreate}}
-                    - {name: xtables-lock, hostPath: {path: /run/xtables.lock, type: FileOrCreate}}
-                  initContainers:
-                    - name: install-cni-plugin
-                      image: ghcr.io/flannel-io/flannel-cni-plugin:v1.8.0-flannel1
-                      command: [cp, -f, /flannel, /opt/cni/bin/flannel]
-                      volumeMounts: [{name: cni-plugin, mountPath: /opt/cni/bin}]
-                    - name: install-cni
-                      image: ghcr.io/flannel-io/flannel:v0.27.4
-                      command: [cp, -f, /etc/kube-flannel/cni-conf.json, /etc/cni/net.d/10-flannel.conflist]
-                      volumeMounts: [{name: cni, mountPath: /etc/cni/net.d}, {name: flannel-cfg, mountPath: /etc/kube-flannel}]
-                  containers:
-                    - name: kube-flannel
-                      image: ghcr.io/flannel-io/flannel:v0.27.4
-                      # Without --iface, Flannel uses the interface of the default route, which is public on Hetzner and DigitalOcean.
-                      command: [/opt/bin/flanneld, --kube-subnet-mgr, --ip-masq, "--iface=$(NODE_IP)"]
-                      env:
-                        - {name: NODE_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
-                        - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-                        - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-                        - {name: EVENT_QUEUE_DEPTH, value: "5000"}
-                        - {name: CONT_WHEN_CACHE_NOT_READY, value: "false"}
-                      resources: {requests: {cpu: 100m, memory: 50Mi}}
-                      securityContext: {capabilities: {add: [NET_ADMIN, NET_RAW]}}
-                      volumeMounts:
-                        - {name: flannel-cfg, mountPath: /etc/kube-flannel}
-                        - {name: run, mountPath: /run/flannel}
-                        - {name: xtables-lock, mountPath: /run/xtables.lock}
-          Name: flannel
+        CloudProvider: hetzner
         KubeClusterID: prod
         PodSubnet: "10.244.0.0/14"
         ServiceSubnet: "10.96.0.0/16"
@@ -241,6 +451,7 @@ properties:
       - "@depend('prod/firewall-api/ID')@"
       image: "3"
       location: nbg1
+      name_tag: infrakit.kubernetes.node
       networks:
       - "@depend('prod/network/ID')@"
       placement_group: "@depend('prod/placement/ID')@"
@@ -271,6 +482,7 @@ properties:
           Architecture: arm64
           AuthorizedKeys:
           - ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB
+        CloudProvider: hetzner
         KubeClusterID: prod
         Version: "1.34.3"
   Healing:
@@ -284,6 +496,7 @@ properties:
       - "@depend('prod/firewall/ID')@"
       image: "4"
       location: nbg1
+      name_tag: infrakit.kubernetes.node
       networks:
       - "@depend('prod/network/ID')@"
       require_private_address: true
@@ -322,6 +535,7 @@ properties:
           Architecture: amd64
           AuthorizedKeys:
           - ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB
+        CloudProvider: hetzner
         KubeClusterID: prod
         Version: "1.34.3"
   Healing:
@@ -335,6 +549,7 @@ properties:
       - "@depend('prod/firewall/ID')@"
       image: "3"
       location: nbg1
+      name_tag: infrakit.kubernetes.node
       networks:
       - "@depend('prod/network/ID')@"
       require_private_address: true
