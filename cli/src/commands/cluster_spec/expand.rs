@@ -8,7 +8,7 @@ use blueprint::{CLUSTER_TAG, Machines, NodePool, Orchestrator, group_name};
 use kit::merge_patch::merged;
 use model::objects::cluster::PoolSize;
 use model::objects::reference;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::file::ClusterFile;
 use super::settings::{VARIABLES, variable};
@@ -31,6 +31,18 @@ pub(crate) struct Expansion {
 
 fn patched<const N: usize>(base: Value, patches: [&Value; N]) -> Value {
     patches.into_iter().filter_map(Value::as_object).fold(base, merged)
+}
+
+/// A patch in which an add-on with a URL replaces a built-in one of its name. An empty entry is refused, and never removes the CNI.
+fn replacing(add_ons: &Map<String, Value>) -> Value {
+    let entry = |(name, it): (&String, &Value)| {
+        let mut entry = if it.is_null() { json!({}) } else { it.clone() };
+        if let Some(fields) = entry.as_object_mut() {
+            fields.entry("Manifest").or_insert(Value::Null);
+        }
+        (name.clone(), entry)
+    };
+    add_ons.iter().map(entry).collect()
 }
 
 fn document(kind: &str, name: &str, properties: Value) -> Value {
@@ -216,19 +228,18 @@ impl ClusterFile {
             },
         });
         let architecture = json!(pool.architecture.map(|it| json!({"BootService": {"Architecture": it}})));
-        // As patches, these also lose their null fields.
-        let mut properties =
-            patched(json!({}), [&own, &common, of_provider, &architecture, &cluster.flavor, &pool.flavor]);
-        if let Orchestrator::Kubernetes { pod_subnet, has_cni: true, .. } = &cluster.orchestrator
+        let (mut cni, mut add_ons) = (Value::Null, Value::Null);
+        if let Orchestrator::Kubernetes { pod_subnet, has_cni, .. } = &cluster.orchestrator
             && is_control_plane
         {
-            let cni = json!({"Name": "flannel", "Manifest": FLANNEL.replace("POD_SUBNET", &pod_subnet.to_string())});
-            match &mut properties["KubeAddOns"] {
-                Value::Array(add_ons) => add_ons.insert(0, cni),
-                absent @ Value::Null => *absent = json!([cni]),
-                _ => {}
-            }
+            let flannel = FLANNEL.replace("POD_SUBNET", &pod_subnet.to_string());
+            cni = json!(has_cni.then(|| json!({"AddOns": {"flannel": {"Manifest": flannel}}})));
+            add_ons = json!(cluster.add_ons.as_object().map(|it| json!({"AddOns": replacing(it)})));
         }
+        // As patches, these also lose their null fields.
+        let patches =
+            [&own, &common, &cni, of_provider, &architecture, &add_ons, &cluster.flavor, &pool.flavor];
+        let properties = patched(json!({}), patches);
         json!({"Plugin": format!("{plugin}/{}", if is_control_plane { "manager" } else { "worker" }), "Properties": properties})
     }
 }

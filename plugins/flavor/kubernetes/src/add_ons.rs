@@ -1,63 +1,239 @@
-//! Checks that the add-ons' URLs exist. A control-plane machine that cannot download one never becomes ready.
+//! Keeps the objects of `AddOns` in the cluster. Objects change only during a review, and therefore only on the leader.
 
+mod applied;
+pub(crate) mod manifest;
+mod objects;
+mod progress;
+pub(crate) mod readiness;
+mod sources;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kit::http::{Bytes, Client, Config, Request, StatusCode, Tls, header};
+use kit::memo::Memo;
 use model::Problem;
-use tokio::time::Instant;
+use spi::AddOnStatus;
+use tokio::time::timeout;
 
 use crate::cluster::Cluster;
-use crate::properties::problem;
+use crate::keys::KeyKind;
+use crate::properties::{AddOnSource, problem};
+use crate::watch::Mirrors;
+use applied::AppliedList;
+use manifest::{Object, ObjectId};
+use objects::ObjectClient;
+use progress::{NotReady, Progress};
+use readiness::{Observations, Workloads};
+use sources::{LoadError, Loaded, Sources};
 
-const TIMEOUT: Duration = Duration::from_secs(3);
-const MAX_REDIRECTS: usize = 5;
+/// On every object of an add-on, with the add-on's name.
+pub(crate) const LABEL: &str = "infrakit.io/add-on";
+/// Must leave time for the rest of a review.
+const PASS_TIMEOUT: Duration = Duration::from_secs(8);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(2);
+/// After this long without a review, another leader may have changed the objects.
+const MEMORY_LIFETIME: Duration = Duration::from_secs(40);
+/// The name in the status for what has left the spec. No add-on can have it.
+const REMOVED: &str = "(removed)";
 
-/// The status with which the server says that the URL does not exist. Other failures prove nothing, because the machines may
-/// have other routes, certificates and permissions than the managers.
-async fn absence(url: &str) -> Option<StatusCode> {
-    let (client, until) = (Client::new(&Config::for_api(Tls::default())).ok()?, Instant::now() + TIMEOUT);
-    let mut url = url.to_owned();
-    for _ in 0..=MAX_REDIRECTS {
-        let response = client.send(Request::get(&url).body(Bytes::new()).ok()?, 0, until).await.ok()?;
-        if !response.status().is_redirection() {
-            return Some(response.status())
-                .filter(|it| [StatusCode::NOT_FOUND, StatusCode::GONE].contains(it));
+pub(crate) struct AddOnMemory {
+    sources: Sources,
+    /// By cluster, as of its latest review.
+    stored: Memo<BTreeMap<String, AddOnSource>>,
+    workloads: Mirrors<Workloads>,
+    clusters: Memo<Arc<tokio::sync::Mutex<ClusterProgress>>>,
+}
+
+impl Default for AddOnMemory {
+    fn default() -> Self {
+        Self {
+            sources: Sources::default(),
+            stored: Memo::new(MEMORY_LIFETIME),
+            workloads: Mirrors::default(),
+            clusters: Memo::new(MEMORY_LIFETIME),
         }
-        url = response.headers().get(header::LOCATION)?.to_str().ok()?.to_owned();
     }
-    None
+}
+
+#[derive(Default)]
+struct ClusterProgress {
+    add_ons: BTreeMap<String, Progress>,
+    pruning: Progress,
+    /// What has left the spec and still exists, and the part of it that needs an operator's decision.
+    obsolete: Vec<ObjectId>,
+    kept: Vec<ObjectId>,
+}
+
+type Desired<'a> = BTreeMap<&'a str, Result<Vec<&'a Object>, LoadError>>;
+
+/// Two add-ons with the same object would overwrite each other forever. Manifests often share a namespace, which the first one gets.
+fn without_conflicts<'a>(loaded: &'a [(&'a str, Loaded)]) -> Desired<'a> {
+    let mut owners = BTreeMap::new();
+    let mut claim = |name: &'a str, objects: &'a [Object]| {
+        let mut own = Vec::new();
+        for object @ Object { id, .. } in objects {
+            match owners.insert((&id.group, &id.kind, id.namespace_or_default(), &id.name), name) {
+                None => own.push(object),
+                Some(_) if id.is("", "Namespace") => {}
+                Some(other) => {
+                    return Err(LoadError::Invalid(format!("the add-on `{other}` has {id} already")));
+                }
+            }
+        }
+        Ok(own)
+    };
+    loaded
+        .iter()
+        .map(|(name, it)| (*name, it.as_ref().map_err(Clone::clone).and_then(|it| claim(name, it))))
+        .collect()
+}
+
+/// A server that is down must not block other changes to the group.
+fn problems_in(loaded: &[(&str, Loaded)]) -> Vec<Problem> {
+    let invalid = without_conflicts(loaded).into_iter().filter_map(|(name, it)| match it {
+        Err(LoadError::Invalid(why)) => Some(problem(format!("AddOns.{name}"), why, "correct the add-on")),
+        _ => None,
+    });
+    invalid.collect()
+}
+
+/// What can be checked without a download.
+pub(crate) fn inline_problems(all: &BTreeMap<String, AddOnSource>) -> Vec<Problem> {
+    let loaded = all.iter().filter_map(|(name, it)| {
+        let objects = manifest::objects(it.manifest.clone()?, name, "");
+        Some((name.as_str(), objects.map(Arc::new).map_err(LoadError::Invalid)))
+    });
+    problems_in(&Vec::from_iter(loaded))
 }
 
 impl Cluster<'_> {
-    pub(crate) async fn missing_add_ons(&self) -> Vec<Problem> {
-        let mut checks = Vec::new();
-        for (at, add_on) in self.properties.fields.kube_add_ons.iter().enumerate() {
-            let url = &add_on.path;
-            if url.starts_with("https://") || url.starts_with("http://") {
-                checks.push(async move {
-                    // A rollout is reviewed every second, but a user who has just uploaded the file needs a new answer.
-                    if self.context.read_only {
-                        self.shared.absent_urls.remove(url);
-                    }
-                    let status = self
-                        .shared
-                        .absent_urls
-                        .get_or_fetch(url, async { Ok::<_, ()>(absence(url).await) })
-                        .await
-                        .ok()??;
-                    let what = format!(
-                        "the URL of the add-on `{}` returns {status}",
-                        model::problem::excerpt(&add_on.name)
-                    );
-                    Some(problem(
-                        format!("KubeAddOns[{at}].Path"),
-                        what,
-                        "correct the URL, or put the manifest there",
-                    ))
-                });
+    async fn load_add_ons(&self, is_plan: bool) -> Vec<(&str, Loaded)> {
+        let (all, salt) = (&self.properties.fields.add_ons, self.key(KeyKind::Cluster).map(|it| it.key));
+        let salt = salt.unwrap_or_default();
+        let loads = Vec::from_iter(
+            all.iter().map(|(name, it)| self.shared.add_ons.sources.get(name, it, &salt, is_plan)),
+        );
+        let loaded = join_all(loads).await;
+        all.keys().map(String::as_str).zip(loaded).collect()
+    }
+
+    pub(crate) async fn invalid_add_ons(&self) -> Vec<Problem> {
+        let (mut loaded, all) = (self.load_add_ons(true).await, &self.properties.fields.add_ons);
+        // A file that has vanished since it was declared must not block other changes.
+        let stored = self.shared.add_ons.stored.get(&self.properties.cluster).unwrap_or_default();
+        loaded.retain(|(name, it)| it.is_ok() || stored.get(*name) != all.get(*name));
+        problems_in(&loaded)
+    }
+
+    pub(crate) async fn sync_add_ons(&self) -> Vec<AddOnStatus> {
+        let Some(clients) = self.clients().ok().filter(|_| !self.context.read_only) else {
+            return Vec::new();
+        };
+        self.shared.add_ons.stored.insert(&self.properties.cluster, self.properties.fields.add_ons.clone());
+        let memory = self.shared.add_ons.clusters.get(&clients.id).unwrap_or_default();
+        self.shared.add_ons.clusters.insert(&clients.id, memory.clone());
+        let (mut progress, loaded) = (memory.lock().await, self.load_add_ons(false).await);
+        let desired = without_conflicts(&loaded);
+        progress.add_ons.retain(|name, _| desired.contains_key(name.as_str()));
+        for (name, objects) in &desired {
+            let own = progress.add_ons.entry((*name).to_owned()).or_default();
+            own.keep_only(objects.as_deref().unwrap_or_default());
+        }
+        let mut errors =
+            PassErrors { cluster: Some("the API server responds slowly".to_owned()), pruning: None };
+        if let Ok(Err(why)) = timeout(PASS_TIMEOUT, self.pass(&desired, &mut progress, &mut errors)).await {
+            errors.cluster = Some(why);
+        }
+        progress.statuses(&desired, errors)
+    }
+
+    async fn pass(
+        &self,
+        desired: &Desired<'_>,
+        progress: &mut ClusterProgress,
+        errors: &mut PassErrors,
+    ) -> Result<(), String> {
+        let client = self.api().await?.client;
+        let (mut list, client) = (AppliedList::read(client.clone()).await?, ObjectClient::new(client));
+        let declared = BTreeSet::from_iter(desired.values().flatten().flatten().map(|it| it.id.clone()));
+        let is_loaded = desired.values().all(Result::is_ok);
+        progress.obsolete = list.ids.difference(&declared).filter(|_| is_loaded).cloned().collect();
+        // A broken webhook can refuse every other write, so its removal or correction waits for nothing.
+        let is_declared =
+            |id: &ObjectId| declared.iter().any(|it| it.is(&id.group, &id.kind) && it.name == id.name);
+        for id in progress.obsolete.iter().filter(|it| it.is_webhook() && !is_declared(it)) {
+            client.prune(id, &BTreeSet::new()).await?;
+        }
+        for (name, progress) in &mut progress.add_ons {
+            let objects = desired[name.as_str()].iter().flatten().copied();
+            let webhooks =
+                Vec::from_iter(objects.filter(|it| it.id.is_webhook() && list.ids.contains(&it.id)));
+            progress.correct(&webhooks, &client).await;
+        }
+        // An object is listed before it is created, so that a later leader can prune it.
+        list.write(&list.ids | &declared).await?;
+        errors.cluster = None;
+        // Without the watch, the workloads are polled.
+        let mut watched = Observations::new();
+        if declared.iter().any(ObjectId::is_workload)
+            && let Ok(Ok(all)) = timeout(WATCH_TIMEOUT, self.watched(&self.shared.add_ons.workloads)).await
+        {
+            watched = all;
+        }
+        let objects_of = |name: &str| desired[name].as_deref().unwrap_or_default();
+        let applies = Vec::from_iter(
+            progress.add_ons.iter_mut().map(|(name, it)| it.apply(objects_of(name), &client, &watched)),
+        );
+        join_all(applies).await;
+        // A renamed workload stays until its successor works.
+        if progress.add_ons.iter().all(|(name, it)| it.obstacle(objects_of(name)).is_none()) {
+            let uids = BTreeSet::from_iter(progress.add_ons.values().flat_map(Progress::uids));
+            match list.prune(progress.obsolete.clone(), &uids, &client).await {
+                Ok(kept) => (progress.obsolete, progress.kept) = (kept.clone(), kept),
+                Err(why) => errors.pruning = Some(why),
             }
         }
-        join_all(checks).await.into_iter().flatten().collect()
+        Ok(())
+    }
+}
+
+struct PassErrors {
+    /// Why nothing is known about the objects.
+    cluster: Option<String>,
+    pruning: Option<String>,
+}
+
+impl ClusterProgress {
+    fn statuses(&mut self, desired: &Desired<'_>, errors: PassErrors) -> Vec<AddOnStatus> {
+        let mut all = Vec::new();
+        for (name, progress) in &mut self.add_ons {
+            let obstacle = match &desired[name.as_str()] {
+                Err(LoadError::Invalid(why) | LoadError::Unavailable(why)) => {
+                    Some(NotReady::Fails(why.clone()))
+                }
+                Ok(objects) => {
+                    errors.cluster.clone().map(NotReady::Waits).or_else(|| progress.obstacle(objects))
+                }
+            };
+            all.push(progress.status(name, obstacle));
+        }
+        let pending = self.obsolete.iter().find(|it| !self.kept.contains(it));
+        let waits = pending.map(|it| NotReady::Waits(format!("{it} is deleted when all add-ons are ready")));
+        let pruning = self.pruning.status(REMOVED, errors.pruning.map(NotReady::Fails).or(waits));
+        if !pruning.ready {
+            all.push(pruning);
+        } else if !self.obsolete.is_empty() {
+            let names = Vec::from_iter(self.obsolete.iter().map(ToString::to_string)).join(", ");
+            let remedy = format!("delete them with kubectl, or keep them by removing their label {LABEL}");
+            all.push(AddOnStatus::new(
+                REMOVED,
+                true,
+                &format!("these may hold data, and were not deleted: {names}"),
+                &remedy,
+            ));
+        }
+        all
     }
 }

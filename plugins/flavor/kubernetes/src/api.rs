@@ -42,7 +42,7 @@ pub(crate) struct ApiServer {
     pub(crate) client: kube::Client,
 }
 
-async fn timed<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
+pub(crate) async fn timed<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
     within(TIMEOUT, request).await
 }
 
@@ -51,9 +51,15 @@ pub(crate) async fn within<T>(
     request: impl Future<Output = kube::Result<T>>,
 ) -> Result<T, String> {
     match tokio::time::timeout(timeout, request).await {
-        Ok(Err(kube::Error::Api(status))) => Err(status.message),
-        Ok(result) => result.map_err(|error| root_cause(&error)),
+        Ok(result) => result.map_err(explain),
         Err(_) => Err(format!("no response within {timeout:?}")),
+    }
+}
+
+pub(crate) fn explain(error: kube::Error) -> String {
+    match error {
+        kube::Error::Api(status) => status.message,
+        other => root_cause(&other),
     }
 }
 

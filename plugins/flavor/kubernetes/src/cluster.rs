@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 use kit::memo::Memo;
 use spi::{Class, Context, Error};
 
+use crate::add_ons::AddOnMemory;
 use crate::api::{ApiServer, ApiServers};
 use crate::connect::{CLIENT_LIFETIME, client_config};
 use crate::etcd::Etcd;
-use crate::inventory::{Inventories, Inventory};
+use crate::inventory::Inventory;
 use crate::keys::{Credential, KeyKind};
 use crate::machine::short_hash;
 use crate::membership::Membership;
@@ -20,6 +21,7 @@ use crate::properties::{Network, Properties, Role};
 use crate::record::{self, Record, Turn};
 use crate::roster::Roster;
 use crate::topology::{Topology, scope_name};
+use crate::watch::{Mirrors, Tables};
 
 /// The health checks of a large group share one probe of the API servers for this long.
 const READY_LIFETIME: Duration = Duration::from_secs(1);
@@ -39,7 +41,8 @@ pub(crate) struct Shared {
     pub(crate) absent_urls: Memo<Option<http::StatusCode>>,
     /// The zones of the Nodes that lack a zone label, by cluster and Node. A health check knows the zone, but may change nothing.
     pub(crate) missing_zones: Mutex<BTreeMap<String, BTreeMap<String, String>>>,
-    pub(crate) inventories: Inventories,
+    pub(crate) inventories: Mirrors<Inventory>,
+    pub(crate) add_ons: AddOnMemory,
 }
 
 impl Default for Shared {
@@ -53,7 +56,8 @@ impl Default for Shared {
             published: Memo::new(Duration::from_secs(8)),
             absent_urls: Memo::new(Duration::from_secs(30)),
             missing_zones: Mutex::default(),
-            inventories: Inventories::default(),
+            inventories: Mirrors::default(),
+            add_ons: AddOnMemory::default(),
         }
     }
 }
@@ -195,8 +199,8 @@ impl<'a> Cluster<'a> {
         membership.map_err(|why| format!("etcd has no quorum, or cannot be reached ({why})"))
     }
 
-    pub(crate) async fn inventory(&self) -> Result<Arc<Inventory>, String> {
+    pub(crate) async fn watched<T: Tables>(&self, mirrors: &Mirrors<T>) -> Result<T::Content, String> {
         let clients = self.clients()?;
-        self.shared.inventories.of(&clients.id, &clients.api, self.api()).await
+        mirrors.of(&clients.id, &clients.api, self.api()).await?.read().await
     }
 }

@@ -79,7 +79,8 @@ impl Cluster<'_> {
             );
             return problems;
         }
-        problems.extend(self.missing_add_ons().await);
+        let (missing, invalid) = tokio::join!(self.missing_add_ons(), self.invalid_add_ons());
+        problems.extend(missing.into_iter().chain(invalid));
         let voters = self.last_voters();
         if allocation.logical_ids().is_some()
             && !voters.is_empty()
@@ -237,14 +238,18 @@ impl Flavors for Flavor {
         }
         let (group, properties) = (&cluster.context.group, &cluster.properties);
         let read = async {
-            cluster.inventory().await?.read(|it| it.snapshot(self.role, group, properties, members)).await
+            let objects = cluster.watched(&self.shared.inventories).await;
+            objects.map(|it| it.snapshot(self.role, group, properties, members))
         };
         let snapshot = tokio::time::timeout(CALL_TIMEOUT, read).await;
         snapshot.unwrap_or_else(|_| Err("still listing the Nodes and pods".into())).map_err(not_yet)
     }
 
     async fn can_update(&self, from: &Opaque, to: &Opaque) -> Result<bool, Error> {
-        Ok(Properties::read(from)?.for_machines() == Properties::read(to)?.for_machines())
+        let (mut from, to) = (Properties::read(from)?, Properties::read(to)?);
+        // A new machine would do nothing about an entry that was removed, or moved to `AddOns`.
+        from.fields.kube_add_ons.retain(|it| to.fields.kube_add_ons.contains(it));
+        Ok(from.for_machines() == to.for_machines())
     }
 
     /// The changes that `can_update` accepts affect only the plugin's later calls.

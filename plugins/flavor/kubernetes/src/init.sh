@@ -69,6 +69,7 @@ init() {
     skip=${phase% *},$skip
   done
   forbid_new_etcd || { echo 'kubernetes: etcd did not start' >&2; return 1; }
+  [ ! -e $restore_hook ] || { kubeadm init phase control-plane all --config "$dir/kubeadm.yaml" && restore webhooks; } || return
   kubeadm init --skip-token-print --config "$dir/kubeadm.yaml" --skip-phases "${skip%,}" || return
   restore nodes
 }

@@ -6,9 +6,12 @@
 
 mod add_ons;
 mod api;
+mod cloud_controller;
 mod cluster;
 mod cluster_settings;
 mod connect;
+mod core_dns;
+mod downloads;
 mod drain;
 mod etcd;
 mod flavor;
@@ -35,6 +38,7 @@ mod snapshot;
 mod tests;
 mod topology;
 mod version;
+mod watch;
 mod webhooks;
 mod workloads;
 

@@ -1,11 +1,13 @@
 //! The properties of a group.
 
+mod add_ons;
 mod check;
 mod install;
 mod kubeadm_settings;
 mod problems;
 
-pub(crate) use install::BUILT_IN_CHECKSUMS;
+pub(crate) use add_ons::AddOnSource;
+pub(crate) use install::{BUILT_IN_CHECKSUMS, PROGRAMS};
 pub(crate) use problems::problem;
 
 use std::collections::BTreeMap;
@@ -62,7 +64,13 @@ pub(crate) struct Fields {
     /// For the control plane: the address range of Services, in the same form as `PodSubnet`. It cannot be changed later.
     #[schemars(extend("default" = "10.96.0.0/12"))]
     service_subnet: Option<String>,
-    /// For the control plane: manifests, such as a CNI plugin, that each new control-plane machine applies in this order.
+    /// For the control plane: manifests, such as a CNI plugin, by name. The managers apply, update and prune them, and report their
+    /// health. A change replaces no machine.
+    pub(crate) add_ons: BTreeMap<String, AddOnSource>,
+    /// With `BootService`: the cloud whose controller runs in the cluster. New Nodes get that cloud's provider IDs.
+    pub(crate) cloud_provider: Option<CloudProvider>,
+    /// For the control plane: manifests that each new control-plane machine applies in this order. Adding or changing one replaces the
+    /// machines, so prefer `AddOns`.
     pub(crate) kube_add_ons: Vec<AddOn>,
     /// Labels of the Nodes. A kubelet may not set most labels in the namespaces `kubernetes.io` and `k8s.io`.
     labels: BTreeMap<String, String>,
@@ -95,6 +103,16 @@ pub(crate) struct Fields {
     /// commands with the `combo` flavor.
     #[serde(rename = "InitScriptTemplateURL")]
     script: Option<String>,
+}
+
+/// A cloud with an external cloud controller.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum CloudProvider {
+    /// Amazon EC2.
+    Aws,
+    /// Hetzner Cloud.
+    Hetzner,
 }
 
 /// The GPUs of one machine.
@@ -238,6 +256,7 @@ impl Properties {
     pub(crate) fn lint(&self) -> Result<Vec<Problem>, Error> {
         let findings = self.fields.kubeadm.findings();
         refuse(findings.errors)?;
+        refuse(crate::add_ons::inline_problems(&self.fields.add_ons))?;
         let mut warnings = findings.warnings;
         if !TESTED_MINORS.contains(&self.version.minor) {
             let [first, last] = TESTED_MINORS;
@@ -263,6 +282,7 @@ impl Properties {
     /// The properties without those that no machine ever sees.
     pub(crate) fn for_machines(self) -> Self {
         let fields = Fields {
+            add_ons: BTreeMap::new(),
             node_deadline: None,
             skip_manager_validation: false,
             join_ip: None,

@@ -77,11 +77,19 @@ pub(crate) fn etcd_findings(membership: &Membership) -> Vec<Finding> {
 
 impl Cluster<'_> {
     pub(crate) async fn review(&self) -> Review {
+        let (mut review, downloads) = tokio::join!(self.review_group(), self.check_downloads());
+        review.findings.extend(downloads);
+        review
+    }
+
+    async fn review_group(&self) -> Review {
         let mut review = Review::default();
         match (self.role, &self.record) {
             (Role::Worker, _) => self.review_workers(&mut review).await,
             (Role::ControlPlane, Some(record)) if record.established => {
-                self.review_control_plane(record, &mut review).await
+                let ((), add_ons) =
+                    tokio::join!(self.review_control_plane(record, &mut review), self.sync_add_ons());
+                review.add_ons = add_ons;
             }
             (Role::ControlPlane, Some(record)) => {
                 if let Ok(api) = self.api().await
@@ -272,7 +280,10 @@ impl Cluster<'_> {
         api.create_role_bindings().await?;
         // kube-proxy must not be newer than any API server.
         match self.topology.control_plane().filter(|it| !it.rolling && !it.is_upgrading()) {
-            Some(control_plane) => api.upgrade_kube_proxy(control_plane.target).await,
+            Some(control_plane) => {
+                api.upgrade_kube_proxy(control_plane.target).await?;
+                api.upgrade_core_dns(&nodes).await
+            }
             None => Ok(()),
         }
     }

@@ -85,6 +85,9 @@ impl Script<'_> {
             }
             let _ = writeln!(finish, "apply {} {}", shell_quote(&add_on.name), shell_quote(&source));
         }
+        if self.step == Step::JoinControlPlane && fields.boot_service.is_some() {
+            finish += &crate::core_dns::announcement();
+        }
         if self.step == Step::Init {
             let marker = format!("{DIRECTORY}/established.json");
             let object = serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": ESTABLISHED_MARKER, "namespace": "kube-system"}});

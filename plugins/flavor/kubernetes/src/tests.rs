@@ -1,5 +1,6 @@
 //! Tests that need no cluster. `cluster-tests/machines` has those with real kubeadm.
 
+mod add_ons;
 mod assigned;
 mod boot_script;
 mod following;

@@ -4,6 +4,7 @@ mod pod;
 mod selectors;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use k8s_openapi::api::core::v1 as core;
 use kube::ResourceExt;
@@ -30,7 +31,8 @@ const DEFAULT_MAX_PODS: u64 = 110;
 const READINESS_TAINTS: [&str; 3] =
     ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable", "node.kubernetes.io/unschedulable"];
 /// Taints that mark a fault of one Node. A new member would not have them.
-const FAULT_TAINTS: [&str; 5] = [
+const FAULT_TAINTS: [&str; 6] = [
+    crate::cloud_controller::UNINITIALIZED_TAINT,
     "node.kubernetes.io/memory-pressure",
     "node.kubernetes.io/disk-pressure",
     "node.kubernetes.io/pid-pressure",
@@ -41,9 +43,9 @@ const FAULT_TAINTS: [&str; 5] = [
 /// The objects of a cluster, each by its name or by `NAMESPACE/NAME`.
 #[derive(Default)]
 pub(crate) struct Objects {
-    pub(crate) nodes: BTreeMap<String, NodeSummary>,
-    pub(crate) pods: BTreeMap<String, PodSummary>,
-    pub(crate) volumes: BTreeMap<String, VolumeSummary>,
+    pub(crate) nodes: BTreeMap<String, Arc<NodeSummary>>,
+    pub(crate) pods: BTreeMap<String, Arc<PodSummary>>,
+    pub(crate) volumes: BTreeMap<String, Arc<VolumeSummary>>,
 }
 
 /// A Node without its instance and its pods.

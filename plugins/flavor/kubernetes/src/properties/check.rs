@@ -44,7 +44,7 @@ const RESERVED: [(&str, &str); 16] = [
 ];
 
 /// Whether the text has 1 to `max` characters, with letters or digits at both ends and otherwise also `inner`.
-fn is_name(text: &str, max: usize, inner: &str) -> bool {
+pub(super) fn is_name(text: &str, max: usize, inner: &str) -> bool {
     text.len() <= max
         && text.starts_with(|c: char| c.is_ascii_alphanumeric())
         && text.ends_with(|c: char| c.is_ascii_alphanumeric())
@@ -326,6 +326,10 @@ impl Fields {
                 "set either Path or Manifest",
             ));
         }
+        problems.extend(super::add_ons::problems(&self.add_ons));
+        if self.cloud_provider.is_some() && self.boot_service.is_none() {
+            problems.push(problem("CloudProvider", "this field needs BootService", "add `BootService: {}`"));
+        }
         problems.extend(self.kubeadm.problems());
         problems.extend(self.install.problems(version.ok(), self.boot_service.as_ref()));
         problems.extend(self.gpus.iter().flat_map(|it| it.problems(&self.labels)));
@@ -430,6 +434,7 @@ impl Properties {
     fn worker_problems(&self) -> Vec<Problem> {
         let Fields { endpoint, pod_subnet, service_subnet, kubeadm, .. } = &self.fields;
         let set = [
+            ("AddOns", !self.fields.add_ons.is_empty()),
             ("Endpoint", endpoint.is_some()),
             ("PodSubnet", pod_subnet.is_some()),
             ("ServiceSubnet", service_subnet.is_some()),

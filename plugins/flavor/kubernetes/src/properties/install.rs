@@ -12,7 +12,7 @@ use super::problems::problem;
 use crate::version::Version;
 
 const DEFAULT_MIRROR: &str = "https://dl.k8s.io/release";
-const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
+pub(crate) const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
 /// The SHA-256 of Kubernetes' own builds, with the keys of `Install.Checksums`.
 pub(crate) const BUILT_IN_CHECKSUMS: &str = include_str!("checksums.txt");
 

@@ -9,7 +9,8 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::api::ApiServer;
-use crate::inventory::Inventory;
+
+type Inventory = crate::watch::Mirror<crate::inventory::Inventory>;
 
 /// A status, a body, and how many seconds pass before they are sent.
 type Reply = (u16, String, u64);
@@ -51,7 +52,7 @@ fn serve(replies: Vec<Reply>) -> (Arc<Inventory>, Arc<Mutex<Vec<String>>>) {
 }
 
 async fn pods(inventory: &Inventory) -> Result<String, String> {
-    inventory.read(|it| it.pods.keys().cloned().collect::<Vec<_>>().join(" ")).await
+    Ok(Vec::from_iter(inventory.read().await?.pods.into_keys()).join(" "))
 }
 
 #[tokio::test(start_paused = true)]

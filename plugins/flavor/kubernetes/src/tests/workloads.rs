@@ -52,11 +52,11 @@ fn snapshot(changes: Value, members: &[&str], all: &[Value]) -> Snapshot {
     for (number, object) in all.iter().enumerate() {
         if object["kind"] == "Node" {
             let node: k8s_openapi::api::core::v1::Node = parse(object);
-            objects.nodes.insert(node.name_any(), NodeSummary::of(&node).unwrap());
+            objects.nodes.insert(node.name_any(), NodeSummary::of(&node).unwrap().into());
         } else if object["kind"] == "Pod" {
-            objects.pods.insert(number.to_string(), PodSummary::of(&parse(object)).unwrap());
+            objects.pods.insert(number.to_string(), PodSummary::of(&parse(object)).unwrap().into());
         } else {
-            objects.volumes.insert(number.to_string(), VolumeSummary::of(&parse(object)));
+            objects.volumes.insert(number.to_string(), VolumeSummary::of(&parse(object)).into());
         }
     }
     let member = |name: &&str| model::Description {

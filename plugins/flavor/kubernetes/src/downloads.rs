@@ -1,0 +1,105 @@
+//! Checks that what a new machine downloads still exists.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kit::http::{Bytes, Client, Config, Request, StatusCode, Tls, header};
+use model::Problem;
+use spi::Finding;
+use spi::boot::Architecture;
+use tokio::time::Instant;
+
+use crate::cluster::Cluster;
+use crate::properties::{PROGRAMS, problem};
+
+const TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_REDIRECTS: usize = 5;
+
+/// Follows redirects. With a `limit` of 0, the body is not read.
+pub(crate) async fn get(url: &str, limit: usize, timeout: Duration) -> Result<http::Response<Bytes>, String> {
+    let client = Client::new(&Config::for_api(Tls::default())).map_err(|it| it.to_string())?;
+    let (mut url, until) = (url.to_owned(), Instant::now() + timeout);
+    for _ in 0..=MAX_REDIRECTS {
+        let mut request = Request::get(&url);
+        let authority = request.uri_ref().and_then(|it| it.authority());
+        if let Some((login, _)) = authority.and_then(|it| it.as_str().rsplit_once('@')) {
+            let login =
+                data_encoding::BASE64.encode(&Vec::from_iter(percent_encoding::percent_decode_str(login)));
+            request = request.header(header::AUTHORIZATION, format!("Basic {login}"));
+        }
+        let request = request.body(Bytes::new()).map_err(|it| it.to_string())?;
+        let response = client.send(request, limit, until).await.map_err(|it| it.to_string())?;
+        let location = response.headers().get(header::LOCATION).and_then(|it| it.to_str().ok());
+        url = match location.filter(|_| response.status().is_redirection()) {
+            Some(path) if path.starts_with('/') => Vec::from_iter(url.split('/').take(3)).join("/") + path,
+            Some(other) => other.to_owned(),
+            None => return Ok(response),
+        };
+    }
+    Err("it redirects too often".to_owned())
+}
+
+/// Other failures prove nothing, because the machines may have other routes, certificates and permissions than the managers.
+pub(crate) fn is_absent(status: StatusCode) -> bool {
+    [StatusCode::NOT_FOUND, StatusCode::GONE].contains(&status)
+}
+
+async fn absence(url: &str) -> Option<StatusCode> {
+    Some(get(url, 0, TIMEOUT).await.ok()?.status()).filter(|it| is_absent(*it))
+}
+
+impl Cluster<'_> {
+    /// For `infrakit doctor`. No message has the mirror's URL, which may contain a password.
+    pub(crate) async fn check_downloads(&self) -> Option<Finding> {
+        let (fields, version) = (&self.properties.fields, self.properties.version);
+        let service =
+            fields.boot_service.as_ref().filter(|_| self.context.read_only && self.is_established())?;
+        let architecture = service.architecture.or(Architecture::named(std::env::consts::ARCH))?.as_str();
+        let check = |program: &'static str| async move {
+            let path = format!("{version}/bin/linux/{architecture}/{program}");
+            let (verb, why) = match get(&format!("{}/{path}", fields.install.mirror()), 0, TIMEOUT).await {
+                Ok(it) if it.status().is_success() => return None,
+                Ok(it) if is_absent(it.status()) => ("cannot", format!("the mirror returns {}", it.status())),
+                Ok(it) => ("may fail to", format!("the mirror returns {} to this manager", it.status())),
+                Err(why) => ("may fail to", format!("this manager cannot reach the mirror ({why})")),
+            };
+            let remedy =
+                "repair the mirror, or set Install.Mirror; this does no harm if the image has the programs";
+            Some(Finding::bad(format!("a new machine {verb} download {path}: {why}"), remedy))
+        };
+        let failure = join_all(PROGRAMS.map(check)).await.into_iter().flatten().next();
+        failure.or_else(|| Some(Finding::good(format!("the mirror has Kubernetes {version}"))))
+    }
+
+    /// A control-plane machine that cannot download an entry of `KubeAddOns` never becomes ready.
+    pub(crate) async fn missing_add_ons(&self) -> Vec<Problem> {
+        let mut checks = Vec::new();
+        for (at, add_on) in self.properties.fields.kube_add_ons.iter().enumerate() {
+            let url = &add_on.path;
+            if url.starts_with("https://") || url.starts_with("http://") {
+                checks.push(async move {
+                    // A rollout is reviewed every second, but a user who has just uploaded the file needs a new answer.
+                    if self.context.read_only {
+                        self.shared.absent_urls.remove(url);
+                    }
+                    let status = self
+                        .shared
+                        .absent_urls
+                        .get_or_fetch(url, async { Ok::<_, ()>(absence(url).await) })
+                        .await
+                        .ok()??;
+                    let what = format!(
+                        "the URL of the add-on `{}` returns {status}",
+                        model::problem::excerpt(&add_on.name)
+                    );
+                    Some(problem(
+                        format!("KubeAddOns[{at}].Path"),
+                        what,
+                        "correct the URL, or put the manifest there",
+                    ))
+                });
+            }
+        }
+        join_all(checks).await.into_iter().flatten().collect()
+    }
+}
