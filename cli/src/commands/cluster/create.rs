@@ -261,7 +261,12 @@ impl Creation {
         growth::follow(&session.client, &file.control_plane(), *until, steps).await?;
         // The operator needs these to examine a failed test.
         let commands = session.save_all(file, record).await?;
-        growth::run_test_workload(file, &session.remote, steps).await?;
+        let tested = growth::run_test_workload(file, &session.remote, steps).await;
+        // A creation also finishes an interrupted restore.
+        if file.cluster.is_kubernetes() {
+            session.remote.run(&repair::script(file, "end_webhook_exemption")).await?;
+        }
+        tested?;
         if backup.is_none() && applied.cluster.backups.is_some() {
             steps.waits("taking a backup", "");
             steps.done(&backups::describe(&backups::take_on(&session.remote).await?));

@@ -7,6 +7,7 @@ use spi::Location;
 use template::shell_quote;
 
 use super::account::Asset;
+use super::local_backup::LocalBackup;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::report::{self, Failure};
 
@@ -14,7 +15,7 @@ const NODE_TAG: &str = "infrakit.kubernetes.node";
 /// sshd refuses more than ten concurrent logins.
 const MAX_CONCURRENT_LOGINS: usize = 8;
 
-/// The functions `has_data`, `has_quorum`, `rehearse`, `force_quorum` and `restore`, followed by these commands.
+/// The functions `has_data`, `has_quorum`, `rehearse`, `try_snapshot`, `force_quorum` and `restore`, followed by these commands.
 pub(super) fn script(file: &ClusterFile, commands: &str) -> String {
     let functions = match &file.cluster.orchestrator {
         Orchestrator::Kubernetes { .. } => include_str!("repair/kubernetes.sh").to_owned(),
@@ -42,6 +43,32 @@ pub(super) async fn check_can_fence(
                 .remedy("switch the unreachable hosts off, and pass --hosts-are-off; nothing was changed")
                 .exit(report::REFUSED)
         })?;
+    }
+    Ok(())
+}
+
+/// A control plane that still works is destroyed only for a snapshot that one of its machines can load. A failure on a broken machine
+/// would prove nothing.
+pub(super) async fn try_snapshot(
+    file: &ClusterFile,
+    control_plane: &[Description],
+    backup: &LocalBackup,
+) -> Result<(), Failure> {
+    const PATH: &str = "/var/lib/infrakit-boot/trial-snapshot";
+    for remote in control_plane.iter().filter_map(|it| file.logins().remote(it, None).ok()) {
+        if remote.run(&script(file, "has_quorum")).await.is_err() {
+            continue;
+        }
+        report::note(&format!("trying the snapshot on {}", remote.login.address));
+        let trial = async {
+            remote.upload_stream(backup.snapshot_bytes, backup.snapshot().await?, PATH).await?;
+            remote.run(&script(file, &format!("snapshot={PATH}\ntry_snapshot"))).await
+        };
+        return trial.await.map(drop).map_err(|it| {
+            Failure::new("a trial restore has failed, so the running control plane stays").cause(it.cause).remedy(
+                "choose another backup with --from; if that machine is at fault, switch it off; nothing was changed",
+            )
+        });
     }
     Ok(())
 }

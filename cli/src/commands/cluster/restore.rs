@@ -97,6 +97,7 @@ async fn restore(mut file: ClusterFile, args: &RestoreArgs, global: &Global) -> 
         repair::check_can_fence(&file, &control_plane, args.hosts_are_off).await?;
         let effect = format!("This restores cluster `{}`; every change since the backup is lost", file.name);
         confirm(args.yes, &effect, &file.name).await?;
+        repair::try_snapshot(&file, &control_plane, &backup).await?;
         file.prepare().await?;
         if record.id != id {
             session::forget(&file.name, &mut record)?;

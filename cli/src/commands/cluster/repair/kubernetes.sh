@@ -1,7 +1,7 @@
 # shellcheck shell=sh disable=SC2154 # common.sh and repair.rs set the variables.
 manifest=/etc/kubernetes/manifests/etcd.yaml
 flag() { sed -n "s/^ *- --$1=//p" $manifest; }
-kube() { kubectl --kubeconfig /etc/kubernetes/admin.conf --request-timeout 30s "$@"; }
+kube() { kubectl --kubeconfig "/etc/kubernetes/${kubeconfig:-admin.conf}" --request-timeout 30s "$@"; }
 
 has_data() { [ -s "$(flag data-dir)/member/snap/db" ] || [ -d "$(flag data-dir)/restored/member" ]; }
 has_quorum() { curl -fs --noproxy '*' -m 5 "$(flag listen-metrics-urls | cut -d, -f1)/health?exclude=NOSPACE"; }
@@ -35,6 +35,12 @@ rehearse() {
     rebuild "$data/rehearsal" --skip-hash-check
 }
 
+try_snapshot() {
+    data=$(mktemp -d "$boot/trial-XXXXXX")
+    trap 'rm -rf "$data" "$snapshot"' EXIT
+    rebuild "$snapshot"
+}
+
 use_rebuilt() { mv "$data/restored/member" "$data"; rmdir "$data/restored"; sync; }
 
 # The IDs of the running containers of a static pod. A workload may have processes with the same names.
@@ -61,8 +67,40 @@ force_quorum() {
     systemctl start kubelet
 }
 
-# The flavor calls this before etcd first starts, and after `kubeadm init`.
-restore() { # data or nodes, the name of this Node
+webhook_kinds=validatingwebhookconfigurations,mutatingwebhookconfigurations exemption=infrakit.io/restore
+# The fields have an owner of their own, so other tools leave them alone, and an empty object removes them.
+set_webhook_fields() { # kind, name, further metadata, further fields
+    printf 'apiVersion: admissionregistration.k8s.io/v1\nkind: %s\nmetadata: {name: "%s", %s}\n%s\n' "$@" |
+        kube apply --server-side --validate=false --field-manager infrakit-restore --filename -
+}
+
+# No webhook's server can run before there are Nodes, so the system's own requests bypass the webhooks. Ordinary pods never do.
+exempt_system_from_webhooks() {
+    kubeconfig=super-admin.conf
+    within 240 kube get $webhook_kinds || fail "the API server has not started"
+    condition="!(request.userInfo.username.startsWith('system:kube-') || request.userInfo.groups.exists(it, it in ['system:masters',
+        'system:nodes', 'kubeadm:cluster-admins', 'system:serviceaccounts:kube-system', 'system:serviceaccounts:kube-flannel']))
+        || request.kind.kind == 'Pod' && request.operation == 'CREATE' && request.namespace != 'kube-system'
+        && !request.userInfo.username.endsWith(':daemon-set-controller')"
+    all=$(kube get $webhook_kinds -o 'jsonpath={range .items[*]}{.kind} {.metadata.name} {.webhooks[*].name}{"\n"}{end}')
+    echo "$all" | while read -r kind name hooks; do
+        [ -n "$hooks" ] || continue
+        hooks=$(for it in $hooks; do printf '{name: "%s", matchConditions: [{name: %s, expression: "%s"}]},' "$it" $exemption "$condition"; done)
+        set_webhook_fields "$kind" "$name" "labels: {$exemption: exempt}" "webhooks: [$hooks]"
+    done
+}
+
+end_webhook_exemption() {
+    all=$(kube get $webhook_kinds -l $exemption -o 'jsonpath={range .items[*]}{.kind} {.metadata.name}{"\n"}{end}')
+    echo "$all" | while read -r kind name; do [ -z "$name" ] || set_webhook_fields "$kind" "$name" '' ''; done
+}
+
+# The flavor calls this before etcd first starts, when the API server starts, and after `kubeadm init`.
+restore() { # data, webhooks or nodes; the name of this Node
+    if [ "$1" = webhooks ]; then
+        exempt_system_from_webhooks
+        return
+    fi
     if [ "$1" = data ]; then
         data=$(flag data-dir)
         rebuild "$snapshot"
@@ -74,7 +112,7 @@ restore() { # data or nodes, the name of this Node
     nodes=$(kube get nodes -l "infrakit.io/group in ($groups)" -o 'jsonpath={.items[*].metadata.name}')
     for it in $nodes; do
         case " $2 $existing " in *" $it "*) continue ;; esac
-        # This only saves time, so an admission webhook that is not running yet must not fail the restore.
+        # This only saves time, so it must not fail the restore.
         { kube delete node "$it" --wait=false && kube delete pods -A --field-selector "spec.nodeName=$it" --force --wait=false; } || :
     done
 }

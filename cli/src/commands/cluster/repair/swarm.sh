@@ -50,9 +50,10 @@ remove_temporary_engine() {
     rm -rf $temporary
 }
 
-# Docker restores a manager only at the address that it had. So a temporary engine gets that address in a network of its own, and hands
-# the Swarm over to this machine's engine.
-restore_through_temporary_engine() { # this machine's address, the old one
+old_address() { tar -xzOf "$snapshot" ./address | tr -d '[]'; }
+
+# Sets `pid`. The engine has a network of its own.
+start_temporary_engine() {
     mkdir -m 700 $temporary
     echo '{}' >$temporary/daemon.json
     systemd-run -q --collect --unit infrakit-restore -p Type=notify -p PrivateNetwork=yes -p PrivateMounts=yes \
@@ -60,6 +61,21 @@ restore_through_temporary_engine() { # this machine's address, the old one
         -H unix://$temporary/socket --containerd-namespace restore --containerd-plugins-namespace restore-plugins \
         --storage-driver vfs --bridge none --iptables=false
     pid=$(cat $temporary/pid)
+}
+
+try_snapshot() {
+    trap 'remove_temporary_engine; rm -f "$snapshot"' EXIT
+    remove_temporary_engine
+    start_temporary_engine
+    printf '%s\n' 'link add eth0 up type veth' "address add $(old_address) dev eth0" | nsenter -t "$pid" -n ip -batch -
+    export DOCKER_HOST=unix://$temporary/socket
+    start_from_snapshot "$(old_address)"
+}
+
+# Docker restores a manager only at the address that it had. So a temporary engine gets that address, and hands the Swarm over to this
+# machine's engine.
+restore_through_temporary_engine() { # this machine's address, the old one
+    start_temporary_engine
     ip link add infrakit-old up type veth peer name eth0 netns "$pid"
     ip route add "$2" dev infrakit-old src "$1"
     printf '%s\n' 'link set eth0 up' "address add $2 dev eth0" "route add $1 dev eth0" | nsenter -t "$pid" -n ip -batch -
@@ -78,7 +94,7 @@ restore() { # this machine's address
     [ ! -e "$boot/step-restored" ] || return 0
     remove_temporary_engine
     docker swarm leave --force >/dev/null 2>&1 || :
-    old=$(tar -xzOf "$snapshot" ./address | tr -d '[]')
+    old=$(old_address)
     if [ "$old" = "$1" ]; then
         start_from_snapshot "$1"
         within 30 docker node update --availability active "$own"
