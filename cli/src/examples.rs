@@ -15,6 +15,7 @@ const EXAMPLES: &[&str] = &[
     "cluster restore prod.yaml --key-file prod.key",
     "cluster recover prod.yaml",
     "cluster upgrade prod.yaml",
+    "cluster drill prod.yaml --junit drill.xml",
     "cluster take-backup",
     "cluster delete prod.yaml",
     "cluster refresh prod",

@@ -5,6 +5,7 @@ mod backups;
 mod checks;
 mod create;
 mod delete;
+mod drill;
 mod growth;
 mod handover;
 mod init;
@@ -67,6 +68,12 @@ pub(crate) enum ClusterVerb {
     /// Restarts one manager at a time. A manager that does not come back gets its old program again, and the command
     /// stops. To upgrade Kubernetes or Docker, change the version in the file, and run `infrakit apply`.
     Upgrade(upgrade::UpgradeArgs),
+    /// Prove on a throwaway copy that a cluster heals, rolls and restores
+    ///
+    /// Shows what it will create, and asks. While it writes to the copy, it breaks a worker, destroys the leader's
+    /// machine, applies a bad change, replaces every machine, destroys the control plane, and restores it. It deletes the
+    /// copy in the end, also after a failure or Ctrl-C. The file's own cluster is not touched, and need not exist.
+    Drill(drill::DrillArgs),
     /// Take a backup on this control-plane machine; systemd starts this command
     #[command(hide = true)]
     TakeBackup {
@@ -100,6 +107,7 @@ pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failur
         ClusterVerb::Restore(args) => Box::pin(restore::run(args, global)).await,
         ClusterVerb::Recover(args) => Box::pin(recover::run(args, global)).await,
         ClusterVerb::Upgrade(args) => Box::pin(upgrade::run(args, global)).await,
+        ClusterVerb::Drill(args) => return Box::pin(drill::run(args, global)).await,
         ClusterVerb::TakeBackup { through_socket } => {
             Box::pin(super::cluster_backup::service::run(through_socket)).await
         }

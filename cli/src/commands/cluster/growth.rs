@@ -15,7 +15,7 @@ use crate::report::{self, Failure};
 
 /// A larger group shows only its totals and its failures.
 const MAX_SHOWN_MEMBERS: u64 = 20;
-const TEST_IMAGE: &str = "busybox:1.37";
+pub(super) const TEST_IMAGE: &str = "busybox:1.37";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn follow(
@@ -30,6 +30,12 @@ pub(super) async fn follow(
             Ok((now, groups)) => {
                 groups.iter().try_for_each(|it| show(it, &mut shown, steps))?;
                 growth = now;
+                // A restore must end although an add-on is broken. A warning has named that add-on.
+                let is_degraded =
+                    groups.iter().flat_map(|it| &it.conditions).any(|it| it.r#type == "AddOnsDegraded");
+                if !is_degraded {
+                    require_add_ons(&mut growth, &groups);
+                }
             }
             Err(error) if error.code == Code::Unavailable => growth.waits = error.what,
             Err(error) => return Err(error.into()),
@@ -69,7 +75,10 @@ pub(super) async fn run_test_workload(
     Ok(())
 }
 
-async fn read(client: &Client, control_plane: &str) -> Result<(Growth, Vec<pb::Group>), api::Error> {
+pub(super) async fn read(
+    client: &Client,
+    control_plane: &str,
+) -> Result<(Growth, Vec<pb::Group>), api::Error> {
     let (mut status, mut groups) = (client.status().await?, Vec::new());
     status.groups.retain(|it| it.flavor_plugin != model::objects::owned::NO_FLAVOR);
     status.groups.retain(|it| it.id == control_plane || it.state != "Paused");
@@ -80,21 +89,40 @@ async fn read(client: &Client, control_plane: &str) -> Result<(Growth, Vec<pb::G
     Ok((Growth::of(&status, managers as usize), groups))
 }
 
+pub(super) fn require_add_ons(growth: &mut Growth, groups: &[pb::Group]) {
+    let mut conditions = groups.iter().flat_map(|it| &it.conditions);
+    if growth.is_whole
+        && let Some(unready) = conditions.find(|it| it.r#type == "AddOnsReady" && it.status != "True")
+    {
+        (growth.is_whole, growth.waits) = (false, unready.message.clone());
+    }
+}
+
+fn boot_step(slot: &pb::Slot) -> Option<&str> {
+    slot.message[slot.message.find("its boot step `")?..].split(';').next()
+}
+
+pub(super) fn has_failed_boot(slot: &pb::Slot) -> bool {
+    boot_step(slot).is_some_and(|it| it.ends_with("` failed"))
+}
+
 /// Prints the steps that have changed.
 fn show(group: &pb::Group, shown: &mut BTreeMap<String, String>, steps: &Steps) -> Result<(), Failure> {
+    // This is no failure yet, because a webhook may only lack a Node to run on.
+    if let Some(degraded) = group.conditions.iter().find(|it| it.r#type == "AddOnsDegraded")
+        && shown.insert(degraded.r#type.clone(), degraded.message.clone()).as_ref() != Some(&degraded.message)
+    {
+        report::warn(&degraded.message);
+    }
     for slot in group.slots.iter().filter(|it| !it.instance.is_empty()) {
         let member = format!("{}/{}", group.id, slot.slot);
-        let boot = slot.message.find("its boot step `").and_then(|at| slot.message[at..].split(';').next());
         let is_replaced = group.slots.iter().any(|it| it.slot == slot.slot && it.incoming && !slot.incoming);
-        if boot.is_some_and(|it| it.ends_with("` failed"))
-            && slot.template_revision == group.target_revision
-            && !is_replaced
-        {
+        if has_failed_boot(slot) && slot.template_revision == group.target_revision && !is_replaced {
             return Err(Failure::new(format!("{member} did not boot")).cause(&slot.message).remedy(format!(
                 "see `infrakit instance logs {member}`; apply a corrected file, or run `infrakit instance replace {member}`"
             )));
         }
-        let step = match boot {
+        let step = match boot_step(slot) {
             _ if slot.state == "Ready" => "ready".to_owned(),
             Some(step) => step.to_owned(),
             None if shown.contains_key(&slot.instance) => continue,

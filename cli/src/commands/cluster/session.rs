@@ -14,7 +14,7 @@ use super::refresh::{self, host_and_port, is_listening};
 use crate::commands::addresses;
 use crate::commands::boot::manager::SOCKET;
 use crate::commands::cluster_access::docker;
-use crate::commands::cluster_access::home::{self, Phase, Record};
+use crate::commands::cluster_access::home::{self, Phase, Record, is_drill};
 use crate::commands::cluster_access::kubeconfig::Kubeconfigs;
 use crate::commands::cluster_access::ssh::{Remote, cannot_start};
 use crate::commands::cluster_backup::credentials::save_key;
@@ -64,7 +64,7 @@ pub(super) async fn forward(remote: &Remote, ports: &[(u16, String)]) -> Result<
 pub(super) struct Session {
     pub(super) client: Client,
     pub(super) remote: Remote,
-    context: Context,
+    pub(super) context: Context,
     tunnel: Option<Child>,
 }
 
@@ -141,7 +141,7 @@ impl Session {
         // A default context would redirect the commands that are meant for a manager on this machine.
         let has_manager =
             crate::hosts::local_managers().split(',').any(|it| api::local::socket_of(it).is_some());
-        let is_default = is_usable(contexts::DEFAULT) && !has_manager;
+        let is_default = is_usable(contexts::DEFAULT) && !has_manager && !is_drill(&file.name);
         for name in [name.as_str()].into_iter().chain(is_default.then_some(contexts::DEFAULT)) {
             contexts::save(name, &context)?;
             if self.tunnel.is_none() {

@@ -62,6 +62,16 @@ pub(crate) fn directory(name: &str) -> Result<PathBuf, Failure> {
     std::path::absolute(&path).map_err(cannot_use(&path))
 }
 
+/// Has one directory for each drill whose copy may still exist.
+pub(crate) fn drills() -> Result<PathBuf, Failure> {
+    let path = contexts::config_dir()?.join("drills");
+    std::path::absolute(&path).map_err(cannot_use(&path))
+}
+
+pub(crate) fn is_drill(name: &str) -> bool {
+    drills().is_ok_and(|it| it.join(name).exists())
+}
+
 pub(crate) fn create_directory(path: &Path) -> Result<(), Failure> {
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(cannot_use(path))
 }

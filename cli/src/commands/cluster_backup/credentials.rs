@@ -33,7 +33,7 @@ pub(crate) async fn check_storage(cluster: &str, spec: Option<&Backups>) -> Resu
         ),
         Some(Backups { to: BackupLocation::Directory(path), .. }) => {
             report::warn(&format!(
-                "no backup leaves the cluster, unless {path} is a network file system on every control-plane machine"
+                "no backup leaves the cluster, unless {path} is mounted from elsewhere on every control-plane machine, as it is on `docker`"
             ));
         }
         Some(spec) => _ = Store::open(spec, access_key)?.list(cluster).await?,

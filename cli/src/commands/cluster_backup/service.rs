@@ -98,7 +98,7 @@ pub(super) async fn save(
         for expired in name.supersedes(&store.list(&name.cluster).await?, spec.keep, spec.keep_days) {
             store.remove(expired).await?;
         }
-        store.remove_unfinished(name).await
+        store.remove_unfinished(|it| it.precedes(name)).await
     };
     // The access key may lack the right to delete, so that a compromised cluster cannot remove its backups.
     if let Err(failure) = clean_up.await {

@@ -1,7 +1,7 @@
 //! Where backups are stored: a directory, or a bucket. A backup gets its name only when it is complete.
 
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
@@ -54,6 +54,8 @@ pub(crate) async fn write_file(path: &Path, mut chunks: Chunks<'_>) -> Result<()
             .mode(0o600)
             .open(&unfinished)
             .map_err(failed)?;
+        // The service runs as root, and the directory's owner has to restore. A network file system may refuse this.
+        _ = directory.metadata().and_then(|it| fchown(&file, Some(it.uid()), None));
         while let Some(chunk) = chunks.try_next().await? {
             if rustix::fs::fstatvfs(&file)
                 .is_ok_and(|it| it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < MIN_FREE_BYTES)
@@ -146,19 +148,30 @@ impl Store {
         }
     }
 
-    /// Removes what interrupted backups have left before this one.
-    pub(super) async fn remove_unfinished(&self, before: &BackupName) -> Result<(), Failure> {
-        let is_earlier =
-            |name: Option<&str>| name.and_then(BackupName::parse).is_some_and(|it| it.precedes(before));
+    /// Removes every backup of a cluster, finished or not.
+    pub(crate) async fn remove_all(&self, cluster: &str) -> Result<(), Failure> {
+        for name in self.list(cluster).await? {
+            self.remove(&name).await?;
+        }
+        self.remove_unfinished(|it| it.cluster == cluster).await
+    }
+
+    /// Removes what interrupted backups have left.
+    pub(super) async fn remove_unfinished(
+        &self,
+        selects: impl Fn(&BackupName) -> bool,
+    ) -> Result<(), Failure> {
+        let is_selected =
+            |name: Option<&str>| name.and_then(BackupName::parse).is_some_and(|it| selects(&it));
         match self {
             Self::Directory(path) => {
                 let mut left =
-                    files_in(path)?.into_iter().filter(|it| is_earlier(it.strip_suffix(UNFINISHED)));
+                    files_in(path)?.into_iter().filter(|it| is_selected(it.strip_suffix(UNFINISHED)));
                 left.try_for_each(|it| std::fs::remove_file(path.join(it))).map_err(cannot_use(path))
             }
             #[cfg(feature = "s3")]
             Self::Bucket(bucket, prefix) => bucket
-                .abort_uploads(prefix, |key| is_earlier(key.strip_prefix(prefix)))
+                .abort_uploads(prefix, |key| is_selected(key.strip_prefix(prefix)))
                 .await
                 .map_err(refused),
         }

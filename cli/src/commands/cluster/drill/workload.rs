@@ -1,0 +1,116 @@
+//! A replicated service, and a writer that keeps storing numbered objects through the orchestrator's API.
+//!
+//! The writer runs on this machine, because the record of what was acknowledged has to outlive the cluster.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use model::Description;
+use serde::Serialize;
+use tokio::time::{sleep, timeout};
+
+use crate::commands::cluster::account::Account;
+use crate::commands::cluster_spec::file::ClusterFile;
+use crate::report::Failure;
+
+const WRITE_INTERVAL: Duration = Duration::from_secs(1);
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+
+#[derive(Debug, Clone, Copy, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct WriteStatistics {
+    pub(super) writes: u64,
+    /// Between two acknowledged writes.
+    pub(super) longest_pause_seconds: u64,
+}
+
+pub(super) struct Workload<'a> {
+    file: &'a ClusterFile,
+    account: &'a Account,
+    /// The machine that has last answered.
+    machine: RefCell<Option<Description>>,
+    turn: Cell<usize>,
+    /// `None` until the writer starts.
+    last_write: Cell<Option<Instant>>,
+    statistics: Cell<WriteStatistics>,
+    /// The writes that the cluster must have.
+    pub(super) acknowledged: RefCell<BTreeSet<u64>>,
+}
+
+impl<'a> Workload<'a> {
+    pub(super) fn new(file: &'a ClusterFile, account: &'a Account) -> Self {
+        let (machine, turn, last_write, statistics, acknowledged) = Default::default();
+        Self { file, account, machine, turn, last_write, statistics, acknowledged }
+    }
+
+    pub(super) fn script(&self, command: &str) -> String {
+        let is_kubernetes = self.file.cluster.is_kubernetes();
+        [if is_kubernetes { include_str!("kubernetes.sh") } else { include_str!("swarm.sh") }, command]
+            .concat()
+    }
+
+    /// Runs a command on a control-plane machine. After a failure, the next call uses another one.
+    pub(super) async fn call(&self, command: &str) -> Result<String, Failure> {
+        let known = self.machine.borrow().clone();
+        let machine = match known {
+            Some(it) => it,
+            None => {
+                let all = self.account.control_plane_in(&self.account.machines().await?);
+                let turn = self.turn.replace(self.turn.get() + 1);
+                all.get(turn % all.len().max(1))
+                    .cloned()
+                    .ok_or_else(|| Failure::new("there is no control plane"))?
+            }
+        };
+        let remote = self.file.logins().remote(&machine, None)?;
+        let result = timeout(CALL_TIMEOUT, remote.run(&self.script(command))).await;
+        let result = result.unwrap_or_else(|_| Err(Failure::new(format!("{} does not answer", machine.id))));
+        self.machine.replace(result.is_ok().then_some(machine));
+        result
+    }
+
+    pub(super) fn start_writing(&self) {
+        self.last_write.set(Some(Instant::now()));
+    }
+
+    pub(super) async fn keep_writing(&self) -> Infallible {
+        let mut number = 0;
+        loop {
+            sleep(WRITE_INTERVAL).await;
+            let Some(last) = self.last_write.get() else { continue };
+            // A write without a reply may have succeeded, so its number is not used again.
+            number += 1;
+            if self.call(&format!("write {number}")).await.is_ok() {
+                self.acknowledged.borrow_mut().insert(number);
+                self.last_write.set(Some(Instant::now()));
+                self.statistics.update(|it| WriteStatistics {
+                    writes: it.writes + 1,
+                    longest_pause_seconds: it.longest_pause_seconds.max(last.elapsed().as_secs()),
+                });
+            }
+        }
+    }
+
+    /// Since the last call.
+    pub(super) fn take_statistics(&self) -> Option<WriteStatistics> {
+        let (pause, it) = (self.last_write.get()?.elapsed().as_secs(), self.statistics.take());
+        Some(WriteStatistics { longest_pause_seconds: it.longest_pause_seconds.max(pause), ..it })
+    }
+
+    /// Fails until the service runs and a write has succeeded after `since`. Returns how many acknowledged writes are missing.
+    pub(super) async fn lost_writes(&self, since: Instant) -> Result<usize, Failure> {
+        // A follower may not have the very latest write yet, so this is read well before the listing.
+        let expected = self.acknowledged.borrow().clone();
+        self.call("has_replicas")
+            .await
+            .map_err(|it| Failure { what: "it lacks a replica".to_owned(), ..it })?;
+        if self.last_write.get() <= Some(since) {
+            return Err(Failure::new("no write has succeeded yet"));
+        }
+        let listing = self.call("written").await?;
+        let found = listing.lines().filter_map(|it| it.split_once("infrakit-drill-")?.1.parse().ok());
+        Ok(expected.difference(&found.collect()).count())
+    }
+}
