@@ -75,6 +75,8 @@ suite_cluster_trials() {
     cluster_trials hetzner swarm 1+1 bad-seed kills
     cluster_trials aws swarm 1+0 kills
     cluster_trials hetzner kubernetes 1+1 upgrade
+    cluster_trials hetzner kubernetes 1+1 cloud-controller
+    cluster_trials aws kubernetes 1+0 cloud-controller
     cluster_trials hetzner swarm 3+2 versus-script lose-everything
     cluster_trials aws kubernetes 3+0 load-balancer create lose-everything
     cluster_trials aws kubernetes 1+0 many-workers
@@ -85,4 +87,43 @@ suite_cluster_disasters() {
     cluster_trials hetzner kubernetes 3+2 restore recover new-program delete
     cluster_trials hetzner swarm 1+1 backups roll-back undelete delete
     cluster_trials aws kubernetes 1+1 roll-back large-backup delete
+}
+
+suite_cluster_upkeep() {
+    cluster_trials ssh kubernetes 1+1 doctor add-ons dead-webhook delete
+    cluster_trials ssh swarm 1+1 max-age delete
+}
+
+suite_drills() {
+    cluster_trials hetzner kubernetes 3+1 drill
+    cluster_trials aws swarm 3+1 drill
+    cluster_trials ssh swarm 3+1 drill
+    cluster_trials hetzner swarm 1+1 failing-drills
+}
+
+# The backups go to a directory of this host, which the control plane mounts.
+suite_docker_drill() {
+    local before directory
+    directory=$(mktemp -d "$cache/drill-XXXX")
+    deploy/demo/base-image swarm
+    before=$(docker_host_state)
+    ssh-keygen -q -t ed25519 -N '' -f "$directory/key"
+    strip -o "$directory/infrakit" "$INFRAKIT_BIN"
+    mkdir "$directory/backups"
+    cat >"$directory/dev.yaml" <<END
+kind: cluster
+metadata: {name: dev}
+properties:
+  Swarm: {}
+  Provider: {Plugin: docker, Image: "infrakit-demo:swarm"}
+  Workers:
+    general: {Size: 1, Healing: {UnhealthyFor: 20s}}
+  Access: {SSHKey: key.pub}
+  Backups: {To: "$directory/backups"}
+  TestImage: localhost/busybox:1
+END
+    env -u XDG_CONFIG_HOME -u DOCKER_CONFIG HOME="$directory" "$directory/infrakit" cluster drill "$directory/dev.yaml" --yes
+    docker_host_state | diff <(echo "$before") - || fail "the drill has changed this host"
+    rmdir "$directory/backups"
+    rm -r "$directory"
 }

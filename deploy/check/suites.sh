@@ -63,3 +63,6 @@ CLUSTER_PACKAGES="$LAB_PACKAGES openssh-client nftables docker.io"
 suite clusters          all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite cluster-disasters all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
 suite cluster-trials    all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
+suite cluster-upkeep    all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
+suite drills            all "$CLUSTER_PACKAGES" 'moto lab vendor-sdks'
+suite docker-drill      all 'debootstrap openssh-client' machine-images

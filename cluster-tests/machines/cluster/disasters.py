@@ -6,6 +6,7 @@ import shutil
 import time
 
 import storage
+from add_ons import DEAD_WEBHOOK
 from laptops import LAPTOP
 from life_cycle import add_earlier_entries
 from subject import ACCOUNT, CONTROL_PLANE, POOL, on
@@ -200,3 +201,18 @@ def large_backup(cluster, megabytes=1000):
     own, total = (max(it) / 1024 for it in zip(*peaks, strict=True))
     memory = f"peak resident memory {own:.0f} MiB with the program's code; all InfraKit processes' heaps grew by {total:.0f} MiB"
     return f"{size / 1e9:.2f} GB in {time.monotonic() - began:.0f} s; {memory}; a killed upload left no object"
+
+
+def dead_webhook(cluster):
+    """Restores a backup whose admission webhook refuses every write."""
+    ensure_backups(cluster)
+    everything = {key: ["*"] for key in ("apiGroups", "apiVersions", "operations", "resources")}
+    webhook, name = DEAD_WEBHOOK["webhooks"][0] | {"rules": [everything]}, "validatingwebhookconfiguration/dead"
+    cluster.client("create", "-f-", text=json.dumps(DEAD_WEBHOOK | {"webhooks": [webhook]}))
+    before, backup = cluster.client("get", name, "-o=jsonpath={.webhooks}"), back_up(cluster)["name"]
+    output = LAPTOP.show(*command(cluster, "restore", "--yes", "--force", f"--from={backup}"))
+    check("trying the snapshot" in output, "a working control plane was destroyed without a trial")
+    check(cluster.client("get", name, "-o=jsonpath={.webhooks}") == before, "the webhook has changed")
+    cluster.client("delete", name)
+    until("the cluster is whole", cluster.check_whole, 180, 3)
+    return "restored, and the webhook is as it was"

@@ -137,6 +137,9 @@ def upgrade(cluster):
     versions = set(cluster.client("get", "nodes", "-o", "jsonpath={..kubeletVersion}").split())
     check(versions == {f"v{KUBERNETES_VERSION}"} and not before & cluster.identities(), f"the nodes have {versions}")
     cluster.client("get", "configmap", "kept")
+    dns = ("--namespace=kube-system", "deployment/coredns")
+    until("CoreDNS follows", lambda: cluster.client("get", *dns, "-o=jsonpath={..image}").endswith(":v1.12.1"), 60)
+    cluster.client("rollout", "status", *dns)
     return f"every machine replaced in {time.monotonic() - began:.0f} s; both contexts follow without a login"
 
 

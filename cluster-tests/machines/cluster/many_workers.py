@@ -109,7 +109,9 @@ def many_workers(cluster, size=500):
     api_server = f"{cluster.servers(CONTROL_PLANE)[0]['private']}:6443"
     ACCOUNT.limit_rate(rate, burst)
     began = time.monotonic()
-    with ThreadPoolExecutor(2 * size) as pool, LAPTOP.running("infrakit", "apply", cluster.file, "--wait", "--timeout=30m") as command:
+    # `apply --wait` would also wait for the add-ons' pods, which a simulated Node does not run.
+    script = f"infrakit apply {cluster.file} && exec infrakit --host {cluster.name} group wait {cluster.name}-simulated --timeout=30m"
+    with ThreadPoolExecutor(2 * size) as pool, LAPTOP.running("sh", "-c", script) as command:
         try:
             while command.poll() is None:
                 workers += [pool.submit(simulate, *it, api_server, stopped) for it in ACCOUNT.simulated(earlier + len(workers))]

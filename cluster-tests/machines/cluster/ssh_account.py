@@ -1,9 +1,12 @@
 """Hosts with sshd, a sudo user and no firewall. A host counts as a cluster's machine while it is claimed."""
 
 import itertools
+import json
 import re
 import threading
+from collections import defaultdict
 from contextlib import suppress
+from pathlib import Path
 
 from support import run
 from topology import STATE, Server, public_address
@@ -20,9 +23,19 @@ def claim(server):
     return ""
 
 
+def ended_boots(server):
+    """A reboot ends the container's first process."""
+    with suppress(FileNotFoundError):
+        process = json.loads((STATE / "runc" / f"{STATE.name}-{server.id}" / "state.json").read_text())["init_process_pid"]
+        if not Path(f"/proc/{process}/exe").exists():
+            return {process}
+    return set()
+
+
 class Account:
     def __init__(self):
         self.lock, self.hosts, self.ids = threading.Lock(), {}, (f"i-{it:012}" for it in itertools.count(1))
+        self.boots = defaultdict(set)
 
     def environment(self):
         return {}
@@ -53,6 +66,8 @@ class Account:
         servers = [Server(network="10.0.0.0/16", tags={}, **it) for it in self.hosts.values()]
         for it in servers:
             it.tags = dict(re.findall(r'"(infrakit\.[^"]+)":"([^"]*)"', claim(it)))
+            self.boots[it.id] |= ended_boots(it)
+            it.restarts = len(self.boots[it.id])
         return servers
 
     def listeners(self):

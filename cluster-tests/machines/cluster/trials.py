@@ -8,7 +8,11 @@ import re
 import sys
 
 import disasters
+import drills
 import life_cycle as life
+import staying_current
+from add_ons import add_ons
+from cloud_controller import cloud_controller
 from kills import kills
 from many_workers import many_workers
 from new_program import new_program
@@ -17,8 +21,9 @@ from support import say
 from topology import STATE
 
 ALL = [life.create, life.access, life.change, life.upgrade, life.lose_everything, life.delete, life.bad_seed]
-ALL += [life.versus_script, kills, many_workers, new_program]
+ALL += [life.versus_script, cloud_controller, kills, many_workers, new_program]
 ALL += [disasters.backups, disasters.restore, disasters.roll_back, disasters.undelete, disasters.recover, disasters.large_backup]
+ALL += [add_ons, staying_current.max_age, staying_current.doctor, drills.drill, drills.failing_drills, disasters.dead_webhook]
 TRIALS = {it.__name__.replace("_", "-"): it for it in ALL}
 
 
