@@ -2,6 +2,7 @@
 
 mod applied;
 pub(crate) mod manifest;
+pub(crate) mod memory;
 mod objects;
 mod progress;
 pub(crate) mod readiness;
@@ -12,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kit::memo::Memo;
 use model::Problem;
 use spi::AddOnStatus;
 use tokio::time::timeout;
@@ -20,51 +20,19 @@ use tokio::time::timeout;
 use crate::cluster::Cluster;
 use crate::keys::KeyKind;
 use crate::properties::{AddOnSource, problem};
-use crate::watch::Mirrors;
 use applied::AppliedList;
-use manifest::{Object, ObjectId};
+use manifest::{LABEL, Object, ObjectId};
+use memory::ClusterProgress;
 use objects::ObjectClient;
 use progress::{NotReady, Progress};
-use readiness::{Observations, Workloads};
-use sources::{LoadError, Loaded, Sources};
+use readiness::Observations;
+use sources::{LoadError, Loaded};
 
-/// On every object of an add-on, with the add-on's name.
-pub(crate) const LABEL: &str = "infrakit.io/add-on";
 /// Must leave time for the rest of a review.
 const PASS_TIMEOUT: Duration = Duration::from_secs(8);
 const WATCH_TIMEOUT: Duration = Duration::from_secs(2);
-/// After this long without a review, another leader may have changed the objects.
-const MEMORY_LIFETIME: Duration = Duration::from_secs(40);
 /// The name in the status for what has left the spec. No add-on can have it.
 const REMOVED: &str = "(removed)";
-
-pub(crate) struct AddOnMemory {
-    sources: Sources,
-    /// By cluster, as of its latest review.
-    stored: Memo<BTreeMap<String, AddOnSource>>,
-    workloads: Mirrors<Workloads>,
-    clusters: Memo<Arc<tokio::sync::Mutex<ClusterProgress>>>,
-}
-
-impl Default for AddOnMemory {
-    fn default() -> Self {
-        Self {
-            sources: Sources::default(),
-            stored: Memo::new(MEMORY_LIFETIME),
-            workloads: Mirrors::default(),
-            clusters: Memo::new(MEMORY_LIFETIME),
-        }
-    }
-}
-
-#[derive(Default)]
-struct ClusterProgress {
-    add_ons: BTreeMap<String, Progress>,
-    pruning: Progress,
-    /// What has left the spec and still exists, and the part of it that needs an operator's decision.
-    obsolete: Vec<ObjectId>,
-    kept: Vec<ObjectId>,
-}
 
 type Desired<'a> = BTreeMap<&'a str, Result<Vec<&'a Object>, LoadError>>;
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use kit::memo::Memo;
 use spi::{Class, Context, Error};
 
-use crate::add_ons::AddOnMemory;
+use crate::add_ons::memory::AddOnMemory;
 use crate::api::{ApiServer, ApiServers};
 use crate::connect::{CLIENT_LIFETIME, client_config};
 use crate::etcd::Etcd;

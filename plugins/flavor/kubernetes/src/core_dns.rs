@@ -40,7 +40,7 @@ impl ApiServer {
         let deployments = Api::<Deployment>::namespaced(self.client.clone(), SYSTEM);
         let image = timed(deployments.get_opt(NAME))
             .await?
-            .filter(|it| !it.labels().contains_key(crate::add_ons::LABEL))
+            .filter(|it| !it.labels().contains_key(crate::add_ons::manifest::LABEL))
             .and_then(|it| it.spec?.template.spec?.containers.into_iter().find(|it| it.name == NAME)?.image);
         let Some(image) = image.and_then(|it| upgraded(&it, wanted)) else { return Ok(()) };
         let patch = json!({"spec": {

@@ -14,6 +14,7 @@ mod core_dns;
 mod downloads;
 mod drain;
 mod etcd;
+mod fetch;
 mod flavor;
 mod gpus;
 mod health;

@@ -7,9 +7,10 @@ use kube::core::GroupVersionKind;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::LABEL;
 use crate::machine::short_hash;
 
+/// On every object of an add-on, with the add-on's name.
+pub(crate) const LABEL: &str = "infrakit.io/add-on";
 pub(super) const MAX_BYTES: usize = 16 << 20;
 const MAX_OBJECTS: usize = 1000;
 const WORKLOADS: [&str; 3] = ["Deployment", "DaemonSet", "StatefulSet"];

@@ -1,6 +1,7 @@
 //! Applies and removes single objects of any kind.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
@@ -10,8 +11,7 @@ use kube::discovery::{Scope, pinned_kind};
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 
-use super::LABEL;
-use super::manifest::{self, Object, ObjectId};
+use super::manifest::{self, LABEL, Object, ObjectId};
 use super::readiness::Observation;
 use crate::api::explain;
 
@@ -60,7 +60,7 @@ pub(super) struct ObjectClient {
 impl ObjectClient {
     /// For one pass.
     pub(super) fn new(client: Client) -> Self {
-        Self { client, kinds: Memo::new(super::PASS_TIMEOUT) }
+        Self { client, kinds: Memo::new(Duration::MAX) }
     }
 
     /// `None` if the cluster does not have the kind.

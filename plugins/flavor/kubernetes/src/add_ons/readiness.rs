@@ -7,7 +7,7 @@ use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use kube::runtime::watcher::Config;
 use serde_json::{Value, json};
 
-use super::LABEL;
+use super::manifest::LABEL;
 use crate::watch::{Table, Tables, Watches};
 
 pub(super) const FAILED: &str = "has failed";

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use tokio::time::{Instant, timeout};
 
 use super::manifest::{self, Object};
-use crate::downloads;
+use crate::fetch;
 use crate::machine::short_hash;
 use crate::properties::AddOnSource;
 use crate::watch::lock;
@@ -43,12 +43,12 @@ pub(super) struct Sources(Mutex<BTreeMap<String, Load>>);
 
 /// No message has the URL, which may contain a password.
 async fn download(source: &AddOnSource) -> Result<Value, LoadError> {
-    let response = downloads::get(&source.url, manifest::MAX_BYTES, DOWNLOAD_TIMEOUT).await;
+    let response = fetch::get(&source.url, manifest::MAX_BYTES, DOWNLOAD_TIMEOUT).await;
     let response =
         response.map_err(|why| LoadError::Unavailable(format!("cannot download the manifest: {why}")))?;
     if !response.status().is_success() {
         let class =
-            if downloads::is_absent(response.status()) { LoadError::Invalid } else { LoadError::Unavailable };
+            if fetch::is_absent(response.status()) { LoadError::Invalid } else { LoadError::Unavailable };
         return Err(class(format!("the URL returns {}", response.status())));
     }
     let found = data_encoding::HEXLOWER.encode(&Sha256::digest(response.body()));
