@@ -63,7 +63,7 @@ def drill(cluster):
 def failing_drills(cluster):
     command = write_file(cluster, QUICK | {"Replace": False, "Start": False})
     step = run_drill([*command, "--step-timeout=4m"], succeeds=False)["kill-worker"]
-    check(step["result"] == "failed" and "the worker is healed" in step["message"], f"without healing: {step}")
+    check(step["result"] == "failed" and "the worker is replaced" in step["message"], f"without healing: {step}")
 
     def interrupt(process):
         until("the copy has a machine", lambda: any("created the first machine" in it for it in process.lines))

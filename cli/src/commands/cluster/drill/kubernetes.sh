@@ -25,4 +25,5 @@ redeploy() { kube rollout restart deployment infrakit-drill; }
 has_replicas() { kube rollout status --watch=false deployment infrakit-drill | grep -q successfully; }
 write() { kube create configmap "infrakit-drill-$1"; }
 written() { kube get configmaps --output name; }
-break_node() { systemctl stop kubelet; }
+stop_node() { systemctl stop kubelet; }
+break_node() { systemctl -q disable kubelet; sync -f /etc; stop_node; }

@@ -226,13 +226,15 @@ impl<'a> Scenario<'a> {
         let file = self.file;
         let (worker, jump) =
             (self.machines(self.pool()).await.remove(0), self.machines(&file.cluster.control_plane).await);
-        file.logins().remote(&worker, jump.first())?.run(&self.workload.script("break_node")).await?;
+        // A reboot must not help. An existing host is never rebooted for its health, and has to stay usable.
+        let fault = if file.blueprint.features().hosts { "stop_node" } else { "break_node" };
+        file.logins().remote(&worker, jump.first())?.run(&self.workload.script(fault)).await?;
         let began = Instant::now();
         self.until_groups("the managers notice the dead worker", |_, it| !is_ready(it, &worker)).await;
         let noticed = began.elapsed().as_secs();
-        let groups = self.until_groups("the worker is healed", |it, _| it.is_whole).await;
-        let remedy = if is_ready(&groups, &worker) { "restarted" } else { "replaced" };
-        Ok(format!("noticed after {noticed}s, and {remedy}"))
+        self.until_groups("the worker is replaced", |it, groups| it.is_whole && !is_ready(groups, &worker))
+            .await;
+        Ok(format!("noticed after {noticed}s, and replaced"))
     }
 
     async fn kill_leader(&mut self) -> Result<String, Failure> {
