@@ -110,7 +110,7 @@ def many_workers(cluster, size=500):
     ACCOUNT.limit_rate(rate, burst)
     began = time.monotonic()
     # `apply --wait` would also wait for the add-ons' pods, which a simulated Node does not run.
-    script = f"infrakit apply {cluster.file} && exec infrakit --host {cluster.name} group wait {cluster.name}-simulated --timeout=30m"
+    script = f"infrakit apply {cluster.file} && exec infrakit -H {cluster.name} rollout status {cluster.name}-simulated --wait --timeout=30m"
     with ThreadPoolExecutor(2 * size) as pool, LAPTOP.running("sh", "-c", script) as command:
         try:
             while command.poll() is None:
