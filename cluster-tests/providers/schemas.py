@@ -35,7 +35,7 @@ def validate(document, schema, value):
     jsonschema.Draft202012Validator(translated(root | {"allOf": [schema], "unevaluatedProperties": False})).validate(value)
 
 
-def check_openapi(path, requests, prefix=""):
+def check_openapi(path, requests, prefix="", only_reads=False):
     """For OpenAPI 3 and Swagger 2."""
     document = load(path)
 
@@ -47,7 +47,7 @@ def check_openapi(path, requests, prefix=""):
             target = target[part]
         return target
 
-    assert any(it.body for it in requests)
+    assert only_reads or any(it.body for it in requests)
     for request in requests:
         method, own_path = request.method.lower(), request.path.removeprefix(prefix)
         items = [

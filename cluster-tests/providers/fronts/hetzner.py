@@ -64,7 +64,9 @@ class Hetzner(Front):
     def check_requests(self, requests):
         # The description lacks the lists of actions, which the test with the SDK covers.
         requests = [it for it in requests if not re.fullmatch(r"/v1/servers(/\d+)?/actions", it.path)]
-        schemas.check_openapi("hetzner/openapi.json", requests, "/v1")
+        token_checks = [it for it in requests if it.path == "/v1/locations"]
+        schemas.check_openapi("hetzner/openapi-resources.json", token_checks, "/v1", only_reads=True)
+        schemas.check_openapi("hetzner/openapi.json", [it for it in requests if it not in token_checks], "/v1")
 
     def error(self, kind, message):
         status, code = ERRORS[kind]
