@@ -56,7 +56,11 @@ pub const KIND: Kind = Kind {
     name: "kubernetes",
     summary: "runs a Kubernetes cluster with kubeadm: joins, checks, drains and upgrades its nodes",
     options: &[],
-    schema: Schema::of::<properties::Fields>("1.0.0").with_check(|it, _| Properties::read(it)?.lint()),
+    schema: Schema::of::<properties::Fields>("1.0.0").with_check(|it, _| {
+        let read = Properties::read(it)?;
+        properties::refuse(add_ons::inline_problems(&read.fields.add_ons))?;
+        read.lint()
+    }),
     make: |_| Box::pin(async { Ok(plugin()) }),
 };
 

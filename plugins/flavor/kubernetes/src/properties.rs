@@ -256,7 +256,6 @@ impl Properties {
     pub(crate) fn lint(&self) -> Result<Vec<Problem>, Error> {
         let findings = self.fields.kubeadm.findings();
         refuse(findings.errors)?;
-        refuse(crate::add_ons::inline_problems(&self.fields.add_ons))?;
         let mut warnings = findings.warnings;
         if !TESTED_MINORS.contains(&self.version.minor) {
             let [first, last] = TESTED_MINORS;

@@ -8,8 +8,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::check::is_name;
-use super::problems::problem;
+use super::problems::{is_name, problem};
 
 const MAX_ADD_ONS: usize = 50;
 

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use spi::Error;
 use spi::workloads::{Amounts, CPU, MEMORY, STORAGE};
 
+use super::problems::is_name;
 use super::{
     Capacity, Fields, Gpus, Kubeadm, Network, PROXY_PORT, Properties, Role, addresses, problem, refuse,
 };
@@ -42,14 +43,6 @@ const RESERVED: [(&str, &str); 16] = [
     ("nodeRegistration/name", ""),
     ("nodeRegistration/taints", "Taints"),
 ];
-
-/// Whether the text has 1 to `max` characters, with letters or digits at both ends and otherwise also `inner`.
-pub(super) fn is_name(text: &str, max: usize, inner: &str) -> bool {
-    text.len() <= max
-        && text.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && text.ends_with(|c: char| c.is_ascii_alphanumeric())
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || inner.contains(c))
-}
 
 fn is_dns_name(text: &str) -> bool {
     text.len() <= 253 && text == text.to_ascii_lowercase() && text.split('.').all(|it| is_name(it, 63, "-"))
