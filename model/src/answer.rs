@@ -276,9 +276,8 @@ impl fmt::Display for Refusal {
             }
             Refusal::NotAStray { group, instance } => write!(
                 f,
-                "`{instance}` is not an available stray (an instance that is not a member) of group \
-                 `{group}`: the instance is already a member, is being destroyed or runs a manager, or \
-                 another member has taken the slot (position in the group) it would fill"
+                "cannot adopt or destroy `{instance}` as a stray of group `{group}`: the instance is already \
+                 a member, is being destroyed or runs a manager, or another member has taken its slot"
             ),
             Refusal::NotAMember { group, instance } => {
                 write!(f, "`{instance}` is not a member of group `{group}`, or is already being removed")

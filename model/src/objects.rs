@@ -89,7 +89,7 @@ pub fn check(
     let (text, notes) = (document.to_string(), field::Notes::default());
     let (root, mut relations) = (Field::root(&document, &notes), Relations::default());
     match KINDS.iter().find(|it| it.name == key.kind.as_str()) {
-        None => root.wrong("a group is not declared like this", "send it as a group"),
+        None => root.wrong("a group cannot be sent as a generic object", "send it as a group spec"),
         Some(_) if text.len() > GroupSpec::LARGEST => root.wrong(
             format!("the spec has {} bytes, and the limit is {}", text.len(), GroupSpec::LARGEST),
             "split it into several objects",

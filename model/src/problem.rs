@@ -14,6 +14,11 @@ pub fn excerpt(text: &str) -> String {
     }
 }
 
+/// A count with its noun, such as "1 instance" or "2 instances".
+pub(crate) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// The known name that a mistyped word is nearest to; none when no name is like it.
 pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     let word = word.to_ascii_lowercase();

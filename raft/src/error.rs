@@ -18,6 +18,6 @@ pub enum Error {
     #[error("the change is {bytes} bytes, but at most {most} can be replicated in one log entry")]
     TooLarge { bytes: usize, most: usize },
     /// This replica has stopped for good.
-    #[error("the replica has stopped: {0}")]
+    #[error("the Raft replica has stopped: {0}")]
     Fatal(String),
 }

@@ -464,7 +464,7 @@ impl Replica {
     /// Stops the replica and closes its disk.
     pub async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "the replica did not stop cleanly");
+            tracing::warn!(%error, "the Raft replica did not stop cleanly");
         }
     }
 }

@@ -62,6 +62,7 @@ pub(crate) fn unknown(name: &str, names: &BTreeSet<String>) -> (String, String) 
         Some((distance, known)) if distance <= name.len() / 3 && why.starts_with("unknown") => {
             format!("did you mean `{known}`?")
         }
+        _ if name == "depend" => "write \"@depend('NAME/ID')@\" without the braces".to_owned(),
         _ if why.ends_with("playbooks") => "pass the value as a variable, and read it with `var`".to_owned(),
         _ => String::new(),
     };

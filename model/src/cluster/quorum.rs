@@ -72,12 +72,13 @@ impl fmt::Display for Unsafe {
             Unsafe::NoMajorityNow { reachable, needed } => {
                 write!(
                     f,
-                    "only {reachable} of the current voters are reachable, but the change needs {needed}"
+                    "only {reachable} of the current voters can be reached, but the change needs {needed}"
                 )
             }
             Unsafe::NoMajorityAfter { reachable, needed } => write!(
                 f,
-                "after the change, only {reachable} voters would be reachable, but a quorum needs {needed}"
+                "after the change, only {reachable} of the voters would be reachable, but a quorum needs \
+                 {needed}"
             ),
             Unsafe::LessTolerant { now, after } => {
                 write!(

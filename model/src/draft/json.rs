@@ -26,7 +26,7 @@ pub(super) fn parse(text: &str) -> Result<Tree, Problem> {
         place: Some(Place { line: error.line_display(), column: error.column_display() }),
         path: String::new(),
         what: format!("not valid JSON: {}", error.kind()),
-        remedy: String::new(),
+        remedy: syntax_remedy(text.get(error.range().start..).unwrap_or_default()).to_owned(),
     })?;
     let lines = Lines::of(text);
     let root = parsed.value.map_or(
@@ -36,6 +36,16 @@ pub(super) fn parse(text: &str) -> Result<Tree, Problem> {
     // The parser accepts more than JSON, such as a form feed between values. Such a source must not be copied to a plugin.
     let is_json = serde_json::from_str::<&serde_json::value::RawValue>(text).is_ok();
     Ok(Tree { root, source: is_json.then(|| text.to_owned()) })
+}
+
+/// The remedy for a syntax error at the start of `rest`. Python writes `NaN` and `Infinity` into JSON by default.
+fn syntax_remedy(rest: &str) -> &'static str {
+    let word = rest.trim_start_matches(['-', '+']);
+    if word.starts_with("NaN") || word.starts_with("Infinity") {
+        "JSON has no `NaN` or `Infinity`, so write a finite number or a quoted string"
+    } else {
+        ""
+    }
 }
 
 fn from_json(value: ast::Value<'_>, lines: &Lines<'_>) -> Node {

@@ -10,6 +10,7 @@ use crate::limits::{
     BOOTS_WITHIN, GROUPS_ASKED_AT_REST, HEALTH_AT_REST, ILL_AT_ONCE, NAMED_GONE, UNHEALTHY_FOR,
 };
 use crate::part::Part;
+use crate::problem::counted;
 use crate::time::Millis;
 
 pub use allocation::{Allocation, SizeLimits};
@@ -177,7 +178,7 @@ impl GroupSpec {
     pub fn describe(&self) -> String {
         let members = match &self.allocation {
             Allocation::Size(n) => format!("size {n}"),
-            Allocation::LogicalIds(ids) => format!("{} logical IDs", ids.len()),
+            Allocation::LogicalIds(ids) => counted(ids.len(), "logical ID"),
         };
         format!("{members} of {} with {}", self.template.instance.plugin, self.template.flavor.plugin)
     }

@@ -11,6 +11,7 @@ use crate::group::plan::{Anomaly, Plan, Wait, is_own_stray};
 use crate::group::rollout::{Cause, Phase};
 use crate::ids::{GroupId, InstanceId, Revision};
 use crate::limits::{STALLED_AFTER, STALLED_ATTEMPTS};
+use crate::problem::counted;
 use crate::state::{GroupState, Lifecycle, Paused};
 use crate::time::Timestamp;
 use slots::{of_member, unfilled};
@@ -430,7 +431,7 @@ fn summary(
         Lifecycle::PendingValidation => "waiting for its plugins to validate the spec".to_owned(),
         Lifecycle::Destroying => format!("being destroyed: {running} still running"),
         Lifecycle::Releasing => {
-            format!("being released: waiting for {} plugin calls to finish", group.intents.len())
+            format!("being released: waiting for {} to finish", counted(group.intents.len(), "plugin call"))
         }
         Lifecycle::Managed if group.paused.is_some() => format!("paused: {ready}/{desired} ready"),
         Lifecycle::Managed if converged => format!("{ready}/{desired} ready at revision {}", group.revision),

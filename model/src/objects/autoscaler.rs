@@ -116,13 +116,13 @@ impl Autoscaler {
         let measures = spec.follows_workloads || !spec.metrics.is_empty();
         if !measures && spec.schedules.is_empty() && min < max {
             it.wrong(
-                "there is no signal",
+                "there is no signal (metric or schedule) to scale on",
                 "add `Workloads: true`, Prometheus or Schedules, or set Min equal to Max",
             );
         }
         if !measures && spec.spare > 0 {
             it.get("Spare").wrong(
-                "Spare is added to a measured demand, and there is none",
+                "Spare has no effect without a metric that measures demand",
                 "add Workloads or Prometheus",
             );
         }

@@ -136,9 +136,10 @@ impl Entry {
         // Earlier releases ignored the field, so a stored spec may have any value.
         let host = field.get("Vhost").value.as_str().map(str::to_lowercase).filter(|it| !it.is_empty());
         if host.as_ref().is_some_and(|it| !is_host_name(it)) {
-            field
-                .get("Vhost")
-                .warn("this is no host name, so it has no effect", "write a name such as www.example.com");
+            field.get("Vhost").warn(
+                "this is not a valid host name, so it has no effect",
+                "write a name such as www.example.com",
+            );
         }
         let host = host.filter(|it| is_host_name(it) && balancer.subtype().is_empty());
         let source = |(name, it): (&str, Field<'_>)| {

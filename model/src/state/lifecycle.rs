@@ -11,6 +11,7 @@ use crate::event::Kind;
 use crate::failpoints::{Protection, is_left_out};
 use crate::group::spec::{Allocation, GroupSpec, Spec};
 use crate::ids::{GroupId, ObjectKey, Revision};
+use crate::problem::counted;
 
 impl State {
     pub(super) fn declare(&mut self, context: &mut Context<'_>, items: &[Declaration]) -> Answer {
@@ -179,8 +180,8 @@ impl State {
             }
             Verb::Release => {
                 let left = format!(
-                    "the group is no longer managed; {} instances were left running",
-                    group.running()
+                    "the group is no longer managed; {} left running",
+                    counted(group.running(), "instance")
                 );
                 self.groups.remove(&id);
                 Some(left)
@@ -227,13 +228,16 @@ fn accept(group: &mut Arc<GroupState>, context: &Context<'_>, revision: Revision
 fn release(group: &mut Arc<GroupState>) -> String {
     let group = Arc::make_mut(group);
     (group.lifecycle, group.paused) = (Lifecycle::Releasing, None);
-    format!("waiting for {} plugin calls to finish before releasing the group", group.intents.len())
+    format!(
+        "waiting for {} to finish before releasing the group",
+        counted(group.intents.len(), "plugin call")
+    )
 }
 
 fn destroy(group: &mut Arc<GroupState>) -> Option<String> {
     (group.lifecycle != Lifecycle::Destroying).then(|| {
         Arc::make_mut(group).lifecycle = Lifecycle::Destroying;
-        format!("destroying {} instances", group.running())
+        format!("destroying {}", counted(group.running(), "instance"))
     })
 }
 

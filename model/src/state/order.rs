@@ -201,10 +201,10 @@ impl Order {
             Order::Ignore => "health checks are ignored",
             Order::Heed => "health checks are no longer ignored",
             Order::Preserve => "removed from its slot and preserved",
-            Order::ConfirmLoss => "its loss is confirmed, so it is replaced",
+            Order::ConfirmLoss => "confirmed as lost; an empty instance will replace it",
             Order::Drain => "drain requested",
             Order::Activate => "activation requested",
-            Order::Interrupt => "the provider is about to take it away; draining and replacing it",
+            Order::Interrupt => "the provider is about to reclaim it; draining and replacing it",
         }
     }
 }

@@ -97,7 +97,8 @@ impl State {
             successors: applied.iter().filter_map(|it| Some((it.clone(), self.declared(it)?.0))).collect(),
             allows_data_loss: request.allow_data_loss,
         };
-        let what = format!("{}: to be pruned from `{apply_set}` when the applied specs serve", names(&prune));
+        let what =
+            format!("{}: to be pruned from `{apply_set}` when the applied specs are ready", names(&prune));
         context.emit(None, Kind::PruneScheduled, what);
         self.prunes.insert(context.log.index, prune);
         Ok(())

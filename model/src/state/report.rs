@@ -20,6 +20,7 @@ use crate::group::remediation::Asked;
 use crate::group::report::{Adoption, Fact, Report};
 use crate::group::took::Took;
 use crate::ids::{GroupId, InstanceId, InstanceRef, IntentId, Revision, Slot};
+use crate::problem::counted;
 use crate::time::Timestamp;
 
 impl State {
@@ -88,8 +89,10 @@ impl State {
                 "all instances were destroyed, and the group was removed",
             );
         } else if emptied && group.lifecycle == Lifecycle::Releasing && group.intents.is_empty() {
-            let left =
-                format!("the group is no longer managed; {} instances were left running", group.running());
+            let left = format!(
+                "the group is no longer managed; {} left running",
+                counted(group.running(), "instance")
+            );
             self.groups.remove(&id);
             context.emit(Some(&id), Kind::Object(Verb::Release), left);
         }

@@ -12,6 +12,7 @@ use crate::group::bounds::Bounds;
 use crate::group::report::Adoption;
 use crate::ids::InstanceRef;
 use crate::limits::{GIVEN_UP_FOR, MOST_GIVEN_UP};
+use crate::problem::counted;
 use crate::time::Timestamp;
 
 impl State {
@@ -56,7 +57,7 @@ impl State {
         }
         *group = Arc::new(changed);
         if strays.fate == StrayFate::Destroyed {
-            let what = format!("{} stray instances will be destroyed", strays.items.len());
+            let what = format!("{} will be destroyed", counted(strays.items.len(), "stray instance"));
             context.emit(Some(id), Kind::StraysGivenUp, what);
         }
         self.hold_adopted(context, id, strays.items.iter().map(|it| &it.instance.id));

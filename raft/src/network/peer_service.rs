@@ -214,7 +214,7 @@ fn fits(request: &pb::JoinRequest) -> Result<(), Status> {
 }
 
 fn stopped(error: impl std::fmt::Display) -> Status {
-    Status::unavailable(format!("the replica cannot respond: {error}"))
+    Status::unavailable(format!("the manager cannot respond: {error}"))
 }
 
 fn append_request(request: pb::AppendRequest) -> Result<AppendEntriesRequest<Types>, Corrupt> {

@@ -52,7 +52,9 @@ pub(crate) fn call(builtin: &Builtin, run: &mut Run<'_>, values: &[Value]) -> An
             (least, ANY) => format!("at least {least}"),
             (least, most) => format!("{least} to {most}"),
         };
-        return Err(format!("takes {wanted} arguments, found {given}").into());
+        let is_singular = matches!((builtin.least, builtin.most), (1, 1 | ANY));
+        let noun = if is_singular { "argument" } else { "arguments" };
+        return Err(format!("takes {wanted} {noun}, found {given}").into());
     }
     // A function does work in proportion to its arguments and its result. One that can do more charges for that beforehand.
     if !builtin.is_light {

@@ -60,7 +60,8 @@ pub(crate) fn call_time_method(run: &mut Run<'_>, time: &Moment, name: &str, val
         ));
     };
     if values.len() != *count {
-        return Err(format!("takes {count} arguments, found {}", values.len()).into());
+        let noun = if *count == 1 { "argument" } else { "arguments" };
+        return Err(format!("takes {count} {noun}, found {}", values.len()).into());
     }
     run.step()?;
     run.handle(METHOD_COST)?;

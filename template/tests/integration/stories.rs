@@ -132,7 +132,7 @@ fn a_time_has_the_methods_that_it_has_in_go() {
     }
     for (template, expected) in [
         ("{{ now.Yaer }}", "Yaer: a time value has no method with this name; use one of Add, AddDate"),
-        ("{{ now.Format }}", "Format: takes 1 arguments, found 0"),
+        ("{{ now.Format }}", "Format: takes 1 argument, found 0"),
         ("{{ now.Year 1 }}", "Year: takes 0 arguments, found 1"),
         ("{{ now.Add `soon` }}", "invalid duration"),
         ("{{ now.AddDate 9223372036854775807 0 0 }}", "out of range"),

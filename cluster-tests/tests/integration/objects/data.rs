@@ -121,9 +121,9 @@ async fn orphaning_an_object_ends_its_deletion() {
     cluster.fault("destroy", "refuse");
     run(&cluster, 0, "delete resource/base --yes", "");
     let has_events = |text| run(&cluster, 0, "events", "").contains(text).then_some(());
-    until("the deletion has begun", async || has_events("destroying 1 instances")).await;
+    until("the deletion has begun", async || has_events("destroying 1 instance")).await;
     run(&cluster, 0, "delete resource/base --orphan --yes", "");
-    until("its group is released", async || has_events("1 instances were left running")).await;
+    until("its group is released", async || has_events("1 instance left running")).await;
     assert_eq!(instances(&cluster, "disk").await.len(), 1);
 }
 
@@ -140,7 +140,7 @@ async fn orphaning_spares_the_members_whose_destruction_waits_for_an_ingress() {
     until_shown(&cluster, "pool/web", "ingress/web").await;
     run(&cluster, 0, "delete pool/web ingress/web --orphan --yes", "");
     until("its group is released", async || {
-        run(&cluster, 0, "events", "").contains("instances were left running").then_some(())
+        run(&cluster, 0, "events", "").contains("instances left running").then_some(())
     })
     .await;
     assert_eq!(instances(&cluster, "disk").await.len(), 2);

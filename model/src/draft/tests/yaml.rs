@@ -275,6 +275,7 @@ fn a_text_that_is_json_but_for_a_number_gets_the_error_of_json() {
         for text in [format!("{{\"a\": {value}}}"), format!("[1, {value}]")] {
             let told = to_json("f", text.as_bytes(), Yaml::Unsaid).expect_err(&text).to_string();
             assert!(told.contains("not valid JSON"), "{text}: {told}");
+            assert_eq!(told.contains("write a finite number"), value == "NaN", "{text}: {told}");
         }
     }
     for (text, json) in [

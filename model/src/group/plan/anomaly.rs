@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::ids::{InstanceId, IntentId, LogicalId, PluginName};
+use crate::problem::counted;
 
 /// Something at the provider that this cluster cannot have done. Nothing is destroyed because of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,9 +47,9 @@ impl fmt::Display for Anomaly {
         match self {
             Anomaly::UnknownIntent { instance, token } => {
                 let token = if token.is_empty() {
-                    "no intent token (the tag that identifies the plugin call that created it)".to_owned()
+                    "no infrakit.intent tag (the ID of the plugin call that created it)".to_owned()
                 } else {
-                    format!("the intent token (plugin call ID) {token}, which this cluster never issued")
+                    format!("is tagged with the plugin call ID {token}, which this cluster never issued")
                 };
                 write!(
                     f,
@@ -60,21 +61,21 @@ impl fmt::Display for Anomaly {
             }
             Anomaly::SharedToken { intent, instances: [one, other] } => write!(
                 f,
-                "Instances {one} and {other} both have the intent token of plugin call {intent}, which \
+                "Instances {one} and {other} are both tagged with the plugin call ID {intent}, which \
                  was used only once. Two clusters may be running with the same ID. Nothing is destroyed \
                  because of this. Stop the other cluster's managers, and destroy the instance that is not a \
                  member."
             ),
             Anomaly::TagsLost { plugin, members } => write!(
                 f,
-                "Plugin `{plugin}` lists {members} members without their group tag. They still exist, so \
-                 they are not destroyed or replaced. No new instances are created until the tags are \
-                 back."
+                "Plugin `{plugin}` lists {} without the group tag. Untagged members are not destroyed or \
+                 replaced. No new instances are created until the tags are back.",
+                counted(*members, "member")
             ),
             Anomaly::OtherName { plugin, members, instance, listed } => {
                 let more = match members {
                     0 | 1 => String::new(),
-                    _ => format!(" (and {} more members under unexpected logical IDs)", members - 1),
+                    _ => format!(" (and {} with the same problem)", counted(members - 1, "more member")),
                 };
                 write!(
                     f,

@@ -150,7 +150,7 @@ impl fmt::Display for SpecError {
             }
             SpecError::LimitsWithLogicalIds => f.write_str("Min and Max cannot be combined with LogicalIDs"),
             SpecError::LimitTooLarge { limit, .. } => {
-                write!(f, "the limit is {limit}; a group has at most {} members", GroupSpec::MOST_MEMBERS)
+                write!(f, "{limit} exceeds the maximum group size of {}", GroupSpec::MOST_MEMBERS)
             }
             SpecError::MinAboveMax { min, max } => write!(f, "Min is {min}, which is more than Max, {max}"),
             SpecError::SizeOutOfRange { size, limits } => f.write_str(&limits.violation(*size)),

@@ -39,20 +39,21 @@ impl FromStr for BackupLocation {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if text.len() > MAX_LOCATION_BYTES || text.contains(char::is_control) {
-            return Err("it has more than 500 bytes, or a control character");
+            return Err("the location is longer than 500 bytes or has a control character");
         }
         if text.starts_with('/') {
             return Ok(Self::Directory(text.to_owned()));
         }
-        let path = text.strip_prefix("s3://").ok_or("it is neither an s3:// URL nor an absolute path")?;
+        let path =
+            text.strip_prefix("s3://").ok_or("the location is neither an s3:// URL nor an absolute path")?;
         let mut parts = path.trim_end_matches('/').split('/');
         let name = parts.next().unwrap_or_default().to_owned();
         if name.len() < 3 || !name.chars().all(|it| it.is_ascii_alphanumeric() || "-._".contains(it)) {
-            return Err("it does not begin with the name of a bucket");
+            return Err("the s3:// URL has no valid bucket name");
         }
         // Some services normalize such paths, and would then list the backups under another prefix.
         if parts.clone().any(|it| ["", ".", ".."].contains(&it)) {
-            return Err("its path has `//`, `.` or `..`");
+            return Err("the s3:// path must not contain `//`, `.` or `..`");
         }
         Ok(Self::Bucket { name, prefix: parts.flat_map(|it| [it, "/"]).collect() })
     }
@@ -79,7 +80,10 @@ impl Backups {
         });
         let (endpoint, region) = (it.get("Endpoint").text(), it.get("Region").text());
         if matches!(to, Some(BackupLocation::Directory(_))) && (endpoint.is_some() || region.is_some()) {
-            it.wrong("a directory has no Endpoint or Region", "remove them, or write To as s3://BUCKET");
+            it.wrong(
+                "Endpoint and Region apply only to S3, but To is a directory",
+                "remove them, or write To as s3://BUCKET",
+            );
         }
         // It becomes part of a host name.
         if region.as_ref().is_some_and(|it| !it.chars().all(|it| it.is_ascii_alphanumeric() || it == '-')) {

@@ -109,7 +109,10 @@ impl NodePool {
         let it = it.with_only(&[COMMON_KEYS, &["LoadBalancer"]].concat());
         let size = it.get("Size").number(1, 5).unwrap_or(3);
         if size.is_multiple_of(2) {
-            let what = format!("{size} machines tolerate no more failures than {}", size - 1);
+            let what = format!(
+                "the size must be odd, because {size} machines tolerate no more failures than {}",
+                size - 1
+            );
             it.get("Size").wrong(what, "write 1, 3 or 5");
         }
         Self::read(CONTROL_PLANE, PoolSize::Fixed(size), &it, cluster)

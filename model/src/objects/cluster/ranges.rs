@@ -18,9 +18,10 @@ pub(super) fn any(field: &Field<'_>) -> Option<IpNet> {
     let text = field.text()?;
     match text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)) {
         Ok(range) if range == range.trunc() => return Some(range),
-        Ok(range) => {
-            field.wrong(format!("`{text}` has host bits"), format!("did you mean {}?", range.trunc()))
-        }
+        Ok(range) => field.wrong(
+            format!("`{text}` has host bits set, so it is not a network address"),
+            format!("did you mean {}?", range.trunc()),
+        ),
         Err(_) => field.wrong(format!("`{text}` is not an address range"), "write it like 203.0.113.0/24"),
     }
     None

@@ -178,7 +178,11 @@ impl fmt::Display for Wait {
                 write!(f, "Waiting for {} to deregister and drain instance {instance}.", by.path())
             }
             Wait::Successor { instance, .. } => {
-                write!(f, "Instance {instance} was interrupted, and serves until its successor does.")
+                write!(
+                    f,
+                    "Instance {instance} is about to be reclaimed by its provider. It stays in service until \
+                     its replacement is ready or the provider's deadline is near."
+                )
             }
             Wait::Held { message } => {
                 write!(f, "Waiting for the flavor to allow the rollout{}.", because(message))
@@ -210,7 +214,11 @@ impl fmt::Display for Wait {
                 )
             }
             Wait::Label { instance, message, .. } => {
-                write!(f, "Labelling instance {instance} for adoption will be retried{}.", because(message))
+                write!(
+                    f,
+                    "Tagging instance {instance} to adopt it into the group will be retried{}.",
+                    because(message)
+                )
             }
             Wait::Stray { instance, message, .. } => {
                 write!(f, "Destroying surplus instance {instance} will be retried{}.", because(message))
@@ -230,9 +238,10 @@ impl fmt::Display for Wait {
             Wait::Others => f.write_str(
                 "Waiting for the plugin calls of other groups to finish: too many are in progress.",
             ),
-            Wait::Ceiling => {
-                f.write_str("The cluster has reached the instance limit set by infrakit/max-instances.")
-            }
+            Wait::Ceiling => f.write_str(
+                "The cluster has reached the instance limit set by infrakit/max-instances. Raise it with \
+                 `infrakit var set`.",
+            ),
             Wait::Rate { .. } => f.write_str(
                 "Instance creation is rate-limited, because the group created too many instances in a \
                  short time. Check whether something is destroying them. Committing a changed spec resets \
@@ -264,8 +273,8 @@ impl fmt::Display for Wait {
             Wait::NewerThanBackup { instance } => write!(
                 f,
                 "Instance {instance} has a newer spec than the backup from which the cluster was restored, so \
-                 no action is taken. Apply the current spec. `infrakit resume` returns to that of the backup \
-                 instead, and replaces the instance."
+                 no action is taken. Apply the current spec, or run `infrakit resume` to use the backup's \
+                 spec, which replaces the instance."
             ),
             Wait::Missing { plugin, members: 1 } => {
                 write!(
