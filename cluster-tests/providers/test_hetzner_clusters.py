@@ -144,7 +144,7 @@ def test_a_refusal_names_the_choices_and_creates_nothing(front):
         (KUBERNETES | {"ControlPlane": {"Type": "cpx12"}}, "kubeadm needs two"),
         ({"Provider": {"Image": "debian-3"}}, "Provider.Image", "debian-12, debian-13, ubuntu-24.04"),
         ({"Workers": {"arm": {"Size": 1, "Type": "cax11", "Image": "6"}}}, "Workers.arm.Image", "no image `6` for arm64"),
-        ({"Workers": {"more": {"Max": 95, "Type": "cx23"}}}, "holds 100", "can have 101"),
+        ({"Workers": {"more": {"Max": 95, "Type": "cx23"}}}, "limited to 100", "can grow to 101"),
         ({"Provider": {"Network": "100.64.0.0/16"}}, "Provider.Network"),
         ({"Provider": {"Options": {"token": front.secret}}}, "Provider.Options"),
         ({"Provider": {"Properties": {"firewals": []}}}, "did you mean `firewalls`"),

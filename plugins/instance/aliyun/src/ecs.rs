@@ -216,7 +216,7 @@ impl Ecs {
             return Err(refused(
                 "CreateInstanceArgs.RegionId",
                 format!("this plugin serves the region {own}"),
-                "start another plugin for this one",
+                "remove this field, or start another plugin with --set region=REGION",
             ));
         }
         let mut all = json!(arguments);

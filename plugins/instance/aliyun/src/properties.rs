@@ -29,7 +29,7 @@ pub(crate) struct Arguments {
     v_switch_id: String,
     /// The ID of the security group.
     security_group_id: String,
-    /// The region. If it is set, it must be the plugin's.
+    /// The region. If set, it must match the plugin's option `region`.
     #[serde(skip_serializing)]
     pub(crate) region_id: Option<String>,
     /// The zone. It must be that of the vSwitch.
@@ -51,13 +51,13 @@ pub(crate) struct Arguments {
     resource_group_id: Option<String>,
     /// A fixed private address, for a group of one member. A logical ID that is an IP address takes precedence.
     pub(crate) private_ip_address: Option<String>,
-    /// `PayByTraffic` or `PayByBandwidth`.
+    /// How internet traffic is billed: `PayByTraffic` or `PayByBandwidth`.
     internet_charge_type: Option<String>,
     /// The inbound bandwidth from the internet, in Mbit/s.
     internet_max_bandwidth_in: Option<u32>,
     /// The outbound bandwidth to the internet, in Mbit/s. With more than 0, the instance gets a public address.
     internet_max_bandwidth_out: Option<u32>,
-    /// `optimized` or `none`.
+    /// Whether the instance is I/O optimized: `optimized` or `none`.
     io_optimized: Option<String>,
     /// Only `PostPaid` is supported, because a subscription cannot be deleted before it ends.
     instance_charge_type: Option<String>,
@@ -67,7 +67,7 @@ pub(crate) struct Arguments {
     spot_price_limit: Option<f64>,
     /// The disk with the operating system.
     system_disk: Option<Disk>,
-    /// Further disks, which are deleted with the instance.
+    /// Data disks. By default, they are deleted with the instance.
     #[serde(default)]
     data_disk: Vec<Disk>,
     /// User data in plain text, which is joined with the flavor plugin's boot data.
@@ -86,9 +86,9 @@ struct Disk {
     disk_name: Option<String>,
     /// A description of the disk.
     description: Option<String>,
-    /// The snapshot from which a data disk is created.
+    /// The ID of the snapshot from which the disk is created. Applies only to `DataDisk`.
     snapshot_id: Option<String>,
-    /// Whether a data disk is deleted with the instance. Defaults to `true`.
+    /// Whether the disk is deleted with the instance. Defaults to `true`. Applies only to `DataDisk`.
     delete_with_instance: Option<bool>,
 }
 

@@ -118,7 +118,7 @@ impl Account {
 }
 
 pub(crate) fn not_shown(id: &str) -> Error {
-    Error::unsure(format!("AWS does not find {id}, which is either deleted or too new"))
+    Error::unsure(format!("AWS cannot find {id}; it was deleted, or is too new to be listed"))
 }
 
 /// The idempotency token of a call.

@@ -56,7 +56,7 @@ impl Blueprint for ClusterBlueprint {
         if let Some((key, _)) = options.iter().find(|it| cluster.provider.options.contains_key(it.0)) {
             return Err(wrong(
                 &format!("Provider.Options.{key}"),
-                "the cluster sets this option",
+                "InfraKit sets this option for each cluster",
                 "remove it",
             ));
         }

@@ -126,7 +126,7 @@ impl Failure {
 
     /// A list lacks the resource, which means the same as an error of AWS that it is not found.
     pub(crate) fn unlisted(id: &str) -> Self {
-        Self { code: "NotFound".to_owned(), error: Error::not_found(format!("{id} is not listed")) }
+        Self { code: "NotFound".to_owned(), error: Error::not_found(format!("{id} is not listed by AWS")) }
     }
 
     pub(crate) fn is_denied(&self) -> bool {

@@ -123,7 +123,7 @@ impl Instances for Resources {
         let Shared { account, definition, inventory, .. } = &*self.shared;
         if definition.holds_data && reason == "rolling_update" {
             let why = format!(
-                "{id} is not replaced, because its data would be lost; undo the change, or remove the member from its group to delete it and its data"
+                "{id} is not replaced by a rollout, because its data would be lost; undo the change, or remove the member from its group to delete it and its data"
             );
             return Err(Error::new(Class::Conflict, why));
         }

@@ -88,7 +88,7 @@ impl Properties for MachineProperties {
         if !self.subnet.starts_with('/') && self.subnet.split('/').count() != 2 {
             return Err(refused(
                 "Subnet",
-                "the subnet's network is not named",
+                "the name of the virtual network is missing",
                 "write NETWORK/SUBNET, or the subnet's resource ID",
             ));
         }

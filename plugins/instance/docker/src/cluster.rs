@@ -109,7 +109,11 @@ fn orchestrator(cluster: &Cluster) -> &'static str {
 
 fn resolved<'a>(cluster: &'a Cluster, key: &str) -> Result<&'a str, Error> {
     let value = cluster.resolved.get(key).map(String::as_str);
-    value.ok_or_else(|| Error::internal(format!("`{key}` of the cluster is not resolved")))
+    value.ok_or_else(|| {
+        Error::internal(format!(
+            "the cluster's options.Resolved lacks `{key}`; apply the original cluster file again"
+        ))
+    })
 }
 
 fn base_image<'a>(cluster: &'a Cluster, pool: &'a NodePool) -> Result<&'a str, Error> {

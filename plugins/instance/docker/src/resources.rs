@@ -149,7 +149,9 @@ impl Instances for Resources {
             (Some(labels), _) if labels.get(tags::INTENT) == Some(&token) => Ok(name.into()),
             (Some(_), _) => Err(Error::new(
                 Class::Conflict,
-                format!("docker: the name `{name}` is taken; choose another name, or import what has it"),
+                format!(
+                    "docker: the name `{name}` is taken; choose another name, or import the existing network or volume"
+                ),
             )),
             (None, Err(error)) => Err(engine::unsure(error)),
             (None, Ok(())) => Err(Error::unsure(format!("docker: `{name}` was created, but is not listed"))),

@@ -47,7 +47,7 @@ pub(crate) fn disk_name(order: &Order, properties: &InstanceProperties, at: usiz
     let is_allowed = |c: char| matches!(c, 'a'..='z' | '0'..='9' | '-');
     if name.len() > MAX_NAME || !name.chars().all(is_allowed) || name.ends_with('-') {
         let what = format!(
-            "the disk's name `{name}` is not at most {MAX_NAME} lower-case letters, digits and hyphens"
+            "the disk's name `{name}` must be at most {MAX_NAME} lower-case letters, digits and hyphens, and not end with a hyphen"
         );
         return Err(refused(
             &format!("Disks[{at}]"),

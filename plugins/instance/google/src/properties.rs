@@ -84,7 +84,7 @@ pub(crate) struct Disk {
     /// The size in GiB. Defaults to the size of the image.
     #[serde(default)]
     pub(crate) size_gb: u32,
-    /// `READ_WRITE` or `READ_ONLY`.
+    /// The disk's access mode: `READ_WRITE` or `READ_ONLY`.
     #[serde(default)]
     #[schemars(extend("enum" = ["READ_WRITE", "READ_ONLY", ""]))]
     pub(crate) mode: String,
@@ -145,7 +145,7 @@ impl Properties for InstanceProperties {
                 Disk { reuse_existing: true, auto_delete: Some(true), .. } => {
                     return refuse(
                         "AutoDelete",
-                        "a disk that is reused must outlive its instance",
+                        "a disk with `ReuseExisting` cannot be deleted with its instance",
                         "remove this field",
                     );
                 }

@@ -124,14 +124,15 @@ fn connect(setup: &Setup) -> Result<Project, Error> {
 fn check_size(cluster: &Cluster) -> Result<Option<String>, Error> {
     let total = cluster.pools().map(|it| it.size.max()).sum::<u32>() + u32::from(cluster.has_load_balancer);
     let what = format!(
-        "a Hetzner network holds {MAX_ATTACHED} servers and load balancers, and the cluster can have {total}"
+        "a Hetzner network is limited to {MAX_ATTACHED} servers and load balancers, and this cluster can grow to {total}"
     );
     let Some(spare) = MAX_ATTACHED.checked_sub(total) else {
         return Err(wrong("Workers", what, "lower Size or Max, and use larger types"));
     };
     let is_tight = (spare as usize) < cluster.pools().count();
-    Ok(is_tight
-        .then(|| format!("Workers: {what}; leave room for one more in each pool, or rollouts can stall")))
+    Ok(is_tight.then(|| {
+        format!("Workers: {what}; leave room for one more server in each pool, or rollouts can stall")
+    }))
 }
 
 fn firewall(ports: &[u16], sources: &Value) -> Value {

@@ -8,9 +8,13 @@ pub(crate) fn parse(path: &str, text: &str) -> Result<IpNet, Error> {
     match text.parse::<IpNet>() {
         Ok(range) if range == range.trunc() => Ok(range),
         Ok(range) => {
-            Err(refused(path, format!("{range} has host bits"), &format!("write {}", range.trunc())))
+            Err(refused(path, format!("{range} has host bits set"), &format!("write {}", range.trunc())))
         }
-        Err(_) => Err(refused(path, format!("`{text}` is not a range"), "write it like 10.0.0.0/16")),
+        Err(_) => Err(refused(
+            path,
+            format!("`{text}` is not a range in CIDR notation"),
+            "write it like 10.0.0.0/16",
+        )),
     }
 }
 

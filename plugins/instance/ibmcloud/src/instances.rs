@@ -164,7 +164,7 @@ impl Instances {
             let marker =
                 link.map(|it| it.split(['?', '&']).find(|it| it.starts_with("start=")).map(str::to_owned));
             let marker = marker
-                .map(|it| it.ok_or_else(|| Error::internal("the link to the next page has no `start`")))
+                .map(|it| it.ok_or_else(|| Error::internal("cannot read the whole list, because IBM Cloud's link to the next page has no `start` parameter")))
                 .transpose()?;
             Ok((array(&page, &format!("/{kind}"))?, marker))
         })

@@ -49,7 +49,7 @@ pub(crate) struct Register {
 #[derive(Default, Deserialize, Serialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Options {
-    /// `s3` or `google`.
+    /// The storage service: `s3` or `google`. If set, it must match the plugin's option `store`.
     pub(crate) store: String,
     /// The name of the bucket.
     pub(crate) container: String,

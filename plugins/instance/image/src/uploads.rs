@@ -79,7 +79,9 @@ impl Uploads {
     async fn copy(&self, properties: &ImageProperties, name: &str) -> Result<(Disk, String), Error> {
         let image = self.images.get(&properties.boot(name)).await.map_err(|it| of_source(name, it))?;
         Ok((
-            image.disk.ok_or_else(|| Error::internal("the copy of the file is missing"))?,
+            image.disk.ok_or_else(|| {
+                Error::internal(format!("the plugin's local copy of the source `{name}` is missing"))
+            })?,
             image.digest.to_string(),
         ))
     }
@@ -194,7 +196,7 @@ impl Provider for Uploads {
                 return Err(refused(
                     field,
                     format!("this plugin serves `{own}`"),
-                    "remove this field, or start another plugin",
+                    "remove this field, or start another plugin with other values of the options `store` and `container`",
                 ));
             }
         }

@@ -178,7 +178,9 @@ impl Containers {
             None => {
                 Err(Error::unsure(format!("incus: {instance}: the {action} operation has not finished yet")))
             }
-            Some(ended) => ended.map_err(|why| Error::unsure(format!("incus: {instance}: {action}: {why}"))),
+            Some(ended) => {
+                ended.map_err(|why| Error::unsure(format!("incus: cannot {action} {instance}: {why}")))
+            }
         }
     }
 
@@ -221,7 +223,9 @@ impl Containers {
         match self.incus.done(asked, until).await {
             None if self.find(instance).await.map_err(Error::unsure)?.is_none() => Ok(()),
             None => Err(Error::unsure(format!("incus: {instance} is still being deleted"))),
-            Some(ended) => ended.map_err(|why| Error::unsure(format!("incus: {instance}: {why}"))),
+            Some(ended) => {
+                ended.map_err(|why| Error::unsure(format!("incus: cannot delete {instance}: {why}")))
+            }
         }
     }
 

@@ -355,7 +355,10 @@ impl Provider for Servers {
 
     async fn label(&self, machine: &Machine, added: &Tags) -> Result<(), Error> {
         if is_marked(&machine.raw) {
-            return Err(Error::internal(format!("the deletion of `{}` has begun", machine.id)));
+            return Err(Error::internal(format!(
+                "cannot change the tags of `{}`, because it is being deleted",
+                machine.id
+            )));
         }
         // A server that is busy may have an earlier change of the names in the queue.
         if machine.raw["metadata"]["state"] == "BUSY" {

@@ -30,5 +30,11 @@ pub const KIND: Kind = Kind {
     #[cfg(feature = "library")]
     make: |setup| Box::pin(async move { machines::make(&setup) }),
     #[cfg(not(feature = "library"))]
-    make: |_| Box::pin(async { Err(spi::NotMade::Options("this build lacks the feature `library`".into())) }),
+    make: |_| {
+        Box::pin(async {
+            Err(spi::NotMade::Options(
+                "this binary was built without libvirt support (the Cargo feature `library`)".into(),
+            ))
+        })
+    },
 };

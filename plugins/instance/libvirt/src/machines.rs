@@ -258,7 +258,7 @@ fn prepare(
                 (_, Some(VolumePath::File(path))) => boot_volumes::set_os(&mut domain, part.name(), &path),
                 (_, _) => {
                     return Err(Error::invalid(format!(
-                        "libvirt: a kernel must be a file, but the storage pool `{seeds}` has no files; set \
+                        "libvirt: a kernel must be a file, but the storage pool `{seeds}` is not file-based; set \
                          MetadataStoragePool to a pool of the type dir"
                     )));
                 }

@@ -193,8 +193,9 @@ impl Machines {
             }
             sleep(POWER_POLL_INTERVAL).await;
         }
-        let stayed_on =
-            || Error::unsure(format!("MAAS did not confirm that `{}` went off; check its BMC", machine.id));
+        let stayed_on = || {
+            Error::unsure(format!("MAAS did not confirm that `{}` powered off; check its BMC", machine.id))
+        };
         if went_off { Ok(()) } else { Err(stayed_on()) }
     }
 

@@ -19,10 +19,10 @@ pub(crate) struct MachineProperties {
     pub(crate) pool: String,
     /// The architecture that the machine must have, such as `amd64`.
     pub(crate) architecture: String,
-    /// The least number of CPU cores.
+    /// The minimum number of CPU cores.
     #[serde(rename = "MinCPUs")]
     pub(crate) min_cpus: Option<u32>,
-    /// The least memory, in MiB.
+    /// The minimum memory, in MiB.
     pub(crate) min_memory: Option<u32>,
     /// MAAS tags that the machine must have. They are unrelated to InfraKit's tags.
     pub(crate) tags: Vec<String>,

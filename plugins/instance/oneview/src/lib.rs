@@ -20,7 +20,7 @@ const OPTIONS: &[KindOption] = cloud::options![
     option(
         "domain",
         Some("ONEVIEWSDK_AUTH_LOGIN_DOMAIN"),
-        "directory of the user [default: the appliance's default]"
+        "login domain (authentication directory) of the user [default: the appliance's default]"
     ),
     option("api-version", Some("ONEVIEWSDK_API_VERSION"), "version of the API [default: 3800]"),
 ];

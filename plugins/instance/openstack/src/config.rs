@@ -131,8 +131,15 @@ impl Cloud {
 
     /// The URL that issues tokens.
     pub(crate) fn token_url(&self) -> Result<String, Error> {
-        let url = self.get("auth_url").ok_or_else(|| {
-            Error::internal("no OpenStack credentials were found; set OS_CLOUD, or OS_AUTH_URL and the other OS_* variables, for the plugin")
+        let url = self.get("auth_url").ok_or_else(|| match self.get("profile") {
+            Some(profile) => Error::internal(format!(
+                "the cloud in clouds.yaml uses `profile: {profile}`, but vendor profiles are not supported; \
+                 add the vendor's `auth_url` to the cloud's `auth` section"
+            )),
+            None => Error::internal(
+                "no OpenStack credentials were found; set OS_CLOUD, or OS_AUTH_URL and the other OS_* \
+                 variables, for the plugin",
+            ),
         })?;
         Ok(format!("{}/v3/auth/tokens", url.trim_end_matches('/').trim_end_matches("/v3")))
     }
@@ -230,6 +237,22 @@ fn settings_in(path: &Path, name: &str) -> Result<Option<BTreeMap<String, String
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_vendor_profile_is_named_as_the_cause_of_a_missing_auth_url() {
+        let home = tempfile::tempdir().expect("a directory");
+        let file = home.path().join("clouds.yaml");
+        let text = "clouds: {a: {profile: ovh}, b: {profile: ovh, auth: {auth_url: 'http://h'}}}";
+        std::fs::write(&file, text).expect("a file");
+        let token_url = |name: Option<&str>| {
+            let var = |variable: &str| variable.starts_with("OS_CLIENT_").then(|| file.display().to_string());
+            Cloud::find(name, var).expect("the cloud exists").token_url()
+        };
+        let message = token_url(Some("a")).expect_err("it has no URL").message;
+        assert!(message.contains("`profile: ovh`") && message.contains("`auth_url`"), "{message}");
+        assert_eq!(token_url(Some("b")).as_deref(), Ok("http://h/v3/auth/tokens"));
+        assert!(token_url(None).expect_err("nothing is set").message.contains("no OpenStack credentials"));
+    }
 
     #[test]
     fn a_named_cloud_comes_from_both_files_and_errors_never_quote_them() {

@@ -82,7 +82,7 @@ impl Devices {
             return Err(refused(
                 "project_id",
                 format!("this plugin serves the project {own}"),
-                "start another plugin for this one",
+                "remove this field, or start another plugin with --set project=ID",
             ));
         }
         Ok(compact(json!({

@@ -25,7 +25,7 @@ pub(crate) struct DeviceProperties {
     /// `hourly`, which is the default, `daily`, `monthly` or `yearly`.
     #[serde(default)]
     pub(crate) billing_cycle: String,
-    /// The project. If it is set, it must be the plugin's.
+    /// The project ID. If set, it must match the plugin's option `project`.
     #[serde(default)]
     pub(crate) project_id: String,
     /// The beginning of the host name. Defaults to the name of the group. `hostname` is another name of this field.
@@ -50,7 +50,7 @@ impl Properties for DeviceProperties {
         if self.metro.is_empty() == self.facility.is_empty() {
             return Err(refused(
                 "metro",
-                "the device needs exactly one place",
+                "the device needs exactly one location",
                 "set either metro or facility",
             ));
         }
@@ -58,7 +58,7 @@ impl Properties for DeviceProperties {
             (Some(boot), "" | "custom_ipxe") => boot.check(Self::KIND),
             (Some(_), _) | (None, "") => Err(refused(
                 "operating_system",
-                "the device needs exactly one system",
+                "the device needs exactly one boot source",
                 "set either operating_system or boot",
             )),
             (None, _) => Ok(()),

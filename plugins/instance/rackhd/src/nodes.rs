@@ -240,7 +240,9 @@ impl Provider for Nodes {
         Err(Error::exhausted(
             Shortage::Capacity,
             None,
-            format!("no matching node of the SKU `{name}` is without tags and workflows"),
+            format!(
+                "no matching node of the SKU `{name}` is free; a free node has no tags and no running workflow"
+            ),
         ))
     }
 

@@ -47,7 +47,7 @@ const DIALECT: Dialect = Dialect {
     })
 };
 
-/// An entry of the file `machines`.
+/// An entry of the `machines` file.
 #[derive(Deserialize)]
 pub(crate) struct Declaration {
     pub(crate) name: String,
@@ -127,10 +127,10 @@ pub(crate) fn declared(file: &str, settings: &Settings) -> Result<Vec<Bmc>, NotM
 impl Bmc {
     /// Names the machine. That a BMC does not know a URL says nothing about the member.
     pub(crate) fn own(&self, error: Error) -> Error {
-        let message = error.message.replace("the option `endpoint`", "the file `machines`");
+        let message = error.message.replace("the option `endpoint`", "the `machines` file");
         let message = format!("{}: {message}", self.machine.name);
         match error.class {
-            Class::NotFound => unavailable(format!("{message}; correct the file `machines`")),
+            Class::NotFound => unavailable(format!("{message}; correct the `machines` file")),
             _ => Error { message, ..error },
         }
     }
@@ -161,7 +161,8 @@ impl Bmc {
             self.needs_slash.store(result.is_ok(), Relaxed);
         }
         if result.as_ref().is_ok_and(|it| it["PowerState"].is_null()) {
-            result = Err(Request::get(&self.path).unanswered("the reply is not a computer system"));
+            result = Err(Request::get(&self.path)
+                .unanswered("the reply is not a Redfish ComputerSystem, because it has no PowerState"));
         }
         self.is_slow.store(result.is_ok() && began.elapsed() > PROBE_TIMEOUT / 2, Relaxed);
         result.map_err(|it| self.own(it))

@@ -26,7 +26,7 @@ const ATTEMPTS: usize = 2;
 pub(crate) struct MachineProperties {
     /// The kernel and initrd that the machine boots from the network.
     boot: Boot,
-    /// Takes only machines that are declared with this `pool`. By default, takes only those without one.
+    /// Uses only machines that have this `pool` in the `machines` file. By default, uses only machines without a `pool`.
     #[serde(default)]
     pool: String,
     /// User data, which is joined with the flavor plugin's boot data.
@@ -61,7 +61,7 @@ impl Machines {
     fn bmc(&self, name: &str) -> Result<&Bmc, Error> {
         let missing = || {
             Error::internal(format!(
-                "the machine `{name}` has a member, but is not declared; add it to the file `machines` again"
+                "the machine `{name}` is in use by a group, but is not declared; add it to the `machines` file again"
             ))
         };
         self.bmcs.iter().find(|it| it.machine.name == name).ok_or_else(missing)
@@ -80,14 +80,18 @@ impl Machines {
             return if named.machine.pool == pool {
                 Ok(vec![named])
             } else {
-                Err(refused("pool", what, "name that pool, or another machine"))
+                Err(refused(
+                    "pool",
+                    what,
+                    "set this field to that pool, or use another machine as the logical ID",
+                ))
             };
         }
         if let Some(address) = order.address() {
             return Err(refused(
                 "LogicalIDs",
                 format!("no machine is declared with the address {address}"),
-                "add it to the file `machines`",
+                "add it to the `machines` file",
             ));
         }
         let all: Vec<&Bmc> = self.bmcs.iter().filter(|it| it.machine.pool == pool).collect();
@@ -95,7 +99,7 @@ impl Machines {
             Err(refused(
                 "pool",
                 format!("no machine is declared with the pool `{pool}`"),
-                "see the file `machines`",
+                "see the `machines` file",
             ))
         } else {
             Ok(all)
@@ -222,12 +226,18 @@ impl Provider for Machines {
         // Starting at a place that depends on the token keeps a few dead BMCs from blocking every member.
         let start = order.pick(candidates.len());
         candidates.rotate_left(start);
-        let mut failure =
-            Error::exhausted(Shortage::Capacity, None, "every declared machine that matches has a member");
+        let mut failure = Error::exhausted(
+            Shortage::Capacity,
+            None,
+            "every matching machine is already in use; add a machine to the `machines` file, or reduce the group's size",
+        );
         for _ in 0..ATTEMPTS {
             let taken = self.claims.change(|all| {
                 if all.values().any(|it| token(&it.tags) == order.token) {
-                    return Err(Error::new(Class::Conflict, "this request has a machine already"));
+                    return Err(Error::new(
+                        Class::Conflict,
+                        "an earlier attempt of this request has already claimed a machine",
+                    ));
                 }
                 let free = candidates
                     .iter()

@@ -29,7 +29,7 @@ pub(crate) struct ServerProperties {
     pub(crate) source_disk: u64,
     /// The plan of the new disk.
     pub(crate) disk_plan: DiskPlan,
-    /// `virtio`, which is the default, or `ide`.
+    /// The disk interface: `virtio`, which is the default, or `ide`.
     pub(crate) disk_connection: String,
     /// The size of the new disk in GB. Defaults to 20.
     pub(crate) disk_size: Option<u32>,
@@ -52,26 +52,26 @@ pub(crate) struct ServerProperties {
     /// The packet filter of the network interface.
     #[serde(rename = "PacketFilterID")]
     pub(crate) packet_filter: u64,
-    /// The address on the switch, which is written to the new disk. A logical ID that is an IP address takes precedence.
+    /// The server's IP address on the switch, configured when its disk is created. A logical ID that is an IP address takes precedence.
     #[serde(rename = "IPAddress")]
     pub(crate) address: String,
     /// The length of the address's network prefix. Defaults to 24.
     pub(crate) nw_masklen: Option<u8>,
     /// The gateway on the switch.
     pub(crate) default_route: String,
-    /// The host name, which is written to the new disk.
+    /// The host name, set when the server's disk is created.
     pub(crate) hostname: String,
-    /// The administrator's password, which is written to the new disk.
+    /// The administrator's password, set when the server's disk is created.
     pub(crate) password: String,
     /// Turns off SSH logins by password. The provider applies this setting when it creates the server's disk.
     pub(crate) disable_password_auth: bool,
-    /// SSH keys of the account, which are written to the new disk.
+    /// The IDs of the account's SSH keys to install when the server's disk is created.
     #[serde(rename = "SSHKeyIDs")]
     pub(crate) key_ids: Vec<u64>,
-    /// Public SSH keys, which are written to the new disk.
+    /// Public SSH keys to install when the server's disk is created.
     #[serde(rename = "SSHKeyPublicKeys")]
     pub(crate) public_keys: Vec<String>,
-    /// Startup scripts of the account, which are written to the new disk.
+    /// The IDs of the account's startup scripts to install when the server's disk is created.
     #[serde(rename = "StartupScriptIDs")]
     pub(crate) script_ids: Vec<u64>,
     /// Scripts that are joined with the flavor plugin's boot data, and passed to cloud-init.
@@ -156,7 +156,7 @@ impl Properties for ServerProperties {
             true => Ok(()),
             false => Err(refused(
                 "SSHKeyPublicKeyFiles",
-                "a spec cannot read files of the plugin's host",
+                "a spec cannot read key files on the plugin's host",
                 "put the keys into SSHKeyPublicKeys",
             )),
         }

@@ -24,7 +24,7 @@ const MAX_TAG_BYTES: usize = 16 << 10;
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct SshProperties {
-    /// Takes only hosts with this `pool`. By default, only hosts without one.
+    /// Uses only hosts that have this `pool` in the hosts file. By default, uses only hosts without a `pool`.
     pool: String,
     /// Shell commands that undo your own boot script. They run as root with `sh -e` before the built-in reset, until they succeed.
     reset: Vec<String>,
@@ -51,7 +51,7 @@ impl SshProperties {
         }
         if found.is_empty() {
             return Err(Error::invalid(format!(
-                "the logical ID `{logical_id}` is not a host of the group's pool; correct it, Pool or the hosts file"
+                "the logical ID `{logical_id}` is not a host of the group's pool; correct the logical ID, Pool or the hosts file"
             )));
         }
         Ok(found)

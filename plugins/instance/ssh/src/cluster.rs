@@ -80,13 +80,13 @@ impl Blueprint for ClusterBlueprint {
             if free.len() < demand.min {
                 let names = Vec::from_iter(taken.iter().map(|it| it.declared.name.as_str())).join(", ");
                 let what = format!(
-                    "too few are free {} (claimed or unusable: {names})",
+                    "too few hosts are free {} (claimed or unusable: {names})",
                     demand.describe(free.len())
                 );
                 return Err(wrong(
                     HOSTS,
                     what,
-                    format!("release those, or add hosts{}", problems(taken.into_iter())),
+                    format!("release or repair those hosts, or add hosts{}", problems(taken.into_iter())),
                 ));
             }
         }
@@ -107,7 +107,7 @@ impl Blueprint for ClusterBlueprint {
             let pools = demand.pools.join(" and ");
             if demand.declared < demand.max {
                 layout.warnings.push(format!(
-                    "the hosts limit {pools} to {} of {} machines",
+                    "the declared hosts limit {pools} to {} of {} machines; add hosts to reach the maximum size",
                     demand.declared, demand.max
                 ));
             } else if demand.declared == demand.min && demand.min > 0 {
@@ -169,7 +169,7 @@ fn checked(cluster: &Cluster) -> Result<Vec<DeclaredHost>, Error> {
     if let Some((pool, demand)) = demands(cluster, &hosts).into_iter().find(|(_, it)| it.declared < it.min) {
         let which =
             if pool.is_empty() { "without a `pool`".to_owned() } else { format!("with `pool: {pool}`") };
-        let what = format!("too few are declared {}", demand.describe(demand.declared));
+        let what = format!("too few hosts are declared {}", demand.describe(demand.declared));
         return Err(wrong(HOSTS, what, format!("add hosts {which}, or reduce the sizes")));
     }
     Ok(hosts)

@@ -22,7 +22,7 @@ pub(crate) enum HostFailure {
     TimedOut,
     #[error("there is no connection ({0}); check the address and port, and that sshd is running")]
     Disconnected(String),
-    #[error("cannot run ssh ({0}); install OpenSSH's client, 8.5 or later, beside the plugin")]
+    #[error("cannot run ssh ({0}); install OpenSSH's client, 8.5 or later, where the plugin runs")]
     Client(String),
     #[error("it is claimed under the name `{0}`; declare each host once, and rename only free hosts")]
     Renamed(String),

@@ -52,7 +52,9 @@ impl Fleet {
             return Ok(());
         }
         let problems = problems(self.hosts.iter().filter(|it| !it.answers()));
-        Err(Error::unsure(format!("only {answering} of {all} hosts answer, and half are needed{problems}")))
+        Err(Error::unsure(format!(
+            "only {answering} of {all} hosts answer over SSH, and the plugin needs at least half{problems}"
+        )))
     }
 
     /// The record that a host should have instead of its own.
@@ -159,7 +161,10 @@ impl Fleet {
                 return Ok(true);
             }
             let limit = Millis(limit.as_millis() as u64);
-            return Err(Error::unsure(format!("{}. Its member is abandoned after {limit}", self.unsure(at))));
+            return Err(Error::unsure(format!(
+                "{}. Its member is abandoned after {limit} without a connection (the option `abandon-after`)",
+                self.unsure(at)
+            )));
         }
         if claim.phase == ClaimPhase::InUse {
             self.change(at, claim.in_phase(ClaimPhase::Resetting)).await?;

@@ -42,7 +42,7 @@ pub const KIND: Kind = Kind {
         },
         KindOption {
             key: "abandon-after",
-            summary: "how long a host must be unreachable before its member can be destroyed without it, or `never` [default: 5m]",
+            summary: "how long a host must be unreachable before its member can be destroyed without first resetting the host, or `never` [default: 5m]",
             variable: None,
         },
     ],

@@ -207,7 +207,9 @@ impl Instances for Machines {
         tags.extend(labels.clone());
         if let Some((machine, arguments)) = changed.machine_mut() {
             let filled = machine.fill(arguments, labels, "");
-            filled.map_err(|why| Error::internal(format!("terraform: {instance}: {why}")))?;
+            filled.map_err(|why| {
+                Error::internal(format!("terraform: cannot update the tags of {instance}: {why}"))
+            })?;
         }
         let note = changed.note.take().unwrap_or_default();
         changed.note = Some(Note { tags, logical_id: logical_id.map(|it| it.to_string()), ..note });

@@ -131,7 +131,7 @@ impl Machine {
                 Progress::NotBegun | Progress::UnderWay => return Ok(false),
                 Progress::Failed(why) => {
                     job.forget().map_err(unsure)?;
-                    return Err(Error::unsure(format!("vagrant: {}: {why}", self.id)));
+                    return Err(Error::unsure(format!("vagrant: cannot destroy {}: {why}", self.id)));
                 }
             }
         }

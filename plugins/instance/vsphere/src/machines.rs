@@ -232,7 +232,7 @@ impl Provider for Machines {
             return Err(refused(
                 "Datacenter",
                 format!("this plugin serves the datacenter `{own}`"),
-                "start another plugin for this one",
+                "remove this field, or start another plugin with --set datacenter=NAME",
             ));
         }
         spec::config(order, &properties, &Xml::default()).map(drop)

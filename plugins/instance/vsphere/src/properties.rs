@@ -46,7 +46,7 @@ pub(crate) struct MachineProperties {
     /// User data, which is joined with the flavor plugin's boot data.
     #[serde(default)]
     pub(crate) user_data: String,
-    /// The datacenter. If it is set, it must be the plugin's.
+    /// The datacenter. If set, it must match the plugin's option `datacenter`.
     #[serde(default)]
     pub(crate) datacenter: String,
     /// Not supported, because a plugin serves one vCenter. Use the option `endpoint`.
@@ -62,14 +62,14 @@ impl Properties for MachineProperties {
         if !self.vcenter_url.is_empty() {
             return Err(refused(
                 "vCenterURL",
-                "a plugin serves one vCenter",
+                "the vCenter URL is a plugin option, and cannot be set in a spec",
                 "remove this field, and start the plugin with GOVC_URL",
             ));
         }
         if self.hostname.is_empty() == self.cluster.is_empty() {
             return Err(refused(
                 "Hostname",
-                "the machine needs exactly one place",
+                "the machine needs exactly one ESXi host or cluster",
                 "set either Hostname or Cluster",
             ));
         }

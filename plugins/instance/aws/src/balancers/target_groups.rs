@@ -256,7 +256,7 @@ impl Balancers for TargetGroups {
             Some(fitting) => fitting.group.clone(),
             None if old.as_ref().is_some_and(|it| it.has_other_actions) => {
                 return Err(Error::invalid(
-                    "the listener has other actions than forwarding, which a new target group would remove",
+                    "cannot change the listener's target group, because the listener has other actions than forwarding, which would be lost; change the listener in AWS",
                 ));
             }
             None => self.new_group(route, old.as_ref()).await?,

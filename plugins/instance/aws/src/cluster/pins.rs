@@ -33,5 +33,9 @@ pub(super) fn get<'a>(pins: &'a Pins, key: &str) -> Result<&'a str, Error> {
 }
 
 pub(super) fn unusable(key: &str) -> Error {
-    wrong("options.Resolved", format!("`{key}` is missing or invalid"), "apply the cluster's own file")
+    wrong(
+        "options.Resolved",
+        format!("`{key}` is missing or invalid"),
+        "apply the original cluster file again, so that InfraKit looks up this value",
+    )
 }

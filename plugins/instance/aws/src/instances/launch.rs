@@ -224,7 +224,7 @@ impl Ec2 {
             if !searches {
                 return Err(self.after_shortage(failure, name, &offering_names));
             }
-            tracing::info!(offering = %name, code = %failure.code, "AWS refuses an offering; avoiding it for some minutes");
+            tracing::info!(offering = %name, code = %failure.code, "AWS cannot launch this instance type in this subnet; avoiding the combination for a few minutes");
             // A quota error makes the managers wait longer, which is wrong if another offering only lacks capacity.
             shortage =
                 shortage.filter(|it| it.shortage() == Some(Shortage::Capacity)).or(Some(failure.error));

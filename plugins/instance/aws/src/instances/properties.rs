@@ -22,7 +22,7 @@ const MAX_USER_DATA: usize = 16 << 10;
 /// Each alternative costs a lookup at plan time.
 const MAX_ALTERNATIVES: usize = 20;
 
-/// The AWS resource to create for each member. `aws/ec2-instance` and `aws/ec2-spot-instance` take the fields that name no type.
+/// The AWS resource to create for each member. `aws/ec2-instance` and `aws/ec2-spot-instance` take the fields whose description does not begin with "For `aws/TYPE`".
 #[derive(Deserialize, JsonSchema, Default)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct InstanceProperties {
@@ -165,12 +165,12 @@ impl Launch {
             .input
             .pointer("/InstanceMarketOptions/SpotOptions/SpotInstanceType")
             .is_some_and(|it| it == "persistent");
-        refuse(is_persistent, "InstanceMarketOptions", PERSISTENT, "use one-time");
+        refuse(is_persistent, "InstanceMarketOptions", PERSISTENT, "set the spot request type to `one-time`");
         let has_zone = self.input.pointer("/Placement/AvailabilityZone").is_some();
         refuse(
             has_zone && self.subnets.len() > 1,
             "Placement.AvailabilityZone",
-            "the subnets decide the zone",
+            "a zone cannot be set when `Subnets` has several entries",
             "remove it",
         );
     }
@@ -244,7 +244,11 @@ impl InstanceProperties {
         let max_price = take(&mut spot, "SpotPrice");
         self.spot.get_or_insert_default().max_price.clone_from(&max_price);
         if take(&mut spot, "Type").is_some_and(|it| it == "persistent") {
-            problems.push(problem(&format!("{SPOT}.Type"), PERSISTENT, "use one-time"));
+            problems.push(problem(
+                &format!("{SPOT}.Type"),
+                PERSISTENT,
+                "set the spot request type to `one-time`",
+            ));
         }
         for field in spot
             .as_object()

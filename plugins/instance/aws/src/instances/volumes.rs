@@ -158,7 +158,7 @@ impl Ec2 {
         }
         if let Some(other) = volumes.iter().find(|it| it.zone != volumes[0].zone) {
             return Err(Error::invalid(format!(
-                "the volumes {} and {} are in different zones; an instance needs them in one",
+                "the volumes {} and {} are in different zones; all volumes of an instance must be in the same zone",
                 volumes[0].id, other.id
             )));
         }

@@ -85,7 +85,7 @@ impl Reconfigure for Changes {
 }
 
 fn unlisted(id: &str) -> Error {
-    Error::not_found(format!("{id} is not listed"))
+    Error::not_found(format!("{id} is not listed by AWS"))
 }
 
 fn can_change(subtype: &str, mut from: Requests, to: &Requests) -> bool {

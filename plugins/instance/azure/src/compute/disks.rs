@@ -73,7 +73,7 @@ impl Compute {
             return Err(error);
         }
         // Azure refuses every update of some failed machines, and that must not prevent their deletion.
-        tracing::warn!(machine = %machine.id, %error, "the data disks of the machine's image may outlive it; look for its name in `az disk list`");
+        tracing::warn!(machine = %machine.id, %error, "data disks from the image may remain after the machine is deleted; look for the machine's name in `az disk list`");
         Ok(())
     }
 }

@@ -33,8 +33,8 @@ pub(super) fn choose(
             || {
                 wrong(
                     "Provider.Network",
-                    "this host has routes to all default ranges",
-                    "write a range that is free",
+                    "every default address range overlaps a Docker network or a route on this host",
+                    "set this field to an unused CIDR range",
                 )
             },
         );

@@ -33,7 +33,11 @@ fn image_key(cluster: &Cluster, pool: &NodePool) -> Result<String, Error> {
 }
 
 fn stored<'a>(cluster: &'a Cluster, key: &str) -> Result<&'a str, Error> {
-    let missing = || Error::internal(format!("`{key}` has not been looked up at Hetzner"));
+    let missing = || {
+        Error::internal(format!(
+            "the cluster's options.Resolved lacks `{key}`; apply the original cluster file again"
+        ))
+    };
     cluster.resolved.get(key).map(String::as_str).ok_or_else(missing)
 }
 

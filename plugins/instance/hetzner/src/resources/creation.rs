@@ -43,7 +43,7 @@ impl Creations {
 
     async fn turn(&self, token: &str) -> Result<OwnedMutexGuard<()>, Error> {
         let turn = self.turns.turn(token, cloud::current_deadline()).await;
-        turn.ok_or_else(|| Error::unsure("an earlier call with this token has not finished"))
+        turn.ok_or_else(|| Error::unsure("an earlier request to create this resource has not finished"))
     }
 
     pub(super) async fn begin(&self, spec: &InstanceSpec, order: &Order) -> Result<Creation, Error> {
@@ -73,7 +73,7 @@ impl Creations {
                 && kit::tags::has_all(&tags, &self.inventory.namespace);
             return is_own.then_some((found, None)).ok_or_else(|| {
                 Error::internal(format!(
-                    "the {} `{name}` was not created for this request",
+                    "the {} `{name}` already exists, and was not created for this request; rename it, or delete it if it is unused",
                     collection.noun()
                 ))
             });

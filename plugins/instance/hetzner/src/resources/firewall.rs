@@ -45,7 +45,7 @@ struct Rule {
 fn request(properties: &Opaque) -> Result<Value, Error> {
     let Firewall { rules } = read_opaque("hetzner/firewall", properties)?;
     if rules.len() > MAX_RULES {
-        let what = format!("a firewall can have {MAX_RULES} rules");
+        let what = format!("a firewall can have at most {MAX_RULES} rules");
         return Err(refused("rules", what, "move some to a second firewall"));
     }
     let rules = rules.iter().enumerate().map(|(at, it)| it.request(at));
@@ -62,7 +62,7 @@ impl Rule {
             _ => return Err(wrong("direction", "unknown direction", "write `in` or `out`")),
         };
         if peers.is_empty() || !others.is_empty() {
-            let what = "a rule with this direction needs its ranges here, and only here";
+            let what = "an `in` rule needs `source_ips`, an `out` rule needs `destination_ips`, and no rule can have both";
             return Err(wrong(side, what, "write a list such as [203.0.113.7/32]"));
         }
         for peer in peers {

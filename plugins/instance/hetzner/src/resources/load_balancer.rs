@@ -103,7 +103,11 @@ fn corrections(from: &Value, to: &Value, actual: &Value) -> Vec<Correction> {
     let mut add = |difference: String, command, body| all.push(Correction::new(difference, command, body));
     for port in items(&from["services"]).iter().map(|it| &it["listen_port"]) {
         if services::at(to, port).is_none() && services::at(actual, port).is_some() {
-            add(format!("it has a service on port {port}"), "delete_service", json!({"listen_port": port}));
+            add(
+                format!("it has a service on port {port} that is no longer in the spec"),
+                "delete_service",
+                json!({"listen_port": port}),
+            );
         }
     }
     let (kind, wanted) = (&actual["load_balancer_type"], text(&to["load_balancer_type"]));
@@ -128,7 +132,7 @@ fn corrections(from: &Value, to: &Value, actual: &Value) -> Vec<Correction> {
         items(&from["targets"]).iter().filter(|it| !has_selector(to, it) && has_selector(actual, it))
     {
         let body = json!({"type": "label_selector", "label_selector": target["label_selector"]});
-        add("it has an earlier label selector".into(), "remove_target", body);
+        add("it has a label selector that is no longer in the spec".into(), "remove_target", body);
     }
     all
 }

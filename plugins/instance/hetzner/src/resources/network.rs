@@ -46,7 +46,7 @@ fn request(properties: &Opaque) -> Result<Value, Error> {
         let path = format!("subnets[{at}].ip_range");
         if !whole.contains(&ranges::parse(&path, &it.ip_range)?) {
             let what = format!("{} is outside the network", it.ip_range);
-            return Err(refused(&path, what, &format!("use a part of {whole}")));
+            return Err(refused(&path, what, &format!("use a range within {whole}")));
         }
         subnets.push(json!({"type": "cloud", "ip_range": it.ip_range, "network_zone": it.network_zone}));
     }

@@ -37,7 +37,11 @@ fn request(properties: &Opaque) -> Result<Value, Error> {
         return Err(refused("size", format!("a volume cannot have {size} GB"), "write 10 to 10240"));
     }
     if let Some(other) = format.as_deref().filter(|it| !["ext4", "xfs"].contains(it)) {
-        return Err(refused("format", format!("there is no format `{other}`"), "write `ext4` or `xfs`"));
+        return Err(refused(
+            "format",
+            format!("the file system `{other}` is not supported"),
+            "write `ext4` or `xfs`",
+        ));
     }
     Ok(compact(json!({"size": size, "location": location, "format": format})))
 }
