@@ -78,8 +78,9 @@ pub async fn request() -> Result<LastBackup, String> {
             .await?;
         Ok::<_, std::io::Error>(output)
     };
-    let output = tokio::time::timeout(TIMEOUT, call).await.map_err(|_| "it did not end within an hour")?;
+    let output = tokio::time::timeout(TIMEOUT, call).await.map_err(|_| "it timed out after an hour")?;
     let output = output.map_err(|it| format!("cannot reach infrakit-backup.socket: {it}"))?;
-    serde_json::from_slice(&output)
-        .unwrap_or_else(|_| Err("its process was ended; see `journalctl -u 'infrakit-backup@*'`".to_owned()))
+    serde_json::from_slice(&output).unwrap_or_else(|_| {
+        Err("its process exited without a result; see `journalctl -u 'infrakit-backup@*'`".to_owned())
+    })
 }

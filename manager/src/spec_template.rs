@@ -174,7 +174,7 @@ pub(crate) fn missing_value(value: &Value, path: &str) -> Option<String> {
         Value::String(text) => {
             let line = text.lines().position(|it| it.contains(NO_VALUE))? + 1;
             Some(format!(
-                "line {line} of {path} has `{NO_VALUE}`, because an action names a field that does not exist; write literal braces as {{{{ `{{{{` }}}}"
+                "line {line} of {path} has `{NO_VALUE}`, because a template expression names a field that does not exist; write literal braces as {{{{ `{{{{` }}}}"
             ))
         }
         Value::Array(items) => items.iter().find_map(|it| missing_value(it, path)),

@@ -333,7 +333,7 @@ pub trait World: Send + Sync + 'static {
         _tags: &Tags,
         _lease: &Lease,
     ) -> impl Future<Output = Result<(), spi::Error>> + Send {
-        async move { Err(spi::Error::invalid(format!("plugin `{}` changes no tags", instance.plugin))) }
+        async move { Err(spi::Error::invalid(format!("plugin `{}` cannot change tags", instance.plugin))) }
     }
 
     /// How a resource gets from one template to the other. An error of the class `InvalidSpec` rejects the change.
@@ -353,7 +353,9 @@ pub trait World: Send + Sync + 'static {
         _to: &Template,
         _lease: &Lease,
     ) -> impl Future<Output = Result<(), spi::Error>> + Send {
-        async move { Err(spi::Error::invalid(format!("plugin `{}` changes nothing in place", instance.plugin))) }
+        async move {
+            Err(spi::Error::invalid(format!("plugin `{}` cannot update instances in place", instance.plugin)))
+        }
     }
 
     /// Where a resource differs from its template, as far as its plugin can tell.
@@ -371,7 +373,7 @@ pub trait World: Send + Sync + 'static {
         instance: &InstanceRef,
         _lease: &Lease,
     ) -> impl Future<Output = Result<(), String>> + Send {
-        async move { Err(format!("plugin `{}` removes nothing", instance.plugin)) }
+        async move { Err(format!("plugin `{}` cannot remove instances", instance.plugin)) }
     }
 
     /// Asks both plugins of a spec whether they accept it, and gives whatever speaks against it.

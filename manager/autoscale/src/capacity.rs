@@ -27,7 +27,7 @@ impl Pass<'_> {
             self.note(
                 &format!("group/{id}"),
                 Level::Steady,
-                format!("passed over for another {left}: {}", it.cause),
+                format!("skipped for scale-up for another {left}: {}", it.cause),
             );
         }
     }
@@ -35,7 +35,7 @@ impl Pass<'_> {
     fn mark_exhausted(&mut self, group: &Group, cause: String) {
         if !self.memory.exhausted.contains_key(group.id.as_str()) {
             let backoff = self.policy.capacity_backoff;
-            self.events.push(format!("group/{} is passed over for {backoff}: {cause}", group.id));
+            self.events.push(format!("group/{} is skipped for scale-up for {backoff}: {cause}", group.id));
             self.memory
                 .exhausted
                 .insert(group.id.to_string(), Exhausted { until: (self.now + backoff).0, cause });
@@ -85,7 +85,7 @@ impl Pass<'_> {
         if ready >= group.size {
             return self.events.push(format!("group/{} has all its {}", group.id, members(group.size)));
         }
-        let progress = format!("{ready} of {} are ready", members(group.size));
+        let progress = format!("{ready} of {} ready", members(group.size));
         let late =
             (self.now >= end).then(|| format!("only {progress} after AllOrNothing.Deadline ({deadline})"));
         match group.refusal.clone().or(late).filter(|_| !group.is_paused) {
@@ -127,8 +127,10 @@ impl Pass<'_> {
         resize.to = (group.filled() - resize.remove.len() as u32).max(floor).min(group.size);
         if !resize.remove.is_empty() {
             let count = members(resize.remove.len() as u32);
-            self.events
-                .push(format!("giving back {count} of the incomplete allocation in group/{}", group.id));
+            self.events.push(format!(
+                "removing {count} of the incomplete AllOrNothing allocation in group/{}",
+                group.id
+            ));
         }
         if resize.from != resize.to || group.creating > 0 && group.size > floor {
             self.memory.releasing.push(allocation);

@@ -36,7 +36,7 @@ pub fn decide(policy: &Policy, inputs: &Inputs<'_>, memory: &Memory) -> Decision
         pass.note(
             "limit",
             Level::Steady,
-            format!("{} are wanted, but Max is {}", members(demand.size), policy.max),
+            format!("the demand is {}, but Max is {}", members(demand.size), policy.max),
         );
     }
     let desired = demand.size.min(max);
@@ -90,8 +90,8 @@ impl<'a> Pass<'a> {
         let busy = total - removals.units.len() as u32 - removals.idle;
         let parts = [
             (fit.on_existing, "fit on existing nodes".to_owned()),
-            (fit.on_coming, "fit on members on their way".to_owned()),
-            (fit.on_added, format!("need {} more", members(added))),
+            (fit.on_coming, "fit on members that are starting".to_owned()),
+            (fit.on_added, format!("would add {}", members(added))),
         ];
         let pending: String = parts
             .iter()
@@ -107,20 +107,26 @@ impl<'a> Pass<'a> {
             self.note(
                 "pending",
                 Level::Steady,
-                format!("{count} would not fit on a new member either, such as {}", first.name),
+                format!(
+                    "pending workloads that would not fit on a new member either: {count}, such as {}",
+                    first.name
+                ),
             );
         }
         if fit.blocked > 0 && total + added >= self.policy.max {
             self.note(
                 "limit",
                 Level::Steady,
-                format!("{} pending need more members, but Max is {}", fit.blocked, self.policy.max),
+                format!(
+                    "pending workloads ({}) need more members, but Max is {}",
+                    fit.blocked, self.policy.max
+                ),
             );
         } else if fit.blocked > 0 {
             self.note(
                 "pending",
                 Level::Trouble,
-                format!("{} need more members, but {}", fit.blocked, self.why_no_room()),
+                format!("pending workloads ({}) need more members, but {}", fit.blocked, self.why_no_room()),
             );
         }
     }

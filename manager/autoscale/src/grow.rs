@@ -36,7 +36,7 @@ impl<'a> Pass<'a> {
             let message = match room.iter().fold(self.total(), |sum, it| sum.saturating_add(*it)).min(desired)
             {
                 size if size > self.total() => format!("{verb} to {size} in {left} (ScaleUpDelay)"),
-                _ => format!("{desired} are needed, but {}", self.why_no_room()),
+                _ => format!("the desired size is {desired}, but {}", self.why_no_room()),
             };
             return self.note("size", Level::Waiting, message);
         }
@@ -63,7 +63,7 @@ impl<'a> Pass<'a> {
             self.note(
                 "size",
                 Level::Trouble,
-                format!("{missing} more are needed, but {}", self.why_no_room()),
+                format!("needs to grow by {missing}, but {}", self.why_no_room()),
             );
         }
     }

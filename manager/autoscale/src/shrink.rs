@@ -22,7 +22,7 @@ impl Pass<'_> {
                 _ => (desired, "when the new members are ready".to_owned()),
             };
             let message = match self.why_none_can_go(removals) {
-                Some(why) => format!("{size} would be enough, but {why}"),
+                Some(why) => format!("a size of {size} would be enough, but {why}"),
                 None => format!("{verb} to {size} {when}"),
             };
             return self.note("size", Level::Steady, message);
@@ -40,13 +40,14 @@ impl Pass<'_> {
             if lacks_serving && counts(MemberState::Registering)
                 || spare.iter().any(|(state, left)| counts(*state) && *left == 0)
             {
-                obstacle.get_or_insert_with(|| "too few other members serve".to_owned());
+                obstacle.get_or_insert_with(|| "too few other members serve traffic".to_owned());
                 break;
             }
             if self.resizes.iter().map(|it| it.remove.len() + it.park.len()).sum::<usize>() + draining
                 >= MAX_DRAINS
             {
-                obstacle = Some(format!("{draining} members are still being drained"));
+                obstacle =
+                    Some(format!("the limit on concurrent drains is reached ({draining} in progress)"));
                 break;
             }
             match self.remove(unit) {
@@ -56,10 +57,14 @@ impl Pass<'_> {
         }
         if !self.is_resized() {
             let why = obstacle.unwrap_or_default();
-            return self.note("size", Level::Steady, format!("{} would be enough, but {why}", step.size));
+            return self.note(
+                "size",
+                Level::Steady,
+                format!("a size of {} would be enough, but {why}", step.size),
+            );
         }
         let reason = match step.since {
-            Some(_) => format!("{} have been enough for {delay}; {reason}", step.size),
+            Some(_) => format!("a size of {} has been enough for {delay}; {reason}", step.size),
             None => "the new members are ready".to_owned(),
         };
         let first_shrunk = self.resizes.iter().position(|it| it.from != it.to).unwrap_or(0);

@@ -201,7 +201,7 @@ impl<'a> Layout<'a> {
     }
 
     fn remove(&mut self, unit: &Unit<'a>, targets: &[usize]) -> Result<(), String> {
-        let name = unit.member.map_or("a member on its way", |it| it.instance.id.as_str());
+        let name = unit.member.map_or("a member that is being created", |it| it.instance.id.as_str());
         if unit.member.is_some_and(|it| it.stays)
             || unit.bins.iter().any(|it| self.packing.bins[*it].node.manager)
         {
@@ -212,13 +212,13 @@ impl<'a> Layout<'a> {
                 return Err(format!("the orchestrator shows no node for {name}"));
             }
             if let Some(workload) = self.displaced {
-                return Err(format!("{} of a departing node has no room yet", workload.name));
+                return Err(format!("workload {} of a departing node has no room yet", workload.name));
             }
         }
         unit.bins.iter().try_for_each(|it| self.packing.evict(*it, targets)).map_err(|it| {
             match it.pinned.as_str() {
-                "" => format!("{} of {name} fits nowhere else", it.name),
-                why => format!("{} of {name} cannot be moved: {why}", it.name),
+                "" => format!("workload {} of {name} fits nowhere else", it.name),
+                why => format!("workload {} of {name} cannot be moved: {why}", it.name),
             }
         })
     }

@@ -3,15 +3,17 @@
 mod each_manager;
 pub mod finding;
 mod leftovers;
+mod owners;
 
 use std::time::Duration;
 
 use api::proto::Finding;
 use api::{Client, proto as pb};
 
-use crate::phrases::{NO_LEADER, describe_outage, describe_strays, remedy_for_strays};
+use crate::phrases::{NO_LEADER, describe_outage, describe_strays, remedy_for_strays, without_slot};
 use crate::reads;
 use finding::{bad, good, reported, warning};
+use owners::Owners;
 
 /// The timeout of each call that a check makes.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,9 +23,10 @@ pub async fn diagnose(client: &Client, status: &pb::ClusterStatus, with_plugins:
     let (client, mut findings) = (&client.clone().with_deadline(CALL_TIMEOUT), Vec::new());
     managers(status, &mut findings);
     if status.outage.is_none() {
-        groups(status, &mut findings);
+        let objects = reads::objects(client, "").await.unwrap_or_default();
+        groups(status, &Owners::read(client, &status.groups, &objects).await, &mut findings);
         findings.extend(flavors(client).await);
-        findings.extend(stalled_objects(client).await);
+        findings.extend(stalled_objects(&objects));
         findings.extend(leftovers::find(client, status).await);
     }
     each_manager::check(client, status, with_plugins, &mut findings).await;
@@ -126,11 +129,22 @@ fn differences(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
     }
 }
 
-fn groups(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
+fn groups(status: &pb::ClusterStatus, owners: &Owners, findings: &mut Vec<Finding>) {
     let converged = status.groups.iter().filter(|group| group.converged).count();
     findings.push(good(format!("{converged} of {} groups have converged", status.groups.len())));
     for group in &status.groups {
+        let owner = owners.of(&group.id);
+        let subject = owner.map_or_else(|| format!("group `{}`", group.id), |it| it.subject.clone());
+        let about_owner = |message: &str| {
+            owner.map(|it| {
+                (format!("{subject}: {}", without_slot(message)), format!("run `infrakit why {}`", it.object))
+            })
+        };
         for condition in group.conditions.iter().filter(|it| it.is_trouble()) {
+            if let Some((what, remedy)) = about_owner(&condition.message) {
+                findings.push(bad(what, remedy));
+                continue;
+            }
             let (ready, desired) = (group.ready, group.desired);
             let what = format!("group `{}` ({ready} of {desired} ready): {}", group.id, condition.message);
             let remedy = format!(
@@ -140,16 +154,12 @@ fn groups(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
             findings.push(bad(what, remedy));
         }
         if let Some(strays) = describe_strays(group) {
-            let what =
-                format!("group `{}` has {strays}: unmanaged instances that have the group's tag", group.id);
+            let what = format!("{subject} has {strays}: unmanaged instances that have the group's tag");
             findings.push(warning(what, remedy_for_strays(group)));
         }
         if group.state == "Paused" {
             findings.push(warning(
-                format!(
-                    "group `{}` is paused, with {} of {} members ready",
-                    group.id, group.ready, group.desired
-                ),
+                format!("{subject} is paused, with {} of {} members ready", group.ready, group.desired),
                 format!("run `infrakit group resume {}` to resume it", group.id),
             ));
             continue;
@@ -157,6 +167,10 @@ fn groups(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
         let is_told = group.conditions.iter().any(|it| it.r#type == "Stalled");
         if !group.converged && !is_told {
             let why = group.waits.first().map_or(group.summary.as_str(), |wait| wait.message.as_str());
+            if let Some((what, remedy)) = about_owner(why) {
+                findings.push(warning(what, remedy));
+                continue;
+            }
             findings.push(warning(
                 format!("group `{}` has {} of {} members ready: {why}", group.id, group.ready, group.desired),
                 format!(
@@ -169,7 +183,7 @@ fn groups(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
     }
 }
 
-async fn stalled_objects(client: &Client) -> Vec<Finding> {
+fn stalled_objects(objects: &[pb::Object]) -> Vec<Finding> {
     let finding = |it: &pb::Object| {
         let stalled = (it.state == "Stalled").then(|| (&it.summary, format!("infrakit why {}", it.name)));
         let others = it.conditions.iter().filter(|it| it.is_trouble() && it.r#type != "Stalled");
@@ -178,7 +192,7 @@ async fn stalled_objects(client: &Client) -> Vec<Finding> {
             all.map(|(what, next)| reported(&format!("{}: {what}", it.name), &format!("run `{next}`"))),
         )
     };
-    reads::objects(client, "").await.unwrap_or_default().iter().flat_map(finding).collect()
+    objects.iter().flat_map(finding).collect()
 }
 
 /// What the flavors report about the systems that they run. The managers of earlier releases have no such check.

@@ -21,6 +21,17 @@ pub fn remedy_for_strays(group: &pb::Group) -> String {
     )
 }
 
+/// The message of an owned group without "in slot 0" or "on slot 0", because resources, pools and enrollments show no slots.
+pub fn without_slot(message: &str) -> String {
+    let shortened = message.split_once(" slot ").and_then(|(before, after)| {
+        let before = before.strip_suffix(" in").or_else(|| before.strip_suffix(" on"))?;
+        let (_, rest) = after.split_once(' ')?;
+        // A plugin's own text follows a colon or a parenthesis, and must stay intact.
+        (!before.contains(": ") && !before.contains('(')).then(|| format!("{before} {rest}"))
+    });
+    shortened.unwrap_or_else(|| message.to_owned())
+}
+
 /// For how long there has been no leader, and what is missing for one.
 pub fn describe_outage(outage: &pb::Outage) -> String {
     format!(
@@ -36,3 +47,16 @@ pub fn describe_outage(outage: &pb::Outage) -> String {
 pub const NO_LEADER: &str = "restart the missing managers with their usual commands; if a majority \
     is permanently lost, run `infrakit recover` on a surviving manager's data directory. If the lost machines also ran \
     a Kubernetes control plane, repair etcd first: see \"Recover from a lost quorum\" in docs/kubernetes.md";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_slot_is_removed_but_a_plugins_text_is_kept() {
+        assert_eq!(without_slot("An operation on slot 0 failed."), "An operation failed.");
+        assert_eq!(without_slot("Instance a in slot 10 is starting."), "Instance a is starting.");
+        let quoted = "Plugin `a` is unreachable: the disk in slot 2 failed.";
+        assert_eq!(without_slot(quoted), quoted);
+    }
+}

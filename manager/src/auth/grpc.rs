@@ -73,7 +73,7 @@ impl AuthLayer {
             let limit = format!(
                 "{MAX_OPEN_CALLS_PER_TOKEN} open calls for one token, or {MAX_OPEN_CALLS} for this manager"
             );
-            Error::new(Code::Busy, format!("the limit of {limit}, is reached"))
+            Error::new(Code::Busy, format!("too many open calls; the limit is {limit}"))
                 .remedy("close some streams, or use another manager; nothing was changed")
         })
     }

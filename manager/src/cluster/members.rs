@@ -270,7 +270,7 @@ impl Members {
         }
         let known = self.replica.published().state;
         if known.cluster.is_none() {
-            return Err(("the first manager is still founding the cluster".into(), false));
+            return Err(("the first manager is still bootstrapping the cluster".into(), false));
         }
         if let Some((node, _)) =
             known.managers.iter().find(|(_, known)| application.vouched && **known == manager)

@@ -99,7 +99,7 @@ impl GroupView {
         };
         let only = self.members().next().filter(|_| self.state.desired() == 1);
         let message = match (status.waits.first(), only) {
-            (Some(wait), _) => wait.to_string(),
+            (Some(wait), _) => diagnosis::phrases::without_slot(&wait.to_string()),
             (None, Some(only)) if progress == Progress::Converged => only.instance.id.to_string(),
             _ => status.summary,
         };
@@ -222,9 +222,9 @@ impl<W: World> Context<W> {
             Latest { trouble: Some(trouble), .. } => {
                 Err(Progress::Stalled.of(plugin.as_str(), format!("cannot be listed: {}", trouble.message)))
             }
-            Latest { listing, .. } => listing
-                .clone()
-                .ok_or_else(|| Progress::Converging.of(plugin.as_str(), "waiting for a listing")),
+            Latest { listing, .. } => listing.clone().ok_or_else(|| {
+                Progress::Converging.of(plugin.as_str(), "waiting for the plugin to list its instances")
+            }),
         }
     }
 

@@ -148,7 +148,7 @@ impl<W: World> Controller<W> for EnrollmentController {
         if self.fixed.is_empty() && ["secret://{{", r"secret://\\{\\{"].iter().any(|it| template.contains(it))
         {
             preview.warnings.push(
-                "Properties: an action gives the whole name of a secret, so whoever can tag a member may choose any secret; \
+                "Properties: a template expression gives the whole name of a secret, so whoever can tag a member may choose any secret; \
                  begin the name with fixed text, as in secret://node-{{ .ID }}"
                     .to_owned(),
             );
@@ -190,7 +190,7 @@ impl<W: World> Controller<W> for EnrollmentController {
                     // It may be a successor with the key of an existing entry.
                     may_remove &= self.spec.key_selector.is_none();
                     items.push(
-                        Progress::Converging.of(id.as_str(), "waiting for a listing that shows this member"),
+                        Progress::Converging.of(id.as_str(), "waiting for the plugin to list this member"),
                     );
                     keyless.insert(id);
                 }
@@ -245,7 +245,7 @@ impl<W: World> Controller<W> for EnrollmentController {
                     let follows = !is_left_out(Protection::EntryFollows);
                     match recorded.as_ref().filter(|it| follows && it.is_outdated_by(&current)) {
                         Some(old) if may_hold_data => {
-                            item.message += "; its member has changed, but it stays because it may hold data";
+                            item.message += "; its member has changed, but the entry is not replaced because it may hold data";
                             current.rendered.clone_from(&old.rendered);
                         }
                         Some(old) => {
@@ -257,7 +257,9 @@ impl<W: World> Controller<W> for EnrollmentController {
                             // A listing that repeats the last one wakes no controller of a pool.
                             context.wake_in(std::time::Duration::from_millis(CHANGE_DELAY.0));
                             item.progress = item.progress.max(Progress::Converging);
-                            item.message = "is replaced when its changed member is ready".to_owned();
+                            item.message =
+                                "its member has changed; the entry will be replaced when the member is ready"
+                                    .to_owned();
                             current.clone_from(old);
                         }
                         // A template that fails now proves no change.

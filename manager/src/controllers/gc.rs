@@ -122,7 +122,7 @@ impl<W: World> Controller<W> for GcController {
                 (None, Some(_)) => {}
                 (None, None) => items.push(Progress::Converged.of(
                     format!("node {}", node.id),
-                    "has no machine, and is left alone: it never had one of this cluster",
+                    "has no machine, and is left alone: it was never seen on a machine of this cluster",
                 )),
             }
         }
@@ -156,12 +156,11 @@ impl<W: World> Controller<W> for GcController {
             let is_member = context.state.groups.values().any(|it| it.has(&spec.machines.plugin, &machine));
             let state = state_of(node);
             if state.is_none() {
-                let why =
-                    "is left alone, because it is no orchestrator's node; check the NodeObserver's plugin";
+                let why = "is left alone, because it is not a node of an orchestrator; check the NodeObserver's plugin";
                 items.push(Progress::Stalled.of(name, why));
             } else if count > most {
                 let why = format!(
-                    "the machines of {count} nodes are missing, and the limit is {most}; check the provider, then remove the nodes by hand"
+                    "the machines of {count} nodes are missing, and the limit is {most} for automatic removal; check the provider, then remove the nodes by hand"
                 );
                 items.push(Progress::Stalled.of(name, why));
             } else if is_member

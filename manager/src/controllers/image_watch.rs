@@ -128,9 +128,9 @@ impl<C: Commits> ImageWatch<C> {
         match decision::decide(&found, current.digest.as_deref(), &history, &rolled_back, has_seen_change) {
             Decision::UpToDate => {}
             Decision::RolledBack => return held("was rolled back"),
-            Decision::Flapping => return held("keeps coming and going at its source"),
+            Decision::Flapping => return held("keeps alternating with another image at its source"),
             Decision::PossiblyStale => {
-                return held("is that of an earlier revision, and may be an outdated copy");
+                return held("was used by an earlier revision, and may be an outdated copy");
             }
             Decision::RollOut if self.must_not_commit(group) => return Ok(None),
             Decision::RollOut => {

@@ -91,10 +91,10 @@ fn restore_hold<W: World>(context: &mut Context<W>) -> Option<Item> {
         let Some(seen) =
             assessment.filter(|it| !it.observed.views.is_empty() || !it.observed.troubles.is_empty())
         else {
-            return Some(Progress::Converging.of(key.path(), "waiting for the first listing"));
+            return Some(Progress::Converging.of(key.path(), "waiting for the plugin to list its instances"));
         };
         if seen.plan.waits.iter().any(|it| matches!(it, Wait::NewerThanBackup { .. })) {
-            let why = "is newer than the restored backup, so no action is taken; apply the current specs";
+            let why = "has an instance that is newer than the restored backup, so no action is taken; apply the current specs";
             return Some(Item { group: Some(id), ..Progress::Stalled.of(key.path(), why) });
         }
     }

@@ -41,7 +41,7 @@ impl Plugins {
                 "it has not reported its boot step to this leader yet".to_owned()
             }
             (None, None) if boot.data.is_none() => {
-                "its boot token has ended before it contacted a manager".to_owned()
+                "its boot token expired before it contacted a manager".to_owned()
             }
             (None, None) => {
                 let managers = Vec::from_iter(state.managers.values().map(|it| it.address.as_str()));

@@ -65,7 +65,9 @@ fn value_of(status: u16, body: &[u8]) -> Result<Result<f64, String>, String> {
     };
     let text = sample[1].as_str().unwrap_or_default();
     let number = text.parse().ok().filter(|it: &f64| it.is_finite() && *it >= 0.0);
-    number.map(Ok).ok_or_else(|| format!("the query returns `{text}`, which is not an amount"))
+    number
+        .map(Ok)
+        .ok_or_else(|| format!("the query returns `{text}`, which is not a finite, non-negative number"))
 }
 
 #[cfg(test)]

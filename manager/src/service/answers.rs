@@ -105,7 +105,7 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
             ),
             ObjectRefusal::InUse => error(
                 Code::Guarded,
-                "change or delete the user first, or delete both together; nothing was changed",
+                "first change or delete the group or object that uses it, or delete both together; nothing was changed",
             ),
             ObjectRefusal::DataLoss => error(
                 Code::Guarded,
@@ -114,10 +114,10 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
             ),
             ObjectRefusal::Protected => error(
                 Code::Guarded,
-                "if you mean it, run `infrakit unprotect` on it first; nothing was changed",
+                "to remove its deletion protection, run `infrakit unprotect` on it first; nothing was changed",
             ),
             ObjectRefusal::Owned => {
-                error(Code::Guarded, "change or delete that object instead; nothing was changed")
+                error(Code::Guarded, "change or delete the object that owns it instead; nothing was changed")
             }
         },
         Refusal::BadSetting { .. } => error(Code::Invalid, "nothing was changed"),

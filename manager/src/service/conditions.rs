@@ -19,7 +19,7 @@ fn holds(name: &str, reason: &str, message: String, next: String) -> pb::Conditi
 }
 
 pub(super) fn pending_prune(state: &State, key: &ObjectKey) -> Option<pb::Condition> {
-    let message = "It is deleted when the specs that were applied in its place serve.";
+    let message = "It will be pruned when the groups and objects that replace it are in service.";
     state
         .prunes
         .values()

@@ -116,11 +116,11 @@ impl CloudProvider for Service {
     }
 
     async fn pricing_node_price(&self, _: Request<pb::Empty>) -> Answered<pb::Empty> {
-        Err(Status::unimplemented("the managers know no prices"))
+        Err(Status::unimplemented("InfraKit does not provide pricing"))
     }
 
     async fn pricing_pod_price(&self, _: Request<pb::Empty>) -> Answered<pb::Empty> {
-        Err(Status::unimplemented("the managers know no prices"))
+        Err(Status::unimplemented("InfraKit does not provide pricing"))
     }
 }
 

@@ -137,7 +137,7 @@ impl Service {
     pub(super) fn brief_object(&self, object: &ObjectState) -> pb::Object {
         let status = self.assessments.current_status(object);
         let summary = match (&object.paused, &status) {
-            (Some(paused), _) => format!("paused by {}; `infrakit resume` continues", paused.by),
+            (Some(paused), _) => format!("paused by {}; run `infrakit resume` to continue", paused.by),
             (None, Some(status)) => self.world.redact(&status.summary()),
             (None, None) if self.assessments.is_paused => crate::controllers::Assessments::PAUSED.to_owned(),
             (None, None) => "waiting for its controller".to_owned(),

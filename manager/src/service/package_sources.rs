@@ -34,7 +34,7 @@ pub(super) async fn check(timeout: Duration, apt_options: &[&str]) -> Option<Fin
             let why = if output.status.code() == Some(TIMED_OUT) {
                 "did not finish in time"
             } else {
-                "cannot run in the manager"
+                "cannot be run by the manager process"
             };
             format!("cannot tell whether a new machine could install its packages: apt {why}")
         }

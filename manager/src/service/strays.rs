@@ -80,11 +80,13 @@ fn contradiction(group: &GroupId, why: &NoStray) -> Error {
         }
         NoStray::HostsManager(id) => Error::new(Code::Guarded, format!("a manager runs on `{id}`"))
             .remedy("remove the manager first: `infrakit node rm`; nothing was changed"),
-        NoStray::Unknown(id) => Error::new(Code::NotFound, format!("group `{group}` has no stray `{id}`"))
-            .remedy(
-                "`infrakit group describe` lists the strays (instances that have the group's tag but are \
+        NoStray::Unknown(id) => {
+            Error::new(Code::NotFound, format!("group `{group}` has no stray (unmanaged) instance `{id}`"))
+                .remedy(
+                    "`infrakit group describe` lists the strays (instances that have the group's tag but are \
                  not members); nothing was changed",
-            ),
+                )
+        }
         NoStray::Ambiguous(id) => conflict(format!("two plugins list a stray `{id}` of group `{group}`"))
             .remedy(
                 "to destroy one of the two instances, run `infrakit instance destroy PLUGIN ID`; nothing \

@@ -125,7 +125,7 @@ async fn an_incomplete_allocation_is_given_back() {
     cluster.settles("b", 4).await;
     cluster.settles("a", 0).await;
     until_there_are(&cluster, "compute", 0, 0).await;
-    assert!(run(&cluster, 0, "events", "").contains("group/a is passed over for 5m"));
+    assert!(run(&cluster, 0, "events", "").contains("group/a is skipped for scale-up for 5m"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -129,6 +129,6 @@ async fn gc_leaves_an_instance_that_is_no_node() {
     })
     .await;
     run(&cluster, 0, "apply -", &stack.replace("count: 1", "count: 0"));
-    until_shown(&cluster, "gc/reaper", "no orchestrator's node").await;
+    until_shown(&cluster, "gc/reaper", "not a node of an orchestrator").await;
     assert_eq!(instances(&cluster, "net").await.len(), 1);
 }

@@ -172,7 +172,7 @@ async fn haproxy_holds_a_rollout_whose_members_it_does_not_serve() {
     let old = proxy.serving().await;
     run(&cluster, 0, "apply -", &proxy.stack(2, "unserved", "/serves"));
     until_shown(&cluster, "ingress/web", "fails the load balancer's health check").await;
-    assert!(run(&cluster, 0, "why web", "").contains("its load balancer does not serve it yet"));
+    assert!(run(&cluster, 0, "why web", "").contains("its load balancer does not send it traffic yet"));
     assert_eq!(proxy.serving().await, old);
     run(&cluster, 0, "rollout abort web", "");
     apply(&cluster, &proxy.stack(2, "v1", "/serves"));
@@ -189,7 +189,7 @@ async fn haproxy_holds_the_last_member_of_a_rollout_that_destroys_first() {
     apply(&cluster, &stack("v1"));
     run(&cluster, 0, "apply -", &stack("unserved"));
     until_shown(&cluster, "ingress/web", "fails the load balancer's health check").await;
-    assert!(run(&cluster, 0, "why web", "").contains("its load balancer does not serve it yet"));
+    assert!(run(&cluster, 0, "why web", "").contains("its load balancer does not send it traffic yet"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -251,5 +251,5 @@ async fn a_manager_that_joins_before_the_cluster_is_founded_must_try_again() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     let early = Application { vouched: true, ..application("two", None) };
     let refusal = door.members.join(early, PeerIdentity::Local).await.err();
-    assert_eq!(refusal, Some(("the first manager is still founding the cluster".to_owned(), false)));
+    assert_eq!(refusal, Some(("the first manager is still bootstrapping the cluster".to_owned(), false)));
 }

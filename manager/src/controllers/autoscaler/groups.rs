@@ -113,7 +113,7 @@ pub(super) fn describe(
     let is_unlisted = view.assessment.is_none() || observed.awaited_listing.is_some();
     let paused = (group.paused.is_some() || group.lifecycle != Lifecycle::Managed)
         .then(|| "is paused or not validated".to_owned());
-    let breaker = group.breaker(&bounds).map(|it| format!("is not healed: {it}"));
+    let breaker = group.breaker(&bounds).map(|it| format!("has healing suspended: {it}"));
     // A rollout that waits for a window, a promotion or an operator does not hold the size.
     let is_replacing = matches!(group.phase, Phase::Running { .. } | Phase::RollingBack { .. })
         && group.roster.other_than(group.target) > 0

@@ -66,7 +66,7 @@ fn group_problem(spec: &Autoscaler, group: &GroupState) -> Option<&'static str> 
     if group.spec.allocation.logical_ids().is_some() {
         Some("a group with LogicalIDs cannot be resized; use Allocation.Min and Allocation.Max")
     } else if group.spec.template.makes_managers() {
-        Some("its members run managers, whose number must not follow a load")
+        Some("its members run managers, and the number of managers must not be autoscaled")
     } else if spec.all_or_nothing.is_some() && !(limits.allows(0) && limits.allows(spec.max)) {
         Some(
             "AllOrNothing needs every size from 0 to Max; set Allocation.Min to 0, and Allocation.Max to at least Max",

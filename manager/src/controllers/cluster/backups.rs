@@ -67,7 +67,8 @@ impl BackupSchedule {
             }
             None => return BackupStatus::Due(None),
         };
-        let last = last.map_or("there is none yet".to_owned(), |it| format!("the last one is {}", it.name));
+        let last =
+            last.map_or("no backup exists yet".to_owned(), |it| format!("the last one is {}", it.name));
         BackupStatus::Due(Some(Problem {
             message: format!("{what}; {last}"),
             next: "infrakit cluster backup FILE".to_owned(),

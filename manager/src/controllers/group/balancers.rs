@@ -34,7 +34,10 @@ impl<W: World> Reconciler<W> {
         let Some(ingress) = ingress else { return (health, message) };
         self.observed.awaiting_balancer.insert(member.clone());
         let name = ingress.path();
-        (Health::Unknown, format!("its load balancer does not serve it yet; see `infrakit why {name}`"))
+        (
+            Health::Unknown,
+            format!("its load balancer does not send it traffic yet; see `infrakit why {name}`"),
+        )
     }
 
     /// Other new members do not wait, or an outage of the load balancer would keep a group from growing and healing.

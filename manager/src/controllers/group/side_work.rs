@@ -242,7 +242,11 @@ impl<W: World> Reconciler<W> {
                     if drains {
                         let drained = world.drain_if_able(&known, &description, &lease).await;
                         drained.or_else(|why| {
-                            if must_drain { Err(format!("it is drained first: {why}")) } else { Ok(()) }
+                            if must_drain {
+                                Err(format!("the member must be drained first: {why}"))
+                            } else {
+                                Ok(())
+                            }
                         })?;
                         let asked =
                             replica.published().state.group(&id).and_then(|it| it.care.mark(&instance).asked);

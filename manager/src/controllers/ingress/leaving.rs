@@ -57,7 +57,7 @@ impl Inputs<'_> {
             let serves = matches!(state, Some(BackendState::Serving | BackendState::Starting));
             if let Some(until) = serves.then(|| self.awaited(key, member, entries, capacity, heir)).flatten()
             {
-                steps.items.push(Progress::Converging.of(name, format!("stays until {until}")));
+                steps.items.push(Progress::Converging.of(name, format!("stays registered until {until}")));
                 busy.insert(*pool);
                 continue;
             }

@@ -291,14 +291,15 @@ impl<'a> Inputs<'a> {
                 }
                 let (progress, message) = match (state, port) {
                     (Some(BackendState::Serving), None) => (Progress::Converged, "serving".to_owned()),
-                    (Some(BackendState::Serving), Some(port)) => {
-                        (Progress::Converged, format!("serving on port {port}, which its template had"))
-                    }
+                    (Some(BackendState::Serving), Some(port)) => (
+                        Progress::Converged,
+                        format!("serving on port {port}, the backend port of its earlier revision"),
+                    ),
                     (Some(BackendState::Unhealthy), _) => {
                         (Progress::Stalled, "fails the load balancer's health check".to_owned())
                     }
                     (Some(_), _) => {
-                        (Progress::Converging, "waiting for the load balancer to serve it".to_owned())
+                        (Progress::Converging, "waiting for the load balancer to send it traffic".to_owned())
                     }
                     (None, _) => (Progress::Converging, "registering".to_owned()),
                 };

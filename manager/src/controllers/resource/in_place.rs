@@ -113,7 +113,7 @@ impl InPlace {
                 match context.world().reconfigure(&instance, template, template, context.lease()).await {
                     Ok(()) => {
                         context.request_listing(&instance.plugin);
-                        Progress::Converging.of(name, "waiting for a listing that shows the repair")
+                        Progress::Converging.of(name, "waiting for the plugin to confirm the repair")
                     }
                     Err(error) => unrepaired(error),
                 }

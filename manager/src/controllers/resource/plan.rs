@@ -216,7 +216,7 @@ impl<'a> Planner<'a> {
                 {
                     // Convergence would end the repair, or the import of a substitute.
                     (item.progress, item.message) =
-                        (Progress::Converging, "waiting for a listing".to_owned());
+                        (Progress::Converging, "waiting for the plugin to list it".to_owned());
                 }
                 if self.records.get(name) != Some(&record) {
                     item.progress = item.progress.max(Progress::Converging);
@@ -357,7 +357,7 @@ impl<'a> Planner<'a> {
                 Item { awaits_consent: self.needs_consent(name, view), ..Progress::Stalled.of(name, why) }
             } else if let Some(blocked) = objections.keys().next() {
                 // Its dependents must not be destroyed for a change that may never happen.
-                wait(format!("nothing is destroyed until `{blocked}` can be"))
+                wait(format!("nothing is destroyed until `{blocked}` can be destroyed"))
             } else if let Some(dependent) = dependent {
                 wait(format!(
                     "waiting for `{dependent}` to be {} first",

@@ -135,7 +135,7 @@ fn check_replacement<W: World>(
     let target = Target { key: proposal.spec.key.clone(), part: Some(name.to_owned()) };
     if let Some(user) = proposal.after.declared_users(&target).next() {
         preview.problems.push(format!(
-            "{name}: the change would replace it, but {} uses it; declare the new resource under another name, and change the user to that",
+            "{name}: the change would replace it, but {} uses it; declare the new resource under another name, and update the reference to that name",
             user.path()
         ));
     }

@@ -223,7 +223,7 @@ impl<'a> Importer<'a> {
             let owner = state.owners.get(other).map_or_else(|| format!("group/{other}"), |it| it.path());
             return conflict(
                 format!("it belongs to {owner}"),
-                "rename that instead, or release it with `infrakit delete --orphan`",
+                "use RenamedFrom instead of an import, or release it with `infrakit delete --orphan`",
             );
         }
         if listed
@@ -237,7 +237,7 @@ impl<'a> Importer<'a> {
             );
         }
         if let Some(status) = listed.state.as_ref().filter(|it| it.status != RunStatus::Running) {
-            return conflict(format!("it {status}"), "import it when it runs");
+            return conflict(format!("it {status}"), "import it when it is running");
         }
         if !self.taken.insert(instance.clone()) {
             return conflict("the specs import it twice".to_owned(), "remove one import");

@@ -56,10 +56,16 @@ impl Service {
         if !names.eq(groups.iter().map(|it| &it.group))
             || !change.changes.iter().map(|it| &it.name).eq(plan.objects.iter().map(|it| &it.name))
         {
-            return Err(outdated("this request", "it has other groups or objects".to_owned()));
+            return Err(outdated(
+                "this request",
+                "its groups or objects differ from those in the plan".to_owned(),
+            ));
         }
         if change.takeovers != plan.takeovers.clone().unwrap_or_default() {
-            return Err(outdated("this request", "it has other renames or imports now".to_owned()));
+            return Err(outdated(
+                "this request",
+                "its renames or imports differ from those in the plan".to_owned(),
+            ));
         }
         for ((item, now), planned) in change.objects.iter_mut().zip(&change.changes).zip(&plan.objects) {
             item.if_revision = Some(Revision(planned.stored_revision));

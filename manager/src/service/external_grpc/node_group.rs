@@ -89,7 +89,7 @@ impl NodeGroup {
         let clusters: BTreeSet<&str> = groups.iter().map(|(_, it)| it.cluster.as_str()).collect();
         if clusters.len() > 1 {
             let what = format!(
-                "there are {} Kubernetes clusters, and the login of {caller} names none",
+                "there are {} Kubernetes clusters, and the login of {caller} does not name one of them",
                 clusters.len()
             );
             return Err(Error::new(Code::Guarded, what).remedy(

@@ -52,7 +52,7 @@ impl Resize {
                 ),
             )
             .cause(format!(
-                "its target size is {}, and {staying} members exist or are being created",
+                "its target size is {}, and the number of members that exist or are being created is {staying}",
                 group.size
             ))
         })?;
