@@ -1,6 +1,7 @@
 //! HTTP to a plugin, over its unix socket or TCP address, with a pool of connections.
 
 use std::future::Future;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -16,6 +17,7 @@ use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::time::Instant;
 
 /// The address of a plugin.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +32,12 @@ pub(crate) const LARGEST_ANSWER: usize = 256 << 20;
 
 /// The number of idle connections: as many as a manager has calls and health checks under way.
 const IDLE: usize = 128;
+
+/// How often to try to connect while the plugin's listen backlog is full.
+const BACKLOG_RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How long a request without a deadline waits for room in the listen backlog.
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why there is no reply.
 #[derive(Debug)]
@@ -105,7 +113,8 @@ impl Transport {
         mut each: impl FnMut(&[u8]) -> Result<(), String>,
     ) -> Result<StatusCode, Failure> {
         within(deadline, async {
-            let (head, mut body) = self.open(request).await?.into_parts();
+            // The other half of the deadline is left for the reply.
+            let (head, mut body) = self.send(request, deadline / 2).await?.into_parts();
             let too_long =
                 || Failure::Broken(format!("the reply is longer than {} MiB", LARGEST_ANSWER >> 20));
             let mut left = LARGEST_ANSWER;
@@ -123,7 +132,13 @@ impl Transport {
     pub(crate) async fn line(&self, mut line: Vec<u8>, deadline: Duration) -> Result<Bytes, Failure> {
         line.push(b'\n');
         within(deadline, async {
-            let stream = tower_service::Service::call(&mut self.dial.clone(), self.target.clone()).await;
+            let connect = || tower_service::Service::call(&mut self.dial.clone(), self.target.clone());
+            let until = Instant::now() + deadline / 2;
+            let mut stream = connect().await;
+            while stream.as_ref().is_err_and(|error| should_reconnect(error, until)) {
+                tokio::time::sleep(BACKLOG_RETRY_INTERVAL).await;
+                stream = connect().await;
+            }
             let mut stream = stream.map_err(|error| Failure::NotConnected(error.to_string()))?.into_inner();
             stream.write_all(&line).await.map_err(|error| Failure::Unanswered(error.to_string()))?;
             let mut reply = Vec::new();
@@ -139,11 +154,42 @@ impl Transport {
 
     /// One request with a streaming reply.
     pub(crate) async fn open(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>, Failure> {
-        self.http.request(request).await.map_err(|error| {
-            let cause = innermost(&error);
-            if error.is_connect() { Failure::NotConnected(cause) } else { Failure::Unanswered(cause) }
-        })
+        self.send(request, BACKLOG_TIMEOUT).await
     }
+
+    async fn send(
+        &self,
+        request: Request<Full<Bytes>>,
+        backlog_timeout: Duration,
+    ) -> Result<Response<Incoming>, Failure> {
+        let until = Instant::now() + backlog_timeout;
+        loop {
+            let error = match self.http.request(request.clone()).await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            if !error.is_connect() {
+                return Err(Failure::Unanswered(innermost(&error).to_string()));
+            }
+            if !should_reconnect(&error, until) {
+                return Err(Failure::NotConnected(innermost(&error).to_string()));
+            }
+            tokio::time::sleep(BACKLOG_RETRY_INTERVAL).await;
+        }
+    }
+}
+
+/// Unlike TCP, a Unix socket fails with `EAGAIN` while its listen backlog is full. Nothing was sent, so a retry is safe.
+fn should_reconnect(error: &(dyn std::error::Error + 'static), until: Instant) -> bool {
+    let kind = innermost(error).downcast_ref::<std::io::Error>().map(std::io::Error::kind);
+    kind == Some(ErrorKind::WouldBlock) && Instant::now() < until
+}
+
+fn explain_full_backlog(error: std::io::Error) -> std::io::Error {
+    if error.kind() != ErrorKind::WouldBlock {
+        return error;
+    }
+    std::io::Error::new(error.kind(), "the plugin's listen backlog is full; it is overloaded or stuck")
 }
 
 async fn within<T>(
@@ -158,13 +204,13 @@ fn incomplete(error: &(dyn std::error::Error + 'static)) -> Failure {
     Failure::Broken(format!("the reply is incomplete: {error}"))
 }
 
-/// The message of the innermost cause, usually from the operating system.
-fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
+/// The innermost cause, usually from the operating system.
+fn innermost<'a>(error: &'a (dyn std::error::Error + 'static)) -> &'a (dyn std::error::Error + 'static) {
     let mut cause = error;
     while let Some(next) = cause.source() {
         cause = next;
     }
-    cause.to_string()
+    cause
 }
 
 #[derive(Clone)]
@@ -191,7 +237,9 @@ impl tower_service::Service<Uri> for Dial {
         let endpoint = self.endpoint.clone();
         Box::pin(async move {
             let stream = match endpoint {
-                Endpoint::Unix(path) => Stream::Unix(UnixStream::connect(path).await?),
+                Endpoint::Unix(path) => {
+                    Stream::Unix(UnixStream::connect(path).await.map_err(explain_full_backlog)?)
+                }
                 Endpoint::Http(_) => {
                     let mut tcp = HttpConnector::new();
                     tcp.set_nodelay(true);
@@ -243,5 +291,35 @@ impl AsyncWrite for Stream {
             Stream::Unix(stream) => Pin::new(stream).poll_shutdown(cx),
             Stream::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
         }
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_call_waits_for_room_in_the_listen_backlog() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("plugin");
+        let socket = tokio::net::UnixSocket::new_stream().expect("a socket");
+        socket.bind(&path).expect("the path is free");
+        let listener = socket.listen(0).expect("a listener");
+        let _queued = UnixStream::connect(&path).await.expect("a backlog of 0 holds one connection");
+        let transport = Transport::new(Endpoint::Unix(path));
+        let request = Request::get("http://h/").body(Full::new(Bytes::new())).expect("a request");
+
+        let refused = transport.send(request.clone(), BACKLOG_RETRY_INTERVAL).await;
+        assert!(matches!(refused, Err(Failure::NotConnected(why)) if why.contains("backlog is full")));
+
+        let mut call = Box::pin(transport.exchange(request, Duration::from_secs(60)));
+        assert!(tokio::time::timeout(BACKLOG_RETRY_INTERVAL * 3, &mut call).await.is_err());
+        tokio::spawn(async move {
+            let _first = listener.accept().await.expect("the queued connection");
+            let (mut stream, _) = listener.accept().await.expect("the call's connection");
+            assert!(stream.read(&mut [0u8; 1024]).await.expect("the request") > 0);
+            stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await.expect("it is sent");
+        });
+        assert_eq!(call.await.expect("a reply").0, StatusCode::OK);
     }
 }
