@@ -166,7 +166,7 @@ def test_interfaces_conformance_and_stopping(front, plugin):
         assert_no_interface_is_lost(plugin, selector)
         result = selector.conformance()
         assert result.returncode == 0, result.stdout + result.stderr
-        assert "ok    a creation reports its end" in result.stdout
+        assert "ok    PollCreation reports completion" in result.stdout
         assert (
             "skip  a repeated token" if front.CLASS == "C" else "class A:"
         ) in result.stdout

@@ -22,7 +22,7 @@ where
         let Some(next) = next.filter(|it| !it.is_empty()) else { return Ok(all) };
         if !markers.insert(next.clone()) || markers.len() >= MAX_PAGES {
             return Err(Error::internal(
-                "the pages of the provider's list do not end, so the list is incomplete",
+                "the provider keeps returning more pages, so the list is incomplete",
             ));
         }
         marker = Some(next);

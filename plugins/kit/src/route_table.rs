@@ -282,7 +282,10 @@ pub fn load(path: &Path) -> Result<RouteTable, Error> {
     table.ok_or_else(|| {
         Error::new(
             Class::Conflict,
-            format!("{} was not written by this plugin; set `config` to a file of its own", path.display()),
+            format!(
+                "{} was not written by this plugin; set `config` to a file that only the plugin uses",
+                path.display()
+            ),
         )
     })
 }

@@ -90,7 +90,7 @@ impl Architecture {
 pub struct ManagerSetup {
     /// Built-in plugins to run in addition to this group's own, `vanilla` and `combo`.
     pub plugins: BTreeSet<String>,
-    /// Options of the plugins, by names such as `aws.region`.
+    /// Plugin options, with keys of the form `PLUGIN.OPTION`, such as `aws.region`.
     pub options: BTreeMap<String, String>,
     /// Environment variables of the plugins, such as `HCLOUD_TOKEN: secret://hcloud`.
     pub environment: BTreeMap<String, String>,

@@ -165,7 +165,9 @@ pub async fn instances_telling(
     bench.run(&mut run).await;
     if hello.serves(interface::CREATION, subtype) {
         let result = bench.creation_ends_and_resumes().await;
-        bench.note(&mut run, "a creation reports its end, and a repeated call joins it", result).await;
+        bench
+            .note(&mut run, "PollCreation reports completion, and BeginCreation is idempotent", result)
+            .await;
     }
     follow(&mut run, "DescribeChanges reports created and labelled instances").await;
     let states = bench.states(client, subtype).await.unwrap_or_else(Outcome::Failed);

@@ -106,9 +106,15 @@ impl Directory {
         let all = self.list().map_err(|error| {
             Error::new(Class::Unavailable, format!("{} cannot be read: {error}", self.path.display()))
         })?;
-        Found::named(&all, name)
-            .cloned()
-            .ok_or_else(|| Error::new(Class::Unavailable, format!("plugin not found:{}", name.lookup())))
+        Found::named(&all, name).cloned().ok_or_else(|| {
+            Error::new(
+                Class::Unavailable,
+                format!(
+                    "plugin `{}` not found; `infrakit plugin ls` lists the running plugins",
+                    name.lookup()
+                ),
+            )
+        })
     }
 }
 
@@ -192,7 +198,10 @@ mod tests {
         let _old = UnixListener::bind(dir.path().join("file.sock")).expect("a socket");
         assert_eq!(directory.find(&"file".into()).expect("found").name, "file.sock");
         let error = directory.find(&"nosuch/x".into()).expect_err("there is none");
-        assert_eq!((error.class, error.message.as_str()), (Class::Unavailable, "plugin not found:nosuch"));
+        assert_eq!(
+            (error.class, error.message.as_str()),
+            (Class::Unavailable, "plugin `nosuch` not found; `infrakit plugin ls` lists the running plugins")
+        );
         let absent = Directory::new(dir.path().join("absent"));
         assert_eq!(absent.list().expect("an empty listing"), []);
     }

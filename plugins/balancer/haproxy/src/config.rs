@@ -22,7 +22,7 @@ pub(crate) fn proxy_name(Site { port, host }: &Site) -> String {
 
 pub(crate) fn server_name(id: &str) -> Result<String, Error> {
     let name = SERVER_NAMES.encode(id).ok().filter(|it| !it.is_empty());
-    name.ok_or_else(|| Error::invalid("the ID of a backend is empty, or too long for the name of a server"))
+    name.ok_or_else(|| Error::invalid("the ID of a backend is empty, or too long for an HAProxy server name"))
 }
 
 /// The same in the file and in `add server`, which ignores `default-server`.
@@ -104,4 +104,15 @@ fn back_settings(entry: &Entry) -> Vec<String> {
         lines.push(format!("  server {name} {target} {}", server_settings(entry, id, target)));
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_route_without_a_health_path_overrides_the_http_check_of_the_defaults() {
+        let settings = back_settings(&Entry::default()).join("\n");
+        assert!(settings.contains("option tcp-check") && !settings.contains("httpchk"), "{settings}");
+    }
 }

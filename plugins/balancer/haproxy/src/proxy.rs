@@ -69,7 +69,7 @@ impl Proxy {
             next.values_mut().filter(|it| can_serve(it)).for_each(|it| it.is_pending = false);
             // After a failure, the backends of these sites stay `Starting`, and the next description tries again.
             if let Err(error) = self.reload(&table, &mut next, &proxies).await {
-                tracing::warn!(%error, "cannot give requests to a new site");
+                tracing::warn!(%error, "cannot reload HAProxy to activate a new route; will retry");
             }
         }
         Ok(states)

@@ -22,7 +22,7 @@ pub(crate) struct Api {
 impl Api {
     pub(crate) fn at(url: &str) -> Result<Self, String> {
         if !spi::http::is_url(url) || url.parse::<http::Uri>().is_err() {
-            return Err("api: the value is not an http:// or https:// URL".to_owned());
+            return Err("the option `api` is not an http:// or https:// URL".to_owned());
         }
         let http =
             http::Client::new(&http::Config::for_api(http::Tls::default())).map_err(|it| it.to_string())?;

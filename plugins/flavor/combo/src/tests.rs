@@ -86,7 +86,7 @@ async fn the_base_stands_once_and_the_last_child_wins() {
     let any_case = Opaque::from_json(r#"{"flavors":[{"plugin":"A"}]}"#);
     assert_eq!(combo.validate(&any_case, &Allocation::Size(1)).await, Ok(()));
     assert!(told("[]").await.contains("the list is empty"));
-    assert!(told(r#"[{"Plugin":"nosuch"}]"#).await.contains("plugin not found:nosuch"));
+    assert!(told(r#"[{"Plugin":"nosuch"}]"#).await.contains("plugin `nosuch` not found"));
     assert!(
         told(r#"[{"Plugin":"A"},{"Plugin":"B","Properties":{"x":1}}]"#)
             .await

@@ -49,7 +49,7 @@ fn without_conflicts<'a>(loaded: &'a [(&'a str, Loaded)]) -> Desired<'a> {
                 None => own.push(object),
                 Some(_) if id.is("", "Namespace") => {}
                 Some(other) => {
-                    return Err(LoadError::Invalid(format!("the add-on `{other}` has {id} already")));
+                    return Err(LoadError::Invalid(format!("{id} is also in the add-on `{other}`")));
                 }
             }
         }
@@ -111,7 +111,7 @@ impl Cluster<'_> {
         let desired = without_conflicts(&loaded);
         progress.follow(&desired);
         let mut errors =
-            PassErrors { cluster: Some("the API server responds slowly".to_owned()), pruning: None };
+            PassErrors { cluster: Some("timed out waiting for the API server".to_owned()), pruning: None };
         // Without the watch, the workloads are polled.
         let watch =
             async { timeout(WATCH_TIMEOUT, self.watched(&self.shared.add_ons.workloads)).await.ok()?.ok() };
@@ -202,7 +202,8 @@ impl ClusterProgress {
             all.push(progress.status(name, obstacle));
         }
         let pending = self.obsolete.iter().find(|it| !self.kept.contains(it));
-        let waits = pending.map(|it| NotReady::Waits(format!("{it} is deleted when all add-ons are ready")));
+        let waits =
+            pending.map(|it| NotReady::Waits(format!("{it} will be deleted when all add-ons are ready")));
         let pruning = self.pruning.status(REMOVED, errors.pruning.map(NotReady::Fails).or(waits));
         if !pruning.ready {
             all.push(pruning);
@@ -212,7 +213,7 @@ impl ClusterProgress {
             all.push(AddOnStatus::new(
                 REMOVED,
                 true,
-                &format!("these may hold data, and were not deleted: {names}"),
+                &format!("these objects are no longer in any add-on, but may hold data, and were not deleted: {names}"),
                 &remedy,
             ));
         }

@@ -36,8 +36,7 @@ impl Cluster<'_> {
                 Ok(it) => ("may fail to", format!("the mirror returns {} to this manager", it.status())),
                 Err(why) => ("may fail to", format!("this manager cannot reach the mirror ({why})")),
             };
-            let remedy =
-                "repair the mirror, or set Install.Mirror; this does no harm if the image has the programs";
+            let remedy = "repair the mirror, or set Install.Mirror; ignore this if the image has the Kubernetes binaries";
             Some(Finding::bad(format!("a new machine {verb} download {path}: {why}"), remedy))
         };
         let failure = join_all(PROGRAMS.map(check)).await.into_iter().flatten().next();
@@ -63,7 +62,7 @@ impl Cluster<'_> {
             };
             return Some(Finding::bad(
                 format!("a new machine may fail to pull {repository}/{image}:{version}: {why}"),
-                "repair the registry, or set Kubeadm.ClusterConfiguration.imageRepository; this does no harm if containerd uses a mirror",
+                "repair the registry, or set Kubeadm.ClusterConfiguration.imageRepository; ignore this if containerd uses a mirror",
             ));
         }
         Some(Finding::good(format!("{repository} has the images of Kubernetes {version}")))

@@ -172,7 +172,7 @@ async fn evict_all(api: &ApiServer, name: &str, properties: &Properties) -> Resu
             };
         };
         let waiting = format!(
-            "waiting for {} pods to end, such as {}/{}",
+            "waiting for pods to terminate ({} left), such as {}/{}",
             pods.len(),
             first.namespace().unwrap_or_default(),
             first.name_any()

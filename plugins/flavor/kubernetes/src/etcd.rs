@@ -178,7 +178,7 @@ impl Etcd {
                 return Err("another member answers at its address".to_owned());
             }
             if own.members.len() == 1 && cluster_size > 1 {
-                return Err("it has started a cluster of its own".to_owned());
+                return Err("it has formed a separate etcd cluster".to_owned());
             }
             if status.errors.is_empty() { Ok(status.leader == id) } else { Err(status.errors.join(", ")) }
         };

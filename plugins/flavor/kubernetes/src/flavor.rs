@@ -44,7 +44,7 @@ fn machine(instance: &Description) -> Result<Machine, Error> {
 async fn step(what: String, work: impl Future<Output = Result<(), String>>) -> Result<(), Error> {
     let result = tokio::time::timeout(CALL_TIMEOUT, work)
         .await
-        .unwrap_or_else(|_| Err("the cluster responds slowly".into()));
+        .unwrap_or_else(|_| Err("timed out waiting for the API server or etcd".into()));
     result.map_err(|why| Error::new(Class::Conflict, format!("kubernetes: {what}: {why}")))
 }
 
@@ -195,7 +195,7 @@ impl Flavors for Flavor {
         let cluster = self.cluster(properties)?;
         let prepared =
             tokio::time::timeout(CALL_TIMEOUT, cluster.prepare(spec, allocation, index.group.as_str())).await;
-        prepared.unwrap_or_else(|_| Err(not_yet("the cluster responds slowly")))
+        prepared.unwrap_or_else(|_| Err(not_yet("timed out waiting for the API server or etcd")))
     }
 
     async fn healthy(&self, properties: &Opaque, instance: &Description) -> Result<Verdict, Error> {
@@ -261,7 +261,7 @@ impl Flavors for Flavor {
         let cluster = self.cluster(properties)?;
         tokio::time::timeout(CALL_TIMEOUT, cluster.review())
             .await
-            .map_err(|_| not_yet("the cluster responds slowly"))
+            .map_err(|_| not_yet("timed out waiting for the API server or etcd"))
     }
 
     async fn credentials(

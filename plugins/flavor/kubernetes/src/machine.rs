@@ -103,7 +103,7 @@ impl Machine {
 pub(crate) fn readiness(node: &Node) -> (&str, &str) {
     let mut conditions = node.status.iter().flat_map(|it| it.conditions.iter().flatten());
     let ready = conditions.find(|it| it.type_ == "Ready");
-    ready.map_or(("False", "it has not reported yet"), |it| {
+    ready.map_or(("False", "its kubelet has not reported yet"), |it| {
         (&it.status, it.message.as_deref().unwrap_or_default())
     })
 }

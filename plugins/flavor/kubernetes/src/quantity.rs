@@ -11,7 +11,10 @@ const MAX_AMOUNT: u64 = i64::MAX as u64;
 pub(crate) fn amounts(quantities: Option<&BTreeMap<String, Quantity>>) -> Result<Amounts, String> {
     let read = |(name, quantity): (&String, &Quantity)| {
         let amount = amount(name, &quantity.0);
-        Ok((name.clone(), amount.ok_or_else(|| format!("`{}` is not an amount of {name}", quantity.0))?))
+        Ok((
+            name.clone(),
+            amount.ok_or_else(|| format!("`{}` is not a valid quantity of {name}", quantity.0))?,
+        ))
     };
     quantities.into_iter().flatten().map(read).collect()
 }

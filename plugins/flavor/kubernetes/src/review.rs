@@ -226,7 +226,7 @@ impl Cluster<'_> {
                 );
                 review.findings.push(Finding::bad(
                     what,
-                    "move the workloads to a new cluster; an authority cannot be rotated",
+                    "move the workloads to a new cluster; the plugin cannot rotate a CA",
                 ));
             }
         }
@@ -322,7 +322,7 @@ async fn tidy_nodes(api: &ApiServer, nodes: &[Node]) -> Result<(), String> {
         let drained = node.annotations().get(DRAINING).and_then(|it| it.parse::<Timestamp>().ok());
         if drained.is_some_and(|at| Timestamp::now().duration_since(at) > DRAIN_ABANDONED_AFTER) {
             api.patch_node(&node.name_any(), undo_drain(node)).await?;
-            tracing::info!(node = node.name_any(), "ended a drain that the managers no longer continue");
+            tracing::info!(node = node.name_any(), "reverted an abandoned drain of the Node");
         }
     }
     Ok(())

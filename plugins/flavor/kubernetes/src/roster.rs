@@ -107,7 +107,10 @@ impl Roster {
             _ => {}
         }
         if self.0.is_none() && !new.is_seed {
-            return Err("the managers do not report the members of the control plane; upgrade them".into());
+            return Err(
+                "the InfraKit managers are too old to report the members of the control plane; upgrade them"
+                    .into(),
+            );
         }
         // The managers' state may have been restored from a backup that is older than the cluster.
         self.entries().find_map(|it| it.instance.as_ref()).map_or(Ok(()), |it| {

@@ -53,7 +53,7 @@ impl Instances for NodeList {
         let refuse = |why: &str| Err(Error::new(Class::Conflict, format!("swarm: the node {why}")));
         match self.0.nodes().await?.iter().find(|it| it.id == instance.as_str()) {
             None => Ok(()),
-            Some(node) if node.state != State::Down => refuse("is not down"),
+            Some(node) if node.state != State::Down => refuse("is not down, so it cannot be removed"),
             Some(node) if node.manager.is_some() => {
                 refuse("is a manager; demote it with `docker node demote`")
             }

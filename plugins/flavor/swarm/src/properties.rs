@@ -48,7 +48,7 @@ pub(crate) struct Written {
     /// the kind `GPU`, and a member that loses one becomes unhealthy.
     #[serde(rename = "GPUs", skip_serializing_if = "Option::is_none")]
     gpus: Option<Gpus>,
-    /// For managers: the IPv4 range from which the Swarm numbers its overlay networks. It is used only when the
+    /// For managers: the IPv4 range from which the Swarm allocates overlay subnets. It is used only when the
     /// Swarm is created. The default is Docker's 10.0.0.0/8 or, if that contains a manager, a /12 in its other half.
     #[serde(rename = "AddressPool", skip_serializing_if = "Option::is_none")]
     address_pool: Option<String>,
@@ -114,7 +114,7 @@ impl Properties {
         };
         wrong.extend(written.installation.iter().flat_map(Installation::problems));
         if written.installation.is_some() && (written.boot_service.is_none() || script.is_some()) {
-            wrong.push("Engine: only the built-in boot steps use it; set BootService on this flavor, and no InitScriptTemplateURL".to_owned());
+            wrong.push("Engine: only the built-in boot steps use it; set BootService on this flavor, and do not set InitScriptTemplateURL".to_owned());
         }
         let mut labels = written.labels.clone().unwrap_or_default();
         wrong.extend(labels.iter().filter_map(|(key, value)| wrong_label(key, value)));

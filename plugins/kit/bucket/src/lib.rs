@@ -187,7 +187,7 @@ impl Bucket {
         let reply = self.send_with_retries(&request, COMPLETION_TIMEOUT).await?;
         xml::texts(&reply, "CompleteMultipartUploadResult", "Key")
             .map(drop)
-            .ok_or_else(|| request.unanswered("the store could not join the parts"))
+            .ok_or_else(|| request.unanswered("the object store could not complete the multipart upload"))
     }
 
     /// Repeating one request costs less than beginning the upload again.

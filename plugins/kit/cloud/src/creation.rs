@@ -57,7 +57,7 @@ impl Creations {
 
     /// The state of a creation. A failed machine is deleted only here, because without a caller it may be a member by now.
     pub(crate) async fn poll(&self, fleet: &Arc<Fleet>, token: &str) -> Result<Creation, Error> {
-        let interrupted = || Error::unsure("the creation was interrupted, and a repeated call resumes it");
+        let interrupted = || Error::unsure("the machine's creation was interrupted; a retry resumes it");
         let Job { id, is_exclusive, stage } = self.jobs.get(token).ok_or_else(interrupted)?;
         let current = stage.borrow().clone();
         match current {
@@ -128,7 +128,8 @@ impl Creations {
 
     async fn job_for(self: &Arc<Self>, fleet: &Arc<Fleet>, order: &Order, goal: Goal) -> Result<Job, Error> {
         let turn = self.turns.turn(&order.token, deadline::current()).await;
-        let _turn = turn.ok_or_else(|| Error::unsure("an earlier call with this token has not finished"))?;
+        let _turn =
+            turn.ok_or_else(|| Error::unsure("an earlier request to create this machine has not finished"))?;
         fleet.provider.check(order)?;
         if let Some(job) = self.current(fleet, &order.token) {
             return Ok(job);
@@ -229,7 +230,7 @@ impl Creations {
                 None if is_current => None,
                 None => {
                     return Err(Error::unsure(
-                        "waiting for a listing that shows the outcome of the previous call",
+                        "waiting for the provider's machine list to show whether the previous attempt created the machine",
                     ));
                 }
             }

@@ -92,7 +92,9 @@ impl Fleet {
     /// Changes of one machine must not overlap: each reads the machine, and then acts on what it has read.
     pub(crate) async fn turn(&self, id: &InstanceId) -> Result<OwnedMutexGuard<()>, Error> {
         let turn = self.turns.turn(id.as_str(), deadline::current()).await;
-        turn.ok_or_else(|| Error::internal(format!("another change of `{id}` has not finished")))
+        turn.ok_or_else(|| {
+            Error::internal(format!("another operation on the machine `{id}` has not finished"))
+        })
     }
 
     /// On bare metal the ID includes the token, so that a late call for one tenant cannot reach the next.

@@ -58,7 +58,7 @@ impl Numbered {
         F: Future<Output = Result<Value, Error>>,
     {
         let endless =
-            || Error::internal("the pages of the provider's list do not end, so the list is incomplete");
+            || Error::internal("the provider keeps returning more pages, so the list is incomplete");
         let first = fetch(0).await?;
         let mut page = array(&first, self.items)?;
         // The pages that still have to be read, from the last to the first.

@@ -159,7 +159,7 @@ impl Request {
             Err(http::Error::Unanswered(why)) => Err(self.unanswered(&why)),
             Err(http::Error::NotSent(why)) => {
                 let remedy = if why.contains("invalid peer certificate") {
-                    "put the server's certificate, or that of its authority, into the file of the option `ca-file`"
+                    "set the option `ca-file` to a PEM file with the server's certificate or its CA"
                 } else {
                     "check the network and the option `endpoint`"
                 };

@@ -28,16 +28,16 @@ pub const COMMON: [KindOption; 6] = [
         None,
         "PEM file with the certificate authorities or server certificates to trust [default: the system's]",
     ),
-    option("insecure", None, "with true, accept any TLS certificate [default: false]"),
+    option("insecure", None, "set to true to skip TLS certificate verification [default: false]"),
     option(
         "listing-lag",
         None,
-        "how long the provider may take to list a change [default: depends on the provider]",
+        "how long a change may take to appear in the provider's machine list [default: depends on the provider]",
     ),
     option(
         "listing-interval",
         None,
-        "time between two listings [default: as short as a fifth of the provider's rate limit allows]",
+        "how often to poll the provider's machine list [default: as often as 20% of its rate limit allows]",
     ),
     option(
         "rate-limit",

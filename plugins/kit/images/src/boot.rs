@@ -16,7 +16,7 @@ const SUFFIXES: [(Role, &str); 3] =
 /// `kernel`, `iso` and `disk` is required.
 #[derive(Deserialize, JsonSchema, Debug, Clone, Default, PartialEq, Eq)]
 pub struct Boot {
-    /// The common beginning of the files `PREFIX-kernel`, `PREFIX-initrd.img` and `PREFIX-cmdline`, which LinuxKit writes for its
+    /// The path or URL prefix of the files `PREFIX-kernel`, `PREFIX-initrd.img` and `PREFIX-cmdline`, which LinuxKit writes for its
     /// format `kernel+initrd`. Cannot be combined with `kernel` or `initrd`.
     #[serde(default)]
     pub prefix: Option<String>,

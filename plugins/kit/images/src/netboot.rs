@@ -49,7 +49,7 @@ pub const URL: KindOption = KindOption {
 /// The option that admits machines on other networks.
 pub const ROUTED: KindOption = KindOption {
     key: "netboot-routed",
-    summary: "true to believe the MAC address that a machine behind a router states [default: false]",
+    summary: "set to true to trust the unverified MAC address that a machine behind a router reports [default: false]",
     variable: None,
 };
 

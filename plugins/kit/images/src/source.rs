@@ -126,7 +126,8 @@ impl Source {
                 (format!("cannot be read: {why}"), "give the plugin access to the file")
             }
             Defect::NotAllowed => (
-                "is not an allowed location, or leads out of one".to_owned(),
+                "is not an allowed location, or links or redirects to a location that is not allowed"
+                    .to_owned(),
                 "add the location to the plugin's option image-sources",
             ),
             Defect::NotAFile => ("is not a regular file".to_owned(), "name the image's file"),

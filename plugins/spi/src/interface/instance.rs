@@ -132,7 +132,7 @@ pub trait Instances: Send + Sync + 'static {
         _token: &str,
         _call: &Call,
     ) -> Result<Creation, Error> {
-        Err(Error::unsure(format!("this plugin does not know the creation of `{instance}`")))
+        Err(Error::unsure(format!("this plugin has no record of creating `{instance}`")))
     }
 
     /// Adds or replaces tags of an instance, and keeps the others. An unknown id is an error.

@@ -137,7 +137,7 @@ impl Handle {
             return;
         };
         if standing == Standing::User && self.table.make_room(&mut entries, standing, address).is_err() {
-            tracing::warn!(%address, "closed a connection, because the limit on connections of users is reached");
+            tracing::warn!(%address, "closed a connection, because there are too many authenticated user connections");
             entries.remove(&self.id);
         }
         entries.entry(self.id).and_modify(|it| it.standing = standing);

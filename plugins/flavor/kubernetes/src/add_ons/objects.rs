@@ -85,7 +85,8 @@ impl ObjectClient {
     }
 
     pub(super) async fn apply(&self, Object { id, json, .. }: &Object) -> Result<Observation, String> {
-        let unknown = || format!("the cluster has no such kind in {}", id.gvk().api_version());
+        let unknown =
+            || format!("the cluster has no such kind in {}; is its CRD installed?", id.gvk().api_version());
         let api = self.api(id).await?.ok_or_else(unknown)?;
         let mut object: Value = serde_json::from_str(json).map_err(|it| it.to_string())?;
         let old = api.get_metadata_opt(&id.name).await.map_err(explain)?;
@@ -134,7 +135,7 @@ impl ObjectClient {
         }
         let unchanged = Preconditions { uid: Some(uid), resource_version: object.resource_version() };
         api.delete(&id.name, &DeleteParams::background().preconditions(unchanged)).await.map_err(explain)?;
-        tracing::info!(object = %id, "pruned an object that has left its add-on");
+        tracing::info!(object = %id, "pruned an object that is no longer in its add-on");
         Ok(Pruned::Done)
     }
 

@@ -53,7 +53,9 @@ async fn download(source: &AddOnSource) -> Result<Value, LoadError> {
     }
     let found = data_encoding::HEXLOWER.encode(&Sha256::digest(response.body()));
     if !found.eq_ignore_ascii_case(&source.sha256) {
-        return Err(LoadError::Invalid(format!("the file at the URL has another SHA256, {found}")));
+        return Err(LoadError::Invalid(format!(
+            "SHA256 does not match the downloaded file, which has {found}"
+        )));
     }
     str::from_utf8(response.body())
         .map(Value::from)

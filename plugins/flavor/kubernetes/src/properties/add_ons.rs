@@ -30,7 +30,11 @@ pub(crate) struct AddOnSource {
 
 pub(super) fn problems(all: &BTreeMap<String, AddOnSource>) -> Vec<Problem> {
     if all.len() > MAX_ADD_ONS {
-        return vec![problem("AddOns", format!("there are more than {MAX_ADD_ONS}"), "merge some of them")];
+        return vec![problem(
+            "AddOns",
+            format!("there are more than {MAX_ADD_ONS} add-ons"),
+            "merge some of them",
+        )];
     }
     let check = |(name, it): (&String, &AddOnSource)| {
         let scheme = it.url.parse::<http::Uri>().ok().and_then(|it| it.scheme_str().map(str::to_owned));

@@ -289,7 +289,7 @@ impl Fields {
         }
         let version = self.version.as_ref().map_or(Err("this field is required".to_owned()), |it| it.parse());
         let version = version.map_err(|why| {
-            problems.push(problem("Version", why, "write the machines' release, such as 1.34.3"))
+            problems.push(problem("Version", why, "write the Kubernetes version, such as 1.34.3"))
         });
         let network = Network {
             endpoint: self.endpoint.clone(),
@@ -404,7 +404,11 @@ impl Properties {
         }
         if self.fields.gpus.is_some() {
             let remedy = "put the machines with GPUs in a group with the flavor kubernetes/worker";
-            problems.push(problem("GPUs", "a failed GPU must not cost the control plane a machine", remedy));
+            problems.push(problem(
+                "GPUs",
+                "the control plane cannot have GPUs, because a failed GPU would get its machine replaced",
+                remedy,
+            ));
         }
         let all: BTreeSet<&str> = ids.iter().copied().collect();
         if self
@@ -416,7 +420,7 @@ impl Properties {
             let remedy = "remove the field, and put workers in a group with the flavor kubernetes/worker";
             problems.push(problem(
                 "ControlPlane",
-                "every member of this group runs the control plane",
+                "this list must match Allocation.LogicalIDs, because every member of this group runs the control plane",
                 remedy,
             ));
         }

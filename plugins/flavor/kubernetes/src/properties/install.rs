@@ -20,7 +20,7 @@ pub(crate) const BUILT_IN_CHECKSUMS: &str = include_str!("checksums.txt");
 #[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Install {
-    /// The URL below which the programs are, as in `v1.34.3/bin/linux/amd64/kubeadm`. An `http` URL needs `Checksums`.
+    /// The base URL of the Kubernetes binaries, which have paths such as `v1.34.3/bin/linux/amd64/kubeadm`. An `http` URL needs `Checksums`.
     #[schemars(extend("default" = DEFAULT_MIRROR))]
     mirror: Option<String>,
     /// The SHA-256 of kubeadm, kubelet and kubectl, by keys such as `1.34.3/amd64/kubeadm`. By default, the built-in checksums. For a
@@ -78,7 +78,7 @@ impl Install {
         if !is_url(self.mirror()) {
             problems.push(bad_url("Install.Mirror".to_owned()));
         } else if self.mirror().to_ascii_lowercase().starts_with("http:") && self.checksums.is_empty() {
-            let what = "nothing would authenticate the programs from an http URL";
+            let what = "binaries from an http URL cannot be verified without checksums";
             problems.push(problem("Install.Mirror", what, "use https, or set Install.Checksums"));
         }
         for (registry, url) in &self.registry_mirrors {

@@ -117,7 +117,7 @@ async fn no_machine_initializes_a_cluster_that_may_have_existed() {
         (seeded, Some(vec![]), "of the first machine"),
         (Managers::new().established().await, Some(vec![]), "etcd has no quorum"),
         (Managers::new(), Some(vec![listed(0, "adopted", false)]), "no record"),
-        (Managers::new(), None, "do not report"),
+        (Managers::new(), None, "too old to report"),
     ] {
         let error = prepare(&mut managers, pending(1, "b"), others).await.unwrap_err();
         assert!(error.message.contains(why), "{error}");

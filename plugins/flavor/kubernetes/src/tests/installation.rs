@@ -241,7 +241,7 @@ fn unusable_sources_are_refused() {
         (json!({"BootService": {"Architecture": "arm64"}, "Install": pinned}), "for 1.34.3/arm64/kubeadm"),
         (with(json!({"ContainerdVersion": "1.*"})), "not a version"),
         (with(json!({"Mirror": "mirror.test"})), "not the URL"),
-        (with(json!({"Mirror": "http://mirror.test"})), "nothing would authenticate"),
+        (with(json!({"Mirror": "http://mirror.test"})), "cannot be verified without checksums"),
         (with(json!({"Checksums": {"kubeadm": sum("")}})), "does not name a program"),
         (with(json!({"Checksums": {"1.34.3/amd64/kubeadm": "abc"}})), "not a SHA-256"),
         (with(json!({"RegistryMirrors": {"../a": "https://b.test"}})), "not a registry"),

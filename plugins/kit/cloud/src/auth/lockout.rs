@@ -60,9 +60,7 @@ impl LockoutGuard {
             return Ok(None);
         }
         let turn = timeout_at(until, self.trial.lock()).await.map_err(|_| {
-            unavailable(
-                "the provider has not answered the first request with the password; check the network",
-            )
+            unavailable("timed out waiting for the provider to verify the password; check the network")
         })?;
         self.check()?;
         Ok((!is_accepted()).then_some(turn))

@@ -84,7 +84,7 @@ impl Routes {
         };
         let claim = |it: &mut Registration| {
             if !is_verified && it.client.is_some_and(|first| first != client) {
-                return Reply::Forbidden("another client has already stated this MAC address");
+                return Reply::Forbidden("another client has already claimed this MAC address");
             }
             (it.client, it.rebooted) = (Some(client), it.fetched);
             script_of(it, client)

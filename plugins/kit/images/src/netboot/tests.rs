@@ -132,7 +132,7 @@ async fn only_the_owner_of_a_mac_address_gets_its_script_and_boot_data() {
     let (reply, data) = (routes(&lab, true), format!("/{}/boot-data", token(&url)));
     assert_eq!(reply(BY_MAC, "10.0.0.2"), Err("the request comes from another MAC address"));
     assert!(reply(BY_MAC, "10.9.0.1").is_ok(), "the first routed client is believed");
-    assert_eq!(reply(BY_MAC, "10.9.0.2"), Err("another client has already stated this MAC address"));
+    assert_eq!(reply(BY_MAC, "10.9.0.2"), Err("another client has already claimed this MAC address"));
     assert!(
         reply(BY_MAC, "10.0.0.1").is_ok_and(|it| it.contains(token(&url))),
         "a verified client takes over"
