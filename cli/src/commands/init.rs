@@ -1,5 +1,6 @@
 //! `infrakit init`: writes a commented starter spec.
 
+mod kinds;
 mod provider;
 
 use std::path::{Path, PathBuf};
@@ -12,22 +13,26 @@ use sha2::{Digest, Sha256};
 use crate::global::Global;
 use crate::output;
 use crate::report::{self, Failure};
+use kinds::StarterKind;
 use provider::{Provider, UBUNTU_AMI};
 
 #[derive(Args)]
 pub(crate) struct InitArgs {
-    /// The file to write, or `-` for standard output [default: NAME.yaml]
+    /// The file to write, or `-` for standard output [default: NAME.yaml for a group, otherwise NAME-KIND.yaml]
     file: Option<PathBuf>,
-    /// The instance plugin that creates the members
-    #[arg(long, value_enum, default_value_t = Provider::Docker)]
-    provider: Provider,
-    /// The flavor plugin that configures the members and checks their health
-    #[arg(long, value_enum, default_value_t = Flavor::Vanilla)]
-    flavor: Flavor,
-    /// The name of the group, or of the cluster if the spec describes a whole cluster [default: the name of FILE without its suffix, or web]
+    /// The kind of object; for a cluster, use `infrakit cluster init`
+    #[arg(long, value_enum, ignore_case = true, default_value_t = StarterKind::Group)]
+    kind: StarterKind,
+    /// The instance plugin that creates a group's members [default: docker]
+    #[arg(long, value_enum)]
+    provider: Option<Provider>,
+    /// The flavor plugin that configures a group's members and checks their health [default: vanilla]
+    #[arg(long, value_enum)]
+    flavor: Option<Flavor>,
+    /// The name of the object, and of the group that it refers to [default: the name of FILE without -KIND and its suffix, or web]
     #[arg(long)]
     name: Option<String>,
-    /// The image that the members boot from [default: an example for the provider]
+    /// The image that a group's members boot from [default: an example for the provider]
     #[arg(long)]
     image: Option<String>,
     /// Overwrite the file if it exists
@@ -48,18 +53,34 @@ enum Flavor {
 }
 
 pub(crate) fn run(args: InitArgs, global: &Global) -> Result<u8, Failure> {
-    let stem =
-        args.file.as_ref().and_then(|it| it.file_stem()?.to_str()).filter(|it| GroupId::check(it).is_ok());
+    let (kind, is_group) = (args.kind.name(), args.kind == StarterKind::Group);
+    // An object is usually named after its group, whose file is NAME.yaml.
+    let ending = if is_group { String::new() } else { format!("-{kind}") };
+    let stem = args.file.as_ref().and_then(|it| it.file_stem()?.to_str());
+    let stem = stem.map(|it| it.strip_suffix(ending.as_str()).unwrap_or(it));
+    let stem = stem.filter(|it| GroupId::check(it).is_ok() && (is_group || *it != kind.as_str()));
     let name = args.name.as_deref().or(stem).unwrap_or("web");
     GroupId::check(name).map_err(|why| Failure::usage(format!("--name: {why}")))?;
-    let file = args.file.clone().unwrap_or_else(|| format!("{name}.yaml").into());
+    let file = args.file.clone().unwrap_or_else(|| format!("{name}{ending}.yaml").into());
     if file.extension().is_some_and(|it| it == "json") {
         return Err(Failure::usage(
             "cannot write the example spec as JSON, because the spec contains comments",
         )
         .remedy("use a file name that ends in .yaml"));
     }
-    let text = spec(name, args.provider, args.flavor, args.image.as_deref(), own_checksum)?;
+    let group_flag = args.provider.map(|_| "--provider").or(args.flavor.map(|_| "--flavor"));
+    let group_flag = group_flag.or(args.image.as_ref().map(|_| "--image"));
+    let text = match (args.kind.starter(name)?, group_flag) {
+        (Some(_), Some(flag)) => {
+            return Err(Failure::usage(format!("{flag} applies only to a group, not to --kind {kind}"))
+                .remedy(format!("omit {flag}; the comments in the written file say what to change")));
+        }
+        (Some(text), None) => text,
+        (None, _) => {
+            let provider = args.provider.unwrap_or(Provider::Docker);
+            spec(name, provider, args.flavor.unwrap_or(Flavor::Vanilla), args.image.as_deref(), own_checksum)?
+        }
+    };
     check_target(&file, args.force)?;
     write_target(&file, &text, "its first lines show how to run it", global).map(|()| 0)
 }
@@ -129,7 +150,7 @@ fn spec(
         }
         (_, Flavor::Kubernetes) if provider.takes_boot_data() => {
             return Err(Failure::usage("there is no Kubernetes starter for this provider")
-                .remedy("write the one for --provider aws, and replace its Instance sections and the manager's plugin; each control-plane machine must get its logical ID as its IP address"));
+                .remedy("run `infrakit cluster init`, which supports more providers"));
         }
         (_, Flavor::Vanilla) if !provider.takes_boot_data() => {
             return one_group(include_str!("init/vanilla-plain.yaml"), "vanilla");
