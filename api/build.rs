@@ -75,11 +75,16 @@ const ADDED_METHODS: &[(&str, &str)] = &[
     ("members_server", "describe"),
     ("members_server", "logs"),
     ("members_server", "confirm_loss"),
+    ("nodes_server", "list"),
     ("nodes_server", "plugins"),
     ("nodes_server", "diagnose_plugins"),
     ("objects_server", "history"),
+    ("objects_server", "plan_delete"),
     ("objects_server", "set_paused"),
     ("objects_server", "set_protected"),
+    ("overviews_server", "describe_autoscaler"),
+    ("overviews_server", "describe_cluster_object"),
+    ("spec_files_server", "get_json"),
 ];
 
 /// Gives the added methods a body, so that an implementation of a released server trait still compiles. tonic's own default

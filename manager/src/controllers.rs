@@ -21,6 +21,7 @@ pub(crate) mod prune;
 pub(crate) mod registry;
 mod resource;
 mod runner;
+pub(crate) mod scaling_history;
 mod selector;
 mod shared;
 pub(crate) mod status;
@@ -121,7 +122,7 @@ pub(crate) async fn run<W: World>(
             Some(Ok(key)) = tasks.join_next() => {
                 match key.as_group() {
                     Some(id) => shared.assessments.drop_group(&id),
-                    None => shared.assessments.drop_status(&key),
+                    None => shared.assessments.drop_status(&key, &shared.replica.published().state),
                 }
                 running.remove(&key);
                 // It panicked, or it was declared again meanwhile.

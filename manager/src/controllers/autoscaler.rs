@@ -10,7 +10,7 @@ mod warm_pool;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use autoscale::{Decision, Inputs, Level, Note, Policy};
+use autoscale::{Decision, Inputs, Level, Note, Policy, Reading};
 use model::objects::ObjectSpec;
 use model::objects::autoscaler::Autoscaler;
 use model::objects::change::ReportedChanges;
@@ -18,6 +18,7 @@ use model::state::ObjectState;
 
 use super::context::{Context, GroupView};
 use super::controller::{Controller, Preview, Proposal};
+use super::scaling_history::{Measurement, Sample};
 use super::status::{Item, Progress, Status, counted};
 use crate::world::World;
 use records::Records;
@@ -92,6 +93,10 @@ impl<W: World> Controller<W> for AutoscalerController {
         };
         let groups: Vec<_> = views.iter().zip(snapshots).map(describe).collect();
         let now = context.now();
+        let pending_workloads = match &cluster {
+            Some(Reading::Value(it)) => Some(it.pending.iter().filter(|it| !it.daemon).count()),
+            _ => None,
+        };
         let Decision { memory, resizes, events, notes, desired, wake_at } = autoscale::decide(
             &self.policy(),
             &Inputs { now, groups: &groups, signals: &signals, cluster },
@@ -113,9 +118,19 @@ impl<W: World> Controller<W> for AutoscalerController {
         context
             .write(ReportedChanges { resize: resizes, events, ..records.changes(&context.object) })
             .await?;
-        let size = groups.iter().map(|it| it.size as usize).sum();
+        let size: u32 = groups.iter().map(|it| it.size).sum();
+        let sample = Sample {
+            at: now,
+            size,
+            wanted: desired,
+            pending_workloads,
+            metrics: self.signals.metric_values(),
+        };
         let dry_run = if self.spec.dry_run { " (dry run)" } else { "" };
-        Ok(Status::new(format!("{}, {desired} wanted{dry_run}", counted(size, "member")), items))
+        Ok(Status {
+            measurement: Some(Measurement { queries: self.spec.metrics.clone(), sample }),
+            ..Status::new(format!("{}, {desired} wanted{dry_run}", counted(size as usize, "member")), items)
+        })
     }
 }
 

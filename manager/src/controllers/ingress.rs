@@ -4,6 +4,7 @@
 //! registers, which keeps the member from being destroyed until it is deregistered and drained.
 
 mod calls;
+mod group_routes;
 mod handover;
 mod leaving;
 mod leftovers;
@@ -104,6 +105,7 @@ impl IngressController {
         for of_plugin in Vec::from_iter(&names).chunk_by(|one, next| one.lookup() == next.lookup()) {
             results.extend(self.sync(context, of_plugin, wanted, newer_than).await);
         }
+        status.routes = group_routes::of(wanted, &results);
         for (name, result) in results {
             match result {
                 Ok(steps) => {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use model::{
-    GroupId, GroupState, Health, InstanceRef, Millis, ObjectKey, Observed, Plan, Revision, Term, tags,
+    GroupId, GroupState, Health, InstanceRef, Millis, ObjectKey, Observed, Plan, Revision, State, Term, tags,
 };
 use raft::Replica;
 use spi::AddOnStatus;
@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::balancer_states::RecentStates;
 use super::observer::Observers;
+use super::scaling_history::{Sample, ScalingHistory};
 use super::status::{Problems, Progress, Status};
 use super::users::Users;
 use crate::call_gate::CallGate;
@@ -40,6 +41,7 @@ struct Latest {
     statuses: BTreeMap<ObjectKey, (Revision, Arc<Status>)>,
     /// The few statuses that have unserved members.
     with_unserved: BTreeMap<ObjectKey, Arc<Status>>,
+    scaling: BTreeMap<ObjectKey, ScalingHistory>,
     /// From the latest review of each group, with the template that it was about.
     add_ons: BTreeMap<GroupId, (Revision, Vec<AddOnStatus>)>,
     /// Computed only while a cluster has notifications.
@@ -168,7 +170,14 @@ impl Assessments {
             true => all.with_unserved.remove(key),
             false => all.with_unserved.insert(key.clone(), status.clone()),
         };
+        if let Some(measurement) = &status.measurement {
+            all.scaling.entry(key.clone()).or_default().add(measurement);
+        }
         all.statuses.insert(key.clone(), (revision, status));
+    }
+
+    pub(crate) fn scaling_samples(&self, key: &ObjectKey) -> Vec<Sample> {
+        self.all().scaling.get(key).map(|it| it.samples.clone()).unwrap_or_default()
     }
 
     pub(super) fn put_add_ons(&self, group: &GroupId, target: Revision, add_ons: Vec<AddOnStatus>) {
@@ -188,7 +197,11 @@ impl Assessments {
         self.all().problems.clone()
     }
 
-    pub(super) fn drop_status(&self, key: &ObjectKey) {
+    /// An autoscaler's history stays if the object only has another revision.
+    pub(super) fn drop_status(&self, key: &ObjectKey, state: &State) {
+        if !state.objects.contains_key(key) {
+            self.all().scaling.remove(key);
+        }
         self.all().statuses.remove(key);
         self.all().with_unserved.remove(key);
     }

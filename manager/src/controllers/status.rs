@@ -7,6 +7,8 @@ use model::observed::Item as Instance;
 use model::state::ObjectState;
 use model::{GroupId, InstanceRef};
 
+use super::scaling_history::Measurement;
+
 /// What the load balancers of one ingress do with the members that should get requests.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Traffic {
@@ -49,6 +51,7 @@ impl Progress {
             is_cleanup: false,
             awaits_consent: false,
             has_drifted: false,
+            backend: None,
         }
     }
 }
@@ -68,7 +71,30 @@ pub(crate) struct Item {
     pub(crate) awaits_consent: bool,
     /// The provider shows values that differ from the spec.
     pub(crate) has_drifted: bool,
+    pub(crate) backend: Option<Box<BackendTarget>>,
 }
+
+/// Where a backend of an ingress leads.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct BackendTarget {
+    pub(crate) address: String,
+    pub(crate) member: Option<(GroupId, InstanceRef)>,
+}
+
+/// Whether the routes to a group serve its members. Ordered from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RouteState {
+    Serving,
+    Pending,
+    /// A load balancer does not answer, and may still be serving.
+    Unknown,
+    /// Only some members are served on all routes.
+    Degraded,
+    Down,
+}
+
+/// By group, each with the reason unless it is serving.
+pub(crate) type GroupRoutes = BTreeMap<GroupId, (RouteState, String)>;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Status {
@@ -78,6 +104,10 @@ pub(crate) struct Status {
     pub(crate) items: Vec<Arc<Item>>,
     /// Empty unless the object is an ingress.
     pub(super) traffic: Traffic,
+    /// Empty unless the object is an ingress.
+    pub(crate) routes: GroupRoutes,
+    /// Set if the object is an autoscaler.
+    pub(super) measurement: Option<Measurement>,
     /// Conditions, by their types, that need an operator but do not keep the object from converging.
     pub(crate) troubles: Vec<(&'static str, Problem)>,
 }

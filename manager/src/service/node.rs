@@ -18,6 +18,10 @@ const INSPECTED_WITHIN: Duration = Duration::from_secs(5);
 
 #[tonic::async_trait]
 impl Nodes for Service {
+    async fn list(&self, _: Request<pb::ListNodesRequest>) -> Answered<pb::NodeList> {
+        Ok(Response::new(pb::NodeList { managers: self.managers_at(&self.read().await?, None).nodes }))
+    }
+
     async fn set_role(&self, request: Request<pb::SetMemberRoleRequest>) -> Answered<pb::SetMemberRoleReply> {
         let by = principal(&request);
         Ok(Response::new(self.set_member_role_now(request.into_inner(), &by).await?))
@@ -131,7 +135,7 @@ impl Service {
             match error {
                 raft::Error::Unavailable(why) => Error::new(Code::Guarded, what)
                     .cause(why)
-                    .remedy("`infrakit node ls` shows which voters are reachable"),
+                    .remedy("`infrakit manager ls` shows which voters are reachable"),
                 other => unavailable(&other),
             }
         })?;
@@ -148,7 +152,7 @@ fn find(state: &State, asked: &str) -> Result<NodeId, Error> {
     };
     named.or_else(numbered).ok_or_else(|| {
         Error::new(Code::NotFound, format!("manager `{asked}` not found"))
-            .remedy("`infrakit node ls` lists the managers")
+            .remedy("`infrakit manager ls` lists the managers")
     })
 }
 

@@ -5,13 +5,14 @@ use std::ops::Bound;
 use api::proto::objects_server::Objects;
 use api::{Code, Error, proto as pb};
 use model::command::Verb;
-use model::objects::{self, Target};
+use model::objects::{self, Target, reference};
 use model::state::ObjectState;
-use model::{Change, ObjectKey, Role, State};
+use model::{Change, GroupState, ObjectKey, Role, State};
 use serde_json::Value;
 use tonic::{Request, Response};
 
-use super::changes::ChangeSet;
+use super::answers::no_group;
+use super::changes::{ChangeSet, documents};
 use super::{Answered, Service, conditions, pages, principal, queue, role};
 use crate::controllers::prune;
 use crate::controllers::status::{Item, state_of};
@@ -24,7 +25,7 @@ pub(super) fn key(name: &str) -> Result<ObjectKey, Error> {
     objects::key(name).map_err(|why| Error::new(Code::Invalid, why))
 }
 
-fn find<'a>(state: &'a State, key: &ObjectKey) -> Result<&'a ObjectState, Error> {
+pub(super) fn find<'a>(state: &'a State, key: &ObjectKey) -> Result<&'a ObjectState, Error> {
     let missing = || {
         Error::new(Code::NotFound, format!("{} not found", key.path()))
             .remedy("`infrakit get` lists the objects")
@@ -60,6 +61,11 @@ impl Objects for Service {
     async fn get(&self, request: Request<pb::GetObjectRequest>) -> Answered<pb::Object> {
         let (role, pb::GetObjectRequest { name, brief }) = (role(&request), request.into_inner());
         let (key, state) = (key(&name)?, self.read().await?.state);
+        if let Some(id) = key.as_group() {
+            let group = state.group(&id).ok_or_else(|| no_group(id.as_str()))?;
+            queue::take_turn_if(!brief && queue::have_large_specs([group])).await?;
+            return Ok(Response::new(self.group_as_object(&state, group, brief)));
+        }
         let object = find(&state, &key)?;
         queue::take_turn_for(
             self.assessments.status(&key).filter(|_| !brief).map_or(0, |it| it.1.items.len()),
@@ -101,14 +107,31 @@ impl Objects for Service {
     async fn delete(&self, request: Request<pb::DeleteObjectsRequest>) -> Answered<pb::ObjectsDeleted> {
         let by = principal(&request);
         let pb::DeleteObjectsRequest { request_id, names, orphan } = request.into_inner();
-        if names.len() > MAX_DELETED {
-            let what = format!("the request exceeds the limit of {MAX_DELETED} names");
-            return Err(Error::new(Code::Invalid, what).remedy("split it; nothing was changed").into());
-        }
-        let keys = names.iter().map(|it| key(it)).collect::<Result<_, _>>()?;
+        let keys = keys_to_delete(&names)?;
         self.propose(api::request_id(&request_id)?, &by, Change::DeleteObjects { keys, orphan }).await?;
         Ok(Response::new(pb::ObjectsDeleted {}))
     }
+
+    async fn plan_delete(&self, request: Request<pb::DeleteObjectsRequest>) -> Answered<pb::PrunePlan> {
+        let pb::DeleteObjectsRequest { names, orphan, .. } = request.into_inner();
+        let (keys, published) = (keys_to_delete(&names)?, self.read().await?);
+        let state = &published.state;
+        queue::take_turn_if(true).await?;
+        let declared = Vec::from_iter(keys.iter().filter_map(|it| Some((it.clone(), state.declared(it)?.0))));
+        let change = Change::DeleteObjects { keys, orphan };
+        state
+            .dry_run(published.index, self.clock.now(), change)
+            .map_err(|it| super::answers::refused(&it))?;
+        Ok(Response::new(super::changes::prune::describe(state, &declared)))
+    }
+}
+
+fn keys_to_delete(names: &[String]) -> Result<Vec<ObjectKey>, Error> {
+    if names.len() > MAX_DELETED {
+        let what = format!("the request exceeds the limit of {MAX_DELETED} names");
+        return Err(Error::new(Code::Invalid, what).remedy("split it; nothing was changed"));
+    }
+    names.iter().map(|it| key(it)).collect()
 }
 
 impl Service {
@@ -166,14 +189,46 @@ impl Service {
         uses.dedup();
         pb::Object {
             spec: Some(api::object_spec(&object.spec)),
-            items: status.iter().flat_map(|(_, it)| &it.items).map(|it| self.object_item(it, role)).collect(),
+            items: status
+                .iter()
+                .flat_map(|(_, it)| &it.items)
+                .map(|it| self.object_item(state, it, role))
+                .collect(),
             uses,
             used_by: state.declared_users(&Target::from(key.clone())).map(|it| it.path()).collect(),
             ..self.brief_object(object)
         }
     }
 
-    fn object_item(&self, item: &Item, role: Role) -> pb::ObjectItem {
+    fn group_as_object(&self, state: &State, group: &GroupState, brief: bool) -> pb::Object {
+        let (key, shown) = (ObjectKey::group(&group.spec.id), self.group(group, None, 0).0);
+        let mut object = pb::Object {
+            name: key.path(),
+            revision: shown.revision,
+            committed_at_ms: shown.committed_at_ms,
+            committed_by: shown.committed_by,
+            apply_set: shown.apply_set,
+            state: shown.state,
+            summary: shown.summary,
+            protected: shown.protected,
+            conditions: shown.conditions,
+            ..pb::Object::default()
+        };
+        if !brief {
+            object.spec = documents::stored(state, &key).map(|(_, it)| pb::ObjectSpec {
+                name: key.path(),
+                properties: it["properties"].to_string(),
+                options: it["options"].to_string(),
+            });
+            object.uses =
+                reference::targets_of(&group.spec.template).iter().map(|it| it.key.path()).collect();
+            object.uses.dedup();
+            object.used_by = state.declared_users(&Target::from(key)).map(|it| it.path()).collect();
+        }
+        object
+    }
+
+    fn object_item(&self, state: &State, item: &Item, role: Role) -> pb::ObjectItem {
         let instance = item.instance.as_ref().map(|it| {
             let mut instance = describe(&it.unpack());
             if role < Role::Operator {
@@ -186,7 +241,13 @@ impl Service {
                 .for_each(|it| self.redact_strings(it));
             instance.to_string()
         });
+        let member = item.backend.as_ref().and_then(|it| {
+            let (group, instance) = it.member.as_ref()?;
+            Some(format!("{group}/{}", state.group(group)?.roster.slot_of(instance)?))
+        });
         pb::ObjectItem {
+            address: item.backend.as_ref().map(|it| self.world.redact(&it.address)).unwrap_or_default(),
+            member: member.unwrap_or_default(),
             name: self.world.redact(&item.name),
             state: item.progress.as_str().to_owned(),
             message: self.world.redact(&item.message),

@@ -1,11 +1,15 @@
 //! Summaries for the dashboard. The leader computes each summary once, however many clients watch it.
 
+mod autoscaler;
 mod board;
+mod cluster;
 mod events;
 mod feed;
+mod graph;
 mod history;
 mod members;
 mod problems;
+mod routes;
 mod row;
 mod shared;
 
@@ -15,14 +19,16 @@ use std::sync::Arc;
 use api::proto::overviews_server::Overviews;
 use api::{Code, Error, proto as pb};
 use futures_util::Stream;
-use model::GroupId;
+use model::objects::Target;
+use model::{GroupId, ObjectKey};
 use tonic::{Request, Response, Status};
 
 use super::answers::no_group;
-use super::{Answered, Service};
+use super::{Answered, Service, object};
 use board::BoardBuilder;
 use feed::Triggers;
 use members::MembersBuilder;
+use routes::RouteReport;
 pub(super) use shared::Shared;
 
 const MAX_ROWS: u32 = 200;
@@ -42,6 +48,10 @@ impl Overviews for Service {
         check_limit(request.limit)?;
         if !["", "group", "object"].contains(&request.scope.as_str()) {
             return Err(Error::new(Code::Invalid, "the scope must be `group`, `object` or empty").into());
+        }
+        if !request.health.is_empty() && row::rank(&request.health).is_none() {
+            let what = format!("the health must be {} or empty", row::HEALTHS.join(", "));
+            return Err(Error::new(Code::Invalid, what).into());
         }
         self.read().await?;
         let (service, mut builder) = (self.clone(), BoardBuilder::default());
@@ -64,14 +74,42 @@ impl Overviews for Service {
             let state = service.replica.published().state;
             let group = state.groups.get(&id).ok_or_else(|| no_group(id.as_str()))?;
             let owner = state.owners.get(&id).map(|it| it.path()).unwrap_or_default();
-            Ok(builder.build(&service, group, owner, service.overviews.history.of(&id)))
+            let target =
+                Target::from(state.owners.get(&id).cloned().unwrap_or_else(|| ObjectKey::group(&id)));
+            let users = state.objects.values().filter(|it| it.spec.relations.uses.contains(&target));
+            let route =
+                RouteReport::worst(&service, &state, &target.key, users.map(|it| it.spec.key.clone()));
+            Ok(builder.build(&service, group, owner, route, service.overviews.history.of(&id)))
         });
         let service = self.clone();
         Ok(Response::new(Box::pin(feed::views(members, move |members| members.view(&service, &request)))))
     }
 
+    async fn describe_autoscaler(
+        &self,
+        request: Request<pb::ObjectOverviewRequest>,
+    ) -> Answered<pb::AutoscalerOverview> {
+        let key = object::key(&format!("autoscaler/{}", request.get_ref().name))?;
+        let state = self.read().await?.state;
+        let samples = self.assessments.scaling_samples(&key);
+        Ok(Response::new(autoscaler::describe(&state, object::find(&state, &key)?, &samples)))
+    }
+
+    async fn describe_cluster_object(
+        &self,
+        request: Request<pb::ObjectOverviewRequest>,
+    ) -> Answered<pb::ClusterObjectOverview> {
+        let key = object::key(&format!("cluster/{}", request.get_ref().name))?;
+        let state = self.read().await?.state;
+        Ok(Response::new(cluster::describe(self, &state, object::find(&state, &key)?).await?))
+    }
+
     async fn search_events(&self, request: Request<pb::SearchEventsRequest>) -> Answered<pb::EventList> {
-        Ok(Response::new(events::search(&self.replica.events().0, request.get_ref())?))
+        Ok(Response::new(events::search(
+            &self.replica.published().state,
+            &self.replica.events().0,
+            request.get_ref(),
+        )?))
     }
 }
 

@@ -97,6 +97,11 @@ impl SpecFiles for Service {
         Ok(Response::new(pb::SpecFile { text: api::yaml::write(&document), revision }))
     }
 
+    async fn get_json(&self, request: Request<pb::GetSpecFileRequest>) -> Answered<pb::JsonDocument> {
+        let (name, state) = (request.into_inner().name, self.read().await?.state);
+        Ok(Response::new(pb::JsonDocument { json: stored(&state, &name)?.1.to_string() }))
+    }
+
     async fn diff(&self, request: Request<pb::DiffRequest>) -> Answered<pb::SpecDiff> {
         let (request, state) = (request.into_inner(), self.read().await?.state);
         let group = state.group(&GroupId::new(&request.group)).ok_or_else(|| no_group(&request.group))?;

@@ -42,7 +42,8 @@ fn document() -> Value {
         let name = route.name().replace('.', "");
         let words = route.template.split('/').rev().filter(|it| !it.starts_with('{'));
         let suffixes = [""].into_iter().chain(words).map(|it| if route.is_generic() { "rpc" } else { it });
-        let mut ids = suffixes.map(|it| format!("{name}_{it}").trim_end_matches('_').to_owned());
+        let mut ids =
+            suffixes.map(|it| format!("{name}_{}", it.replace('.', "_")).trim_end_matches('_').to_owned());
         operation["operationId"] = json!(ids.find(|it| operation_ids.insert(it.clone())));
         paths[&route.template][route.verb.as_str().to_lowercase()] = operation;
         open_fields(route).for_each(|it| collect_field(&it, &mut inputs));

@@ -111,6 +111,15 @@ impl Signals {
         signals
     }
 
+    /// The latest value of each query.
+    pub(super) fn metric_values(&self) -> Vec<Option<f64>> {
+        let value = |it: &Poller<f64>| match it.latest {
+            Reading::Value(value) if value.is_finite() => Some(value),
+            _ => None,
+        };
+        self.metrics.iter().map(value).collect()
+    }
+
     /// The latest observation of each group, and all of them merged. The groups are in one cluster, so they report the same nodes.
     pub(super) fn cluster(
         &self,

@@ -10,7 +10,6 @@ use super::handover::{Heir, is_site};
 use super::plan::{Capacity, Inputs, Pools, Steps};
 use super::record::{BackendKey, Member};
 use super::wanted::WantedEntry;
-use crate::controllers::status::Progress;
 
 impl Inputs<'_> {
     /// Returns the pools that still have such backends.
@@ -37,7 +36,7 @@ impl Inputs<'_> {
             if let Some(heir) = heir.filter(|it| it.has_route()) {
                 if heir.needs_help_with(id, member, self.state) {
                     let message = format!("being handed over to {}", heir.key.path());
-                    steps.items.push(Progress::Converging.of(self.backend_name(key), message));
+                    steps.items.push(self.leaving_item(key, message));
                 } else {
                     steps.records.backends.remove(key);
                 }
@@ -51,13 +50,12 @@ impl Inputs<'_> {
             {
                 continue;
             }
-            let (name, state) =
-                (self.backend_name(key), self.listed.get(&(*pool, id.as_str())).map(|it| it.state));
+            let state = self.listed.get(&(*pool, id.as_str())).map(|it| it.state);
             let capacity = capacities.get(pool).copied().unwrap_or_default();
             let serves = matches!(state, Some(BackendState::Serving | BackendState::Starting));
             if let Some(until) = serves.then(|| self.awaited(key, member, entries, capacity, heir)).flatten()
             {
-                steps.items.push(Progress::Converging.of(name, format!("stays registered until {until}")));
+                steps.items.push(self.leaving_item(key, format!("stays registered until {until}")));
                 busy.insert(*pool);
                 continue;
             }
@@ -70,11 +68,11 @@ impl Inputs<'_> {
                     steps.records.backends.remove(key);
                     continue;
                 }
-                Some(_) => steps.items.push(Progress::Converging.of(name, "draining")),
+                Some(_) => steps.items.push(self.leaving_item(key, "draining")),
                 None => {
                     steps.register.entry(*pool).and_modify(|all| all.retain(|it| it.id != *id));
                     steps.deregister.entry(*pool).or_default().push(id.clone());
-                    steps.items.push(Progress::Converging.of(name, "deregistering"));
+                    steps.items.push(self.leaving_item(key, "deregistering"));
                 }
             }
             steps.leaving.insert(key.clone());

@@ -13,7 +13,7 @@ use super::handover::{Heir, OFFERED, Successor, TAKEN};
 use super::ports::with_port;
 use super::record::{BackendKey, Ownership, Records, record_name};
 use super::wanted::{RouteConfig, Wanted, WantedBalancer, WantedEntry};
-use crate::controllers::status::{Item, Progress};
+use crate::controllers::status::{BackendTarget, Item, Progress};
 
 /// When this leader deregistered each backend that is still recorded.
 pub(super) type Drains = BTreeMap<BackendKey, Instant>;
@@ -283,6 +283,8 @@ impl<'a> Inputs<'a> {
                     it.state != BackendState::Draining && (it.address.is_empty() || it.address == address)
                 };
                 let state = listed.filter(is_current).map(|it| it.state);
+                let backend =
+                    Some(Box::new(BackendTarget { address: address.clone(), member: member.clone() }));
                 if room > 0 && (state.is_none() || self.records.backends.get(&key) != Some(member)) {
                     room -= 1;
                     steps.records.backends.insert(key.clone(), member.clone());
@@ -309,11 +311,19 @@ impl<'a> Inputs<'a> {
                     steps.not_serving.insert(member.clone());
                     steps.unserved.extend(declared.contains(pool).then(|| member.clone()));
                 }
-                steps.items.push(progress.of(self.backend_name(&key), message));
+                steps.items.push(Item { backend, ..progress.of(self.backend_name(&key), message) });
             }
         }
         steps.lacks_records = room == 0;
         capacities
+    }
+
+    /// The item of a recorded backend that is no longer wanted.
+    pub(super) fn leaving_item(&self, key: &BackendKey, message: impl Into<String>) -> Item {
+        let address = self.listed.get(&(key.0, key.1.as_str())).map(|it| it.address.clone());
+        let member = self.records.backends.get(key).cloned().flatten();
+        let backend = Some(Box::new(BackendTarget { address: address.unwrap_or_default(), member }));
+        Item { backend, ..Progress::Converging.of(self.backend_name(key), message) }
     }
 
     pub(super) fn backend_name(&self, (pool, id): &BackendKey) -> String {

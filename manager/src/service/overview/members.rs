@@ -7,6 +7,7 @@ use api::proto as pb;
 use model::status::{SlotState, SlotStatus, slots};
 use model::{GroupState, InstanceId};
 
+use super::routes::RouteReport;
 use super::row;
 use super::shared::Members;
 use crate::service::Service;
@@ -28,6 +29,7 @@ impl MembersBuilder {
         service: &Service,
         group: &Arc<GroupState>,
         owner: String,
+        route: Option<RouteReport>,
         samples: Vec<pb::GroupSample>,
     ) -> Arc<Members> {
         let assessment = service.assessment(group);
@@ -35,6 +37,7 @@ impl MembersBuilder {
             Arc::ptr_eq(&it.group, group)
                 && it.assessment.as_ref().map(Arc::as_ptr) == assessment.as_ref().map(Arc::as_ptr)
                 && it.samples == samples
+                && it.route == route
         };
         if let Some(last) = self.last.clone().filter(is_current) {
             return last;
@@ -67,7 +70,7 @@ impl MembersBuilder {
                 count,
             })
             .collect();
-        let members = Members { group: group.clone(), assessment, slots, counts, owner, samples };
+        let members = Members { group: group.clone(), assessment, slots, counts, owner, route, samples };
         self.last.insert(Arc::new(members)).clone()
     }
 }
@@ -88,6 +91,8 @@ impl Members {
             list.truncate(MAX_STRAYS);
         }
         let instances = page.iter().filter_map(|it| instance_in(&self.group, it));
+        let own = row::of_group(&group);
+        let row = self.route.as_ref().and_then(|it| it.applied_to(&own)).unwrap_or(own);
         pb::GroupOverview {
             matching: selected.count() as u64,
             counts: self.counts.clone(),
@@ -96,7 +101,8 @@ impl Members {
                 .filter(|it| self.group.care.mark(it).protected)
                 .map(|it| it.id.to_string())
                 .collect(),
-            health: row::of_group(&group).health,
+            health: row.health.clone(),
+            row: Some(row),
             owner: self.owner.clone(),
             rollout: Some(rollout(&self.group, group.clone(), service.clock.now())),
             group: Some(group),

@@ -14,7 +14,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 impl Service {
     /// Runs on the leader, until the future is dropped.
     pub(crate) async fn publish_problems(self) {
-        let mut builder = BoardBuilder::default();
+        // An ingress reports its own problem, so its groups must not send a second notification.
+        let mut builder = BoardBuilder::without_routes();
         loop {
             let is_wanted = cluster_in(&self.replica.published().state)
                 .is_some_and(|(_, it)| !it.notifications.is_empty());

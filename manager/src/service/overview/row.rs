@@ -6,6 +6,14 @@ use diagnosis::order::waits_in_order;
 pub(super) const ATTENTION: &str = "Attention";
 pub(super) const CHANGING: &str = "Changing";
 pub(super) const HEALTHY: &str = "Healthy";
+pub(super) const UNKNOWN: &str = "Unknown";
+/// From worst to best.
+pub(super) const HEALTHS: [&str; 4] = [ATTENTION, UNKNOWN, CHANGING, HEALTHY];
+
+/// The position in [`HEALTHS`].
+pub(super) fn rank(health: &str) -> Option<usize> {
+    HEALTHS.iter().position(|it| *it == health)
+}
 
 pub(super) fn of_group(group: &pb::Group) -> pb::OverviewRow {
     let wait = waits_in_order(group).first().map(|it| (it.acts == "Operator", &*it.message, &*it.next));
@@ -34,6 +42,7 @@ pub(super) fn of_group(group: &pb::Group) -> pb::OverviewRow {
         desired: group.desired,
         ready: group.ready,
         updated: group.updated,
+        route: String::new(),
     }
 }
 

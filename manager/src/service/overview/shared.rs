@@ -7,7 +7,9 @@ use model::status::SlotStatus;
 use model::{GroupId, GroupState};
 
 use super::feed::Feeds;
+use super::graph::Graph;
 use super::history::History;
+use super::routes::RouteReport;
 use crate::controllers::Assessment;
 
 #[derive(Default)]
@@ -20,8 +22,11 @@ pub(in crate::service) struct Shared {
 pub(super) struct Board {
     /// Without rows.
     pub(super) overview: pb::ClusterOverview,
-    /// Problems first, and otherwise by name.
+    /// The groups, and then the other objects, by name.
     pub(super) rows: Vec<Arc<pb::OverviewRow>>,
+    /// The indexes of the rows, problems first.
+    pub(super) order: Vec<usize>,
+    pub(super) graph: Graph,
 }
 
 pub(super) struct Members {
@@ -31,5 +36,6 @@ pub(super) struct Members {
     pub(super) slots: Vec<(SlotStatus, Arc<str>)>,
     pub(super) counts: Vec<pb::MemberCount>,
     pub(super) owner: String,
+    pub(super) route: Option<RouteReport>,
     pub(super) samples: Vec<pb::GroupSample>,
 }
