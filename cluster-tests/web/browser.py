@@ -27,6 +27,7 @@ class Tab:
         self.page.on("pageerror", lambda it: self.errors.append(f"{it} {it.stack}"))
         self.page.goto(url)
         self.main = self.page.get_by_role("main")
+        self.dialog, self.state = self.page.get_by_role("dialog"), self.main.locator(".title .badge")
         expect(self.page.get_by_role("heading", level=1)).to_be_visible()
 
     def go(self, route):
@@ -39,16 +40,18 @@ class Tab:
     def shows(self, text):
         expect(self.main).to_contain_text(text)
 
+    def card(self, title):
+        return self.main.locator("section", has=self.page.get_by_role("heading", name=title, exact=True))
+
     def press(self, label):
         self.main.get_by_role("button", name=label, exact=True).click()
 
     def act(self, label, command):
         """Chooses an action, checks the command that its dialog shows, and confirms."""
         self.press(label)
-        dialog = self.page.get_by_role("dialog")
-        expect(dialog).to_contain_text(command)
-        dialog.get_by_role("button", name=label, exact=True).click()
-        expect(dialog).to_have_count(0)
+        expect(self.dialog).to_contain_text(command)
+        self.dialog.get_by_role("button", name=label, exact=True).click()
+        expect(self.dialog).to_have_count(0)
 
     def plan(self, text):
         self.go("/plan")

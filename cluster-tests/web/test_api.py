@@ -20,6 +20,9 @@ def api(shared):
     [
         ("GET", "/v1/groups/nothing", None, 404, "nothing"),
         ("GET", "/v1/groups/nothing/watch", None, 404, "nothing"),
+        ("GET", "/v1/objects/group/nothing", None, 404, "nothing"),
+        ("GET", "/v1/autoscalers/nothing/overview", None, 404, "autoscaler/nothing"),
+        ("GET", "/v1/overview/watch?health=green", None, 400, "Healthy"),
         ("GET", "/v1/nothing", None, 404, "openapi.json"),
         ("PUT", "/v1/groups/web", None, 405, "no route"),
         ("GET", "/v1/groups?pagesize=1", None, 400, "pageSize"),
@@ -171,3 +174,11 @@ def test_http_clients_get_the_operators_certificate_and_its_renewal(tmp_path):
         (tmp_path / "key.pem").write_text("no key")
         refused = cluster.attempt("manager", "start", "--check", "--name", "m", "--data-dir", tmp_path / "m", "--bootstrap", *files)
         assert (refused.returncode, "key.pem" in refused.stderr) == (64, True), refused.stderr
+
+
+def test_collections_and_specs_are_at_the_paths_that_one_would_guess(shared, api):
+    shared.apply(group("guessed", 2))
+    assert sorted(it["name"] for it in api.ok("GET", "/v1/managers")["managers"]) == ["m1", "m2", "m3"]
+    assert [it["slot"] for it in api.ok("GET", "/v1/groups/guessed/members")["slots"]] == ["0", "1"]
+    assert api.ok("GET", "/v1/objects/group/guessed")["state"] == "Converged"
+    assert api.ok("GET", "/v1/objects/group/guessed/spec.json")["properties"]["Allocation"] == {"Size": 2}

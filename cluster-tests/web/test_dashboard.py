@@ -163,3 +163,70 @@ def test_an_open_dialog_does_not_promote_a_later_rollout(shared, open_tab):
     dialog = tab.page.get_by_role("dialog")
     dialog.get_by_role("button", name="Promote", exact=True).click()
     expect(dialog).to_contain_text("Another rollout has started")
+
+
+def test_a_failed_rollout_offers_the_advised_button_on_every_page(shared, open_tab):
+    shared.apply(group("advised", 2))
+    broken = {"Plugin": "simulator/compute", "Properties": {"simulator_state": "failed 1"}}
+    shared.apply(group("advised", 2, Instance=broken, Updating={"HealthyDeadline": "2s"}), wait=False)
+    tab = open_tab(shared.link())
+    for route, label in {"/groups/advised": "Abort rollout", "/groups/advised/rollout": "Abort"}.items():
+        tab.go(route)
+        expect(tab.main.locator("button.primary")).to_have_text(label)
+        expect(tab.state).to_have_text("Stalled")
+    tab.go("/")
+    tab.act("Abort rollout", "infrakit rollout abort advised")
+    tab.go("/groups/advised")
+    for text in ("Rolled back", "the same as in revision 1"):
+        expect(tab.card("Details")).to_contain_text(text)
+
+    shared.apply(group("advised", 2, "v2"))
+    expect(tab.card("Details")).to_contain_text("v2")
+    tab.act("Roll back", "infrakit rollout undo advised")
+    expect(tab.card("Details")).to_contain_text("v1")
+    assert tab.errors == []
+
+
+def test_advice_is_followed_only_while_it_is_current(shared, open_tab):
+    shared.apply(group("halted", 3, Healing={"Replace": False}))
+    (shared.dir / "lab/states" / shared.json("group", "describe", "halted")["slots"][0]["instance"]).write_text("stopped")
+    tab = open_tab(shared.link())
+    tab.go("/groups/halted")
+    tab.act("Replace member", "infrakit instance replace halted/0")
+    expect(tab.state).to_have_text("Converged")
+    shared.run("group", "pause", "halted")
+    tab.main.locator(".advice").get_by_role("button", name="Resume group", exact=True).click()
+    shared.apply(group("halted", 3, "v2"), wait=False)
+    tab.dialog.get_by_role("button", name="Resume group", exact=True).click()
+    expect(tab.dialog).to_contain_text("no longer recommended")
+
+
+def test_line_numbers_follow_a_long_insertion(shared, open_tab):
+    tab = open_tab(shared.link())
+    tab.go("/plan")
+    editor = tab.page.get_by_role("textbox", name="Spec file")
+    # The browser may report the scrolling before the page has drawn the new lines.
+    editor.evaluate("""(it, text) => new Promise(done => {
+        it.value = text;
+        it.addEventListener('scroll', () => done(it.dispatchEvent(new Event('input'))), {once: true});
+        it.scrollTop = it.scrollHeight;
+    })""", "# line\n" * 300)
+    until("both are scrolled", lambda: editor.evaluate("it => it.scrollTop > 0 && it.scrollTop === it.previousSibling.scrollTop"))
+
+
+def test_secrets_and_tokens_are_listed_without_their_values(shared, open_tab):
+    shared.run("secret", "set", "db-password", text="planted-value")
+    token = shared.token("viewer", "--name", "robot")
+    tab = open_tab(shared.link())
+    tab.go("/access/secrets")
+    tab.shows("secret://db-password")
+    assert "planted-value" not in tab.page.content()
+    tab.go("/access/tokens?search=robot")
+    tab.act("Revoke", f"infrakit token revoke {token['id'][:12]}")
+    tab.shows("Nothing matches")
+    assert shared.client(token=token["token"]).get("/v1/groups").status_code == 401
+
+    viewer = open_tab(shared.link("--role", "viewer"))
+    viewer.go("/access/tokens")
+    viewer.shows("needs the role admin")
+    assert tab.errors + viewer.errors == []

@@ -1,20 +1,15 @@
-"""Every page in an empty, a healthy and a failing cluster: accessibility, layout, and text that stays text.
-
-With INFRAKIT_TEST_SCREENSHOTS=DIR, each view is also saved there.
-"""
+"""Every page in an empty, a healthy and a failing cluster: accessibility, layout, and text that stays text."""
 
 import json
-import os
 from pathlib import Path
 from urllib.parse import quote
 
-from axe_playwright_python.sync_playwright import Axe
 from lab import TOP, Cluster, group
+from layout import check
 from markup_plugin import MARKUP
 from playwright.sync_api import expect
 
-GENERAL = ["/", "/groups", "/objects", "/plan", "/cluster", "/events"]
-VIEWS = [("light", 1360), ("dark", 360)]
+GENERAL = ["/", "/groups", "/objects", "/graph", "/plan", "/cluster", "/access/secrets", "/access/tokens", "/events"]
 RESOURCES = """
 kind: resource
 metadata: {name: network}
@@ -24,20 +19,6 @@ properties:
   private: {plugin: simulator/net, properties: {in: "@depend('vpc/ID')@"}}
   gateway: {plugin: simulator/net, properties: {from: "@depend('private/ID')@", to: "@depend('public/ID')@"}}
 """
-
-
-def check(tab, name):
-    """Checks the current page in the light theme on a desktop, and in the dark theme on a phone."""
-    for theme, width in VIEWS:
-        tab.page.emulate_media(color_scheme=theme)
-        tab.page.set_viewport_size({"width": width, "height": 860})
-        if directory := os.environ.get("INFRAKIT_TEST_SCREENSHOTS"):
-            tab.page.screenshot(path=Path(directory) / f"{name.replace('/', '_')}-{theme}.png", full_page=True)
-        # Without the preload, axe does not fetch the style sheet, which the content security policy would refuse.
-        findings = Axe().run(tab.page, options={"resultTypes": ["violations"], "preload": False}).response["violations"]
-        serious = [(it["id"], it["nodes"][0]["html"]) for it in findings if it["impact"] in ("serious", "critical")]
-        assert serious == [], f"{name}, {theme}"
-        assert tab.page.evaluate("document.documentElement.scrollWidth") <= width, f"{name} scrolls sideways at {width} px"
 
 
 def check_all(tab, state, routes):
@@ -58,9 +39,9 @@ def test_every_page_is_accessible_and_fits_its_window(cluster, open_tab):
     cluster.apply(group("web", 5, "v2"), "--note", "new image")
     of_group = ["/groups/web", "/groups/web/rollout", "/groups/web/members/0"]
     objects = ["/objects/ingress/shop", "/objects/resource/network", "/objects/autoscaler/workers"]
-    check_all(tab, "healthy", ["/", "/groups", "/objects", *of_group, *objects])
+    check_all(tab, "healthy", ["/", "/groups", "/objects", "/graph", *of_group, *objects])
     tab.go("/objects/resource/network")
-    expect(tab.main.get_by_role("img", name="gateway needs private, public")).to_be_visible()
+    expect(tab.main.locator(".node", has_text="gateway")).to_contain_text("uses private, public")
     tab.plan(group("web", 5, "v3"))
     tab.shows("replace")
     check(tab, "healthy/planned")
@@ -73,6 +54,7 @@ def test_every_page_is_accessible_and_fits_its_window(cluster, open_tab):
     cluster.kill("m3")
     tab.go("/")
     tab.shows("attention and 1 manager is unreachable")
+    tab.shows("Open the rollout")
     check_all(tab, "failing", ["/", "/groups", "/cluster", "/events", *of_group])
     tab.plan("kind: group\nmetadata: {name: web}\nproperties:\n  Allocation: {Sise: 3}\n")
     tab.shows("Line 4")
@@ -112,7 +94,8 @@ def test_markup_in_every_field_is_shown_as_text(open_tab):
         for route, prefixes in {
             "/groups": ["failed "],
             "/groups/broken": ["failed "],
-            "/groups/web": ["slot", "id", "zone"],
+            "/groups/web": ["slot", "id", "zone", "image"],
+            "/graph": [],
             "/groups/web/rollout": ["note", "image"],
             f"/groups/web/members/slot{quote(MARKUP)}": ["slot", "id", "zone", "log "],
             "/objects/resource/base": ["net"],

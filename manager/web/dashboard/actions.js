@@ -7,8 +7,8 @@ import { now } from "./format.js";
 import { commandLine, field, problem } from "./widgets.js";
 
 // `action` has a `label`, a `title`, an `effect`, a `path` to post to, and `command`, which gets the values of the inputs.
-// Optional: `style`, `body`, `inputs` (each with `name`, `label` and attributes), `check`, which may throw
-// before the request is sent, and `done`, which gets the reply.
+// Optional: `style`, `body`, `inputs` (each with `name`, `label` and attributes), `bodyOf`, which turns their values into fields of
+// the request, `check`, which may throw before the request is sent, and `done`, which gets the reply.
 export function actionButton(action) {
   const disabled = !mayOperate() || Boolean(connection.cluster.interrupted);
   return h(`button.${action.style ?? "plain"}`, { key: action.label, type: "button", disabled, onclick: () => confirm(action) }, action.label);
@@ -18,7 +18,7 @@ export function actionBar(...buttons) {
   return h("div.actions", !mayOperate() && h("span.muted", "Read-only: changes need the role operator."), buttons);
 }
 
-function confirm({ label, title, effect, path, command, style, body, inputs = [], check, done }) {
+function confirm({ label, title, effect, path, command, style, body, bodyOf = (values) => values, inputs = [], check, done }) {
   const values = Object.fromEntries(inputs.map((it) => [it.name, it.value ?? ""]));
   // With the same key, sending again after a lost reply does not repeat the change.
   let key = crypto.randomUUID();
@@ -31,7 +31,7 @@ function confirm({ label, title, effect, path, command, style, body, inputs = []
     draw();
     try {
       await check?.();
-      const reply = await call("POST", path, { ...body, ...values }, { "Idempotency-Key": key });
+      const reply = await call("POST", path, { ...body, ...bodyOf(values) }, { "Idempotency-Key": key });
       connection.news = { text: `Accepted: ${title[0].toLowerCase()}${title.slice(1)}.`, at: now(), isOwn: true };
       dialog.close();
       done?.(reply);

@@ -17,6 +17,9 @@ export function span(ms) {
   return `${Math.floor(seconds / 86400)}d ${Math.floor(seconds / 3600) % 24}h`;
 }
 
+// A configured duration: "10m" instead of "10m 0s".
+export const period = (ms) => span(ms).replace(/ 0\w$/, "");
+
 export const age = (ms) => span(now() - ms).split(" ")[0];
 
 const TIME = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });

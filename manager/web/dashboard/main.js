@@ -6,11 +6,14 @@ import { call } from "./api.js";
 import { connect, connection, identify, linkTo, logIn } from "./connection.js";
 import { h, update } from "./dom.js";
 import { clock, now } from "./format.js";
+import { secretsPage, tokensPage } from "./pages/access.js";
+import { autoscalerPage } from "./pages/autoscaler.js";
 import { clusterPage } from "./pages/cluster.js";
 import { eventsPage } from "./pages/events.js";
 import { groupPage } from "./pages/group.js";
-import { listPage } from "./pages/list.js";
+import { graphPage, groupsPage, objectsPage } from "./pages/list.js";
 import { loginPage } from "./pages/login.js";
+import { managersPage } from "./pages/managers.js";
 import { memberPage } from "./pages/member.js";
 import { objectPage } from "./pages/object.js";
 import { overviewPage } from "./pages/overview.js";
@@ -20,17 +23,24 @@ import { badge, empty, heading, icon, problem } from "./widgets.js";
 
 const ROUTES = {
   "": overviewPage,
-  groups: listPage("group"),
+  groups: groupsPage,
   "groups/*": groupPage,
   "groups/*/rollout": rolloutPage,
   "groups/*/members/*": memberPage,
-  objects: listPage("object"),
+  objects: objectsPage,
+  "objects/autoscaler/*": autoscalerPage,
+  "objects/cluster/*": clusterPage,
+  "objects/group/*": groupPage,
   "objects/*/*": objectPage,
+  graph: graphPage,
   plan: planPage,
-  cluster: clusterPage,
+  cluster: managersPage,
+  access: secretsPage,
+  "access/secrets": secretsPage,
+  "access/tokens": tokensPage,
   events: eventsPage,
 };
-const SECTIONS = { "": "Overview", groups: "Groups", objects: "Objects", plan: "Plan", cluster: "Cluster", events: "Events" };
+const SECTIONS = { groups: "Groups", objects: "Objects", graph: "Graph", plan: "Plan", cluster: "Managers", access: "Access", events: "Events" };
 const NEWS_MS = 60_000;
 const CONFIRMATION_MS = 6000;
 
@@ -72,8 +82,11 @@ function notices() {
 function frame() {
   const { identity, cluster } = connection;
   const count = (section) => section === "" && cluster.value?.attentionCount > 0 && h("span.count", { title: "Need attention" }, cluster.value.attentionCount);
-  const link = ([section, text]) => h("a", { href: `#/${section}`, "aria-current": section === page.section && "page" }, text, count(section));
-  const liveness = cluster.interrupted ? badge("Unknown", "Stale") : cluster.value ? badge("ok", "Live") : badge("Pending", "Connecting");
+  const [declared] = cluster.value?.clusterObjects ?? [];
+  const sections = { "": "Overview", ...(declared && { [`objects/cluster/${declared}`]: "Cluster" }), ...SECTIONS };
+  const current = Object.hasOwn(sections, page.path) ? page.path : page.section;
+  const link = ([section, text]) => h("a", { href: `#/${section}`, "aria-current": section === current && "page" }, text, count(section));
+  const liveness = cluster.interrupted ? badge("warn", "Stale") : cluster.value ? badge("ok", "Live") : badge("Pending", "Connecting");
   return h(
     "div.frame",
     { key: "frame" },
@@ -81,7 +94,7 @@ function frame() {
       "header",
       h("button.skip", { type: "button", onclick: focusTitle }, "Skip to content"),
       h("a.brand", { href: "#/" }, h("img", { src: "icon.svg", alt: "" }), "InfraKit"),
-      h("nav.sections", { "aria-label": "Sections" }, Object.entries(SECTIONS).map(link)),
+      h("nav.sections", { "aria-label": "Sections" }, Object.entries(sections).map(link)),
       h(
         "div.account",
         liveness,

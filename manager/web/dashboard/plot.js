@@ -1,68 +1,59 @@
-// The two drawings: a group's size over time, and a dependency graph.
+// Step plots of values over time.
 
+import { connection } from "./connection.js";
 import { h } from "./dom.js";
-import { clock, now, number, words } from "./format.js";
-import { toneOf } from "./widgets.js";
+import { clock, now } from "./format.js";
 
-const SERIES = ["desired", "ready", "updated"];
 const [WIDTH, HEIGHT] = [1000, 200];
+const WINDOWS = { "5 min": 300_000, "1 h": 3600_000, "24 h": 86400_000, All: 0 };
+const AXIS = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const VALUE = new Intl.NumberFormat("en", { maximumSignificantDigits: 3, maximumFractionDigits: 0, roundingPriority: "morePrecision" });
 
-// A step plot of the last `windowMs`, or of all samples. `current` is the group as it is now, or as it was at `staleSince`.
-export function sizePlot(samples, current, windowMs, staleSince) {
+// The buttons that set `memory.windowMs`.
+export function windowButtons(memory, redraw) {
+  const button = ([text, ms]) => h("button.quiet", { type: "button", "aria-pressed": String((memory.windowMs ?? 0) === ms), onclick: () => ((memory.windowMs = ms), redraw()) }, text);
+  return h("div.corner", { role: "group", "aria-label": "Time range" }, Object.entries(WINDOWS).map(button));
+}
+
+// An end of the axis whose half is a round number too.
+function axisEnd(values) {
+  const half = (Math.max(0, ...values) || 1) / 1.8;
+  const step = Math.max(values.every(Number.isInteger) ? 1 : 0, 10 ** Math.floor(Math.log10(half / 2)));
+  return 2 * step * Math.ceil(half / step);
+}
+
+// Plots the last `windowMs`, or all samples, and ends with `current`. Each series is `{name, style, of}`, where `of` returns its value
+// in a sample, or undefined for a gap. The series with the style "solid" is the main one.
+export function plot({ title, series, samples, current, windowMs }) {
   const end = now();
   const start = end - (windowMs || Math.max(60_000, end - (samples[0]?.atMs ?? end)));
   const firstShown = Math.max(0, samples.findLastIndex((it) => it.atMs <= start));
-  const points = [...samples.slice(firstShown), { ...current, atMs: staleSince ?? end }];
-  // Even, so that the middle label is a whole number.
-  const top = 2 * Math.ceil(Math.max(1, ...points.flatMap((it) => SERIES.map((name) => it[name]))) / 1.8);
+  const points = [...samples.slice(firstShown), { ...current, atMs: current.untilMs ?? connection.staleSince ?? end }];
+  const valuesOf = ({ of }) => points.map(of).filter((it) => it !== undefined);
+  const top = axisEnd(series.flatMap(valuesOf));
   const x = (it) => ((Math.min(end, Math.max(start, it.atMs)) - start) / (end - start) * WIDTH).toFixed(1);
   const y = (value) => (HEIGHT - (value / top) * HEIGHT).toFixed(1);
-  const line = (name) => points.map((it, at) => (at ? `H${x(it)}V${y(it[name])}` : `M${x(it)} ${y(it[name])}`)).join("");
-  const label = `Members over time. The fewest ready members were ${Math.min(...points.map((it) => it.ready))}.`;
-  const key = (name) => h("li", h("svg", { viewBox: "0 0 28 8", "aria-hidden": "true" }, h(`path.${name}`, { d: "M0 4H28" })), `${name} `, h("strong", number(current[name])));
+  const step = (of) => (it, at) => {
+    const continues = at > 0 && of(points[at - 1]) !== undefined;
+    return of(it) === undefined ? "" : `${continues ? "V" : `M${x(it)} `}${y(of(it))}H${x(points[at + 1] ?? it)}`;
+  };
+  const line = (of) => points.map(step(of)).join("");
+  const main = series.find((it) => it.style === "solid");
+  const values = valuesOf(main);
+  const range = values.length ? `from ${VALUE.format(Math.min(...values))} to ${VALUE.format(Math.max(...values))}` : "has no data";
+  const key = ({ name, style, of }) =>
+    h("li", h("svg", { viewBox: "0 0 28 8", "aria-hidden": "true" }, h(`path.${style}`, { d: "M0 4H28" })), `${name} `, h("strong", of(current) === undefined ? "no data" : VALUE.format(of(current))));
   return h(
     "div.plot",
-    h("div.y", { "aria-hidden": "true" }, [top, top / 2, 0].map((it) => h("span", number(it)))),
+    h("div.y", { "aria-hidden": "true" }, [top, top / 2, 0].map((it) => h("span", AXIS.format(it)))),
     h(
       "svg",
-      { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": label },
+      { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": `${title}: ${main.name} ${range}.` },
       h("path.grid", { d: [0, HEIGHT / 2, HEIGHT].map((it) => `M0 ${it}H${WIDTH}`).join("") }),
-      h("path.area", { d: `${line("ready")}V${HEIGHT}H${x(points[0])}z` }),
-      ["ready", "desired", "updated"].map((name) => h(`path.${name}`, { d: line(name) })),
+      h("path.area", { d: `${line((it) => main.of(it) ?? 0)}V${HEIGHT}H${x(points[0])}z` }),
+      [main, ...series.filter((it) => it !== main)].map((it) => h(`path.${it.style}`, { d: line(it.of) })),
     ),
     h("div.x", { "aria-hidden": "true" }, h("span", clock(start)), h("span", clock((start + end) / 2)), h("span", "now")),
-    h("ul.legend", SERIES.map(key)),
+    h("ul.legend", series.map(key)),
   );
-}
-
-const BOX = { width: 190, height: 52, gapX: 56, gapY: 16 };
-
-// Each node is `{name, state, needs}`, and is drawn to the right of the nodes that it needs.
-export function graph(nodes) {
-  const [places, rows] = [new Map(), []];
-  const byName = new Map(nodes.map((it) => [it.name, it]));
-  const needs = (node) => node.needs.map((it) => byName.get(it)).filter((it) => it && it !== node);
-  const place = (node) => {
-    if (places.has(node)) return places.get(node);
-    // It stands in while its needs are placed, so that a cycle would end.
-    places.set(node, { column: 0 });
-    const column = Math.max(-1, ...needs(node).map((it) => place(it).column)) + 1;
-    rows[column] = (rows[column] ?? 0) + 1;
-    return places.set(node, { column, x: 2 + column * (BOX.width + BOX.gapX), y: 2 + (rows[column] - 1) * (BOX.height + BOX.gapY) }).get(node);
-  };
-  const edge = (from, to) => {
-    const [x1, y1, x2, y2] = [from.x + BOX.width, from.y + BOX.height / 2, to.x - 2, to.y + BOX.height / 2];
-    return h("path.edge", { d: `M${x1} ${y1}C${x1 + 30} ${y1} ${x2 - 30} ${y2} ${x2} ${y2}m-6-5 6 5-6 5` });
-  };
-  const box = (node) => {
-    const { x, y } = place(node);
-    const name = node.name.length > 22 ? `${node.name.slice(0, 21)}…` : node.name;
-    const state = h("text.state", { x: x + 12, y: y + 40 }, words(node.state));
-    return h(`g.${toneOf(node.state)}`, h("title", node.name), h("rect", { x, y, width: BOX.width, height: BOX.height, rx: 8 }), h("text", { x: x + 12, y: y + 22 }, name), state);
-  };
-  const boxes = nodes.map(box);
-  const edges = nodes.flatMap((node) => needs(node).map((it) => edge(place(it), place(node))));
-  const label = nodes.filter((it) => needs(it).length).map((it) => `${it.name} needs ${needs(it).map((need) => need.name).join(", ")}`).join(". ");
-  const size = { width: rows.length * (BOX.width + BOX.gapX) - BOX.gapX + 4, height: Math.max(...rows.flat()) * (BOX.height + BOX.gapY) - BOX.gapY + 4 };
-  return h("div.graph", { tabindex: 0, role: "img", "aria-label": label || "No dependencies" }, h("svg", size, edges, boxes));
 }

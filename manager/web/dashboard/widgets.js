@@ -9,13 +9,15 @@ const ICONS = {
   busy: "M14.5 8A6.5 6.5 0 1 1 12 2.9M12.5 0.5v3h-3",
   warn: "M8 2 1.5 13.5h13zM8 6.5v3M8 11.6v.1",
   bad: "M5.3 1.5h5.4l3.8 3.8v5.4l-3.8 3.8H5.3l-3.8-3.8V5.3zM5.8 5.8l4.4 4.4M10.2 5.8l-4.4 4.4",
+  unknown: "M8 1.5a6.5 6.5 0 1 0 0 13 6.5 6.5 0 0 0 0-13M6.2 6.4a1.8 1.8 0 1 1 2.6 1.6Q8 8.4 8 9M8 11.5v.1",
   idle: "M8 1.5a6.5 6.5 0 1 0 0 13 6.5 6.5 0 0 0 0-13M5.5 8h5",
 };
 
 const TONES = {
   good: "Healthy Converged Ready Succeeded Reachable ok",
   busy: "Changing Converging RollingOut Running Baking Pending Creating Booting Deleting Destroying Releasing",
-  warn: "Attention Paused PendingValidation RollingBack RolledBack Unknown Stopped warn",
+  warn: "Attention Paused PendingValidation RollingBack RolledBack Stopped warn",
+  unknown: "Unknown",
   bad: "Stalled Failed Unhealthy Gone Unreachable FAIL",
 };
 
@@ -74,7 +76,7 @@ export function table(titles, rows) {
 export const facts = (entries) => h("dl.facts", entries.filter((it) => it?.[1] || it?.[1] === 0).map(([name, it]) => h("div", h("dt", name), h("dd", it))));
 
 export function stats(entries) {
-  const tile = ([name, value, of]) => h("div", h("dt", name), h("dd", number(value), of !== undefined && h("small", ` / ${number(of)}`)));
+  const tile = ([name, value, of]) => h("div", h("dt", name), h("dd", typeof value === "number" ? number(value) : value, of !== undefined && h("small", ` / ${number(of)}`)));
   return h("dl.stats", { key: "stats" }, entries.map(tile));
 }
 
@@ -93,24 +95,24 @@ export function commandLine(text) {
 
 export const countdown = (untilMs) => untilMs > now() && h("span.countdown", { title: `Until ${clock(untilMs)}` }, `${span(untilMs - now())} left`);
 
-export function waits(group) {
-  const ordered = group.waits.toSorted((a, b) => (b.acts === "Operator") - (a.acts === "Operator"));
-  const troubles = group.conditions.filter(
-    (it) => (["UnexpectedInstance", "Duplicated", "Stalled", "Degraded", "AddOnsDegraded"].includes(it.type)
-      || (it.type === "Healthy" && it.status === "False"))
-      && !ordered.some((wait) => wait.reason === it.reason),
-  );
-  const callout = (tone, title, it) =>
-    h(`div.callout.${tone}`, icon(tone), h("div", h("strong", title), h("p", sentence(it.message)), it.next && commandLine(it.next)), countdown(it.untilMs));
-  const more = Math.max(0, ordered.length - 3) + group.moreWaits;
-  return h(
-    "div.stack",
-    { key: "waits" },
-    troubles.map((it) => callout("bad", it.type === "Healthy" ? "Unhealthy" : words(it.type), it)),
-    ordered.slice(0, 3).map((it) => (it.acts === "Operator" ? callout("warn", "Waiting for an operator", it) : callout("busy", "Waiting", it))),
-    more > 0 && h("p.muted", `${number(more)} more waits are not shown.`),
-  );
+// The one word for the state of a group or an object, on every page. "Converged" is kept for what is healthy.
+export function rowState({ state, health, route }) {
+  if (route) return `Route ${route.toLowerCase()}`;
+  return (state === "Converged" && { Attention: "Needs action", Changing: "Checking" }[health]) || words(state);
 }
+
+const rowGrade = (row) => (row.route === "Down" ? "Failed" : toneOf(row.state) === "bad" ? row.state : row.health);
+
+export const rowTone = (row) => toneOf(rowGrade(row));
+
+export const rowBadge = (row) => badge(rowGrade(row), rowState(row));
+
+// During an upgrade, the leader may be older than 0.5.0, and send a group's overview without a row.
+export const groupBadge = ({ row, group, health }) => rowBadge(row ?? { state: group.state, health });
+
+export const readyMeter = ({ ready, desired }, noun) => meter(ready, desired, ready >= desired ? "good" : "warn", noun);
+
+export const memberLink = (group, slot) => h("a.name", { href: path`#/groups/${group}/members/${slot}` }, `${group}/${slot}`);
 
 export const rowLink = (row) => h("a.name", { href: pageOf(`${row.kind}/${row.name}`) }, row.kind === "group" ? row.name : `${row.kind}/${row.name}`);
 

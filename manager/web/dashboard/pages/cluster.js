@@ -1,86 +1,109 @@
-// The managers, their certificates and plugins, and the checks of `infrakit doctor`.
+// An object of the kind `cluster`: its pools, the machines that are not ready, its versions, add-ons and backups.
 
-import { get, resource } from "../api.js";
+import { advice } from "../advice.js";
 import { connection } from "../connection.js";
 import { h } from "../dom.js";
-import { age, bytes, counted, now, path, span } from "../format.js";
-import { badge, card, columns, commandLine, empty, facts, heading, loaded, prose, sentence, table, time } from "../widgets.js";
+import { age, bytes, counted, number, pageOf, path, period } from "../format.js";
+import { relationsCard, usersOf } from "../relations.js";
+import { badge, card, columns, empty, facts, memberLink, prose, readyMeter, rowBadge, sentence, stats, table, time } from "../widgets.js";
+import { itemTable, objectFrame, revisionFact } from "./object.js";
 
-const DETAILS_INTERVAL_MS = 30_000;
-const GRADES = { FAIL: "Failed", warn: "Warning", ok: "Passed" };
+const MAX_MACHINES = 30;
+const ADD_ON = /^add-on(s$| )/;
 
-// The details and the plugins of each reachable manager, by its ID.
-async function inspect(managers) {
-  const of = async ({ id }) => {
-    const [details, list] = await Promise.all([path`/managers/${id}`, path`/managers/${id}/plugins`].map((it) => get(it).catch(() => undefined)));
-    return [id, { details, plugins: list?.plugins }];
-  };
-  return new Map(await Promise.all(managers.filter((it) => it.status === "Reachable").map(of)));
+function poolItem({ name, group, machineType, min, max, row, autoscaler }) {
+  const range = max !== undefined && autoscaler && h("a.muted", { href: pageOf(`autoscaler/${autoscaler.name}`) }, `autoscaled, ${min} to ${max}`);
+  return h(
+    "li",
+    { key: name },
+    h("div.line", h("a.name", { href: path`#/groups/${group}` }, name), machineType && h("span.muted", machineType), range, row && rowBadge(row)),
+    row && readyMeter(row, "ready"),
+    row && row.health !== "Healthy" && [h("p.muted", sentence(row.message)), advice(row.next, row)],
+  );
 }
 
-function managersTable(managers, inspected) {
-  const row = (it) => {
-    const details = inspected?.get(it.id)?.details;
-    const left = details?.certificateEndsMs - now();
-    return [
-      it.id,
-      [h("span.name", it.name), h("p.muted", it.address)],
-      it.role,
-      [connection.cluster.interrupted ? badge("Unknown", `Was ${it.status.toLowerCase()}`) : badge(it.status), it.conditions.map((one) => h("p.muted", sentence(one.message)))],
-      it.lag === undefined ? "unknown" : `${it.lag} ${it.lag === 1 ? "entry" : "entries"}`,
-      it.version,
-      details?.certificateEndsMs && (left > 0 ? `expires in ${span(left)}` : badge("Failed", "Expired")),
-      details?.diskFreeBytes !== undefined && `${bytes(details.diskFreeBytes)} free`,
-      details && age(details.startedMs),
-    ];
-  };
-  return table(["Manager", "Role", "Status", "Lag", "Version", "Certificate", "Disk", "Uptime"], managers.map(row));
+function managers(all) {
+  const row = (it) => [it.id, h("a.name", { href: "#/cluster" }, it.name), it.role, it.address, badge(it.status)];
+  return table(["Manager", "Role", "Address", "Status"], all.map(row));
 }
 
-function pluginsTable(managers, inspected) {
-  const names = [...new Set([...inspected.values()].flatMap((it) => it.plugins ?? []).map((it) => it.name))].sort();
-  if (!names.length) return empty("No manager reports a plugin.");
-  const on = (name, manager) => {
-    const listed = inspected.get(manager.id)?.plugins;
-    const plugin = listed?.find((it) => it.name === name);
-    const [state, text] = !listed ? ["Unknown", "unknown"] : !plugin ? ["Unknown", "missing"] : plugin.error ? ["Failed", "not responding"] : ["ok", plugin.version || "running"];
-    return h("span", { title: plugin?.error || undefined }, badge(state, `${manager.name}: ${text}`));
-  };
-  return table(["Plugin", "On managers"], names.map((name) => [name, h("span.name", name), h("div.chips", managers.map((it) => on(name, it)))]));
+function unreadyCard(pools) {
+  const hasFailed = (it) => it.hasFailedBoot || ["Failed", "Unhealthy"].includes(it.state);
+  const all = pools.flatMap(({ group, unready, failedBoots }) => unready.map((it) => ({ ...it, group, hasFailedBoot: failedBoots.includes(it.instance) })));
+  const shown = all.sort((a, b) => hasFailed(b) - hasFailed(a)).slice(0, MAX_MACHINES);
+  const more = pools.reduce((sum, it) => sum + it.unreadyCount, 0) - shown.length;
+  const row = (it) => [
+    `${it.group}/${it.slot} ${it.incoming}`,
+    [memberLink(it.group, it.slot), it.incoming && h("span.tag", "replacement")],
+    it.hasFailedBoot ? badge("Failed", "Boot failed") : badge(it.state),
+    it.sinceMs && age(it.sinceMs),
+    sentence(it.message),
+  ];
+  const rest = more > 0 && h("p.muted", `${number(more)} more are on the pages of their pools.`);
+  return shown.length > 0 && card("Machines that are not ready", table(["Machine", "State", "For", "Boot step or reason"], shown.map(row)), rest);
 }
 
-function findings({ findings: all, at }) {
-  const order = Object.keys(GRADES);
-  const sorted = all.toSorted((a, b) => order.indexOf(a.grade) - order.indexOf(b.grade));
-  const item = (it) => h("li.finding", badge(it.grade, GRADES[it.grade]), h("div", h("p", sentence(it.what)), it.remedy && h("p.muted", sentence(it.remedy))));
-  return [h("ul.rows", sorted.slice(0, 100).map(item)), h("p.muted", `${counted(all.length, "check")}, `, time(at), sorted.length > 100 && ". The first 100 are shown.")];
+function versions({ orchestrator, version }, pools, nodes) {
+  const outdated = pools.filter(({ row }) => row?.revision > 1 && !["Succeeded", "RolledBack"].includes(row.phase));
+  const progress = ({ name, group, row }) => h("p", h("a", { href: path`#/groups/${group}/rollout` }, name), `: ${row.updated} of ${row.desired} updated`);
+  const rolledBack = pools.filter((it) => it.row?.phase === "RolledBack").map((it) => it.name);
+  const programs = Object.entries(Object.groupBy(nodes, (it) => it.version || "unknown"));
+  return facts([
+    [orchestrator === "Swarm" ? "Docker Engine" : orchestrator, version ? `${version} in the spec` : "not pinned"],
+    ["Rollouts", outdated.length > 0 && outdated.map(progress)],
+    ["Rolled back", rolledBack.length > 0 && `${rolledBack.join(", ")}, which may run an earlier version`],
+    ["InfraKit", programs.map(([it, on]) => h("p", `${it} on ${counted(on.length, "manager")}`))],
+  ]);
 }
 
-export function clusterPage({ signal, redraw }) {
-  const inspected = resource(() => inspect(connection.cluster.value.managers), signal, redraw);
-  const authority = resource(() => get("/authority"), signal, redraw);
-  const doctor = resource(async () => ({ ...(await get("/doctor")), at: now() }), signal, redraw);
-  let runs = 0;
-  const authorityFacts = (it) => facts([["Fingerprint", h("code", it.fingerprint)], ["Rotation", it.rotation || "none in progress"]]);
-  return () => {
-    const { value, interrupted } = connection.cluster;
-    const topology = value?.managers.map((it) => it.id + it.status + it.role).join();
-    if (value && !interrupted) [inspected, authority].forEach((it) => it.refresh(`${topology} ${Math.floor(now() / DETAILS_INTERVAL_MS)}`));
-    // The checks call the providers, so they do not run on a timer.
-    if (value || interrupted) doctor.refresh(`${topology} ${interrupted} ${runs}`);
-    const fromLeader = (source, view) => (interrupted && !source.value ? empty("Not available without a leader.") : loaded(source, view));
-    const again = h("button.quiet.corner", { type: "button", onclick: () => ((runs += 1), redraw()) }, "Run again");
-    return [
-      heading("Cluster", { status: value && h("code", value.cluster) }),
-      card("Managers", fromLeader(connection.cluster, (it) => managersTable(it.managers, inspected.value))),
-      columns(
-        card("Doctor", again, loaded(doctor, findings), commandLine("infrakit doctor")),
-        h(
-          "div.stack",
-          card("Plugins", fromLeader(inspected, (it) => pluginsTable(value?.managers ?? [], it))),
-          card("Certificate authority", fromLeader(authority, authorityFacts), h("p.muted", prose("`infrakit context export DIR` writes its certificate."))),
-        ),
+function backups({ lastBackup: last, backupLocation, backupIntervalMs }, { conditions }) {
+  if (!backupLocation && !last) return empty(prose("No backups are taken. Add `Backups` to the cluster's file."));
+  const isLate = conditions.some((it) => it.type === "BackupLate");
+  return facts([
+    ["Last backup", [last ? [time(last.atMs), `, ${bytes(last.bytes)} `] : "none yet ", isLate && badge("Attention", "Late")]],
+    ["File", last && h("code", last.name)],
+    ["Stored in", last?.location ?? backupLocation],
+    ["Schedule", backupLocation ? `every ${period(backupIntervalMs)}` : "none"],
+  ]);
+}
+
+function content({ object, overview, related, events }) {
+  const rowOf = (group) => related.value?.rows.find((it) => it.kind === "group" && it.name === group);
+  const pools = overview.pools.map((it) => ({ ...it, row: rowOf(it.group), autoscaler: usersOf(related, `group/${it.group}`, "autoscaler")[0] }));
+  const [controlPlane, workers] = [pools.slice(0, 1), pools.slice(1)];
+  const readiness = (some) => (related.value ? ["ready", "desired"].map((name) => some.reduce((sum, it) => sum + (it.row?.[name] ?? 0), 0)) : ["…"]);
+  const nodes = connection.cluster.value?.managers ?? [];
+  const addOns = object.items.filter((it) => !it.group && ADD_ON.test(it.name)).map((it) => ({ ...it, name: it.name.replace("add-on ", "") }));
+  const provider = [overview.provider, overview.location].filter(Boolean).join(", ");
+  return [
+    stats([
+      ["Control plane ready", ...readiness(controlPlane)],
+      ["Workers ready", ...readiness(workers)],
+      [overview.orchestrator, overview.version || "not pinned"],
+      ["Last backup", overview.lastBackup ? `${age(overview.lastBackup.atMs)} ago` : "none"],
+    ]),
+    unreadyCard(pools),
+    columns(
+      h(
+        "div.stack",
+        card("Control plane", h("ul.rows", controlPlane.map(poolItem)), managers(nodes)),
+        card("Worker pools", workers.length ? h("ul.rows", workers.map(poolItem)) : empty("The cluster has no worker pools.")),
+        overview.orchestrator === "Kubernetes" && card("Add-ons", itemTable(addOns)),
       ),
-    ];
-  };
+      h(
+        "div.stack",
+        card("Versions", versions(overview, pools, nodes)),
+        card("Backups", backups(overview, object)),
+        card("Details", facts([["Provider", provider], revisionFact(object)]), h("p.muted", prose("To change the cluster, edit its file and run `infrakit apply FILE`."))),
+        card("Events", events),
+      ),
+    ),
+    relationsCard(related),
+  ];
+}
+
+// There is no link to the editor, because only the command line can expand a cluster's file.
+export function clusterPage(context) {
+  const [name] = context.params;
+  return objectFrame("cluster", name, context, { overviewPath: path`/clusters/${name}/overview`, content, actions: () => null });
 }

@@ -1,11 +1,12 @@
 // One slot of a group: its instances, its events and its log.
 
 import { actionBar, actionButton } from "../actions.js";
+import { waits } from "../advice.js";
 import { call, get, resource, watch } from "../api.js";
 import { lastEvent } from "../connection.js";
 import { h } from "../dom.js";
 import { age, command, now, path, query } from "../format.js";
-import { badge, card, columns, empty, eventList, facts, heading, loaded, prose, sentence, waits } from "../widgets.js";
+import { badge, card, columns, empty, eventList, facts, heading, loaded, prose, sentence } from "../widgets.js";
 
 const LOG_INTERVAL_MS = 2000;
 // The plugin may have no logs at all.
@@ -43,7 +44,7 @@ function instanceCard(it, isProtected) {
       ["Message", it.message && prose(it.message)],
       ["Addresses", it.addresses.length ? it.addresses.map((address) => h("p", h("code", address))) : "none reported"],
       ["Zone", it.zone],
-      ["Template", it.templateRevision ? `revision ${it.templateRevision}` : "unknown"],
+      ["Template", it.templateRevision ? `from revision ${it.templateRevision}` : "unknown"],
       ["Generation", it.generation],
       ["Protected", isProtected ? "yes" : "no"],
     ]),

@@ -1,15 +1,16 @@
 // The state of the whole cluster on one screen.
 
+import { advice } from "../advice.js";
 import { connection } from "../connection.js";
 import { h } from "../dom.js";
 import { number, path } from "../format.js";
-import { badge, card, columns, commandLine, empty, eventList, icon, loaded, meter, rowLink, sentence, stats, toneOf } from "../widgets.js";
+import { badge, card, columns, commandLine, empty, eventList, icon, loaded, meter, rowBadge, rowLink, sentence, stats, toneOf } from "../widgets.js";
 
 const more = (shown, count, href) => count > shown.length && h("p", h("a", { href }, `${number(count - shown.length)} more`));
 
 function attention({ attention: rows, attentionCount }) {
-  const item = (it) => h("li", { key: it.kind + it.name }, h("div.line", rowLink(it), badge(toneOf(it.state) === "bad" ? it.state : "Attention", "Needs action")), h("p", sentence(it.message)), it.next && commandLine(it.next));
-  return card("Needs attention", rows.length ? h("ul.rows", rows.map(item)) : empty("No group or object needs an operator."), more(rows, attentionCount, "#/groups"));
+  const item = (it) => h("li", { key: it.kind + it.name }, h("div.line", rowLink(it), rowBadge(it)), h("p", sentence(it.message)), advice(it.next, it));
+  return card("Needs action", rows.length ? h("ul.rows", rows.map(item)) : empty("No group or object needs an operator."), more(rows, attentionCount, "#/graph?health=Attention"));
 }
 
 function rollouts({ rollouts: rows, rolloutCount }) {
@@ -17,7 +18,7 @@ function rollouts({ rollouts: rows, rolloutCount }) {
     h(
       "li",
       { key: it.name },
-      h("div.line", h("a.name", { href: path`#/groups/${it.name}/rollout` }, it.name), h("span.muted", `revision ${it.revision}`), badge(it.phase)),
+      h("div.line", h("a.name", { href: path`#/groups/${it.name}/rollout` }, it.name), h("span.muted", `spec revision ${it.revision}`), rowBadge(it)),
       meter(it.updated, it.desired, "busy", "updated"),
     );
   return card("Rollouts in progress", rows.length ? h("ul.rows", rows.map(item)) : empty("No rollout is in progress."), more(rows, rolloutCount, "#/groups"));

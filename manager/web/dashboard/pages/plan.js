@@ -29,6 +29,10 @@ let source;
 
 const editor = () => document.getElementById("spec");
 
+function alignLineNumbers() {
+  if (editor()) editor().previousSibling.scrollTop = editor().scrollTop;
+}
+
 function goToLine(line) {
   const lines = text.split("\n");
   const start = lines.slice(0, line - 1).reduce((sum, it) => sum + it.length + 1, 0);
@@ -125,9 +129,11 @@ export function planPage({ filters: { edit }, signal, redraw }) {
   const handlers = {
     oninput: ({ target }) => setText(target.value, true),
     onkeydown: (event) => void (event.key === "Enter" && (event.ctrlKey || event.metaKey) && makePlan()),
-    onscroll: ({ target }) => void (target.previousSibling.scrollTop = target.scrollTop),
+    onscroll: alignLineNumbers,
   };
   return () => {
+    // A paste scrolls the text before its line numbers exist, so they are aligned again after each drawing.
+    queueMicrotask(alignLineNumbers);
     const wrong = new Set(plan?.problems.map((it) => it.line));
     const numbers = text.split("\n").map((_, at) => `${wrong.has(at + 1) ? "✕ " : ""}${at + 1}`).join("\n");
     const hint = isPlanning ? "Planning…" : "Choose Plan, or press Ctrl+Enter, to see what the spec would change.";

@@ -1,10 +1,11 @@
 // A group's rollout: its progress and controls, the history of revisions, and the difference between two.
 
 import { actionBar, actionButton } from "../actions.js";
+import { EFFECTS, recommends, routeNotice, waits } from "../advice.js";
 import { get, resource, watch } from "../api.js";
 import { h } from "../dom.js";
 import { clock, command, path, query } from "../format.js";
-import { badge, card, columns, countdown, diffView, empty, facts, groupTabs, heading, loaded, meter, prose, sentence, table, time, waits } from "../widgets.js";
+import { badge, card, columns, countdown, diffView, empty, facts, groupBadge, groupTabs, heading, loaded, meter, prose, sentence, table, time } from "../widgets.js";
 
 const isActive = ({ phase }) => ["Running", "Baking", "Paused", "RollingBack"].includes(phase);
 
@@ -26,23 +27,30 @@ function undo(name, revision, label) {
   });
 }
 
-function actions(name, rollout, revisions) {
+// The button that returns to the previous template, if there is one and no rollout is in progress.
+export function undoButton(name, rollout, revisions, label) {
+  const target = revisions && undoTarget(revisions);
+  return !isActive(rollout) && target && undo(name, target, label);
+}
+
+function actions(name, { group, rollout }, revisions) {
   const check = async () => {
     const { targetRevision } = await get(path`/groups/${name}/rollout`);
     if (targetRevision !== rollout.targetRevision) throw { status: 409, message: "another rollout has started", remedy: "review it first; nothing was changed" };
   };
   const steer = (label, effect, style) => {
     const verb = label.toLowerCase();
-    return actionButton({ label, effect, style, check, title: `${label} the rollout of ${name}`, path: path`/groups/${name}/rollout/${verb}`, command: () => command("rollout", verb, name) });
+    const line = command("rollout", verb, name);
+    const request = { path: path`/groups/${name}/rollout/${verb}`, command: () => line };
+    return actionButton({ label, effect, check, style: recommends(group, line) ? "primary" : style, title: `${label} the rollout of ${name}`, ...request });
   };
   const { phase, goesBackTo } = rollout;
-  const target = revisions && undoTarget(revisions);
   return actionBar(
-    phase === "Baking" && steer("Promote", "The canaries are approved, and the remaining members are replaced.", "primary"),
+    phase === "Baking" && steer("Promote", EFFECTS["rollout promote"]),
     ["Running", "Baking", "RollingBack"].includes(phase) && steer("Pause", "No further member is replaced until the rollout is resumed."),
-    ["Paused", "Failed"].includes(phase) && steer("Resume", "The rollout continues, and its failure count starts again at zero.", "primary"),
+    ["Paused", "Failed"].includes(phase) && steer("Resume", EFFECTS["rollout resume"]),
     (isActive(rollout) || phase === "Failed") && goesBackTo && steer("Abort", `The new members are replaced with the template of revision ${goesBackTo}.`, "danger"),
-    !isActive(rollout) && target && undo(name, target, "Undo"),
+    undoButton(name, rollout, revisions, "Undo"),
   );
 }
 
@@ -54,7 +62,8 @@ function progress(rollout) {
     meter(rollout.updated, rollout.desired, "busy", "updated"),
     meter(rollout.ready, rollout.desired, "good", "ready"),
     facts([
-      ["Template", `revision ${rollout.targetRevision}`],
+      ["Result", !isActive(rollout) && badge(rollout.phase)],
+      ["Member template", `from revision ${rollout.targetRevision}`],
       ["Started", time(rollout.beganMs)],
       ["Failed members", `${rollout.failed} (${rollout.onFailure} at ${rollout.failuresAllowed})`],
       ["Limits", `${rollout.surge} extra, ${rollout.unavailable} unavailable`],
@@ -90,14 +99,14 @@ export function rolloutPage({ params: [name], filters: { from, to }, memory, sig
     ];
     return table(["Revision", "Committed", "By", "Change", "Action"], all.toReversed().map(row));
   };
-  const content = ({ group, rollout }) => {
+  const content = ({ group, rollout, row }) => {
     history.refresh(`${group.revision} ${rollout.phase}`);
     diff.refresh(group.revision);
-    return [waits(group), columns(card("Changes", loaded(diff, changes)), progress(rollout)), card("History", loaded(history, revisions))];
+    return [routeNotice(row), waits(group), columns(card("Changes", loaded(diff, changes)), progress(rollout)), card("History", loaded(history, revisions))];
   };
   return () => {
-    const { rollout, owner } = memory.stream.value ?? {};
-    const options = { trail: [["Groups", "#/groups"]], status: rollout && badge(rollout.phase), actions: rollout && !owner && actions(name, rollout, history.value) };
+    const overview = memory.stream.value;
+    const options = { trail: [["Groups", "#/groups"]], status: overview && groupBadge(overview), actions: overview && !overview.owner && actions(name, overview, history.value) };
     return [heading(name, options), groupTabs("Rollout", name), loaded(memory.stream, content)];
   };
 }
