@@ -396,6 +396,9 @@ impl<W: World> Reconciler<W> {
             if wants_look || plan.needs_listing.contains(plugin) {
                 self.shared.observers.poke(plugin);
             }
+            if plan.needs_listing.contains(plugin) && plan.actions.is_empty() && group.intents.is_empty() {
+                self.shared.observers.block(plugin, &self.id);
+            }
         }
     }
 

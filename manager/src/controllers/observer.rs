@@ -5,7 +5,8 @@
 //!
 //! After a listing, the observer pauses for nine times the shorter of the last two listings, which limits listing to about a
 //! tenth of the time. While a group is changing, that pause is capped at three seconds or the listing's
-//! duration, whichever is longer. A slow plugin is then listed up to half of the time.
+//! duration, whichever is longer. A slow plugin is then listed up to half of the time. If the changing groups have nothing left to
+//! do but wait for the first listing of their new members, the pause is only as long as the listing took.
 //!
 //! Nothing shortens a plugin's declared minimum interval, or the back-off after a failed listing.
 
@@ -102,6 +103,10 @@ struct Demand {
     poke: Notify,
     /// The groups that are in motion on this plugin.
     moving: Mutex<BTreeSet<GroupId>>,
+    /// The groups that have had nothing to do since the last listing but wait for the next.
+    blocked: Mutex<BTreeSet<GroupId>>,
+    /// A group has become blocked, or has stopped moving.
+    settled: Notify,
     /// Instances of which the plugin said that they are gone, and when.
     said_gone: Mutex<BTreeMap<InstanceId, Instant>>,
     /// A group was in motion since the last listing: the pauses begin small again.
@@ -113,6 +118,21 @@ const SAID_FOR: Duration = Duration::from_secs(120);
 const MOST_SAID: usize = 10_000;
 
 impl Demand {
+    fn blocked(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
+        self.blocked.lock().expect("the lock is not poisoned")
+    }
+
+    /// Ends when a listing would compete with no other work on this plugin, and a group needs one.
+    async fn until_all_are_blocked(&self) {
+        let are_blocked = || {
+            let (moving, blocked) = (self.moving.lock().expect("the lock is not poisoned"), self.blocked());
+            !blocked.is_empty() && moving.is_subset(&blocked)
+        };
+        while !are_blocked() {
+            self.settled.notified().await;
+        }
+    }
+
     fn said(&self, instance: InstanceId) {
         let mut said = self.said_gone.lock().expect("the lock is not poisoned");
         if said.len() < MOST_SAID {
@@ -179,6 +199,15 @@ impl<W: World> Observers<W> {
         }
     }
 
+    /// Records that a group can make no progress until the next listing.
+    pub(super) fn block(&self, plugin: &PluginName, group: &GroupId) {
+        if let Some(observer) = self.all().get(plugin)
+            && observer.demand.blocked().insert(group.clone())
+        {
+            observer.demand.settled.notify_one();
+        }
+    }
+
     /// Says whether a group is in motion on this plugin.
     pub(super) fn moving(&self, plugin: &PluginName, group: &GroupId, moves: bool) {
         let began = self.all().get(plugin).is_some_and(|observer| {
@@ -187,8 +216,8 @@ impl<W: World> Observers<W> {
             if moves {
                 observer.demand.moved.store(true, Ordering::Relaxed);
                 moving.insert(group.clone());
-            } else {
-                moving.remove(group);
+            } else if moving.remove(group) {
+                observer.demand.settled.notify_one();
             }
             began
         });
@@ -257,6 +286,7 @@ async fn list_again_and_again<W: World>(
         let began = Instant::now();
         let (after, taken_at) = (deps.replica.published().index, deps.clock.now());
         let looked = caught(deps.world.list(plugin, &deps.lease)).await;
+        demand.blocked().clear();
         let not_before = match looked.unwrap_or_else(|| Err(DEFECT.into())) {
             Ok(mut look) => {
                 deps.record_data_type(plugin, look.holds_data).await;
@@ -306,11 +336,22 @@ async fn list_again_and_again<W: World>(
         // A long rest is taken in parts, so that it ends when a group needs a listing.
         // A timeout says nothing about the work.
         let (part, until) = (LONGEST_REST.max(began.elapsed()), Instant::now() + rest);
-        loop {
-            tokio::time::sleep_until(until.min(Instant::now() + part)).await;
-            if Instant::now() >= until || moves() || trouble_since.is_some() {
-                break;
+        let full_rest = async {
+            loop {
+                tokio::time::sleep_until(until.min(Instant::now() + part)).await;
+                if Instant::now() >= until || moves() || trouble_since.is_some() {
+                    break;
+                }
             }
+        };
+        let short_rest = async {
+            tokio::time::sleep(GAP.max(took)).await;
+            demand.until_all_are_blocked().await;
+        };
+        tokio::select! {
+            biased;
+            () = full_rest => {}
+            () = short_rest, if trouble_since.is_none() => {}
         }
         let moving = moves();
         let in_motion = demand.moved.swap(false, Ordering::Relaxed) || moving;

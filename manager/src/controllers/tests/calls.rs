@@ -273,3 +273,19 @@ async fn one_slow_listing_does_not_delay_healing() {
     pass(40).await;
     assert_ne!(holder(&manager, 0), lost);
 }
+
+#[tokio::test(start_paused = true)]
+async fn new_members_do_not_wait_out_the_pause_after_a_slow_listing() {
+    let (world, manager) = at_rest(2).await;
+    world.ends(CallKind::List, Fate::Late(Duration::from_millis(300)));
+    pass(60).await;
+    let began = tokio::time::Instant::now();
+    manager.commit(group("web", 3, "v1")).await;
+    manager.until_ready("web").await;
+    let created = calls(&world, CallKind::Provision).last().expect("a creation").at;
+    let listed = calls(&world, CallKind::List).into_iter().find(|it| it.at >= created).expect("a listing").at;
+    assert!(listed - created < Duration::from_secs(1), "{:?} of {:?}", listed - created, began.elapsed());
+    let listings = calls(&world, CallKind::List).len();
+    pass(30).await;
+    assert!(calls(&world, CallKind::List).len() <= listings + 10, "an idle plugin gets its pauses again");
+}
