@@ -78,7 +78,7 @@ pub enum Denial {
 /// Why a command changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// The group does not exist. `infrakit group ls` lists the groups.
+    /// The group does not exist. `infrakit get groups` lists the groups.
     NotFound { group: GroupId },
     /// The group is not at the revision that the request expected. Review it with `infrakit group inspect`
     /// and try again.
@@ -98,7 +98,7 @@ pub enum Refusal {
     AddressTaken { address: String, name: String },
     /// The cluster is already bootstrapped. Use `--join` to add a manager.
     AlreadyBootstrapped,
-    /// No manager has this ID. `infrakit node ls` lists the managers.
+    /// No manager has this ID. `infrakit manager ls` lists the managers.
     NoManager { node: NodeId },
     /// The change would leave the cluster without voters. Add another manager first.
     LastVoter,
@@ -147,13 +147,13 @@ pub enum Refusal {
     /// The plugin call is already resolved or is being retried. Check the group again with `infrakit group
     /// describe`.
     NotInDoubt { group: GroupId, intent: IntentId },
-    /// The group is paused, or is being validated, released or destroyed. `infrakit group describe` shows its
+    /// The group is paused, or is being validated, released or destroyed. `infrakit describe` shows its
     /// state.
     NotActedOn { group: GroupId },
     /// The instance cannot be adopted or destroyed as a stray: it is a member, is being destroyed or runs a
-    /// manager, or its slot or template is not available. `infrakit group describe` lists the strays.
+    /// manager, or its slot or template is not available. `infrakit describe` lists the strays.
     NotAStray { group: GroupId, instance: InstanceId },
-    /// The instance is not a member of the group, or is already being removed. `infrakit group describe`
+    /// The instance is not a member of the group, or is already being removed. `infrakit describe`
     /// lists the members.
     NotAMember { group: GroupId, instance: InstanceId },
     /// The instance is protected or preserved, or a manager runs on it. Unprotect it, destroy the preserved

@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(view.may_retire(&state, NodeId(1), false), Ok(()));
     }
 
-    /// Every small membership: whoever is given up may be removed by `node rm` without --force, and if anybody may who
+    /// Every small membership: whoever is given up may be removed by `manager rm` without --force, and if anybody may who
     /// helps, the cluster tolerates as much afterwards as it can.
     #[test]
     fn autopilot_gives_up_whom_an_operator_may_remove_and_leaves_no_gain() {

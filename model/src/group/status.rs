@@ -164,7 +164,7 @@ pub enum Reason {
     InProgress,
     /// All members are healthy.
     AllHealthy,
-    /// At least one member is unhealthy or not running. `infrakit group describe` shows which.
+    /// At least one member is unhealthy or not running. `infrakit describe` shows which.
     Unhealthy { members: usize },
     /// The manager that answered has no current data on the group's instances, because that manager is not
     /// the leader or was only just elected.
@@ -269,12 +269,18 @@ pub fn status(
     let unconfirmed = slots.iter().filter(is_inherited).filter(|it| !it.incoming).count();
     let desired = group.desired();
     let lacks_data = |it: &Wait| matches!(it, Wait::ResourceMissing { .. });
+    // The planner answers an order with an action or a wait, so a plan with neither is older than the order.
+    let has_new_order = || {
+        seen.is_none_or(|(_, plan)| plan.waits.is_empty())
+            && group.care.marks.values().any(|it| it.asked.is_some())
+    };
     let converged = group.lifecycle == Lifecycle::Managed
         && matches!(group.phase, Phase::Succeeded { at } | Phase::RolledBack { at } if at == group.target)
-        // Who has no work by an operator's word is as is wanted.
+        // A member that an operator has drained is in its desired state.
         && (running, ready + drained, updated) == (desired, desired, desired)
         && group.intents.is_empty()
-        && seen.is_none_or(|(_, plan)| plan.is_at_rest() && !plan.waits.iter().any(lacks_data));
+        && seen.is_none_or(|(_, plan)| plan.is_at_rest() && !plan.waits.iter().any(lacks_data))
+        && !has_new_order();
     let all = seen.map_or(&[][..], |(_, plan)| &plan.waits[..]);
     // The waits of many members must not crowd out their cause. The order stays that of the plan.
     let mut shown = Vec::from_iter(0..all.len());

@@ -197,7 +197,8 @@ impl Planner<'_> {
         let has_recovered =
             sample.is_some_and(|it| it.health == Health::Healthy && it.streak >= HEALTH_AGREES);
         let is_flapping = self.is_flapping(member);
-        if has_recovered && !is_flapping {
+        // A flavor without a probe calls a crashed instance healthy, so a new leader first needs a listing.
+        if has_recovered && !is_flapping && self.view_of(member.template).is_some() {
             self.plan.ready.push((member.slot.clone(), member.instance.clone()));
             return;
         }
@@ -212,12 +213,15 @@ impl Planner<'_> {
             }
             sample => sample.map_or_else(String::new, |it| it.message.clone()),
         };
-        self.plan.waits.push(Wait::Unhealthy {
-            slot: member.slot.clone(),
-            instance: member.instance.id.clone(),
-            since,
-            until: self.announced_remedy(member),
-            message,
+        let (slot, instance, until) =
+            (member.slot.clone(), member.instance.id.clone(), self.announced_remedy(member));
+        // A restarted member counts as unhealthy until its checks pass again, which needs no operator.
+        let is_returning = self.mark_of(member).restarted == Some(since)
+            && !is_flapping
+            && sample.is_none_or(|it| it.health == Health::Healthy);
+        self.plan.waits.push(match until {
+            None if is_returning => Wait::Health { slot, instance, message: "it was restarted".to_owned() },
+            _ => Wait::Unhealthy { slot, instance, since, until, message },
         });
     }
 

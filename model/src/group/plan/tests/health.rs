@@ -48,6 +48,10 @@ fn a_member_that_falls_ill_is_not_called_ready_and_why_it_stays_is_said() {
     assert!(plan.is_at_rest(), "nothing is in motion because of it");
     let (health, _) = answer(&mut story, Health::Unknown, 3);
     assert_eq!(health, Verdict::Unhealthy { since }, "not to know is not to be well");
+    let views = std::mem::take(&mut story.observed.views);
+    let (health, _) = answer(&mut story, Health::Healthy, 2);
+    assert_eq!(health, Verdict::Unhealthy { since }, "a new leader does not know yet whether it runs");
+    story.observed.views = views;
     let (health, _) = answer(&mut story, Health::Healthy, 2);
     assert_eq!(health, Verdict::Ready);
 }

@@ -16,10 +16,7 @@ impl fmt::Display for Wait {
         };
         match self {
             Wait::Paused { by, .. } => {
-                write!(
-                    f,
-                    "The group was paused by {by}. No action is taken until you run `infrakit group resume`."
-                )
+                write!(f, "The group was paused by {by}. No action is taken until you run `infrakit resume`.")
             }
             Wait::Validation { message, was_accepted: true } => write!(
                 f,
@@ -27,7 +24,7 @@ impl fmt::Display for Wait {
                 because(message)
             ),
             Wait::Validation { message, was_accepted: false } => {
-                write!(f, "The group's plugins have not accepted its spec yet{}.", because(message))
+                write!(f, "The spec is not validated yet{}.", because(message))
             }
             Wait::Plugin { plugin, message, is_throttled: true, .. } => {
                 write!(f, "Plugin `{plugin}` is waiting for its provider's rate limit{}.", because(message))
@@ -52,7 +49,11 @@ impl fmt::Display for Wait {
                 write!(f, "An operation on slot {slot} failed and will be retried{}.", because(message))
             }
             Wait::Health { slot, instance, message } => {
-                write!(f, "Instance {instance} in slot {slot} is not healthy yet{}.", because(message))
+                write!(
+                    f,
+                    "Waiting for instance {instance} in slot {slot} to become ready{}.",
+                    because(message)
+                )
             }
             Wait::NotRunning { slot, instance, state, .. } if state.status == RunStatus::Starting => {
                 write!(f, "Instance {instance} in slot {slot} is starting{}.", because(&state.message))
@@ -70,7 +71,7 @@ impl fmt::Display for Wait {
                 write!(
                     f,
                     "Instance {instance} in slot {slot} {state}. Healing will not replace it. If its spec is \
-                     broken, commit a fix or roll back. Otherwise run `infrakit instance replace`. Unless \
+                     broken, apply a fix or roll back. Otherwise run `infrakit instance replace`. Unless \
                      healing is suspended, you can also set {start}`Replace: true` in the group's `Healing`."
                 )
             }
