@@ -29,7 +29,7 @@ use serde_json::{Error, Value};
 /// assert_eq!(
 ///     error.message,
 ///     "boxes: Colour: unknown field `Colour`; remove it; no known field has a similar name; \
-///      size: invalid type: string \"3\", expected u32"
+///      size: invalid type: string \"3\", expected a whole number from 0"
 /// );
 /// ```
 pub fn read_opaque<T: DeserializeOwned>(whose: &str, properties: &Opaque) -> Result<T, crate::Error> {
@@ -74,7 +74,7 @@ impl Notes<'_> {
     /// Notes an error where it arises; on its way up it passes here again.
     fn failed(&self, path: &str, error: Error) -> Error {
         if !self.told.replace(true) {
-            self.problem(path.to_owned(), error.to_string(), String::new());
+            self.problem(path.to_owned(), in_plain_words(&error.to_string()), String::new());
         }
         error
     }
@@ -94,6 +94,29 @@ impl Notes<'_> {
         };
         self.problem(join(path, field), format!("unknown field `{field}`"), remedy);
     }
+}
+
+/// Replaces serde's and Rust's names for types in an error.
+fn in_plain_words(error: &str) -> String {
+    let Some((found, expected)) = error.rsplit_once(", expected ") else { return error.to_owned() };
+    let expected = match expected {
+        "a sequence" => "a list in [brackets]",
+        "a boolean" => "true or false",
+        "a string" if found.ends_with('`') => "a string in quotes",
+        "u8" => "a whole number from 0 to 255",
+        "u16" => "a whole number from 0 to 65535",
+        "u32" | "u64" | "usize" => "a whole number from 0",
+        "i32" | "i64" => "a whole number",
+        "f32" | "f64" => "a number",
+        other if other.starts_with("struct ") => "a map",
+        other => other,
+    };
+    let found = match found.strip_prefix("unknown variant ") {
+        Some(value) => &format!("unknown value {value}"),
+        None if found == "invalid type: sequence" => "invalid type: a list",
+        None => found,
+    };
+    format!("{found}, expected {expected}")
 }
 
 fn join(path: &str, field: &str) -> String {

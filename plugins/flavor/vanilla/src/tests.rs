@@ -76,7 +76,7 @@ async fn what_is_wrong_with_its_properties_is_said_at_the_door() {
     let it = vanilla(&[]);
     for (properties, said) in [
         (r#"{"Inits":[]}"#, "unknown field `Inits`"),
-        (r#"{"Init":"x"}"#, "invalid type"),
+        (r#"{"Init":"x"}"#, "expected a list"),
         (r#"{"Init":[],"InitScriptTemplateURL":"str://x"}"#, "cannot both be set"),
         (r#"{"Attachments":[{"ID":"","Type":"ebs"}]}"#, "needs an ID and a Type"),
         (r#"{"Health":{}}"#, "exactly one of"),

@@ -196,7 +196,7 @@ mod tests {
             (r#"{"Config":{"Image":"x"},"HostConfig":{"Memory":"64m"}}"#, "HostConfig.Memory: invalid type"),
             (
                 r#"{"Config":{"Image":"x"},"HostConfig":{"RestartPolicy":{"Name":"allways"}}}"#,
-                "HostConfig.RestartPolicy.Name: unknown variant `allways`",
+                "HostConfig.RestartPolicy.Name: unknown value `allways`",
             ),
             (r#"{"Config":["x"]}"#, "Config: invalid type: a list"),
         ] {

@@ -305,7 +305,7 @@ impl Instances for Exec {
 
     async fn logs(&self, instance: &InstanceId, cursor: &str) -> Result<LogChunk, Error> {
         let ended = self.call(&["instance", "logs", instance.as_str()], "", &Call::default()).await?;
-        let log = ended.done("the program does not support `instance logs`", Class::Internal)?;
+        let log = ended.done("the program does not support `infrakit logs`", Class::Internal)?;
         Ok(kit::instance_log::of_buffer(log.as_bytes(), cursor))
     }
 

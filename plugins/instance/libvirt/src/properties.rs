@@ -34,7 +34,7 @@ pub(crate) struct Written {
     #[serde(rename = "MetadataStoragePool", default)]
     #[schemars(extend("default" = "default"))]
     pool: Option<String>,
-    /// Whether to record the first serial port for `infrakit instance logs`. The log is a volume in `MetadataStoragePool`, which
+    /// Whether to record the first serial port for `infrakit logs`. The log is a volume in `MetadataStoragePool`, which
     /// must be a directory that virtlogd can write to.
     #[serde(rename = "ConsoleLog", default)]
     console_log: bool,

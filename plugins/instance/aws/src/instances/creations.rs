@@ -53,7 +53,7 @@ impl Ec2 {
     }
 
     pub(super) fn poll_creation(self: &Arc<Self>, key: &str) -> Result<Creation, Error> {
-        let interrupted = || Error::unsure("the creation was interrupted, and a repeated call resumes it");
+        let interrupted = || Error::unsure("the creation was interrupted; the managers will resume it");
         let state = self.creations.get(key).ok_or_else(interrupted)?.state;
         if matches!(state, Creation::Pending(_)) {
             self.list_soon();

@@ -96,7 +96,7 @@ impl Creations {
 
     pub(super) async fn poll(&self, token: &str) -> Result<Creation, Error> {
         let _turn = self.turn(token).await?;
-        let interrupted = || Error::unsure("the creation was interrupted, and a repeated call resumes it");
+        let interrupted = || Error::unsure("the creation was interrupted; the managers will resume it");
         let mut job = self.jobs.get(token).ok_or_else(interrupted)?;
         if let Creation::Pending(id) = job.state.clone()
             && job.pace.is_due()
