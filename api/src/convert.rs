@@ -181,6 +181,7 @@ fn windows(spec: &pb::Spec) -> Result<Windows, Error> {
 /// A group's status as a message.
 pub fn group(status: &GroupStatus, template: &Template, slots: &[SlotStatus]) -> pb::Group {
     let slot = |slot: &SlotStatus| pb::Slot {
+        has_pending_order: false,
         slot: slot.slot.to_string(),
         generation: slot.generation.0,
         instance: slot.instance.as_ref().map(|id| id.to_string()).unwrap_or_default(),
@@ -275,6 +276,7 @@ impl pb::Condition {
 pub fn event(event: &Event) -> pb::Event {
     pb::Event {
         index: event.index.0,
+        owner: String::new(),
         at_ms: event.at.0,
         group: event.group.as_ref().map(GroupId::to_string).unwrap_or_default(),
         by: event.by.clone(),

@@ -147,7 +147,7 @@ impl PlanFile {
     ///
     /// It is something else, of a later format, damaged, or edited.
     pub fn read(file: &str, bytes: &[u8]) -> Result<Self, Error> {
-        let again = "create a new plan with `infrakit group plan FILE --out PLAN`; nothing was changed";
+        let again = "create a new plan with `infrakit plan FILE --out PLAN`; nothing was changed";
         let wrong = |what: String| Error::new(Code::Invalid, format!("{file}{what}")).remedy(again);
         let place = |error: &serde_json::Error| match error.line() {
             0 => String::new(),

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::proto as pb;
 
-/// A spec in the form in which people write it, and `infrakit group commit` reads it.
+/// A spec in the form in which people write it, and `infrakit apply` reads it.
 pub fn written_spec(spec: pb::Spec) -> Value {
     let part = |part: Option<pb::Part>| -> Value {
         let part = part.unwrap_or_default();

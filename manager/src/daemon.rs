@@ -41,11 +41,11 @@ const DIVERGED: &str = "check this machine's memory and disk, then join again wi
 const EXPELLED: &str =
     "the other managers still have all data; to run a manager here again, join with an empty --data-dir";
 
-const REPLACED: &str = "put the original data directory back, or remove this manager with `infrakit node rm` \
+const REPLACED: &str = "put the original data directory back, or remove this manager with `infrakit manager rm` \
                         and join again with an empty --data-dir; the cluster stays available while a \
                         majority of its managers is running";
 const WENT_BACK: &str = "the data directory was replaced by an older copy, but the other managers still have \
-                         all data; remove this manager with `infrakit node rm`, then join again with an \
+                         all data; remove this manager with `infrakit manager rm`, then join again with an \
                          empty --data-dir";
 
 /// A running manager.

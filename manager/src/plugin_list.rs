@@ -26,7 +26,7 @@ async fn greeted(found: Found) -> pb::Plugin {
     };
     plugin.version = hello.version().unwrap_or_default().to_owned();
     plugin.protocol = hello.generation.as_str().to_owned();
-    // A manager has an object for each group, and `group ls` lists those.
+    // A manager has an object for each group, and `infrakit get groups` lists those.
     let is_manager = hello.interfaces.contains_key(interface::STACK);
     let groups = hello.interfaces.get(interface::GROUP).filter(|_| is_manager);
     let is_group = |it: &String| it != "groups" && groups.is_some_and(|all| all.contains(it));

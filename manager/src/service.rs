@@ -7,6 +7,7 @@ mod changes;
 mod cluster;
 mod conditions;
 mod diagnostics;
+mod events;
 mod external_grpc;
 mod flavor;
 mod forward;
@@ -213,7 +214,7 @@ impl Service {
                     "the cluster is at feature level {level}, but the operation needs level {}",
                     change.level()
                 ))
-                .remedy("upgrade all managers (`infrakit node ls` shows versions); nothing was changed"));
+                .remedy("upgrade all managers (`infrakit manager ls` shows versions); nothing was changed"));
         }
         let Ok(_place) = self.waiting.try_acquire() else {
             return Err(Error::new(Code::Busy, format!("{WAITING} changes are already pending"))

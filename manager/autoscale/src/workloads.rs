@@ -165,7 +165,7 @@ impl<'a> Layout<'a> {
     }
 
     /// Empty slots and members that do not serve come first, and then the emptiest members. With `last_group_first`, the members
-    /// of a fallback group come before those of a preferred one. Otherwise the highest slot goes first, as in `group scale`. Slots
+    /// of a fallback group come before those of a preferred one. Otherwise the highest slot goes first, as in `infrakit scale`. Slots
     /// take turns in the zones, so that keeps the zones balanced.
     pub(crate) fn removals(mut self, groups: &[Group], last_group_first: bool) -> Removals<'a> {
         let (mut units, targets) = (std::mem::take(&mut self.units), self.fullest_first());

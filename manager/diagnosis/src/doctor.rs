@@ -58,7 +58,7 @@ fn managers(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
             format!("the leader cannot reach manager `{}` at {}", node.name, node.address),
             format!(
                 "restart the manager with its usual command; if it is permanently lost, join a new \
-                 manager and run `infrakit node rm {}`",
+                 manager and run `infrakit manager rm {}`",
                 node.name
             ),
         ));
@@ -113,7 +113,7 @@ fn differences(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
                     "stop the duplicate process; to add it as a separate manager, join it with an empty \
                      --data-dir",
                 ),
-                _ => warning(what, format!("run `infrakit node inspect {}` for details", node.name)),
+                _ => warning(what, format!("run `infrakit manager inspect {}` for details", node.name)),
             });
         }
     }
@@ -130,8 +130,10 @@ fn differences(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
 }
 
 fn groups(status: &pb::ClusterStatus, owners: &Owners, findings: &mut Vec<Finding>) {
-    let converged = status.groups.iter().filter(|group| group.converged).count();
-    findings.push(good(format!("{converged} of {} groups have converged", status.groups.len())));
+    // Owned groups are parts of other objects.
+    let declared = status.groups.iter().filter(|it| it.flavor_plugin != model::objects::owned::NO_FLAVOR);
+    let converged = declared.clone().filter(|group| group.converged).count();
+    findings.push(good(format!("{converged} of {} groups have converged", declared.count())));
     for group in &status.groups {
         let owner = owners.of(&group.id);
         let subject = owner.map_or_else(|| format!("group `{}`", group.id), |it| it.subject.clone());
@@ -148,7 +150,7 @@ fn groups(status: &pb::ClusterStatus, owners: &Owners, findings: &mut Vec<Findin
             let (ready, desired) = (group.ready, group.desired);
             let what = format!("group `{}` ({ready} of {desired} ready): {}", group.id, condition.message);
             let remedy = format!(
-                "run `infrakit group describe {}` to see its members and what they are waiting for",
+                "run `infrakit describe {}` to see its members and what they are waiting for",
                 group.id
             );
             findings.push(bad(what, remedy));
@@ -174,7 +176,7 @@ fn groups(status: &pb::ClusterStatus, owners: &Owners, findings: &mut Vec<Findin
             findings.push(warning(
                 format!("group `{}` has {} of {} members ready: {why}", group.id, group.ready, group.desired),
                 format!(
-                    "the group may still be converging; run `infrakit group describe {}` to see what it \
+                    "the group may still be converging; run `infrakit describe {}` to see what it \
                      is waiting for",
                     group.id
                 ),

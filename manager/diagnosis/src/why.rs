@@ -1,7 +1,7 @@
 //! Explains the state of a group, slot, instance or other object.
 
 mod chain;
-mod changes;
+pub mod changes;
 mod find;
 mod object;
 
@@ -49,7 +49,7 @@ async fn instance(client: &Client, id: &str) -> Result<pb::Explanation, Error> {
         )
         .cause("the name matches nothing in the current groups or in the retained events")
         .remedy(
-            "run `infrakit group ls` to list groups, or `infrakit group describe GROUP` to list slots and \
+            "run `infrakit get groups` to list groups, or `infrakit describe GROUP` to list slots and \
              instances",
         )),
         [Found::Member { group, slot }] => member(client, (*group).clone(), slot).await,

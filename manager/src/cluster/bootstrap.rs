@@ -112,7 +112,7 @@ async fn is_no_member(config: &Config, listener: Option<&TcpListener>) -> Result
         }
     });
     let (answers, caller) = tokio::join!(join_all(asked), caller(listener));
-    let remedy = "to join that cluster, remove the manager that used to run here with `infrakit node rm`, \
+    let remedy = "to join that cluster, remove the manager that used to run here with `infrakit manager rm`, \
                   then start with --join and an empty --data-dir; to bootstrap a separate cluster, use \
                   another address or other --peers; nothing was changed";
     if let Some((address, cluster, node)) = answers.into_iter().flatten().next() {

@@ -387,7 +387,7 @@ fn cannot_take_it(others: &[&MemberStatus], among: &BTreeSet<NodeId>) -> &'stati
         ([], 1) => "that manager is not in the Raft membership yet, or was removed from it",
         ([], _) => "there is no other voter",
         ([one], 1) if !one.voter => {
-            "that manager is a learner and cannot vote; promote it with `infrakit node promote`"
+            "that manager is a learner and cannot vote; promote it with `infrakit manager promote`"
         }
         ([_], 1) => "that manager cannot be reached",
         _ => "no other voter can be reached",

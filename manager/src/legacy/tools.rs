@@ -154,7 +154,7 @@ fn properties_of(spec: pb::Spec) -> Value {
     properties
 }
 
-/// The spec of a group as `group commit` would read it.
+/// The spec of a group as `infrakit apply` would read it.
 fn spec_of(id: &GroupId, properties: &Opaque) -> Result<pb::Spec, Error> {
     if properties.is_null() {
         return Err(Error::invalid("Allocation must not be blank"));

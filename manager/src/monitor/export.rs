@@ -210,7 +210,7 @@ impl Export<'_> {
         );
         let conditions = of(
             "group_conditions",
-            "Number of a group's conditions that need attention; see `infrakit group describe`",
+            "Number of a group's conditions that need attention; see `infrakit describe`",
             registry,
         );
         let breakers = of(

@@ -7,7 +7,7 @@ use model::{Answer, RequestId, State};
 pub(super) fn refused(refusal: &Refusal) -> Error {
     let error = |code, remedy: &str| Error::new(code, refusal.to_string()).remedy(remedy);
     match refusal {
-        Refusal::NotFound { .. } => error(Code::NotFound, "`infrakit group ls` lists the groups"),
+        Refusal::NotFound { .. } => error(Code::NotFound, "`infrakit get groups` lists the groups"),
         Refusal::Conflict { .. } => error(
             Code::Conflict,
             "review the current spec with `infrakit group inspect` and try again; nothing was changed",
@@ -23,21 +23,21 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
             "choose a size within the limits, or commit the group with other limits; nothing was changed",
         ),
         Refusal::NotInDoubt { .. } => {
-            error(Code::Conflict, "check the group again with `infrakit group describe`; nothing was changed")
+            error(Code::Conflict, "check the group again with `infrakit describe`; nothing was changed")
         }
         Refusal::NotActedOn { .. } => {
-            error(Code::Conflict, "`infrakit group describe` shows the group's state; nothing was changed")
+            error(Code::Conflict, "`infrakit describe` shows the group's state; nothing was changed")
         }
         Refusal::NotAStray { .. } => {
-            error(Code::Conflict, "`infrakit group describe` lists the strays; nothing was changed")
+            error(Code::Conflict, "`infrakit describe` lists the strays; nothing was changed")
         }
         Refusal::NotAMember { .. } => {
-            error(Code::Conflict, "`infrakit group describe` lists the members; nothing was changed")
+            error(Code::Conflict, "`infrakit describe` lists the members; nothing was changed")
         }
         Refusal::Stays { .. } => error(
             Code::Guarded,
             "remove protection with `infrakit instance unprotect`, destroy a preserved instance with \
-             `infrakit instance destroy ID --keep-size`, or remove a manager with `infrakit node rm`; \
+             `infrakit instance destroy ID --keep-size`, or remove a manager with `infrakit manager rm`; \
              nothing was changed",
         ),
         Refusal::NotSpared { .. } => error(
@@ -84,12 +84,12 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
             error(Code::Conflict, "remove unused states with `infrakit tfstate rm`; nothing was changed")
         }
         Refusal::IsRotating => error(Code::Conflict, "`infrakit ca show` shows the rotation's progress"),
-        Refusal::NoManager { .. } => error(Code::NotFound, "`infrakit node ls` lists the managers"),
+        Refusal::NoManager { .. } => error(Code::NotFound, "`infrakit manager ls` lists the managers"),
         Refusal::LastManagers { group } => error(
             Code::Guarded,
             &format!(
                 "to replace the only manager's machine, grow the group to 3 first. To move the managers, join new ones and \
-                 remove these with `infrakit node rm`. To delete the cluster, destroy its other groups, run \
+                 remove these with `infrakit manager rm`. To delete the cluster, destroy its other groups, run \
                  `infrakit group free {group}`, and delete the remaining machines at the provider. Nothing was changed"
             ),
         ),

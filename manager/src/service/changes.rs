@@ -6,13 +6,15 @@ pub(super) mod documents;
 pub(super) mod forecast;
 pub(super) mod groups;
 mod imports;
+mod misnamed;
 mod objects;
 mod pipeline;
-mod prune;
+pub(super) mod prune;
 mod renames;
 mod resolved;
 mod saved;
 mod scripts;
 mod set;
+pub(super) mod sizes;
 
 pub(super) use set::ChangeSet;

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use api::proto::cluster_server::Cluster;
 use api::{Error, Services, proto as pb};
 use futures_util::Stream;
-use model::{GroupId, Millis, NodeId};
+use model::{Millis, NodeId};
 use raft::{Published, Role};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
@@ -188,16 +188,15 @@ impl Service {
             ..Default::default()
         });
         let mut last = kept.last().map_or(dropped, |event| event.index.max(dropped));
-        let desired = move |event: &model::event::Event| {
-            let of_group = |group: &GroupId| group.as_str() == request.group;
-            event.index.0 > request.after
-                && (request.group.is_empty()
-                    || event.group.as_ref().is_some_and(of_group)
-                    || event.is_about_object(&request.group))
+        let selected = move |state: &model::State, event: &model::event::Event| {
+            let shown = (event.index.0 > request.after).then(|| super::events::shown(state, event))?;
+            let name = &request.group;
+            (name.is_empty() || [&shown.group, &shown.owner].contains(&name) || event.is_about_object(name))
+                .then_some(shown)
         };
         let (events, stream) = mpsc::channel(64);
         task::spawn(async move {
-            let kept = kept.iter().filter(|event| desired(event)).map(|event| api::event(event));
+            let kept = kept.iter().filter_map(|event| selected(&replica.published().state, event));
             for event in gap.into_iter().chain(kept) {
                 if events.send(Ok(event)).await.is_err() {
                     return;
@@ -215,7 +214,10 @@ impl Service {
                     // A snapshot that this manager was sent may have left some out.
                     Ok(event) if replica.events_dropped() <= last => {
                         last = event.index;
-                        if desired(&event) && events.send(Ok(api::event(&event))).await.is_err() {
+                        let shown = selected(&replica.published().state, &event);
+                        if let Some(shown) = shown
+                            && events.send(Ok(shown)).await.is_err()
+                        {
                             return;
                         }
                     }

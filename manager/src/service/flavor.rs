@@ -40,7 +40,7 @@ impl Flavors for Service {
             }
             Ok(None) => Err(Error::new(Code::Invalid, what)
                 .cause(format!("its flavor `{}` does not issue such files", spec.template.flavor.plugin))
-                .remedy("name another group; `infrakit group ls` lists them")
+                .remedy("name another group; `infrakit get groups` lists them")
                 .into()),
             Err(error) => {
                 let code =

@@ -243,7 +243,7 @@ impl Service {
                     "the slot (a member's position in the group) has no plugin call with an unknown outcome, \
                      or it is too early to resolve the call because it may still take effect",
                 )
-                .remedy("`infrakit group describe` shows what the group is waiting for; nothing was changed"),
+                .remedy("`infrakit describe` shows what the group is waiting for; nothing was changed"),
             Unasked::BelongsElsewhere => conflict(format!("`{made}` was not created for this slot"))
                 .cause("the instance belongs to another slot (position in the group) or another cluster")
                 .remedy(
@@ -324,6 +324,8 @@ impl Service {
         let add_ons = assessment.and_then(|_| self.assessments.add_ons(group));
         shown.conditions.extend(super::conditions::of_add_ons(&add_ons.unwrap_or_default()));
         for (slot, status) in shown.slots.iter_mut().zip(slots) {
+            slot.has_pending_order =
+                instance_in(group, status).is_some_and(|it| group.care.mark(it).order().is_some());
             if let Some(location) = assessment.and_then(|it| self.location(group, it, status)) {
                 (slot.addresses, slot.zone) = (location.addresses, location.zone);
             }

@@ -46,9 +46,18 @@ impl Service {
         let request = request.into_inner();
         let id = api::request_id(&request.request_id)?;
         let state = self.read().await?.state;
-        // Whoever repeats a request may find that the member has gone meanwhile.
+        // When a request is repeated, the member may be gone, or its slot may have another instance.
         if is_done(&state, id)? {
-            return Ok(Response::new(pb::Member { instance: request.member, ..pb::Member::default() }));
+            let group = match find(&state, &request.group, &request.member) {
+                Ok((group, _)) => Some(group),
+                Err(_) => request
+                    .member
+                    .split_once('/')
+                    .map(|it| GroupId::new(it.0))
+                    .filter(|it| state.group(it).is_some()),
+            };
+            let group = group.map(|it| it.to_string()).unwrap_or_default();
+            return Ok(Response::new(pb::Member { group, slot: String::new(), instance: request.member }));
         }
         let (group, instance) = find(&state, &request.group, &request.member)?;
         if order == Order::ConfirmLoss {
@@ -170,7 +179,7 @@ fn find(state: &State, within: &str, name: &str) -> Result<(GroupId, InstanceRef
     }
     let one = found.pop().ok_or_else(|| {
         Error::new(Code::NotFound, format!("no group has a member `{name}`"))
-            .remedy("specify GROUP/SLOT, or an instance ID that `infrakit group describe` lists")
+            .remedy("specify GROUP/SLOT, or an instance ID that `infrakit describe` lists")
     })?;
     match found.first() {
         None => Ok(one),

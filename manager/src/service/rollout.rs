@@ -100,7 +100,19 @@ impl Rollouts for Service {
         let group = state.group(&request.group.as_str().into()).ok_or_else(|| no_group(&request.group))?;
         super::queue::take_turn_if(super::queue::have_large_specs([group])).await?;
         let revisions = match request.revision {
-            None => group.revisions.iter().map(|(at, it)| accepted(group, *at, it)).collect(),
+            None => {
+                let mut previous = None;
+                let rows = group.revisions.iter().map(|(at, it)| {
+                    let spec = api::written_spec(shown_spec(&state, &it.spec, *at));
+                    let changes = previous
+                        .as_ref()
+                        .map(|it| diagnosis::why::changes::describe(it, &spec))
+                        .unwrap_or_default();
+                    previous = Some(spec);
+                    pb::Accepted { changes, ..accepted(group, *at, it) }
+                });
+                rows.collect()
+            }
             Some(revision) => {
                 let it = kept(group, revision)?;
                 let spec = shown_spec(&state, &it.spec, Revision(revision));
@@ -164,6 +176,7 @@ fn accepted(group: &GroupState, at: Revision, it: &Accepted) -> pb::Accepted {
         rolled_out: it.rolled_out,
         note: it.note.clone(),
         spec: None,
+        changes: String::new(),
     }
 }
 

@@ -9,6 +9,7 @@ use super::Service;
 use super::answers::{is_done, no_group, refused};
 use super::changes::ChangeSet;
 use super::changes::forecast::summary;
+use super::changes::sizes::autoscaler_warning;
 
 /// How often a scale is retried below feature level 3 when another commit came in between.
 const MAX_RETRIES: usize = 5;
@@ -38,7 +39,9 @@ impl Service {
         let Answer::Committed(list) = self.propose(id, by, change).await? else {
             return Err(Error::new(Code::Internal, "unexpected response to a resize (a bug)"));
         };
-        Ok(self.commit_reply(by, began, &list, [summary(Some(&group.spec), &spec, 0)]))
+        let mut reply = self.commit_reply(by, began, &list, [summary(Some(&group.spec), &spec, 0)]);
+        reply.committed.iter_mut().for_each(|it| it.warnings.extend(autoscaler_warning(&state, &spec)));
+        Ok(reply)
     }
 
     /// Managers of earlier releases know no resize, so the new size is committed as a revision until all are upgraded.

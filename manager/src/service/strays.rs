@@ -79,11 +79,11 @@ fn contradiction(group: &GroupId, why: &NoStray) -> Error {
                 .remedy("destroy the instance through that cluster; nothing was changed")
         }
         NoStray::HostsManager(id) => Error::new(Code::Guarded, format!("a manager runs on `{id}`"))
-            .remedy("remove the manager first: `infrakit node rm`; nothing was changed"),
+            .remedy("remove the manager first: `infrakit manager rm`; nothing was changed"),
         NoStray::Unknown(id) => {
             Error::new(Code::NotFound, format!("group `{group}` has no stray (unmanaged) instance `{id}`"))
                 .remedy(
-                    "`infrakit group describe` lists the strays (instances that have the group's tag but are \
+                    "`infrakit describe` lists the strays (instances that have the group's tag but are \
                  not members); nothing was changed",
                 )
         }
@@ -106,7 +106,7 @@ fn contradiction(group: &GroupId, why: &NoStray) -> Error {
                  from LogicalIDs",
             )
             .remedy(format!(
-                "run `infrakit group pause {group}`, scale the group up, adopt the instance and resume \
+                "run `infrakit pause {group}`, scale the group up, adopt the instance and resume \
                  the group; or destroy the stray; nothing was changed"
             )),
     }

@@ -234,7 +234,7 @@ fn now(known: &Known, members: &[&pb::Slot], asked: bool) -> Vec<Link> {
     }));
     let more = kinds.len().saturating_sub(MOST_WAITS) + group.more_waits as usize;
     if more > 0 {
-        let what = format!("{more} more not shown; see `infrakit group describe {}`", group.id);
+        let what = format!("{more} more not shown; see `infrakit describe {}`", group.id);
         links.push(Link::new(Kind::Wait, "More", what).since(None));
     }
     if waits.is_empty() {

@@ -1,5 +1,6 @@
 //! What differs between two specs, in a few words.
 
+use api::fields::{Difference, Lists, differences};
 use serde_json::Value;
 
 /// The most changes that are named, and the most characters of a value.
@@ -8,33 +9,29 @@ const LONGEST: usize = 24;
 
 /// `Instance.Properties.image: "v1" -> "v2"`, for the first few values that differ, and how many more do.
 pub(super) fn changes(old: &Value, new: &Value) -> Vec<String> {
-    let mut found = Vec::new();
-    compare("", &old["properties"], &new["properties"], &mut found);
-    let more = found.len().saturating_sub(MOST);
-    found.truncate(MOST);
+    let all = differences(&old["properties"], &new["properties"], Lists::ByPosition);
+    let (mut found, more) =
+        (Vec::from_iter(all.iter().take(MOST).map(describe_field)), all.len().saturating_sub(MOST));
     if more > 0 {
         found.push(format!("{more} more"));
     }
     found
 }
 
-fn compare(path: &str, old: &Value, new: &Value, found: &mut Vec<String>) {
-    if old == new {
-        return;
-    }
-    let (Value::Object(before), Value::Object(after)) = (old, new) else {
-        let [old, new] = [old, new].map(|it| if it.is_null() { "none".to_owned() } else { it.to_string() });
-        // Long values are shown from shortly before their first difference.
-        let common = old.chars().zip(new.chars()).take_while(|(a, b)| a == b).count();
-        let from = if common + 4 < LONGEST { 0 } else { common - LONGEST / 3 };
-        found.push(format!("{path}: {} -> {}", excerpt(&old, from), excerpt(&new, from)));
-        return;
-    };
-    let added = after.keys().filter(|name| !before.contains_key(*name));
-    for name in before.keys().chain(added) {
-        let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-        compare(&path, &old[name], &new[name], found);
-    }
+/// The same in one line, for a list of revisions. It covers an object's options too.
+pub fn describe(old: &Value, new: &Value) -> String {
+    let mut found = changes(old, new);
+    found.extend((old["options"] != new["options"]).then(|| "options changed".to_owned()));
+    if found.is_empty() { "no field changed".to_owned() } else { found.join(", ") }
+}
+
+fn describe_field((path, old, new): &Difference<'_>) -> String {
+    let [old, new] =
+        [old, new].map(|it| it.filter(|it| !it.is_null()).map_or("none".to_owned(), Value::to_string));
+    // Long values are shown from shortly before their first difference.
+    let common = old.chars().zip(new.chars()).take_while(|(a, b)| a == b).count();
+    let from = if common + 4 < LONGEST { 0 } else { common - LONGEST / 3 };
+    format!("{}: {} -> {}", model::problem::excerpt(path), excerpt(&old, from), excerpt(&new, from))
 }
 
 fn excerpt(text: &str, from: usize) -> String {

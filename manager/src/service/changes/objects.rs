@@ -91,6 +91,7 @@ impl Service {
                 unchanged.into_iter().flat_map(|it| it.spec.relations.claims.clone()).chain(preview.claims),
             );
             problems.extend(named(&preview.problems));
+            problems.extend(named(stored.and_then(|it| super::misnamed::find(&it.spec, spec)).as_slice()));
             absent.extend(named(&preview.absent));
             let status = stored.and_then(|it| self.assessments.current_status(it));
             let pending = status.iter().flat_map(|it| &it.items).filter(|it| it.awaits_consent);

@@ -13,7 +13,7 @@ use raft::Published;
 
 use super::imports::Importer;
 use super::set::{ChangeSet, Checked};
-use super::{documents, prune, renames, saved};
+use super::{documents, prune, renames, saved, sizes};
 use crate::budget;
 use crate::service::answers::{is_done, refused};
 use crate::service::{Service, queue};
@@ -30,7 +30,7 @@ impl Service {
         queue::take_turn_if(reads_large_specs(&before.state, &set)).await?;
         let checked = self.check_changes(&before, set, asks_plugins).await?;
         let fields = documents::changed_fields(&checked.stored, &checked).await?;
-        let warnings = self.script_warnings(&checked).await;
+        let warnings = self.group_warnings(&checked).await;
         let mut groups =
             self.plan_groups(&checked.base, (checked.groups, checked.waits), written, asks_plugins).await?;
         groups.planned.iter_mut().zip(warnings).for_each(|(it, warning)| it.warnings.extend(warning));
@@ -153,6 +153,14 @@ impl Service {
         Ok(checked)
     }
 
+    async fn group_warnings(&self, checked: &Checked) -> Vec<Vec<String>> {
+        let all = checked.groups.iter().zip(self.script_warnings(checked).await).map(|(item, of_script)| {
+            let Spec::Group(spec) = &item.spec;
+            of_script.into_iter().chain(sizes::autoscaler_warning(&checked.base.state, spec)).collect()
+        });
+        all.collect()
+    }
+
     async fn store_changes(
         &self,
         id: RequestId,
@@ -160,7 +168,7 @@ impl Service {
         checked: Checked,
         if_version: Option<(GroupId, GroupVersion)>,
     ) -> Result<pb::ObjectsApplied, Error> {
-        let (warnings, began) = (self.script_warnings(&checked).await, SystemTime::now());
+        let (warnings, began) = (self.group_warnings(&checked).await, SystemTime::now());
         let summaries = Vec::from_iter(checked.groups.iter().map(|it| self.summary(&checked.base, it)));
         let answer = match if_version {
             Some((group, version)) => {

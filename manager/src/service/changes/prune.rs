@@ -19,7 +19,7 @@ pub(super) fn select(state: &State, set: &ChangeSet) -> Vec<(ObjectKey, Revision
     state.apply_set(&set.origin.apply_set).filter(|(key, _)| !declared.contains(key)).collect()
 }
 
-pub(super) fn describe(state: &State, keys: &[(ObjectKey, Revision)]) -> pb::PrunePlan {
+pub(crate) fn describe(state: &State, keys: &[(ObjectKey, Revision)]) -> pb::PrunePlan {
     let item = |(key, revision): &(ObjectKey, Revision)| {
         let owned = state.objects.get(key).into_iter().flat_map(|it| &it.owned).cloned();
         let groups = owned.chain(key.as_group()).filter_map(|it| state.group(&it));

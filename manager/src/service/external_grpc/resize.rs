@@ -101,7 +101,7 @@ fn check_not_paused(group: &NodeGroup) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::new(Code::Conflict, format!("group `{}` is paused", group.id()))
-        .remedy("resume it with `infrakit group resume`; nothing was changed"))
+        .remedy("resume it with `infrakit resume`; nothing was changed"))
 }
 
 /// False if the member is already on its way out, so that a repeated request does not lower the size twice.

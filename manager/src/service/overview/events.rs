@@ -3,13 +3,17 @@
 use std::sync::Arc;
 
 use api::{Code, Error, proto as pb};
+use model::State;
 use model::event::Event;
+
+use crate::service::events::shown;
 
 const DEFAULT_PAGE: usize = 100;
 const MAX_PAGE: usize = 1000;
 
 /// `events` are oldest first. The page token is the log index before which the page starts, and is valid at every manager.
 pub(super) fn search(
+    state: &State,
     events: &[Arc<Event>],
     request: &pb::SearchEventsRequest,
 ) -> Result<pb::EventList, Error> {
@@ -25,7 +29,7 @@ pub(super) fn search(
         (request.object.strip_prefix("group/").unwrap_or(&request.object), format!("{}: ", request.object));
     let is_selected = |it: &pb::Event| {
         let is_about_object = it.kind.starts_with("Object") && it.message.starts_with(&prefix);
-        (request.object.is_empty() || it.group == group || is_about_object)
+        (request.object.is_empty() || it.group == group || it.owner == request.object || is_about_object)
             && it.by.to_lowercase().contains(&actor)
             && it.kind.to_lowercase().contains(&kind)
             && (request.slot.is_empty() || it.slot == request.slot)
@@ -33,7 +37,7 @@ pub(super) fn search(
     let in_range =
         |it: &&Arc<Event>| it.index.0 < before && request.index.is_none_or(|index| it.index.0 == index);
     let mut page = pb::EventList::default();
-    for event in events.iter().rev().filter(in_range).map(|it| api::event(it)).filter(is_selected) {
+    for event in events.iter().rev().filter(in_range).map(|it| shown(state, it)).filter(is_selected) {
         if let Some(last) =
             page.events.last().filter(|last| page.events.len() >= size && last.index != event.index)
         {
