@@ -46,6 +46,7 @@ pub(crate) mod up;
 pub(crate) mod validate;
 pub(crate) mod var;
 pub(crate) mod watch;
+pub(crate) mod whoami;
 pub(crate) mod why;
 
 use std::collections::BTreeMap;
@@ -111,7 +112,7 @@ pub(crate) async fn watching<T>(
         biased;
         _ = tokio::signal::ctrl_c() => Err(Failure::new(format!("stopped waiting for group `{group}`"))
             .cause("interrupted; the operation continues in the cluster")
-            .remedy(format!("follow its progress with `infrakit group describe {group} --watch`"))
+            .remedy(format!("follow its progress with `infrakit watch {group}`"))
             .exit(report::INTERRUPTED)),
         result = waiting => result,
     }
@@ -137,6 +138,21 @@ pub(crate) fn named_host(global: &Global) -> Option<&str> {
     global.host.as_deref().filter(|host| names_managers(host, is_context))
 }
 
+/// The managers that the user named, or else the context from `context use`.
+fn chosen_host(global: &Global) -> Result<Option<String>, Failure> {
+    if global.host.as_deref().is_some_and(|it| !it.is_empty()) {
+        return Ok(named_host(global).map(str::to_owned));
+    }
+    match contexts::selected()? {
+        None => Ok(None),
+        Some(name) if contexts::load(&name)?.is_some() => Ok(Some(name)),
+        Some(name) if name == LOCAL => Ok(Some(crate::hosts::local_managers())),
+        Some(name) => Err(Failure::usage(format!("the selected context `{name}` no longer exists")).remedy(
+            "select another with `infrakit context use NAME`, or run `infrakit context use default`",
+        )),
+    }
+}
+
 /// A client of the managers that the user named, with the saved credentials for them, or else those of `INFRAKIT_TOKEN`.
 pub(crate) async fn client(global: &Global) -> Result<Client, Failure> {
     let (addresses, context) = managers(global)?;
@@ -151,10 +167,10 @@ pub(crate) fn saved_client(global: &Global) -> Result<Client, Failure> {
     let (addresses, context) = managers(global)?;
     let Some(context) = context else { return Ok(Client::new(&addresses, None)?) };
     let is_local = |it: &str| it.contains('/') || api::local::socket_of(it).is_some_and(|it| it.exists());
-    match named_host(global) {
+    match chosen_host(global)?.as_deref() {
         Some(name) if !is_address(name) && context.has_socket() => {
             report::warn(
-                "the context names a local socket, which ignores the context's role; log in at HOST:PORT instead",
+                "the context connects through a local socket, so the context's role is ignored; log in at HOST:PORT instead",
             );
             Ok(Client::as_user(&addresses, &context.credentials()?)?)
         }
@@ -183,7 +199,8 @@ pub(crate) fn means_cluster_plugins(global: &Global) -> bool {
         Some(PluginsFlag::Host) if is_named => true,
         _ => {
             !has_local_plugins(global)
-                && (is_named || matches!(contexts::load(contexts::DEFAULT), Ok(Some(_))))
+                && (!matches!(chosen_host(global), Ok(None))
+                    || matches!(contexts::load(contexts::DEFAULT), Ok(Some(_))))
         }
     }
 }
@@ -194,7 +211,8 @@ fn has_local_plugins(global: &Global) -> bool {
 
 /// The addresses of the managers that the user named, and the saved context for them.
 fn managers(global: &Global) -> Result<(Addresses, Option<contexts::Context>), Failure> {
-    let named = named_host(global);
+    let named = chosen_host(global)?;
+    let named = named.as_deref();
     let context = match named {
         Some(host) if is_address(host) => None,
         Some(host) => Some(contexts::load(host)?.ok_or_else(|| {
@@ -215,9 +233,10 @@ fn managers(global: &Global) -> Result<(Addresses, Option<contexts::Context>), F
     Ok((addresses, context))
 }
 
-/// The host that the user has named, unless that is this machine for certain.
-pub(crate) fn other_host(global: &Global) -> Option<&str> {
-    named_host(global).filter(|it| *it != LOCAL && !it.starts_with(['/', '.']))
+/// The host that the user has named or selected, unless that is this machine for certain.
+pub(crate) fn other_host(global: &Global) -> Option<String> {
+    let named = global.host.clone().filter(|it| !it.is_empty());
+    named.or_else(|| contexts::selected().ok()?).filter(|it| it != LOCAL && !it.starts_with(['/', '.']))
 }
 
 pub(crate) fn addresses(host: &str) -> Result<Addresses, Failure> {

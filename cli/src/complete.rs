@@ -6,6 +6,7 @@ use api::{Client, proto as pb};
 use clap::{Args, Command, FromArgMatches};
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 
+use crate::commands::changes::summaries;
 use crate::commands::{client, playbook, plugins_dir};
 use crate::contexts;
 use crate::global::Global;
@@ -18,6 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Noun {
     Group,
+    Object,
     Node,
     Secret,
     TerraformState,
@@ -30,7 +32,21 @@ enum Noun {
 }
 
 /// The arguments that name something, by the command that they are below.
-const NAMED: [(&str, &str, Noun); 26] = [
+const NAMED: [(&str, &str, Noun); 40] = [
+    ("get", "what", Noun::Object),
+    ("delete", "names", Noun::Object),
+    ("wait", "names", Noun::Object),
+    ("describe", "name", Noun::Object),
+    ("edit", "name", Noun::Object),
+    ("pause", "name", Noun::Object),
+    ("resume", "name", Noun::Object),
+    ("protect", "name", Noun::Object),
+    ("unprotect", "name", Noun::Object),
+    ("scale", "words", Noun::Group),
+    ("logs", "member", Noun::Group),
+    ("manager", "manager", Noun::Node),
+    ("manager", "managers", Noun::Node),
+    ("plugin", "kind", Noun::Kind),
     ("kubeconfig", "group", Noun::Group),
     ("group", "name", Noun::Group),
     ("rollout", "name", Noun::Group),
@@ -109,6 +125,7 @@ async fn names(noun: Noun) -> Result<Vec<String>, Failure> {
                 asked().await?.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?;
             list.groups.into_iter().map(|it| it.id).collect()
         }
+        Noun::Object => summaries::all(&asked().await?, None).await?.into_iter().map(|it| it.name).collect(),
         Noun::Node => asked().await?.status().await?.nodes.into_iter().map(|it| it.name).collect(),
         Noun::TerraformState => {
             let request = pb::ListTerraformStatesRequest {};

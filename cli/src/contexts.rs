@@ -116,6 +116,29 @@ pub(crate) fn load(name: &str) -> Result<Option<Context>, Failure> {
     serde_json::from_slice(&text).map(Some).map_err(|error| failed(&path, &error))
 }
 
+fn selection_file() -> Result<PathBuf, Failure> {
+    Ok(config_dir()?.join("current-context"))
+}
+
+/// The name that `context use` has saved. It outlives its context, so that commands fail instead of reaching another cluster.
+pub(crate) fn selected() -> Result<Option<String>, Failure> {
+    let Ok(path) = selection_file() else { return Ok(None) };
+    match std::fs::read_to_string(&path) {
+        Ok(text) => Ok(Some(text.trim().to_owned()).filter(|it| !it.is_empty() && it != DEFAULT)),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(failed(&path, &error)),
+    }
+}
+
+pub(crate) fn select(name: &str) -> Result<(), Failure> {
+    write_privately(&selection_file()?, &format!("{name}\n"))
+}
+
+/// Whether commands use this context when no host is named.
+pub(crate) fn is_current(name: &str) -> bool {
+    selected().is_ok_and(|it| it.as_deref().unwrap_or(DEFAULT) == name)
+}
+
 /// The names of all contexts, sorted.
 pub(crate) fn names() -> Result<Vec<String>, Failure> {
     let dir = dir()?;

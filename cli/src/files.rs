@@ -57,6 +57,10 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
+    pub(crate) fn in_version(yaml: Option<String>) -> Self {
+        Self { yaml, ..Self::default() }
+    }
+
     pub(crate) fn version(&self) -> Yaml {
         match self.yaml.as_deref() {
             None => Yaml::Unsaid,

@@ -57,7 +57,8 @@ pub(crate) fn explain(failure: Failure) -> Failure {
     let Some(Session { name, client, context }) = IN_USE.get() else { return failure };
     let repair = match context.cluster {
         Some(_) if context.managers.starts_with("127.0.0.1:") => {
-            "this context needs `infrakit cluster tunnel FILE` to run".to_owned()
+            "this context connects through an SSH tunnel, so keep `infrakit cluster tunnel FILE` running"
+                .to_owned()
         }
         Some(_) => {
             "run `infrakit cluster login FILE`, with --update-firewall if your address has changed".to_owned()

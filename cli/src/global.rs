@@ -12,7 +12,7 @@ pub(crate) const API_VERSION: &str = "infrakit/v1";
 pub(crate) struct Global {
     /// Managers to connect to: HOST:PORT[,HOST:PORT...], a socket path, or a context name
     ///
-    /// Defaults to the context named `default` if it exists, otherwise to 127.0.0.1 on ports 7701 to 7703.
+    /// Defaults to the context from `infrakit context use`, then to the context `default`, then to ports 7701 to 7703 on 127.0.0.1.
     #[arg(short = 'H', long, global = true, env = "INFRAKIT_HOST", hide_env_values = true)]
     pub(crate) host: Option<String>,
     /// Output format

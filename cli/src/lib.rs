@@ -13,7 +13,9 @@ mod file_url;
 mod files;
 mod following;
 mod global;
+mod help;
 mod hosts;
+mod immediate;
 mod input;
 mod legacy;
 mod lint;
@@ -33,11 +35,12 @@ use std::process::ExitCode;
 
 use clap::{Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use commands::changes::{Target, Wait, switch};
 use commands::{
     backup, boot, bootstrap, ca, changes, cluster, context, dev, doctor, events, explain, flavor, group,
     init, instance, interruptible, inventory, kubeconfig, login, manager, node, objects, operator, playbook,
     plugin, recover, restore, rollout, schema, secret, status, template, tfstate, token, ui, up, validate,
-    var, version, watch, why,
+    var, version, watch, whoami, why,
 };
 use global::{Format, Global, PluginsFlag};
 use legacy::{local, util, x};
@@ -52,6 +55,10 @@ pub fn main() -> ExitCode {
     let words: Vec<&str> = arguments.iter().filter_map(|it| it.to_str()).collect();
     let asks_for_json = words.windows(2).any(|it| matches!(it, ["-o" | "--output", "json"]))
         || words.iter().any(|it| matches!(*it, "-ojson" | "--output=json"));
+    if matches!(words[..], [_, "help" | "--help" | "-h", "--all" | "-a"]) {
+        return output::raw(help::full(&command).as_bytes())
+            .map_or_else(|it| report::print(&it, Format::Table), |()| ExitCode::SUCCESS);
+    }
     let command = match settings::configured(command, &arguments) {
         Ok(command) => command,
         Err(failure) => {
@@ -102,10 +109,10 @@ pub fn main() -> ExitCode {
 
 /// The command line, with examples, and with the names of what is there for the completion of a shell.
 pub(crate) fn command() -> Command {
-    examples::add(complete::add(file_url::accept(Cli::command())))
+    help::add(examples::add(complete::add(immediate::accept_wait(file_url::accept(Cli::command())))))
 }
 
-/// Declare groups of instances, and let a cluster of managers create, heal and update them
+/// Create Kubernetes clusters, Swarms and groups of machines, and keep them running
 #[derive(Parser)]
 #[command(name = "infrakit", version, propagate_version = true, max_term_width = 100)]
 pub(crate) struct Cli {
@@ -117,12 +124,12 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Create, reach and delete a Kubernetes cluster or a Swarm that one short file declares
+    /// Create, upgrade, restore or delete a Kubernetes cluster or a Swarm
     #[command(subcommand)]
     Cluster(cluster::ClusterVerb),
-    /// Open a shell, or run a command, on a member of a cluster from `cluster create`
+    /// Open a shell, or run a command, on one of a cluster's machines
     Ssh(cluster::shell::SshArgs),
-    /// Write an example spec file, with comments, as a starting point for a new group
+    /// Write an example spec file for a group or another object
     Init(init::InitArgs),
     /// Check spec files without a cluster
     ///
@@ -131,41 +138,74 @@ pub(crate) enum Verb {
     Validate(validate::ValidateArgs),
     /// Print the documentation of a spec field or a plugin property
     Explain(explain::ExplainArgs),
-    /// Preview what applying spec files would do (same as `group plan`)
+    /// Preview what applying spec files would do
     Plan(changes::PlanArgs),
-    /// Create or update groups and other objects from spec files (same as `group commit`)
+    /// Create or update objects from spec files, or change a cluster
     ///
     /// A file may mix all kinds, except that a `cluster` is applied alone. If any spec is invalid, nothing is
     /// changed.
     Apply(changes::CommitArgs),
+    /// Compare stored specs with spec files, or two revisions of an object
+    ///
+    /// Prints a unified diff. Unlike `kubectl diff`, it exits with 0 if there are differences, unless you pass --detailed-exitcode.
+    /// `infrakit plan` also shows what the differences would do.
+    Diff(group::diff::DiffArgs),
+    /// Change an object's stored spec in your editor
+    ///
+    /// Runs $VISUAL, $EDITOR or vi, and applies the saved file. If the spec is invalid, the editor opens again with the errors at the end
+    /// of the file. If the object has changed meanwhile, nothing is applied. An edit that was not applied is kept in a temporary file.
+    Edit(changes::edit::EditArgs),
+    /// Change the number of members in a group
+    ///
+    /// SIZE must be between Allocation.Min and Allocation.Max in the group's spec. Scaling a group creates no new revision.
+    ///
+    /// If you later apply a spec that sets Allocation.Size, the group returns to that size. Applying a spec that sets only Min and
+    /// Max keeps the size that you chose here.
+    Scale(changes::scale::ScaleArgs),
+    /// Wait until objects match their specs, or are deleted
+    ///
+    /// Exits with code 1 as soon as an object cannot converge, because it is paused or its latest rollout has failed or was rolled back
+    /// automatically. To accept a completed rollback, use --for=condition=Converged.
+    Wait(changes::wait::WaitArgs),
+    /// Print a member's log: its container output, or its boot console
+    ///
+    /// Cluster secrets and join tokens are redacted.
+    Logs(instance::logs::LogsArgs),
+    /// Show your user name and role, as the managers see them
+    Whoami,
     /// List objects of any kind with their state
     Get(objects::GetArgs),
-    /// Show an object with its parts, such as routes, backends or resources
-    Describe(objects::DescribeArgs),
+    /// Show an object with its members, routes or resources
+    Describe(Target),
     /// Delete objects of any kind, and what they have created
     ///
     /// The command is refused if an object that stays uses one of them. Objects that are deleted together are
     /// taken down in the order of their references.
     Delete(changes::delete::DeleteArgs),
-    /// Suspend all actions on an object of any kind, and on the instances that it owns
-    Pause(changes::switch::SwitchArgs),
+    /// Suspend all actions on an object and on its instances
+    Pause(Target),
     /// Resume an object that was paused, or that is held after a restore
-    Resume(changes::switch::SwitchArgs),
+    Resume {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        wait: Wait,
+    },
     /// Protect an object of any kind from being deleted or pruned
     ///
     /// A change that destroys the data of its resources is refused too, even with --allow-data-loss. Members
     /// are still replaced and scaled; `instance protect` prevents that.
-    Protect(changes::switch::SwitchArgs),
+    Protect(Target),
     /// Remove the deletion protection of an object
-    Unprotect(changes::switch::SwitchArgs),
-    /// Print the addresses of group members for Ansible, Prometheus, SSH or a hosts file
+    Unprotect(Target),
+    /// Print members' addresses for Ansible, Prometheus, SSH or /etc/hosts
     Inventory(inventory::InventoryArgs),
     /// Run a temporary single-manager cluster for experiments
     ///
     /// Runs one manager, the `simulator` instance plugin and the `vanilla` flavor plugin in this process. All
     /// data is stored in a temporary directory, which is deleted on exit.
     Dev(dev::DevArgs),
-    /// Start a self-managing cluster with this machine as its first manager
+    /// Start a self-managing cluster from group specs that you wrote
     ///
     /// In a self-managing cluster, the managers run on the members of one of the cluster's own groups, called
     /// the manager group. The spec files must declare that group.
@@ -177,7 +217,7 @@ pub(crate) enum Verb {
     /// Fetch and run the boot steps of this machine; its user data starts this command
     #[command(hide = true)]
     Boot(boot::BootArgs),
-    /// Run a single manager and the plugins that the spec files need, then apply the files
+    /// Run one manager and its plugins, and apply spec files
     ///
     /// Everything runs in this process, in the foreground. The manager stores its state in
     /// $INFRAKIT_HOME/manager and reuses it at the next start, like `infrakit plugin start manager`.
@@ -185,19 +225,19 @@ pub(crate) enum Verb {
     /// Only the plugins named in the given files are started. If a group from an earlier run needs another
     /// plugin, that group waits until you start the plugin.
     Up(up::UpArgs),
-    /// Run a manager, or lock and unlock its data directory
-    #[command(subcommand)]
+    /// Start, list, promote and remove managers
+    #[command(subcommand, alias = "managers")]
     Manager(manager::ManagerVerb),
     /// Start, stop, list and test plugins
-    #[command(subcommand)]
+    #[command(subcommand, alias = "plugins")]
     Plugin(plugin::PluginVerb),
     /// Print the JSON Schema of a plugin's properties or of a spec file
     #[command(subcommand)]
     Schema(schema::SchemaVerb),
-    /// Create, inspect, scale and destroy groups
+    /// Adopt or destroy stray instances, and resolve unanswered creations
     #[command(subcommand, visible_alias = "groups")]
     Group(group::GroupVerb),
-    /// Manage individual group members
+    /// Replace, restart, drain or protect single members of a group
     ///
     /// A member is an instance that belongs to a group. Most subcommands ask the managers to act on a member,
     /// which you name as GROUP/SLOT (such as web/3) or by its instance ID.
@@ -205,7 +245,7 @@ pub(crate) enum Verb {
     /// `ls`, `describe`, `provision` and `validate` call an instance plugin instead, so they also work for
     /// instances outside any group. `destroy` also calls the plugin directly, unless you pass --keep-size or
     /// --shrink.
-    #[command(subcommand)]
+    #[command(subcommand, alias = "instances")]
     Instance(instance::InstanceVerb),
     /// Call a flavor plugin directly, without the managers
     ///
@@ -222,10 +262,10 @@ pub(crate) enum Verb {
     /// Run `infrakit local` to list the objects, and `infrakit local OBJECT --help` to list an object's
     /// verbs. No verb asks for confirmation.
     Local(local::LocalArgs),
-    /// List, promote, demote and remove the cluster's managers
+    /// List, promote, demote and remove managers (same as `manager`)
     #[command(subcommand)]
     Node(node::NodeVerb),
-    /// Show the cluster's leader, managers and groups
+    /// Show the managers, and the state of every object
     Status,
     /// Manage the cluster's managers with the `operator raft` commands known from Consul and Nomad
     #[command(subcommand)]
@@ -238,24 +278,24 @@ pub(crate) enum Verb {
     /// Prints a link that logs you in once, and opens it if the output is a terminal. The session ends when
     /// your token is revoked.
     Ui(ui::UiArgs),
-    /// Show a live dashboard for one group
+    /// Follow one object live in the terminal
     ///
     /// Shows member counts over time, each member's state, and what the group is waiting for. In a terminal
     /// you can control the rollout from the keyboard; press `?` to list the keys. When the output is not a
     /// terminal, prints one line per change, or one object per change with `-o json`.
-    Watch(watch::WatchArgs),
-    /// Show a live dashboard for all groups, with problems first
+    Watch(Target),
+    /// Follow all groups live in the terminal, with problems first
     ///
     /// In a terminal, press Enter to open the selected group. When the output is not a terminal, the command
     /// prints one line whenever a group changes. With `-o json`, it prints an object that contains all groups
     /// instead.
     Top,
-    /// Explain the current state of a group, slot, instance or other object
+    /// Explain the state of an object or a member, such as a failed boot
     ///
     /// Prints a timeline: the latest revision and what it changed, the rollout, related events, and what the
     /// group is waiting for. Also shows whether you need to act, and which command to run next.
     Why(why::WhyArgs),
-    /// Check the managers, groups and plugins for problems and suggest fixes
+    /// Check everything for problems, and suggest fixes
     ///
     /// Exits with code 1 if any check fails. Warnings do not affect the exit code.
     Doctor,
@@ -266,13 +306,13 @@ pub(crate) enum Verb {
     ///
     /// Exchanges a token, which you get from a cluster admin, for a client certificate. The certificate and
     /// the managers' addresses are saved on this machine as a named context. Later commands use the context
-    /// named `default`, unless you select another context with --host.
+    /// named `default`, unless you select another with `infrakit context use` or --host.
     ///
     /// The login is valid for 90 days, unless the admin chose a shorter time when creating the token.
     /// Revoking the token also ends the login.
     Login(login::Login),
-    /// Manage saved cluster logins (contexts)
-    #[command(subcommand, alias = "remote")]
+    /// List saved logins (contexts), and switch between them
+    #[command(subcommand, aliases = ["remote", "contexts"])]
     Context(context::ContextVerb),
     /// Show or rotate the cluster's certificate authority
     #[command(subcommand)]
@@ -287,18 +327,21 @@ pub(crate) enum Verb {
     /// The kubeconfig has a client certificate in the Kubernetes group `kubeadm:cluster-admins`. The certificate
     /// cannot be revoked before it expires. The command requires the admin role.
     Kubeconfig(kubeconfig::KubeconfigArgs),
-    /// Manage Terraform states stored in the cluster through Terraform's `http` backend
+    /// Manage the Terraform states that the managers store
     #[command(subcommand)]
     Tfstate(tfstate::TfstateVerb),
-    /// Back up the cluster state to an encrypted file
+    /// Back up the managers' state to an encrypted file
     ///
     /// The backup contains the cluster's whole state, including group specs and secrets. It does not contain
-    /// data stored on the instances. Taking a backup requires the admin role.
+    /// data stored on the instances. Taking a backup requires the admin role. To include Kubernetes or
+    /// the Swarm, use `infrakit cluster backup` instead.
     ///
     /// To restore the backup you also need its encryption key. A backup and its key together give full access
     /// to the cluster, so store them in different places.
     Backup(backup::BackupArgs),
-    /// Restore a cluster from a backup after losing all managers
+    /// Restore the managers' state from a file that `backup` wrote
+    ///
+    /// For a cluster from `cluster create`, use `infrakit cluster restore` instead.
     ///
     /// Writes the backup's contents to a new data directory for one manager. Changes made after the backup
     /// was taken are lost.
@@ -307,7 +350,9 @@ pub(crate) enum Verb {
     /// added manager needs an empty data directory, because the restored cluster rejects managers that still
     /// have data from before the restore.
     Restore(restore::RestoreArgs),
-    /// Recover a cluster from a surviving manager's data after permanently losing quorum
+    /// Recover the managers' quorum from a survivor's data directory
+    ///
+    /// For a cluster from `cluster create`, use `infrakit cluster recover` instead.
     ///
     /// Use this command when a majority of the managers is lost for good. Stop all surviving managers first,
     /// then recover from the data directory with the newest data. If you pass --data-dir several times, the
@@ -327,7 +372,7 @@ pub(crate) enum Verb {
     /// reference to an unset variable is left unchanged in the output, so that you can render the output
     /// again later with that variable set.
     Template(template::TemplateArgs),
-    /// Manage and run playbooks: collections of scripts that prompt for missing options
+    /// Manage and run playbooks: scripts that prompt for their options
     #[command(subcommand, visible_alias = "playbooks")]
     Playbook(playbook::PlaybookVerb),
     /// Run a playbook script (the name of `playbook run` in Docker's InfraKit)
@@ -375,10 +420,21 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
         Verb::Get(args) => interruptible(objects::run_get(args, &global)).await,
         Verb::Describe(args) => interruptible(objects::run_describe(args, &global)).await,
         Verb::Delete(args) => interruptible(changes::delete::run(args, &global)).await,
-        Verb::Pause(args) => interruptible(args.set_paused(true, &global)).await,
-        Verb::Resume(args) => interruptible(args.set_paused(false, &global)).await,
-        Verb::Protect(args) => interruptible(args.set_protected(true, &global)).await,
-        Verb::Unprotect(args) => interruptible(args.set_protected(false, &global)).await,
+        Verb::Diff(args) => interruptible(group::diff::run(args, &global)).await,
+        // Ctrl-C belongs to the editor.
+        Verb::Edit(args) => changes::edit::run(args, &global).await,
+        Verb::Scale(args) => interruptible(changes::scale::run(args, &global)).await,
+        Verb::Wait(args) => interruptible(changes::wait::run(args, &global)).await,
+        Verb::Logs(args) => interruptible(instance::logs::run(args, &global)).await,
+        Verb::Whoami => interruptible(whoami::run(&global)).await,
+        Verb::Pause(target) => {
+            interruptible(switch::set_paused(&target, true, &Wait::default(), &global)).await
+        }
+        Verb::Resume { target, wait } => {
+            interruptible(switch::set_paused(&target, false, &wait, &global)).await
+        }
+        Verb::Protect(target) => interruptible(switch::set_protected(&target, true, &global)).await,
+        Verb::Unprotect(target) => interruptible(switch::set_protected(&target, false, &global)).await,
         Verb::Inventory(args) => interruptible(inventory::run(args, &global)).await,
         Verb::Dev(args) => dev::run(args, &global).await,
         Verb::Up(args) => up::run(args, &global).await,

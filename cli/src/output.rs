@@ -171,6 +171,12 @@ pub(crate) fn aligned(header: &[&str], rows: impl IntoIterator<Item = Vec<String
     text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
 }
 
+/// `1 member` or `2 members`.
+pub(crate) fn counted(count: impl ToString, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
 /// How long ago a time was, for people.
 pub(crate) fn ago(at_ms: u64) -> String {
     format!("{} ago", span(seconds_since(at_ms)))

@@ -119,7 +119,12 @@ impl Progress {
         let first = group.waits.first();
         let mut text = group.summary.clone();
         if let Some(first) = first {
-            text.push_str(&format!("; {}", first.message));
+            // That summary would only repeat the wait.
+            text = if group.state == "PendingValidation" {
+                first.message.clone()
+            } else {
+                format!("{text}. {}", first.message)
+            };
         }
         let text = escape::line(&text);
         match &self.bar {

@@ -47,6 +47,11 @@ pub(crate) fn mend(error: &mut Error) {
             error.remove(ContextKind::SuggestedArg);
         }
     }
+    if matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(it)) if it == "-w" || it == "--watch")
+    {
+        let tip = "`infrakit watch OBJECT` follows one object, and `infrakit top` all of them";
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
     let typed = match error.get(ContextKind::InvalidSubcommand) {
         Some(ContextValue::String(typed)) => typed.clone(),
         _ => return,
@@ -67,6 +72,10 @@ pub(crate) fn mend(error: &mut Error) {
     let usage = error.get(ContextKind::Usage).map(ToString::to_string).unwrap_or_default();
     let tip = match usage.contains("infrakit group") {
         true => for_group_verb(&typed).map(str::to_owned),
+        false if usage.contains("infrakit [OPTIONS]") && for_foreign_verb(&typed).is_some() => {
+            for_foreign_verb(&typed).map(str::to_owned)
+        }
+        false if usage.contains("infrakit cluster") => Some(CLUSTER_TIP.to_owned()),
         false => for_plugin_name(&typed),
     };
     if let Some(tip) = tip {
@@ -74,18 +83,37 @@ pub(crate) fn mend(error: &mut Error) {
     }
 }
 
+const CLUSTER_TIP: &str =
+    "to change a cluster, edit its file and run `infrakit apply FILE`; to inspect it, run `infrakit status`";
+
+/// The tip for a top-level command of kubectl or Docker.
+fn for_foreign_verb(verb: &str) -> Option<&'static str> {
+    Some(match verb {
+        "create" | "run" => {
+            "use `infrakit cluster create FILE` for a cluster, or `infrakit apply FILE` for other objects"
+        }
+        "ls" | "list" | "ps" => "`infrakit get` lists the objects",
+        "patch" | "set" => "`infrakit edit OBJECT` changes a stored spec",
+        "exec" => "`infrakit ssh MEMBER COMMAND` runs a command on a machine",
+        "drain" | "cordon" | "uncordon" => "see `infrakit instance drain` and `infrakit instance activate`",
+        "config" => "`infrakit context use NAME` selects a cluster",
+        "upgrade" => "see `infrakit cluster upgrade --help`",
+        _ => return None,
+    })
+}
+
 /// The tip for a `group` verb that other tools have, or that Docker's InfraKit had in 2016.
 fn for_group_verb(verb: &str) -> Option<&'static str> {
     Some(match verb {
         "rm" | "remove" | "delete" => {
-            "`infrakit group free` leaves the instances as they are, `infrakit group destroy` destroys them"
+            "`infrakit delete NAME` destroys a group's instances; with --orphan, they keep running"
         }
         "watch" => {
-            "to start managing a group, use `infrakit group commit FILE`; for a live view, use `infrakit watch NAME`"
+            "to start managing a group, use `infrakit apply FILE`; for a live view, use `infrakit watch NAME`"
         }
-        "unwatch" => "to stop managing a group and keep its instances, use `infrakit group free NAME`",
+        "unwatch" => "to stop managing a group and keep its instances, use `infrakit delete NAME --orphan`",
         "update" => {
-            "to update a group, use `infrakit group commit FILE`; `infrakit group plan FILE` shows the changes first"
+            "to update a group, use `infrakit apply FILE`; `infrakit plan FILE` shows the changes first"
         }
         "stop" => "to stop an update in progress, use `infrakit rollout pause NAME`",
         _ => return None,
@@ -143,9 +171,9 @@ mod tests {
     #[test]
     fn names_of_dockers_infrakit_lead_to_their_replacements() {
         for (words, tip) in [
-            (&["group", "watch", "web.json"][..], "`infrakit group commit FILE`"),
-            (&["group", "unwatch", "web"], "`infrakit group free NAME`"),
-            (&["group", "update", "web.json"], "`infrakit group plan FILE`"),
+            (&["group", "watch", "web.json"][..], "`infrakit apply FILE`"),
+            (&["group", "unwatch", "web"], "`infrakit delete NAME --orphan`"),
+            (&["group", "update", "web.json"], "`infrakit plan FILE`"),
             (&["group", "stop", "web"], "`infrakit rollout pause NAME`"),
             (&["instance-file", "describe"], "`infrakit plugin start file:instance-file`"),
             (&["infrakit-flavor-vanilla"], "`infrakit plugin start vanilla:flavor-vanilla`"),
@@ -162,8 +190,8 @@ mod tests {
         for (words, tip) in [
             (&["group", "comit", "web.yaml"][..], Some("'commit'")),
             (&["grop", "ls"], Some("'group'")),
-            (&["group", "remove", "web"], Some("`infrakit group free` leaves the instances")),
-            (&["group", "rm", "web"], Some("`infrakit group destroy` destroys them")),
+            (&["group", "remove", "web"], Some("with --orphan, they keep running")),
+            (&["group", "rm", "web"], Some("`infrakit delete NAME` destroys a group's instances")),
             (&["group", "destory", "web"], None),
             (&["group", "fre", "web"], None),
             (&["node", "remov", "m2"], None),

@@ -7,7 +7,7 @@
 #   kubectl create secret generic infrakit-token --from-file=manager=token && rm token
 #
 # The plugins run beside each manager, since any of them may lead: add the one that makes your instances, and it has to
-# show the same ones everywhere. A manager whose disk is lost joins again after `infrakit node rm infrakit-1 --yes`.
+# show the same ones everywhere. A manager whose disk is lost joins again after `infrakit manager rm infrakit-1 --yes`.
 apiVersion: v1
 kind: Service
 metadata:

@@ -22,14 +22,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Manager {{ $labels.instance }} is down.
-          description: Start it with its old command, or join another manager and remove this one with `infrakit node rm`.
+          description: Start it with its old command, or join another manager and remove this one with `infrakit manager rm`.
       - alert: InfraKitVotersUnreachable
         expr: infrakit_raft_voters - infrakit_raft_voters_reached > 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} voters do not answer the leader."
-          description: "`infrakit node ls` lists them."
+          description: "`infrakit manager ls` lists them."
       - alert: InfraKitEvenNumberOfVoters
         expr: infrakit_raft_voters % 2 == 0
         for: 1h
@@ -61,7 +61,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Group {{ $labels.group }} has not converged.
-          description: "`infrakit group describe {{ $labels.group }}` shows what it waits for."
+          description: "`infrakit describe {{ $labels.group }}` shows what it waits for."
       - alert: InfraKitGroupShort
         expr: sum by (group) (infrakit_group_instances{state="Ready"}) < on (group) infrakit_group_desired
         for: 15m

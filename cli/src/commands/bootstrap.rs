@@ -79,7 +79,7 @@ pub(crate) struct BootstrapArgs {
     /// Set a plugin option; applies to every built-in plugin that this command starts and that has the option
     #[arg(long = "set", value_name = "KEY=VALUE")]
     options: Vec<String>,
-    /// Store the content of FILE as the secret NAME before the groups are committed; can be repeated
+    /// Store the content of FILE as the secret NAME before the specs are applied; can be repeated
     ///
     /// Use this for secrets that the specs reference as `secret://NAME`, and for your own Kubernetes certificate
     /// authorities. A secret that the cluster already has is not changed.
@@ -96,8 +96,11 @@ fn check_seed_needs_no_resource(specs: &[model::GroupSpec]) -> Result<(), Failur
         it.template.makes_managers() && !model::objects::reference::targets_of(&it.template).is_empty()
     };
     let Some(group) = specs.iter().find(refers) else { return Ok(()) };
-    Err(Failure::usage(format!("this machine is to join group `{}`, which refers to a resource", group.id))
-        .remedy("write the resource's value into that group's spec; nothing was changed"))
+    Err(Failure::usage(format!(
+        "cannot bootstrap on this machine: manager group `{}` refers to a resource, which does not exist yet",
+        group.id
+    ))
+    .remedy("pass --outside, or replace the @depend reference with its value; nothing was changed"))
 }
 
 pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Failure> {
@@ -160,7 +163,7 @@ pub(crate) async fn run(args: BootstrapArgs, global: &Global) -> Result<u8, Fail
         let me = me.as_ref().filter(|_| boot.is_done()).ok_or_else(|| {
             Failure::new("a different cluster is already running on this machine")
                 .cause(format!("that cluster has groups, but not `{}`", seat.group.id))
-                .remedy("to add the groups to that cluster, use `infrakit group commit`")
+                .remedy("to add the groups to that cluster, use `infrakit apply`")
                 .exit(report::CONFLICT)
         })?;
         steps.done(&format!("manager `{}` is the leader of cluster {:.8}", me.name, status.cluster));
@@ -240,9 +243,9 @@ pub(crate) async fn init_of(group: &GroupSpec, sequence: u32, global: &Global) -
     let logical_id = group.allocation.logical_ids().map(|all| {
         all.get(sequence as usize).ok_or_else(|| {
             Failure::usage(format!(
-                "--sequence {sequence} is out of range: group `{}` has {} members, numbered from 0",
+                "--sequence {sequence} is out of range: group `{}` has {}, numbered from 0",
                 group.id,
-                all.len()
+                crate::output::counted(all.len(), "member")
             ))
         })
     });

@@ -1,19 +1,25 @@
-//! `infrakit plan`, `apply` and `delete`, which work for every kind.
+//! `infrakit plan`, `apply`, `edit`, `scale`, `wait` and `delete`, which work for every kind.
 
 mod apply;
+mod deadline;
 mod declared;
 pub(crate) mod delete;
 pub(crate) mod deletion;
+pub(crate) mod edit;
 mod fields;
 pub(crate) mod history;
+pub(crate) mod names;
 mod objects;
 mod planned;
 mod prune;
 mod request;
 mod saved;
+pub(crate) mod scale;
+pub(crate) mod summaries;
 pub(crate) mod switch;
 mod takeovers;
 mod validation;
+pub(crate) mod wait;
 mod wait_group;
 pub(crate) mod wait_object;
 
@@ -29,9 +35,11 @@ use request::Consent;
 use saved::Out;
 
 pub(crate) use apply::{commit_declared, commit_text, finish, finish_commit};
+pub(crate) use deadline::Deadline;
 pub(crate) use declared::{Declared, Named};
-pub(crate) use request::{Wait, about, briefly, group_name, is_object, key};
-pub(crate) use wait_group::{wait_for, wait_until_destroyed};
+pub(crate) use names::{Target, group_name, is_object, key};
+pub(crate) use request::{DryRun, Wait, about, briefly};
+pub(crate) use wait_group::{wait_for_rollout, wait_until_destroyed};
 
 #[derive(Args)]
 pub(crate) struct PlanArgs {
@@ -48,14 +56,15 @@ pub(crate) struct PlanArgs {
 pub(crate) struct CommitArgs {
     #[command(flatten)]
     files: Files,
-    /// Commit a plan saved by `group plan --out PLAN`
+    /// Apply a plan saved by `infrakit plan --out PLAN`
     ///
-    /// If the plan is out of date because the groups have changed, nothing is committed and the exit code
+    /// If the plan is out of date because the objects have changed, nothing is applied and the exit code
     /// is 5.
     #[arg(long, value_name = "PLAN", group = "declared", conflicts_with_all = saved::ALREADY_SAID)]
     plan: Option<PathBuf>,
-    /// Print the plan instead of committing (dry run)
-    #[arg(long)]
+    #[command(flatten)]
+    dry_run: DryRun,
+    #[arg(long, hide = true)]
     pretend: bool,
     /// Reason for the change; shown by `rollout history` and in events
     #[arg(long, short = 'm', value_name = "TEXT")]
@@ -78,10 +87,10 @@ impl PlanArgs {
 
 impl CommitArgs {
     pub(crate) async fn run(self, global: &Global) -> Result<u8, Failure> {
-        let Self { files, plan: saved, pretend, note, allow_data_loss, yes, wait } = self;
+        let Self { files, plan: saved, dry_run, pretend, note, allow_data_loss, yes, wait } = self;
         let consent = Consent { note: note.unwrap_or_default(), yes, allow_data_loss };
         match saved {
-            _ if pretend => plan(&files, false, &Out::default(), global).await,
+            _ if pretend || dry_run.is_set() => plan(&files, false, &Out::default(), global).await,
             Some(path) => {
                 let (client, applied) = saved::commit(&path, files.set.name(), consent, global).await?;
                 finish(&client, &applied, &wait, global).await

@@ -73,7 +73,7 @@ pub(super) async fn write(
     {
         report::warn(&format!(
             "cluster-autoscaler may be unable to connect to {address}: {error}; the `address` in cloud-config.yaml must \
-             have the host that `infrakit node ls` shows for the manager, or the host {}",
+             have the host that `infrakit manager ls` shows for the manager, or the host {}",
             tls::SERVER_NAME
         ));
     }

@@ -38,7 +38,7 @@ pub(crate) enum ClusterVerb {
     Init(init::InitArgs),
     /// Create the cluster that a file declares, and log in to it
     ///
-    /// Checks the file with the provider, shows the plan, and asks. The command ends when a test workload has
+    /// Checks the file with the provider, shows the plan, and asks for confirmation. The command ends when a test workload has
     /// reached another node. It leaves an InfraKit context, and a kubeconfig entry or a Docker context. If it
     /// fails or is interrupted, run it again. To change the cluster later, use `infrakit apply FILE`.
     Create(create::CreateArgs),
@@ -69,22 +69,22 @@ pub(crate) enum ClusterVerb {
     /// Restarts one manager at a time. A manager that does not come back gets its old program again, and the command
     /// stops. To upgrade Kubernetes or Docker, change the version in the file, and run `infrakit apply`.
     Upgrade(upgrade::UpgradeArgs),
-    /// Prove on a throwaway copy that a cluster heals, rolls and restores
+    /// Prove on a throwaway copy that a cluster survives failures, a rollout and a restore
     ///
-    /// Shows what it will create, and asks. While it writes to the copy, it breaks a worker, destroys the leader's
+    /// Shows what it will create, and asks for confirmation. While it writes to the copy, it breaks a worker, destroys the leader's
     /// machine, applies a bad change, replaces every machine, destroys the control plane, and restores it. It deletes the
     /// copy in the end, also after a failure or Ctrl-C. The file's own cluster is not touched, and need not exist.
     Drill(drill::DrillArgs),
     /// Take a backup on this control-plane machine; systemd starts this command
     #[command(hide = true)]
     TakeBackup {
-        /// Have systemd start it
+        /// Run the backup through its systemd socket unit
         #[arg(long)]
         through_socket: bool,
     },
     /// Delete a cluster with its machines and its network
     ///
-    /// Lists what goes, and asks for the cluster's name. The command needs only the provider's credentials, so it
+    /// Lists what will be deleted, and asks for the cluster's name. The command needs only the provider's credentials, so it
     /// also deletes a dead or half-created cluster. If it is interrupted, run it again.
     Delete(delete::DeleteArgs),
     /// Renew the credentials and the address that kubectl or Docker uses; they start this command

@@ -11,13 +11,20 @@ use crate::contexts::{self, Context};
 use crate::global::Global;
 use crate::hosts::{self, Host};
 use crate::output;
-use crate::report::{Failure, NOT_FOUND};
+use crate::report::{Failure, NOT_FOUND, warn};
 
 #[derive(Subcommand)]
 pub(crate) enum ContextVerb {
     /// List the saved contexts
     #[command(alias = "list")]
     Ls,
+    /// Select the context that later commands use, in every shell
+    ///
+    /// --host and INFRAKIT_HOST take precedence. A command that reads a cluster's file uses that cluster's context.
+    Use {
+        /// Context name; `local` selects the managers on this machine, and `default` clears the selection
+        name: String,
+    },
     /// Remove a saved context (a cluster login) and its certificate from this machine
     #[command(aliases = ["delete", "remove"])]
     Rm {
@@ -52,6 +59,7 @@ pub(crate) enum ContextVerb {
         endpoints: String,
     },
     /// Print the context or host that commands connect to
+    #[command(alias = "show")]
     Current,
     /// Write the current context's certificates as PEM files, for curl, browsers and gRPC clients
     ///
@@ -67,7 +75,7 @@ pub(crate) enum ContextVerb {
 pub(crate) async fn run(verb: ContextVerb, global: &Global) -> Result<u8, Failure> {
     match verb {
         ContextVerb::Ls => {
-            let mut known = Vec::new();
+            let (mut known, current) = (Vec::new(), current(global)?);
             for name in contexts::names()? {
                 if let Some(context) = contexts::load(&name)? {
                     known.push((name, context));
@@ -77,21 +85,33 @@ pub(crate) async fn run(verb: ContextVerb, global: &Global) -> Result<u8, Failur
                 let (user, role) = ("-".to_owned(), "mux".to_owned());
                 (name, Context { managers: it.endpoints, user, role, ..Context::default() })
             }));
-            let item = |(name, it): &(String, Context)| json!({ "name": name, "managers": it.managers, "discoveredManagers": it.discovered.managers, "user": it.user, "role": it.role });
+            let item = |(name, it): &(String, Context)| json!({ "name": name, "current": *name == current, "managers": it.managers, "discoveredManagers": it.discovered.managers, "user": it.user, "role": it.role });
             let items: Vec<Value> = known.iter().map(item).collect();
             if !output::object(global.output, "ContextList", json!({ "items": items }))? {
                 let row = |(name, it): (String, Context)| {
                     let all = contexts::join(
                         it.managers.split(',').chain(it.discovered.managers.iter().map(String::as_str)),
                     );
-                    vec![name, it.user, it.role, all]
+                    let mark = if name == current { "*" } else { "" };
+                    vec![name, it.user, it.role, all, mark.to_owned()]
                 };
                 output::table(
                     global.output,
-                    &["NAME", "USER", "ROLE", "MANAGERS"],
+                    &["NAME", "USER", "ROLE", "MANAGERS", "CURRENT"],
                     known.into_iter().map(row),
                 )?;
             }
+        }
+        ContextVerb::Use { name } => {
+            if ![LOCAL, contexts::DEFAULT].contains(&name.as_str()) && contexts::load(&name)?.is_none() {
+                return Err(not_found(&name));
+            }
+            contexts::select(&name)?;
+            if let Some(host) = std::env::var("INFRAKIT_HOST").ok().filter(|it| !it.is_empty() && *it != name)
+            {
+                warn(&format!("this shell keeps using `{host}` until you run `unset INFRAKIT_HOST`"));
+            }
+            output::done(global.output, &format!("selected context `{name}`"))?;
         }
         ContextVerb::Update { name, managers, replace } => {
             update(&name, &managers, replace).await?;
@@ -109,8 +129,7 @@ pub(crate) async fn run(verb: ContextVerb, global: &Global) -> Result<u8, Failur
         }
         ContextVerb::Export { directory } => output::done(global.output, &export(&directory, global).await?)?,
         ContextVerb::Current => {
-            let usual = if contexts::load(contexts::DEFAULT)?.is_some() { contexts::DEFAULT } else { LOCAL };
-            let name = named_host(global).unwrap_or(usual);
+            let name = &current(global)?;
             if !output::object(global.output, "CurrentContext", json!({ "name": name }))? {
                 output::line(name)?;
             }
@@ -131,6 +150,13 @@ pub(crate) async fn run(verb: ContextVerb, global: &Global) -> Result<u8, Failur
         }
     }
     Ok(0)
+}
+
+/// The context or the addresses that commands connect to.
+pub(super) fn current(global: &Global) -> Result<String, Failure> {
+    let usual = if contexts::load(contexts::DEFAULT)?.is_some() { contexts::DEFAULT } else { LOCAL };
+    let selected = contexts::selected()?.filter(|_| global.host.as_deref().is_none_or(str::is_empty));
+    Ok(named_host(global).or(selected.as_deref()).unwrap_or(usual).to_owned())
 }
 
 fn not_found(name: &str) -> Failure {

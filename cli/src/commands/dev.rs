@@ -26,7 +26,7 @@ const PLUGINS: [&str; 2] = ["simulator", "vanilla"];
 
 #[derive(Args)]
 pub(crate) struct DevArgs {
-    /// Spec files to commit [default: an example group of five simulated members]
+    /// Spec files to apply [default: an example group of five simulated members]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Address to listen on
@@ -79,7 +79,7 @@ pub(crate) async fn run(args: DevArgs, global: &Global) -> Result<u8, Failure> {
             args.listen,
             plugins_dir.display()
         ))?;
-        output::line("  infrakit group ls")?;
+        output::line("  infrakit get groups")?;
         output::line(&format!("the dashboard is at https://{}/ui/; `infrakit ui` logs you in", args.listen))?;
         tokio::select! {
             // Whoever ends the cluster is not told that its managers go on.
@@ -156,7 +156,9 @@ async fn clean_up(global: &Global) -> Result<(), Failure> {
             Err(failure) => (report::FAILED, failure.what),
         },
     };
-    let left = leftovers(global).await.unwrap_or_else(|it| vec![format!("cannot list them: {}", it.what)]);
+    let left = leftovers(global)
+        .await
+        .unwrap_or_else(|it| vec![format!("unknown, because the listing failed ({})", it.what)]);
     if left.is_empty() {
         return Ok(());
     }
@@ -196,11 +198,7 @@ async fn destroy_groups(global: &Global) -> Result<(), Failure> {
         .collect();
     if !keys.is_empty() {
         // They may use each other, so they are deleted together.
-        let own = list()
-            .await?
-            .groups
-            .into_iter()
-            .filter(|it| it.flavor_plugin != model::objects::owned::NO_FLAVOR);
+        let own = list().await?.groups.into_iter().filter(|it| !super::changes::summaries::is_owned(it));
         keys.extend(own.map(|it| model::ObjectKey::group(&it.id.into())));
         deletion::start(&client, &keys, false).await?;
         return deletion::until_gone(&client, &keys, CLEANUP_TIMEOUT).await;

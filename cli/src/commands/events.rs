@@ -7,6 +7,7 @@ use clap::Args;
 use serde_json::json;
 use tokio_stream::StreamExt;
 
+use super::changes::names::joined;
 use super::changes::{briefly, group_name, is_object};
 use super::{client, duration};
 use crate::global::{Format, Global};
@@ -18,6 +19,8 @@ pub(crate) struct EventsArgs {
     /// Show only the events of this group, or of this KIND/NAME
     #[arg(value_parser = group_name)]
     pub(crate) group: Option<String>,
+    #[arg(hide = true, value_name = "NAME")]
+    name_after_kind: Option<String>,
     /// Keep printing new events
     #[arg(short, long)]
     pub(crate) follow: bool,
@@ -31,7 +34,8 @@ pub(crate) struct EventsArgs {
 
 pub(crate) async fn run(args: EventsArgs, global: &Global) -> Result<u8, Failure> {
     let since = args.since.as_deref().map(duration).transpose()?;
-    let (client, group) = (client(global).await?, args.group.unwrap_or_default());
+    let Ok(group) = group_name(&joined(&args.group.unwrap_or_default(), args.name_after_kind.as_deref())?);
+    let client = client(global).await?;
     let from = since
         .map(|span| (jiff::Timestamp::now().as_millisecond() as u64).saturating_sub(span.as_millis() as u64));
     let mut shown = Shown::default();
@@ -45,7 +49,7 @@ pub(crate) async fn run(args: EventsArgs, global: &Global) -> Result<u8, Failure
         for event in &kept {
             shown.is_new(event.index);
         }
-        kept.retain(|event| from.is_none_or(|from| event.at_ms >= from));
+        kept.retain(|event| from.is_none_or(|from| event.at_ms >= from) && !is_hidden(event, global));
         let surplus = args.last.map_or(0, |last| kept.len().saturating_sub(last));
         kept[surplus..].iter().try_for_each(|event| print_event(event, global))?;
         if !args.follow {
@@ -123,9 +127,29 @@ impl Shown {
     }
 }
 
+/// The group, or the object and the part that an owned group stands for.
+fn subject(event: &pb::Event) -> String {
+    match event.group.strip_prefix(&(event.owner.replace('/', ".") + ".")) {
+        _ if event.group.is_empty() => "-".to_owned(),
+        _ if event.owner.is_empty() => event.group.clone(),
+        Some(part) => format!("{}/{part}", event.owner),
+        None => event.owner.clone(),
+    }
+}
+
+/// The default format leaves out the bookkeeping of owned groups.
+fn is_hidden(event: &pb::Event, global: &Global) -> bool {
+    global.output == Format::Table
+        && !event.owner.is_empty()
+        && ["GroupCommitted", "GroupValidated", "RolloutSucceeded"].contains(&event.kind.as_str())
+}
+
 fn print_event(event: &pb::Event, global: &Global) -> Result<(), Failure> {
+    if is_hidden(event, global) {
+        return Ok(());
+    }
     if !matches!(global.output, Format::Json | Format::Yaml) {
-        let group = if event.group.is_empty() { "-" } else { &event.group };
+        let group = subject(event);
         let (at, kind) = (rfc3339(event.at_ms), &event.kind);
         output::line(&format!("{at}  {kind:<20} {group:<12} {} ({})", event.message, event.by))?;
         return Ok(());
@@ -134,6 +158,7 @@ fn print_event(event: &pb::Event, global: &Global) -> Result<(), Failure> {
         "index": event.index,
         "at": rfc3339(event.at_ms),
         "group": event.group,
+        "owner": Some(&event.owner).filter(|it| !it.is_empty()),
         "by": event.by,
         "type": event.kind,
         "message": event.message,

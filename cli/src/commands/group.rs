@@ -1,6 +1,6 @@
 //! `infrakit group`: declare, inspect and change groups.
 
-mod diff;
+pub(crate) mod diff;
 mod show;
 pub(super) mod strays;
 
@@ -14,7 +14,7 @@ use show::{inspect, list};
 pub(super) use show::{as_spec, brief_json, describe, follow, header, row, wait_json};
 
 use super::changes::{
-    CommitArgs, PlanArgs, Wait, about, briefly, finish_commit, group_name, wait_until_destroyed,
+    CommitArgs, PlanArgs, Wait, about, briefly, group_name, key, scale, wait, wait_until_destroyed,
 };
 use super::{client, confirm, duration, request_id, watching};
 use crate::global::{Format, Global};
@@ -23,11 +23,9 @@ use crate::report::{self, Failure};
 
 #[derive(Subcommand)]
 pub(crate) enum GroupVerb {
-    /// Preview what `group commit` would do with the spec files, without changing anything
+    /// Preview what applying spec files would do (same as `infrakit plan`)
     Plan(PlanArgs),
-    /// Create or update groups from spec files
-    ///
-    /// The commit is atomic: if any group is invalid, no group is changed.
+    /// Create or update objects from spec files (same as `infrakit apply`)
     #[command(visible_alias = "apply")]
     Commit(CommitArgs),
     /// List groups
@@ -52,13 +50,7 @@ pub(crate) enum GroupVerb {
     },
     /// Compare two revisions of a group's spec, or compare the stored spec with a file
     Diff(diff::DiffArgs),
-    /// Change the number of members in a group
-    ///
-    /// SIZE must be between Allocation.Min and Allocation.Max in the group's spec. Scaling does not create a
-    /// new revision of the spec.
-    ///
-    /// If you later apply a spec that sets Allocation.Size, the group returns to that size. Applying a spec
-    /// that sets only Min and Max keeps the size that you chose here.
+    /// Change the number of members in a group (same as `infrakit scale`)
     #[command(visible_alias = "resize")]
     Scale {
         /// Group name
@@ -72,7 +64,7 @@ pub(crate) enum GroupVerb {
     /// Tell the managers whether an unanswered create request produced an instance
     ///
     /// If a request to create an instance gets no reply, and a retry could create a duplicate, the managers
-    /// wait for you to decide. `group describe` then shows the slot (the member's position in the group) as
+    /// wait for you to decide. `infrakit describe` then shows the slot (the member's position in the group) as
     /// Unknown.
     ///
     /// Check at the infrastructure provider whether the instance exists, then pass --instance or --absent.
@@ -82,7 +74,7 @@ pub(crate) enum GroupVerb {
         /// Group name
         #[arg(value_parser = group_name)]
         name: String,
-        /// The Unknown slot, as `group describe` shows it: a number such as 3, or a logical ID such as db-1
+        /// The Unknown slot, as `infrakit describe` shows it: a number such as 3, or a logical ID such as db-1
         slot: String,
         /// No instance was created; provision a new one for the slot
         #[arg(long, required_unless_present = "instance", conflicts_with = "instance")]
@@ -90,15 +82,17 @@ pub(crate) enum GroupVerb {
         /// ID of the instance that was created; it becomes the slot's member
         #[arg(long, value_name = "ID")]
         instance: Option<String>,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Turn strays (instances that have a group's tag but are not members) into members
     ///
-    /// `group describe` lists strays. The group's size must leave room for each stray as an additional
+    /// `infrakit describe` lists strays. The group's size must leave room for each stray as an additional
     /// member. To make room, pause the group and scale it up. Then adopt the strays and resume the group.
     ///
     /// If an adopted instance was not created from the group's current template (the Instance and Flavor
     /// sections of its spec), the managers replace the instance afterwards. To adopt instances from another
-    /// cluster, first run `group free` in that cluster.
+    /// cluster, first run `infrakit delete --orphan` in that cluster.
     Adopt {
         /// Group name
         #[arg(value_parser = group_name)]
@@ -106,10 +100,12 @@ pub(crate) enum GroupVerb {
         /// IDs of the instances to adopt
         #[arg(required = true, value_name = "ID")]
         ids: Vec<String>,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Drain and destroy strays (instances that have a group's tag but are not members)
     ///
-    /// `group describe` lists strays. The managers destroy a stray by themselves only if it is their own
+    /// `infrakit describe` lists strays. The managers destroy a stray by themselves only if it is their own
     /// duplicate. This command destroys the strays that this cluster created, and those without an owner whose IDs
     /// you pass. Each stray is drained first, which moves its workloads away.
     DestroyStrays {
@@ -122,12 +118,14 @@ pub(crate) enum GroupVerb {
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Pause all actions on a group, including the replacement of failed members
     ///
     /// No instance is created, destroyed, adopted or labelled until the group is resumed, even if the leader
     /// changes. Plugin calls that are already in progress finish. Spec changes that you apply during the
-    /// pause are stored, and take effect after `group resume`.
+    /// pause are stored, and take effect after `infrakit resume`.
     Pause {
         /// Group name
         #[arg(value_parser = group_name)]
@@ -138,6 +136,8 @@ pub(crate) enum GroupVerb {
         /// Group name
         #[arg(value_parser = group_name)]
         name: String,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Stop managing a group and leave its instances running
     ///
@@ -173,25 +173,37 @@ pub(crate) async fn run(verb: GroupVerb, global: &Global) -> Result<u8, Failure>
         GroupVerb::Describe { name, watch } => describe(&name, watch, global).await,
         GroupVerb::Inspect { name } => inspect(&name, global).await,
         GroupVerb::Diff(args) => diff::run(args, global).await,
-        GroupVerb::Scale { name, size, wait } => scale(&name, size, &wait, global).await,
-        GroupVerb::Pause { name } => pause(&name, global).await,
-        GroupVerb::Resume { name } => resume(&name, global).await,
-        GroupVerb::Resolve { name, slot, absent: _, instance } => {
-            resolve(&name, slot, instance, global).await
+        GroupVerb::Scale { name, size, wait } => {
+            scale::group(&client(global).await?, &name, size, &wait, global).await
         }
-        GroupVerb::Adopt { name, ids } => strays::adopt(&name, ids, global).await,
-        GroupVerb::DestroyStrays { name, ids, yes } => strays::destroy(&name, ids, yes, global).await,
+        GroupVerb::Pause { name } => pause(&name, global).await,
+        GroupVerb::Resume { name, wait } => then_wait(resume(&name, global), &name, &wait, global).await,
+        GroupVerb::Resolve { name, slot, absent: _, instance, wait } => {
+            then_wait(resolve(&name, slot, instance, global), &name, &wait, global).await
+        }
+        GroupVerb::Adopt { name, ids, wait } => {
+            then_wait(strays::adopt(&name, ids, global), &name, &wait, global).await
+        }
+        GroupVerb::DestroyStrays { name, ids, yes, wait } => {
+            then_wait(strays::destroy(&name, ids, yes, global), &name, &wait, global).await
+        }
         GroupVerb::Free { name, yes } => free(&name, yes, global).await,
         GroupVerb::Destroy { name, yes, wait } => destroy(&name, yes, &wait, global).await,
     }
 }
 
-async fn scale(name: &str, size: u32, wait: &Wait, global: &Global) -> Result<u8, Failure> {
-    let client = client(global).await?;
-    let request =
-        pb::ScaleRequest { request_id: request_id(), group: name.to_owned(), size, if_revision: None };
-    let reply = client.call(async |c| c.groups().scale(request.clone()).await).await?;
-    finish_commit(&client, reply, wait, global).await
+/// Runs a change, and with `--wait` follows the group until it has converged.
+async fn then_wait(
+    change: impl Future<Output = Result<u8, Failure>>,
+    name: &str,
+    wait: &Wait,
+    global: &Global,
+) -> Result<u8, Failure> {
+    let (timeout, code) = (wait.timeout()?, change.await?);
+    if let Some(timeout) = timeout {
+        wait::until_converged(&client(global).await?, &key(name)?, timeout).await?;
+    }
+    Ok(code)
 }
 
 async fn resolve(name: &str, slot: String, instance: Option<String>, global: &Global) -> Result<u8, Failure> {
@@ -210,7 +222,7 @@ async fn pause(name: &str, global: &Global) -> Result<u8, Failure> {
     client(global).await?.call(async |c| c.groups().pause(request.clone()).await).await?;
     output::done(
         global.output,
-        &format!("{name}: paused; all actions are suspended until you run `infrakit group resume {name}`"),
+        &format!("{name}: paused; all actions are suspended until you run `infrakit resume {name}`"),
     )?;
     Ok(0)
 }
@@ -230,7 +242,10 @@ async fn free(name: &str, yes: bool, global: &Global) -> Result<u8, Failure> {
     let group = client.call(async |c| c.groups().describe(briefly(name)).await).await?;
     confirm(
         yes,
-        &format!("This stops managing `{name}` and leaves its {} instances running", group.running),
+        &format!(
+            "This stops managing `{name}` and leaves its {} running",
+            output::counted(group.running, "instance")
+        ),
         name,
     )
     .await?;
@@ -246,12 +261,12 @@ async fn free(name: &str, yes: bool, global: &Global) -> Result<u8, Failure> {
                 Err(error) => return Err(error.into()),
                 Ok(group) if group.lifecycle != "Releasing" => {
                     return Err(Failure::new(format!(
-                        "group `{name}` is still managed: its spec was committed again before `group free` finished"
+                        "group `{name}` is still managed: its spec was applied again before this command finished"
                     ))
                     .exit(report::FAILED));
                 }
                 Ok(group) if !told => {
-                    report::warn(&format!("{name}: {}", group.summary));
+                    report::note(&format!("{name}: {}", group.summary));
                     told = true;
                 }
                 Ok(group) if Instant::now() > until => {
@@ -270,7 +285,10 @@ async fn free(name: &str, yes: bool, global: &Global) -> Result<u8, Failure> {
         }
     };
     let left = watching(name, freed).await?;
-    output::done(global.output, &format!("{name}: no longer managed; {left} instances remain"))?;
+    output::done(
+        global.output,
+        &format!("{name}: no longer managed; {} left running", output::counted(left, "instance")),
+    )?;
     Ok(0)
 }
 
@@ -279,16 +297,17 @@ async fn destroy(name: &str, yes: bool, wait: &Wait, global: &Global) -> Result<
     let client = client(global).await?;
     let group = client.call(async |c| c.groups().describe(about(name)).await).await?;
     let there = group.slots.iter().filter(|it| !it.instance.is_empty() || it.state == "Creating").count();
+    let there = output::counted(there, "instance");
     if let Some(strays) = describe_strays(&group) {
         report::warn(&format!(
             "{name}: {strays} will not be destroyed with the group; {}",
             remedy_for_strays(&group)
         ));
     }
-    confirm(yes, &format!("This drains and destroys the {there} instances of `{name}`"), name).await?;
+    confirm(yes, &format!("This drains and destroys the {there} of `{name}`"), name).await?;
     let request = about(name);
     client.call(async |c| c.groups().destroy(request.clone()).await).await?;
-    let begun = format!("{name}: {there} instances will be destroyed");
+    let begun = format!("{name}: {there} will be destroyed");
     if !wait.wait {
         output::done(global.output, &begun)?;
         return Ok(0);

@@ -1,23 +1,26 @@
 //! `infrakit instance`: instances of a plugin, called directly, and members of groups, by the managers.
 
-mod logs;
+pub(crate) mod logs;
+mod orders;
 mod remote;
 
 use std::path::PathBuf;
 
 use api::proto as pb;
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use model::tags::{self, Tags};
 use model::{Description, InstanceId, InstanceState, Opaque};
 use pb::member_request::Order;
 use serde_json::{Value, json};
 use spi::{Call, Directory, Instances, interface};
 
-use super::{client, confirm, means_cluster_plugins, plugin_of_kind, plugins_dir, request_id};
+use super::changes::Wait;
+use super::{confirm, means_cluster_plugins, plugin_of_kind, plugins_dir};
 use crate::files::Reading;
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::{self, Failure};
+use orders::{Members, confirm_loss, order};
 
 #[derive(Subcommand)]
 pub(crate) enum InstanceVerb {
@@ -52,9 +55,7 @@ pub(crate) enum InstanceVerb {
         /// Instance ID
         id: Option<String>,
     },
-    /// Print a member's log: the output of a container, or the console of a machine
-    ///
-    /// You can send this command to any manager. Cluster secrets and join tokens are redacted.
+    /// Print a member's log (same as `infrakit logs`)
     #[command(alias = "log")]
     Logs(logs::LogsArgs),
     /// Create a standalone instance by calling a plugin directly
@@ -126,6 +127,8 @@ pub(crate) enum InstanceVerb {
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Destroy group members, or destroy instances directly through a plugin
     ///
@@ -154,15 +157,9 @@ pub(crate) enum InstanceVerb {
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
+        #[command(flatten)]
+        wait: Wait,
     },
-}
-
-/// Members of groups.
-#[derive(Args)]
-pub(crate) struct Members {
-    /// Members to act on, each as GROUP/SLOT (such as web/3) or an instance ID
-    #[arg(required = true, value_name = "MEMBER")]
-    members: Vec<String>,
 }
 
 /// The fields of an instance spec.
@@ -222,10 +219,10 @@ pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failu
                 .await
         }
         InstanceVerb::Drain(it) => {
-            let what = "is being drained and keeps its slot; check progress with `infrakit group describe`";
+            let what = "is being drained and keeps its slot; check progress with `infrakit describe`";
             order(it, Order::Drain, what, global).await
         }
-        InstanceVerb::ConfirmLoss { member, yes } => confirm_loss(member, yes, global).await,
+        InstanceVerb::ConfirmLoss { member, yes, wait } => confirm_loss(member, yes, &wait, global).await,
         InstanceVerb::Activate(it) => {
             order(
                 it,
@@ -235,8 +232,8 @@ pub(crate) async fn run(verb: InstanceVerb, global: &Global) -> Result<u8, Failu
             )
             .await
         }
-        InstanceVerb::Destroy { plugin, ids, keep_size, shrink, yes } if keep_size || shrink => {
-            let members = Members { members: std::iter::once(plugin).chain(ids).collect() };
+        InstanceVerb::Destroy { plugin, ids, keep_size, shrink, yes, wait } if keep_size || shrink => {
+            let members = Members { members: std::iter::once(plugin).chain(ids).collect(), wait };
             let what = members.members.join(", ");
             let then = if shrink {
                 "; the group shrinks by one"
@@ -290,33 +287,6 @@ pub(crate) async fn provision(plugin: &str, file: &str, json: &str, global: &Glo
     if !output::object(global.output, "InstanceId", json!({ "id": id.as_str() }))? {
         output::line(id.as_str())?;
     }
-    Ok(0)
-}
-
-/// Tells the managers, one member after the other; what was said of the first ones stays said when one is refused.
-async fn order(members: Members, order: Order, what: &str, global: &Global) -> Result<u8, Failure> {
-    let client = client(global).await?;
-    for member in members.members {
-        let request =
-            pb::MemberRequest { request_id: request_id(), member, order: order.into(), ..Default::default() };
-        let it = client.call(async |c| c.members().order(request.clone()).await).await?;
-        let place = if it.slot.is_empty() { it.group } else { format!("{}/{}", it.group, it.slot) };
-        output::done(global.output, &format!("{place}: {} {what}", it.instance))?;
-    }
-    Ok(0)
-}
-
-async fn confirm_loss(member: String, yes: bool, global: &Global) -> Result<u8, Failure> {
-    confirm(
-        yes,
-        &format!("This replaces {member} by an empty instance, or by a copy that its spec imports"),
-        &member,
-    )
-    .await?;
-    let request = pb::MemberRequest { request_id: request_id(), member, ..Default::default() };
-    let it = client(global).await?.call(async |c| c.members().confirm_loss(request.clone()).await).await?;
-    output::done(global.output, &format!("{} is lost, and an empty instance takes its place", it.instance))?;
-    report::note("existing members keep the old ID; replace them with `infrakit rollout restart GROUP`");
     Ok(0)
 }
 

@@ -63,6 +63,9 @@ pub(crate) async fn run(login: Login, global: &Global) -> Result<u8, Failure> {
             file.display()
         ),
     )?;
+    if !contexts::is_current(&login.context) {
+        crate::report::note(&format!("to switch to it, run `infrakit context use {}`", login.context));
+    }
     Ok(0)
 }
 

@@ -22,6 +22,8 @@ use crate::systemd;
 
 #[derive(Subcommand)]
 pub(crate) enum ManagerVerb {
+    #[command(flatten)]
+    Membership(super::node::NodeVerb),
     /// Start a manager in the foreground
     ///
     /// For the first start, pass --bootstrap to create a cluster or --join to join one. You can restart the
@@ -183,7 +185,7 @@ pub(crate) struct ManagerStart {
     pub(crate) backup_keep: u32,
     /// Built-in plugins to run inside the manager's process, to save memory (comma-separated)
     ///
-    /// The plugins start before the manager and stop after it. `infrakit plugin start --help` lists the kinds
+    /// The plugins start before the manager and stop after it. `infrakit plugin kinds` lists the kinds
     /// and their options.
     #[arg(long, value_name = "KIND[:NAME]", value_delimiter = ',')]
     pub(crate) plugin: Vec<String>,
@@ -214,6 +216,7 @@ pub(crate) enum Profile {
 
 pub(crate) async fn run(verb: ManagerVerb, global: &Global) -> Result<u8, Failure> {
     let start = match verb {
+        ManagerVerb::Membership(verb) => return super::interruptible(super::node::run(verb, global)).await,
         ManagerVerb::Start(start) => start,
         ManagerVerb::Lock { data_dir, unlock_key_file } => {
             let unlock = unlock_key(unlock_key_file.as_deref())?;

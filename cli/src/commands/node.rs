@@ -1,10 +1,13 @@
-//! `infrakit node`: the managers of the cluster.
+//! `infrakit manager ls`, `promote` and the other commands about the cluster's membership.
+
+use std::ops::ControlFlow;
 
 use api::proto as pb;
 use clap::Subcommand;
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
+use super::changes::{Deadline, Wait};
 use super::outage::{ask, outage_json, tell_outage};
 use super::{client, confirm, request_id};
 use crate::global::{Format, Global};
@@ -27,6 +30,8 @@ pub(crate) enum NodeVerb {
         /// Manager names or IDs
         #[arg(required = true, value_name = "MANAGER")]
         managers: Vec<String>,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Demote voters to learners, which replicate the log but do not vote
     Demote {
@@ -36,6 +41,8 @@ pub(crate) enum NodeVerb {
         /// Proceed even if the cluster would then tolerate fewer manager failures
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Remove managers from the cluster permanently
     ///
@@ -53,6 +60,8 @@ pub(crate) enum NodeVerb {
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Transfer leadership to another voter
     #[command(visible_alias = "transfer-leader")]
@@ -98,16 +107,16 @@ pub(crate) async fn run(verb: NodeVerb, global: &Global) -> Result<u8, Failure> 
     match verb {
         NodeVerb::Ls => list(global).await,
         NodeVerb::Inspect { manager } => inspect(&manager, global).await,
-        NodeVerb::Promote { managers } => {
-            set_member_role(managers, pb::MemberRole::Voter, false, global).await
+        NodeVerb::Promote { managers, wait } => {
+            set_member_role(managers, pb::MemberRole::Voter, false, &wait, global).await
         }
-        NodeVerb::Demote { managers, force } => {
-            set_member_role(managers, pb::MemberRole::Learner, force, global).await
+        NodeVerb::Demote { managers, force, wait } => {
+            set_member_role(managers, pb::MemberRole::Learner, force, &wait, global).await
         }
-        NodeVerb::Rm { managers, force, yes } => {
+        NodeVerb::Rm { managers, force, yes, wait } => {
             let names = managers.join(" ");
             confirm(yes, &format!("This removes `{names}` from the cluster permanently"), &names).await?;
-            set_member_role(managers, pb::MemberRole::Removed, force, global).await
+            set_member_role(managers, pb::MemberRole::Removed, force, &wait, global).await
         }
         NodeVerb::TransferLeadership { manager } => transfer(manager, global).await,
     }
@@ -118,10 +127,12 @@ async fn set_member_role(
     managers: Vec<String>,
     role: pb::MemberRole,
     force: bool,
+    wait: &Wait,
     global: &Global,
 ) -> Result<u8, Failure> {
+    let (timeout, client) = (wait.timeout()?, client(global).await?);
     let request = pb::SetMemberRoleRequest { request_id: request_id(), managers, role: role.into(), force };
-    let reply = client(global).await?.call(async |c| c.nodes().set_role(request.clone()).await).await?;
+    let reply = client.call(async |c| c.nodes().set_role(request.clone()).await).await?;
     let (is, will) = match role {
         pb::MemberRole::Voter => ("is a voter", "will become a voter once it has caught up"),
         pb::MemberRole::Learner => {
@@ -129,11 +140,23 @@ async fn set_member_role(
         }
         pb::MemberRole::Removed => ("is removed", "will be removed as soon as that is safe for the quorum"),
     };
-    let mut told = Vec::new();
+    let (deadline, mut lines) = (timeout.filter(|_| !reply.done).map(Deadline::from), Vec::new());
     for manager in &request.managers {
-        told.push(format!("{manager}: {}", if reply.done { is } else { will }));
+        let check = async || {
+            let nodes = client.status().await?.nodes;
+            let current = match nodes.iter().find(|it| it.name == *manager || it.id.to_string() == *manager) {
+                None => pb::MemberRole::Removed,
+                Some(it) if it.role == "Learner" => pb::MemberRole::Learner,
+                Some(_) => pb::MemberRole::Voter,
+            };
+            Ok(if current == role { ControlFlow::Break(()) } else { ControlFlow::Continue(will.to_owned()) })
+        };
+        if let Some(deadline) = deadline {
+            deadline.poll(manager, "manager ls", check).await?;
+        }
+        lines.push(format!("{manager}: {}", if reply.done || wait.wait { is } else { will }));
     }
-    output::done(global.output, &told.join("\n"))?;
+    output::done(global.output, &lines.join("\n"))?;
     Ok(0)
 }
 
@@ -152,7 +175,7 @@ async fn inspect(manager: &str, global: &Global) -> Result<u8, Failure> {
     let Some(node) = found else {
         return Err(Failure::new(format!("manager `{manager}` not found"))
             .exit(NOT_FOUND)
-            .remedy("run `infrakit node ls` to list the managers"));
+            .remedy("run `infrakit manager ls` to list the managers"));
     };
     let request = pb::InspectNodeRequest { manager: node.id.to_string() };
     let details = client(global).await?.call(async |c| c.nodes().inspect(request.clone()).await).await;

@@ -2,64 +2,94 @@
 
 use api::{Client, proto as pb};
 use clap::Args;
+use diagnosis::reads::object as get;
+use model::ObjectKey;
 use serde_json::{Value, json};
 
-use super::changes::{briefly, key};
+use super::changes::{Target, key, names, summaries};
 use crate::commands::client;
 use crate::commands::group::{self, GroupVerb};
 use crate::global::{Format, Global};
 use crate::output;
 use crate::report::Failure;
-use diagnosis::reads::{object as get, objects as list};
 
 /// About a screen; `-o wide` and `-o json` print all.
 const MAX_ITEMS: usize = 50;
 
 #[derive(Args)]
 pub(crate) struct GetArgs {
-    /// A kind, such as ingress, or one object, such as ingress/web [default: everything]
-    #[arg(value_name = "KIND|KIND/NAME")]
-    what: Option<String>,
+    /// Kinds (groups,ingresses), objects (ingress/web), a kind followed by names (group web api), or `all` [default: all]
+    #[arg(value_name = "KIND|OBJECT")]
+    what: Vec<String>,
     /// Print the stored spec of one object, in the form of a spec file
     #[arg(long, requires = "what")]
     spec: bool,
 }
 
-#[derive(Args)]
-pub(crate) struct DescribeArgs {
-    /// An object, such as ingress/web or group/web
-    #[arg(value_name = "KIND/NAME")]
-    name: String,
-}
-
 pub(crate) async fn run_get(GetArgs { what, spec }: GetArgs, global: &Global) -> Result<u8, Failure> {
-    let what = what.unwrap_or_default();
-    let kind = model::objects::kind(&what)
-        .or_else(|| model::objects::kind(what.strip_suffix('s')?))
-        .map(|it| it.as_str());
-    let one = (!what.is_empty() && kind.is_none() || spec).then(|| key(&what)).transpose()?;
-    if let Some(name) = one.as_ref().and_then(|it| it.as_group()).filter(|_| spec) {
-        return group::run(GroupVerb::Inspect { name: name.to_string() }, global).await;
-    }
     let client = client(global).await?;
-    let objects = match one.map(|it| (it.as_group(), it.path())) {
-        Some((None, name)) if spec => {
-            return print_spec(&get(&client, &name, false).await?.spec.unwrap_or_default(), global);
+    if spec {
+        let [key] = &names::keys(&client, &what).await?[..] else {
+            return Err(Failure::usage("--spec prints one object").remedy("run the command once for each"));
+        };
+        return match key.as_group() {
+            Some(name) => group::run(GroupVerb::Inspect { name: name.to_string() }, global).await,
+            None => print_spec(&get(&client, &key.path(), false).await?.spec.unwrap_or_default(), global),
+        };
+    }
+    let (mut objects, mut specs) = (Vec::new(), Vec::new());
+    if let Some(kinds) = kinds_in(&client, &what).await? {
+        for kind in kinds {
+            objects.extend(summaries::all(&client, kind).await?);
         }
-        Some((None, name)) => vec![get(&client, &name, true).await?],
-        Some((Some(id), _)) => {
-            vec![of_group(client.call(async |c| c.groups().describe(briefly(id.as_str())).await).await?)]
+    } else {
+        for key in names::keys(&client, &what).await? {
+            objects.push(summaries::one(&client, &key).await.map_err(|it| with_tip(it, &key))?);
+            if matches!(global.output, Format::Json | Format::Yaml) {
+                specs.push(summaries::spec(&client, &key).await?.1);
+            }
         }
-        None => all(&client, kind).await?,
-    };
-    if !output::object(
-        global.output,
-        "ObjectList",
-        json!({"items": objects.iter().map(brief_json).collect::<Vec<_>>()}),
-    )? {
+    }
+    let mut items = Vec::from_iter(objects.iter().map(brief_json));
+    items.iter_mut().zip(specs).for_each(|(item, spec)| item["spec"] = spec);
+    if !output::object(global.output, "ObjectList", json!({ "items": items }))? {
         print_table(&objects, global.output)?;
     }
     Ok(0)
+}
+
+/// The kinds to list, unless the words name objects. A kind of `None` stands for all kinds.
+async fn kinds_in(client: &Client, words: &[String]) -> Result<Option<Vec<Option<&'static str>>>, Failure> {
+    let word = match words {
+        [] => "",
+        [word] => word.as_str(),
+        _ => return Ok(None),
+    };
+    // In 0.4.0, these words could only name a group.
+    if ["all", "ingresses", "inventories"].contains(&word)
+        && summaries::find(client, &key(word)?).await?.is_some()
+    {
+        return Ok(None);
+    }
+    Ok(match word {
+        "" | "all" => Some(vec![None]),
+        _ => word.split(',').map(|it| Some(Some(names::kind(it)?.as_str()))).collect(),
+    })
+}
+
+/// Points to the command that lists what is not an object.
+fn with_tip(error: api::Error, key: &ObjectKey) -> Failure {
+    let command = match key.path().trim_start_matches("group/").trim_end_matches('s') {
+        _ if error.code != api::Code::NotFound => return error.into(),
+        "node" | "member" | "machine" => "describe GROUP".to_owned(),
+        "event" => "events".to_owned(),
+        noun @ ("manager" | "instance" | "plugin" | "secret" | "token" | "context" | "var") => {
+            format!("{noun} ls")
+        }
+        _ => return error.into(),
+    };
+    Failure::from(error)
+        .remedy(format!("`get` lists only what spec files declare; did you mean `infrakit {command}`?"))
 }
 
 fn summary(it: &pb::Object) -> String {
@@ -78,51 +108,6 @@ pub(super) fn print_spec(spec: &pb::ObjectSpec, global: &Global) -> Result<u8, F
     let text =
         if global.output == Format::Json { format!("{document:#}") } else { api::yaml::write(&document) };
     output::block(text.trim_end()).map(|()| 0)
-}
-
-/// Owned groups are left out, because their objects show them.
-async fn all(client: &Client, kind: Option<&str>) -> Result<Vec<pb::Object>, Failure> {
-    let mut objects = Vec::new();
-    if kind.is_none_or(|it| it == "group") {
-        let groups = client.call(async |c| c.groups().list(pb::ListRequest::default()).await).await?.groups;
-        objects.extend(
-            groups
-                .into_iter()
-                .filter(|it| it.flavor_plugin != model::objects::owned::NO_FLAVOR)
-                .map(of_group),
-        );
-    }
-    if kind != Some("group") {
-        objects.extend(list(client, kind.unwrap_or_default()).await?);
-    }
-    Ok(objects)
-}
-
-fn of_group(group: pb::Group) -> pb::Object {
-    let pb::Group {
-        id,
-        revision,
-        state,
-        summary,
-        apply_set,
-        committed_at_ms,
-        committed_by,
-        protected,
-        conditions,
-        ..
-    } = group;
-    pb::Object {
-        name: format!("group/{id}"),
-        revision,
-        state,
-        summary,
-        apply_set,
-        committed_at_ms,
-        committed_by,
-        protected,
-        conditions,
-        ..Default::default()
-    }
 }
 
 pub(super) fn brief_json(it: &pb::Object) -> Value {
@@ -144,8 +129,8 @@ fn item_json(it: &pb::ObjectItem) -> Value {
     json!({"name": it.name, "state": it.state, "message": it.message, "group": it.group, "instance": instance})
 }
 
-pub(crate) async fn run_describe(args: DescribeArgs, global: &Global) -> Result<u8, Failure> {
-    describe(&args.name, global).await
+pub(crate) async fn run_describe(target: Target, global: &Global) -> Result<u8, Failure> {
+    describe(&target.name()?, global).await
 }
 
 pub(super) async fn describe(name: &str, global: &Global) -> Result<u8, Failure> {
@@ -161,9 +146,9 @@ pub(super) async fn describe(name: &str, global: &Global) -> Result<u8, Failure>
     if output::object(global.output, "Object", value)? {
         return Ok(0);
     }
-    output::line(&format!("{}: {}: {}", object.name, object.state, summary(&object)))?;
+    output::line(&format!("{} ({}): {}", object.name, object.state, summary(&object)))?;
     output::line(&format!(
-        "Revision {}, committed {} by {}",
+        "Revision {}, applied {} by {}",
         object.revision,
         output::rfc3339(object.committed_at_ms),
         object.committed_by
@@ -210,7 +195,7 @@ pub(crate) fn print_explanation(
     if output::object(global.output, "ObjectExplanation", value)? {
         return Ok(());
     }
-    output::line(&format!("{}: {}: {summary}", object.name, object.state))?;
+    output::line(&format!("{} ({}): {summary}", object.name, object.state))?;
     for event in &object.events {
         output::line(&format!("  {}  {} ({})", output::rfc3339(event.at_ms), event.message, event.by))?;
     }

@@ -3,6 +3,7 @@
 use clap::Subcommand;
 
 use super::backup::{self, BackupArgs};
+use super::changes::Wait;
 use super::node::{self, NodeVerb};
 use crate::global::Global;
 use crate::report::Failure;
@@ -15,18 +16,20 @@ pub(crate) enum OperatorVerb {
 
 #[derive(Subcommand)]
 pub(crate) enum RaftVerb {
-    /// List the managers (same as `node ls`)
+    /// List the managers (same as `manager ls`)
     #[command(visible_alias = "peers")]
     ListPeers,
-    /// Remove a manager from the cluster permanently (same as `node rm`)
+    /// Remove a manager from the cluster permanently (same as `manager rm`)
     RemovePeer {
         /// Manager name or ID
         manager: String,
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
+        #[command(flatten)]
+        wait: Wait,
     },
-    /// Transfer leadership to another voter (same as `node transfer-leadership`)
+    /// Transfer leadership to another voter (same as `manager transfer-leadership`)
     TransferLeader {
         /// Name or ID of the new leader [default: the most up-to-date voter]
         manager: Option<String>,
@@ -41,7 +44,9 @@ pub(crate) enum RaftVerb {
 pub(crate) async fn run(OperatorVerb::Raft(verb): OperatorVerb, global: &Global) -> Result<u8, Failure> {
     let verb = match verb {
         RaftVerb::ListPeers => NodeVerb::Ls,
-        RaftVerb::RemovePeer { manager, yes } => NodeVerb::Rm { managers: vec![manager], force: false, yes },
+        RaftVerb::RemovePeer { manager, yes, wait } => {
+            NodeVerb::Rm { managers: vec![manager], force: false, yes, wait }
+        }
         RaftVerb::TransferLeader { manager } => NodeVerb::TransferLeadership { manager },
         RaftVerb::Snapshot(args) => return backup::run(args, global).await,
     };

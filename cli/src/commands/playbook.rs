@@ -202,7 +202,7 @@ async fn fill(
 ) -> Result<u8, Failure> {
     let Invocation { given, arguments, is_dry, accepts_defaults, allow, wait } = told;
     let sees_all = allow.iter().any(|it| it == books::ENVIRONMENT);
-    let remote_cluster = other_host(global).map(str::to_owned);
+    let remote_cluster = other_host(global);
     let person = Arc::new(Person::new(accepts_defaults, sees_all, is_dry, remote_cluster));
     let caller: Arc<dyn Caller> = Arc::clone(&person) as _;
     let host = scripts.interactive_host(plugins_dir(global).ok().map(Directory::new));

@@ -1,5 +1,6 @@
 //! `infrakit plugin`: runs, lists and tests plugins.
 
+mod kinds;
 mod list;
 mod single;
 mod stop;
@@ -20,7 +21,13 @@ use crate::report::{self, Failure};
 #[derive(Subcommand)]
 pub(crate) enum PluginVerb {
     /// Start plugins in this process, in the foreground
-    #[command(long_about = kinds())]
+    ///
+    /// KIND selects the plugin to run: `infrakit plugin kinds` lists the built-in kinds, and `infrakit plugin kinds KIND` their
+    /// options. NAME is the name by which specs refer to the plugin, and defaults to KIND. The kind `manager` runs a
+    /// single-manager cluster that stores its state in $INFRAKIT_HOME/manager.
+    ///
+    /// If KIND is not built in, the command runs the program infrakit-plugin-KIND. That program receives each --set option that no
+    /// built-in plugin in the same command accepts.
     Start {
         /// Plugin kinds to start, each optionally followed by the name to serve it under
         #[arg(required = true, value_name = "KIND[:NAME]")]
@@ -29,6 +36,11 @@ pub(crate) enum PluginVerb {
         /// plugin NAME only
         #[arg(long = "set", value_name = "KEY=VALUE")]
         options: Vec<String>,
+    },
+    /// List the built-in plugins, or the options of one
+    Kinds {
+        /// The plugin whose options are listed
+        kind: Option<String>,
     },
     /// Stop plugin processes on this machine
     ///
@@ -45,7 +57,7 @@ pub(crate) enum PluginVerb {
     /// List the plugins in the plugin directory, including unresponsive ones
     ///
     /// The plugin directory (--plugins-dir) holds a socket for each plugin on this machine. With --host, the
-    /// command lists the plugins of every manager in that cluster instead.
+    /// command lists the plugins of every manager in that cluster instead. `-o wide` lists every interface.
     #[command(alias = "list")]
     Ls,
     /// Test whether a plugin follows the plugin protocol (creates and destroys real instances)
@@ -62,6 +74,7 @@ pub(crate) async fn run(verb: PluginVerb, global: &Global) -> Result<u8, Failure
     match verb {
         PluginVerb::Start { plugins, options } => start(&plugins, &options, global, async { Ok(()) }).await,
         PluginVerb::Stop { plugins, all } => stop::run(if all { &[] } else { &plugins }, global).await,
+        PluginVerb::Kinds { kind } => kinds::run(kind.as_deref(), global).map(|()| 0),
         PluginVerb::Ls => list::run(global).await,
         PluginVerb::Test { plugin, properties } => test(&plugin, &properties, global).await,
     }
@@ -116,25 +129,6 @@ pub(super) async fn start(
     }
     served.stop().await;
     failed.map_or(Ok(0), Err)
-}
-
-/// The built-in kinds and their options, for the help.
-pub(crate) fn kinds() -> String {
-    let mut text = "Start plugins in this process, in the foreground\n\n\
-                    KIND selects the plugin to run. NAME is the name by which specs refer to the plugin, and \
-                    defaults to KIND. If KIND is not built in, the command runs the external program \
-                    infrakit-plugin-KIND. That program receives each --set option that is not \
-                    accepted by a built-in plugin in the same command.\n\n\
-                    The built-in kinds follow, each with the options that you can pass with --set.\n\n\
-                    manager: a single-manager cluster that stores its state in $INFRAKIT_HOME/manager\n"
-        .to_owned();
-    for kind in builtin::KINDS {
-        text.push_str(&format!("\n{}: {}\n", kind.name, kind.summary));
-        for option in kind.options {
-            text.push_str(&format!("  {}: {}\n", option.key, option.summary));
-        }
-    }
-    text
 }
 
 async fn test(name: &str, properties: &str, global: &Global) -> Result<u8, Failure> {

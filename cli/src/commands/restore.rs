@@ -99,7 +99,7 @@ pub(crate) async fn run(args: RestoreArgs, global: &Global) -> Result<u8, Failur
             Failure::new(format!("cannot move the existing data in {} aside", dir.display()))
                 .cause(error.to_string())
         })?;
-        crate::report::warn(&format!("moved the existing data in {} to {}", dir.display(), aside.display()));
+        crate::report::note(&format!("moved the existing data in {} to {}", dir.display(), aside.display()));
     }
     let identity = recovery::restore(backup, dir, &args.name, &args.advertise).await?;
     print_next(&identity, dir, global)

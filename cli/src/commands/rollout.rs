@@ -1,34 +1,34 @@
 //! `infrakit rollout`: follow, control and roll back changes.
 
-use api::proto as pb;
+use std::time::Duration;
+
+use api::{Client, proto as pb};
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::changes::{Wait, about, finish_commit, group_name, history, is_object, wait_for, wait_object};
+use super::changes::{Target, Wait, about, finish_commit, history, is_object, wait_for_rollout, wait_object};
 use super::group::as_spec;
-use super::{client, duration, objects, request_id};
+use super::{client, objects, request_id};
 use crate::global::{Format, Global};
 use crate::output::{self, ago, rfc3339};
-use crate::report::{Failure, warn};
+use crate::report::{Failure, NOT_FOUND, warn};
 
 #[derive(Subcommand)]
 pub(crate) enum RolloutVerb {
     /// Show the progress of a group's rollout and what it is waiting for
     Status {
-        /// Group name, or KIND/NAME of another object
-        #[arg(value_parser = group_name)]
-        name: String,
+        #[command(flatten)]
+        target: Target,
         #[command(flatten)]
         wait: Wait,
     },
     /// Pause a rollout
     ///
     /// No more members are updated until you run `rollout resume`. Failed members are still replaced; use
-    /// `group pause` to stop all actions.
+    /// `infrakit pause` to stop all actions.
     Pause {
-        /// Group name
-        #[arg(value_parser = group_name)]
-        name: String,
+        #[command(flatten)]
+        target: Target,
     },
     /// Resume a paused or failed rollout
     ///
@@ -36,33 +36,36 @@ pub(crate) enum RolloutVerb {
     /// still unhealthy and the old member that it was to replace still exists, the managers destroy the new
     /// member and try the replacement again.
     Resume {
-        /// Group name
-        #[arg(value_parser = group_name)]
-        name: String,
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Approve the canaries (the first updated members) and update the remaining members
     ///
     /// Updating.Canary in the group's spec configures the canaries. With `Promote: Manual`, the rollout waits
     /// after the canaries until you run this command.
     Promote {
-        /// Group name
-        #[arg(value_parser = group_name)]
-        name: String,
+        #[command(flatten)]
+        target: Target,
         /// Fail unless the group's current revision is N, so that no later rollout is affected
         #[arg(long, value_name = "N")]
         if_revision: Option<u64>,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Abort a rollout and return to the last member configuration that rolled out successfully
     ///
     /// The member configuration, or template, is the Instance and Flavor sections of the group's spec. The
     /// rollback is stored as a new revision of the spec. The group's size and update policy do not change.
     Abort {
-        /// Group name
-        #[arg(value_parser = group_name)]
-        name: String,
+        #[command(flatten)]
+        target: Target,
         /// Fail unless the group's current revision is N, so that no later rollout is affected
         #[arg(long, value_name = "N")]
         if_revision: Option<u64>,
+        #[command(flatten)]
+        wait: Wait,
     },
     /// Replace every member of a group with a new instance of the same configuration
     ///
@@ -70,9 +73,8 @@ pub(crate) enum RolloutVerb {
     /// concurrency limits, canaries and deadlines. If you stop the restart with `rollout abort`, the group
     /// keeps the members that it has at that point.
     Restart {
-        /// Group name
-        #[arg(value_parser = group_name)]
-        name: String,
+        #[command(flatten)]
+        target: Target,
         #[command(flatten)]
         wait: Wait,
     },
@@ -83,9 +85,8 @@ pub(crate) enum RolloutVerb {
     ///
     /// An object of another kind gets the whole spec of its previous revision.
     Undo {
-        /// Group name, or KIND/NAME of another object
-        #[arg(value_parser = group_name)]
-        name: String,
+        #[command(flatten)]
+        target: Target,
         /// Revision to roll back to [default: the latest revision that rolled out completely and whose
         /// template differs from the current template]
         #[arg(long, value_name = "REVISION")]
@@ -101,64 +102,84 @@ pub(crate) enum RolloutVerb {
     },
     /// List the stored revisions of a group's spec, or print one revision
     History {
-        /// Group name, or KIND/NAME of another object
-        #[arg(value_parser = group_name)]
-        name: String,
-        /// Print this revision's spec, in a format that `group commit` accepts
+        #[command(flatten)]
+        target: Target,
+        /// Print this revision's spec, in a format that `infrakit apply` accepts
         #[arg(long, value_name = "REVISION")]
         revision: Option<u64>,
     },
 }
 
+impl RolloutVerb {
+    /// The name of the object, and the timeout if the command is to wait.
+    fn common(&self) -> Result<(String, Option<Duration>), Failure> {
+        match self {
+            Self::Pause { target } | Self::History { target, .. } => Ok((target.name()?, None)),
+            Self::Status { target, wait }
+            | Self::Resume { target, wait }
+            | Self::Promote { target, wait, .. }
+            | Self::Abort { target, wait, .. }
+            | Self::Restart { target, wait }
+            | Self::Undo { target, wait, .. } => Ok((target.name()?, wait.timeout()?)),
+        }
+    }
+}
+
 pub(crate) async fn run(verb: RolloutVerb, global: &Global) -> Result<u8, Failure> {
+    let ((name, timeout), client) = (verb.common()?, client(global).await?);
+    let request = |if_revision| pb::GroupRequest { if_revision, ..about(&name) };
+    let done = async |what: &str| {
+        output::done(global.output, &format!("{name}: {what}"))?;
+        follow(&client, &name, timeout).await
+    };
     match verb {
-        RolloutVerb::Status { name, wait } if is_object(&name) => {
-            if wait.wait {
-                wait_object::until_converged(&client(global).await?, &name, 0, duration(&wait.timeout)?)
-                    .await?;
+        RolloutVerb::History { revision, .. } => history(name, revision, global).await,
+        RolloutVerb::Status { .. } if is_object(&name) => {
+            if let Some(timeout) = timeout {
+                wait_object::until_converged(&client, &name, 0, timeout).await?;
             }
             objects::describe(&name, global).await
         }
-        RolloutVerb::Undo { name, to_revision, allow_data_loss, wait, .. } if is_object(&name) => {
+        RolloutVerb::Undo { to_revision, allow_data_loss, wait, .. } if is_object(&name) => {
             history::undo(&name, to_revision, allow_data_loss, &wait, global).await
         }
-        RolloutVerb::Status { name, wait } if wait.wait => {
-            let (deadline, client) = (duration(&wait.timeout)?, client(global).await?);
-            let rollout = client.call(async |c| c.rollouts().status(about(&name)).await).await?;
-            // An automatic rollback is a revision of its own, and means that the rollout before it has failed.
-            let is_back = matches!(rollout.phase.as_str(), "RollingBack" | "RolledBack")
-                && rollout.reason != "ByOperator";
-            let waited = wait_for(&client, &name, rollout.revision - u64::from(is_back), deadline).await;
-            status(&name, global).await?;
-            waited.map(|()| 0)
+        _ if is_object(&name) => Err(Failure::new(format!(
+            "{name} has no rollout, because it is not a group"
+        ))
+        .remedy(
+            "other kinds support `rollout status`, `rollout history`, `rollout undo` and `infrakit pause`",
+        )
+        .exit(NOT_FOUND)),
+        RolloutVerb::Status { .. } => {
+            let waited = follow(&client, &name, timeout).await;
+            status(&client, &name, global).await.and(waited)
         }
-        RolloutVerb::Status { name, .. } => status(&name, global).await,
-        RolloutVerb::Pause { name } => {
-            let about = about(&name);
-            client(global).await?.call(async |c| c.rollouts().pause(about.clone()).await).await?;
-            done(global, &name, "rollout paused; no more members will be updated")
+        RolloutVerb::Pause { .. } => {
+            let request = request(None);
+            client.call(async |c| c.rollouts().pause(request.clone()).await).await?;
+            done("rollout paused; no more members will be updated").await
         }
-        RolloutVerb::Resume { name } => {
-            let about = about(&name);
-            client(global).await?.call(async |c| c.rollouts().resume(about.clone()).await).await?;
-            done(global, &name, "rollout resumed")
+        RolloutVerb::Resume { .. } => {
+            let request = request(None);
+            client.call(async |c| c.rollouts().resume(request.clone()).await).await?;
+            done("rollout resumed").await
         }
-        RolloutVerb::Promote { name, if_revision } => {
-            let about = pb::GroupRequest { if_revision, ..about(&name) };
-            client(global).await?.call(async |c| c.rollouts().promote(about.clone()).await).await?;
-            done(global, &name, "canaries promoted; updating the remaining members")
+        RolloutVerb::Promote { if_revision, .. } => {
+            let request = request(if_revision);
+            client.call(async |c| c.rollouts().promote(request.clone()).await).await?;
+            done("canaries promoted; updating the remaining members").await
         }
-        RolloutVerb::Abort { name, if_revision } => {
-            let about = pb::GroupRequest { if_revision, ..about(&name) };
-            client(global).await?.call(async |c| c.rollouts().abort(about.clone()).await).await?;
-            done(global, &name, "rollout aborted; follow the rollback with `infrakit rollout status`")
+        RolloutVerb::Abort { if_revision, .. } => {
+            let request = request(if_revision);
+            client.call(async |c| c.rollouts().abort(request.clone()).await).await?;
+            done("rollout aborted; rolling back").await
         }
-        RolloutVerb::Restart { name, wait } => {
-            let (about, client) = (about(&name), client(global).await?);
-            let reply = client.call(async |c| c.rollouts().restart(about.clone()).await).await?;
+        RolloutVerb::Restart { wait, .. } => {
+            let request = request(None);
+            let reply = client.call(async |c| c.rollouts().restart(request.clone()).await).await?;
             finish_commit(&client, reply, &wait, global).await
         }
-        RolloutVerb::Undo { name, to_revision, now, wait, allow_data_loss } => {
+        RolloutVerb::Undo { to_revision, now, wait, allow_data_loss, .. } => {
             let request = pb::UndoRequest {
                 request_id: request_id(),
                 group: name.clone(),
@@ -166,7 +187,6 @@ pub(crate) async fn run(verb: RolloutVerb, global: &Global) -> Result<u8, Failur
                 now,
                 allow_data_loss,
             };
-            let client = client(global).await?;
             let reply = client.call(async |c| c.rollouts().undo(request.clone()).await).await?;
             // The change is stored, so a failure to read the status must not fail the command.
             let rollout = client.call(async |c| c.rollouts().status(about(&name)).await).await;
@@ -177,17 +197,17 @@ pub(crate) async fn run(verb: RolloutVerb, global: &Global) -> Result<u8, Failur
             }
             finish_commit(&client, reply, &wait, global).await
         }
-        RolloutVerb::History { name, revision } => history(name, revision, global).await,
     }
 }
 
-fn done(global: &Global, name: &str, what: &str) -> Result<u8, Failure> {
-    output::done(global.output, &format!("{name}: {what}"))?;
-    Ok(0)
+/// With a timeout, follows a group's current rollout to its end.
+async fn follow(client: &Client, name: &str, timeout: Option<Duration>) -> Result<u8, Failure> {
+    let Some(timeout) = timeout else { return Ok(0) };
+    wait_for_rollout(client, name, timeout).await.map(|()| 0)
 }
 
-async fn status(name: &str, global: &Global) -> Result<u8, Failure> {
-    let it = client(global).await?.call(async |c| c.rollouts().status(about(name)).await).await?;
+async fn status(client: &Client, name: &str, global: &Global) -> Result<u8, Failure> {
+    let it = client.call(async |c| c.rollouts().status(about(name)).await).await?;
     if output::object(global.output, "Rollout", as_json(&it))? {
         return Ok(0);
     }
@@ -281,6 +301,7 @@ async fn history(name: String, revision: Option<u64>, global: &Global) -> Result
                 "at": rfc3339(it.at_ms),
                 "by": it.by,
                 "summary": it.summary,
+                "changes": it.changes,
                 "configHash": it.config_hash,
                 "stable": it.stable,
                 "rolledOut": it.rolled_out,
@@ -292,14 +313,15 @@ async fn history(name: String, revision: Option<u64>, global: &Global) -> Result
         let wide = global.output == Format::Wide;
         let header = [
             "REVISION",
-            "COMMITTED",
+            "APPLIED",
             "BY",
             if revisions.iter().all(|it| it.config_hash.is_empty()) { "" } else { "TEMPLATE" },
             "",
-            "SPEC",
+            "CHANGE",
         ];
         let rows = revisions.iter().map(|it| {
             let hash = if wide { &it.config_hash[..] } else { it.config_hash.get(..8).unwrap_or_default() };
+            let change = if it.changes.is_empty() { &it.summary } else { &it.changes };
             let mark = if it.rolled_out { "rolled out" } else { "" };
             vec![
                 it.revision.to_string(),
@@ -307,11 +329,7 @@ async fn history(name: String, revision: Option<u64>, global: &Global) -> Result
                 it.by.clone(),
                 hash.to_owned(),
                 mark.to_owned(),
-                if it.note.is_empty() {
-                    it.summary.clone()
-                } else {
-                    format!("{} (note: {})", it.summary, it.note)
-                },
+                if it.note.is_empty() { change.clone() } else { format!("{change} (note: {})", it.note) },
             ]
         });
         output::table(global.output, &header, rows)?;

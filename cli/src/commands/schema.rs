@@ -88,7 +88,7 @@ async fn described(name: &PluginName, global: &Global) -> Result<Described, Fail
         }),
         (asked, _) => asked.map_err(|error| {
             Failure::from(error).remedy(
-                "run `infrakit plugin ls` to list running plugins, or `infrakit plugin start --help` to \
+                "run `infrakit plugin ls` to list running plugins, or `infrakit plugin kinds` to \
                  list built-in kinds",
             )
         }),
@@ -182,7 +182,7 @@ fn fill(schema: &mut Value, plugins: &BTreeMap<String, Value>) {
                 let condition = |name: &String| {
                     json!({
                         "if": {"properties": {"Plugin": {"pattern": named(name)}}, "required": ["Plugin"]},
-                        "then": {"properties": {"Properties": of(name)}},
+                        "then": {"properties": {"Properties": {"if": {"type": "null"}, "else": of(name)}}},
                     })
                 };
                 map.insert("allOf".to_owned(), plugins.keys().map(condition).collect());
@@ -244,6 +244,8 @@ mod tests {
         let spread = |cap: Value| json!({"Plugin": "selector/spread", "Properties": {"simulator/disk": {"simulator_cap": cap}, "default": {}}});
         assert_eq!(judge(&group(spread(json!(3)), plain())), Ok(()));
         assert!(judge(&group(spread(json!("3")), plain())).is_err(), "of a choice");
+        let as_printed = json!({"Plugin": "vanilla", "Properties": null});
+        assert_eq!(judge(&group(simulator(json!(3)), as_printed)), Ok(()), "as `get --spec` prints it");
         let foreign = json!({"Plugin": "simulators", "Properties": {"simulator_cap": "3"}});
         assert_eq!(judge(&group(foreign, plain())), Ok(()), "another plugin");
     }

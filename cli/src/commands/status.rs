@@ -4,6 +4,7 @@ use api::proto as pb;
 use diagnosis::reads;
 use serde_json::json;
 
+use super::changes::summaries::is_owned;
 use super::group::{brief_json, header, row};
 use super::node::{NODES, node_json, node_row};
 use super::outage::{outage_json, tell_outage};
@@ -14,7 +15,7 @@ use crate::report::Failure;
 
 pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     let client = client(global).await?;
-    let status = client.status().await?;
+    let mut status = client.status().await?;
     let pb::ObjectList { objects, prunes, .. } = match status.outage {
         None if status.level >= 3 => reads::object_list(&client, "", 0).await?,
         _ => pb::ObjectList::default(),
@@ -37,6 +38,8 @@ pub(crate) async fn run(global: &Global) -> Result<u8, Failure> {
     if output::object(global.output, "ClusterStatus", value)? {
         return Ok(tell_outage(&status));
     }
+    // Their objects show them.
+    status.groups.retain(|it| !is_owned(it));
     let format = if global.output == Format::Wide { Format::Wide } else { Format::Table };
     let leader = status.nodes.iter().find(|node| node.id == status.leader);
     let voters: Vec<_> = status.nodes.iter().filter(|node| node.role != "Learner").collect();

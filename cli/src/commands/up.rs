@@ -55,7 +55,7 @@ pub(crate) async fn run(args: UpArgs, global: &Global) -> Result<u8, Failure> {
         let client = client(&Global { host: Some(hosts::first_local_manager()), ..global.clone() }).await?;
         declared.commit(&client, args.allow_data_loss).await?;
         let said = format!(
-            "committed {}; run `infrakit top` in another terminal to watch, or press Ctrl-C to stop \
+            "applied {}; run `infrakit top` in another terminal to watch, or press Ctrl-C to stop \
                  the manager",
             declared.names().join(", ")
         );

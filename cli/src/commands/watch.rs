@@ -5,12 +5,12 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use api::{Code, proto as pb};
-use clap::Args;
 use serde_json::{Value, json};
 
 #[cfg(feature = "screen")]
 use super::changes::about;
-use super::changes::{group_name, is_object};
+use super::changes::summaries::is_owned;
+use super::changes::{Target, is_object};
 use super::group::{brief_json, describe, follow};
 use super::{client, objects};
 #[cfg(feature = "screen")]
@@ -19,21 +19,14 @@ use crate::global::{Format, Global};
 use crate::output::{self, rfc3339};
 use crate::report::Failure;
 
-#[derive(Args)]
-pub(crate) struct WatchArgs {
-    /// Group name, or KIND/NAME of another object
-    #[arg(value_parser = group_name)]
-    name: String,
-}
-
 /// How long a screen waits for a manager before it says that none answers.
 #[cfg(feature = "screen")]
 const PATIENCE: Duration = Duration::from_secs(3);
 /// How often all groups are listed.
 const LIST_EVERY: Duration = Duration::from_secs(1);
 
-pub(crate) async fn watch(args: WatchArgs, global: &Global) -> Result<u8, Failure> {
-    let name = &args.name;
+pub(crate) async fn watch(target: Target, global: &Global) -> Result<u8, Failure> {
+    let name = &target.name()?;
     if is_object(name) {
         return watch_object(name, global).await;
     }
@@ -94,6 +87,7 @@ pub(crate) async fn top(global: &Global) -> Result<u8, Failure> {
             Ok((mut groups, others)) => {
                 groups.iter_mut().for_each(|it| it.observed_at_ms = None);
                 if !is_for_programs(global) {
+                    groups.retain(|it| !is_owned(it));
                     for group in &groups {
                         print_change(group, lines.entry(group.id.clone()).or_default())?;
                     }

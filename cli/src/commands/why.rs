@@ -6,6 +6,7 @@ use api::{Code, proto as pb};
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::changes::names::joined;
 use super::{client, objects};
 use crate::global::Global;
 use crate::output::{self, rfc3339};
@@ -17,10 +18,13 @@ pub(crate) struct WhyArgs {
     /// instance ID, or another object (ingress/web)
     #[arg(value_name = "GROUP|GROUP/SLOT|INSTANCE|KIND/NAME")]
     what: String,
+    #[arg(hide = true, value_name = "NAME")]
+    name_after_kind: Option<String>,
 }
 
 pub(crate) async fn run(args: WhyArgs, global: &Global) -> Result<u8, Failure> {
-    let (client, request) = (client(global).await?, pb::ExplainRequest { about: args.what });
+    let about = joined(&args.what, args.name_after_kind.as_deref())?;
+    let (client, request) = (client(global).await?, pb::ExplainRequest { about });
     let explanation = match client.call(async |c| c.diagnostics().explain(request.clone()).await).await {
         // The managers of earlier releases do not have the call.
         Err(error) if error.code == Code::Conflict => diagnosis::why::explain(&client, &request.about).await,

@@ -3,6 +3,7 @@
 use clap::{Arg, Command};
 
 use super::source::{Items, table};
+use crate::help::{SECTIONS, SYNONYMS, Section};
 
 pub(super) fn page() -> String {
     let command = crate::command();
@@ -10,6 +11,12 @@ pub(super) fn page() -> String {
         let about = it.get_about().map(ToString::to_string).unwrap_or_default();
         [format!("[`{0}`](#infrakit-{0})", it.get_name()), about]
     };
+    let section = |it: &Section| {
+        let rows = it.commands().filter_map(|it| command.find_subcommand(it)).map(summary);
+        table([it.heading, "purpose"], rows) + "\n"
+    };
+    let code = |names: &str| format!("`{}`", names.replace(", ", "`, `"));
+    let synonyms = table(["synonyms", "usual name"], SYNONYMS.iter().map(|it| [code(it.0), code(it.1)]));
     let mut page = format!(
         "# Commands
 
@@ -20,7 +27,7 @@ pub(super) fn page() -> String {
 
 {}
 ",
-        table(["command", "purpose"], command.get_subcommands().filter(|it| !it.is_hide_set()).map(summary)),
+        String::from_iter(SECTIONS.iter().map(section)) + &synonyms,
         arguments(&command)
     );
     add_subcommands(&command, "infrakit", &mut page);
@@ -32,13 +39,6 @@ fn add_subcommands(parent: &Command, path: &str, page: &mut String) {
         let path = format!("{path} {}", command.get_name());
         let about =
             command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
-        // The list of kinds has a page of its own.
-        let about = match path.as_str() {
-            "infrakit plugin start" => {
-                format!("{}\n\nSee [plugin options](plugins.md).", about.lines().next().unwrap_or_default())
-            }
-            _ => about,
-        };
         *page +=
             &format!("{} {path}\n\n{about}\n\n", if parent.get_name() == "infrakit" { "##" } else { "###" });
         let aliases: Vec<String> = command.get_visible_aliases().map(|it| format!("`{it}`")).collect();

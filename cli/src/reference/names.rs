@@ -56,7 +56,7 @@ pub(super) fn waits() -> String {
     format!(
         "# Wait reasons, states and conditions
 
-`infrakit why GROUP` and `infrakit group describe GROUP -o json` show these names. They never change between releases.
+`infrakit why GROUP` and `infrakit describe GROUP -o json` show these names. They never change between releases.
 
 ## Wait reasons
 

@@ -159,7 +159,7 @@ def named_survivor(cluster):
         on(it, "systemctl stop infrakit && systemctl mask --now docker.socket docker")
     time.sleep(30)  # The survivor's Swarm keeps its leader until the election timeout.
     before, refusal = ACCOUNT.inventory(), LAPTOP.show(*command(cluster, "recover", "--yes"), succeeds=False)
-    check("the survivor has to be named" in refusal and ACCOUNT.inventory() == before, refusal)
+    check("--survivor is required" in refusal and ACCOUNT.inventory() == before, refusal)
     check(refusal.count("Docker does not respond") == len(broken), refusal)
     [named] = re.findall(r"(\S+): it has the cluster's data", refusal)
     LAPTOP.show(*command(cluster, "recover", "--yes", f"--survivor={named}"))

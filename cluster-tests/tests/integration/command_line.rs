@@ -364,7 +364,11 @@ async fn a_file_may_be_behind_a_url_and_in_the_yaml_of_before() {
     assert!(inspected.contains("spot: \"yes\"") && inspected.contains("mode: 755"), "{inspected}");
     let again = shell.feed(&["group", "commit", "-"], inspected.as_bytes());
     let told = text(&again.stdout);
-    assert!(told.contains("web: unchanged") || told.contains(": Noop"), "{told}{}", text(&again.stderr));
+    assert!(
+        told.contains("web: unchanged") || told.contains("(no member changes)"),
+        "{told}{}",
+        text(&again.stderr)
+    );
     let nowhere = shell.run(&["group", "plan", &format!("{url}/other.yaml")]);
     assert_eq!(nowhere.status.code(), Some(65), "{}", text(&nowhere.stderr));
     assert!(text(&nowhere.stderr).contains("responded with status 404"), "{}", text(&nowhere.stderr));
@@ -467,7 +471,7 @@ async fn a_throwaway_cluster_converges_and_leaves_nothing() {
         .spawn()
         .expect("the program");
     let mut screen = child.stdout.take().expect("a pipe");
-    let shown = shown_until(&mut screen, &["infrakit group ls"]);
+    let shown = shown_until(&mut screen, &["infrakit get groups"]);
     let dir = shown
         .split("data is stored in ")
         .nth(1)

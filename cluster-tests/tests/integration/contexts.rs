@@ -184,3 +184,31 @@ async fn every_manager_lists_the_managers_without_the_groups() {
         assert_eq!((status.nodes.len(), status.groups.len()), (3, 0));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_selected_context_is_used_and_its_removal_selects_no_other() {
+    let cluster = Cluster::of(1).await;
+    let laptop = Laptop::log_in(&cluster, &cluster.address(0)).await;
+    let token = cluster.token(Role::Operator, true, None).await.unwrap().expose();
+    for (code, line, expected) in [
+        (
+            0,
+            &*format!("login {} --name bob --as test --token {token}", cluster.address(0)),
+            "context use test",
+        ),
+        (0, "whoami", "user:ann  viewer"),
+        (4, "context use tset", "not found"),
+        (0, "context use test", "selected"),
+        (0, "context current", "test"),
+        (0, "whoami", "user:bob  operator"),
+        (0, "whoami --host default", "user:ann"),
+        (64, "plugin stop vanilla", "remote host `test`"),
+        (0, "context rm test", "removed"),
+        (64, "whoami", "`test` no longer exists"),
+        (0, "context use default", "selected"),
+        (0, "whoami", "user:ann"),
+    ] {
+        let printed = laptop.expect(code, line);
+        assert!(printed.contains(expected), "{line}: {printed}");
+    }
+}

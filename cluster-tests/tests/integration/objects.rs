@@ -6,6 +6,7 @@ mod creators;
 mod data;
 mod every_kind;
 mod guards;
+mod habits;
 mod ingress;
 mod observers;
 mod proxies;

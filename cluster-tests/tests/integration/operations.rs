@@ -258,7 +258,7 @@ async fn the_doctor_names_what_is_wrong_and_what_to_do() {
     cluster.kill(dead);
     let said = until("it is missed", async || Some(doctor(&cluster)).filter(|it| it.0 == Some(1))).await.1;
     assert!(said.contains(&format!("FAIL  the leader cannot reach manager `m{}`", dead + 1)), "{said}");
-    assert!(said.contains("infrakit node rm") && said.contains("if one more voter fails"), "{said}");
+    assert!(said.contains("infrakit manager rm") && said.contains("if one more voter fails"), "{said}");
     cluster.kill_plugins();
     let said = doctor(&cluster).1;
     assert!(said.contains("FAIL  plugin `simulator` does not answer"), "{said}");

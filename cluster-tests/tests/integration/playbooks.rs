@@ -276,7 +276,7 @@ async fn a_script_declares_groups_and_makes_instances() {
     assert_eq!(person.told(&["group", "describe", "pages"], "").0, 4, "a dry run makes nothing");
     let (code, out, error) =
         person.told(&["playbook", "run", "example", "pages", "--size", "2", "--wait"], "");
-    assert!(code == 0 && out.contains("pages: committed revision 1"), "{out}{error}");
+    assert!(code == 0 && out.contains("pages: applied revision 1"), "{out}{error}");
     let instance = "Properties: {image: {{ flag `image` `string` `The image` `v1` }}}\n";
     let script = person.write(
         "book/one.ikt",

@@ -143,10 +143,10 @@ async fn the_plan_of_a_viewer_reaches_no_plugin_and_says_so() {
     };
     let before = evaluations();
     let plan = log_in(&cluster, "--role viewer", "vera")("group plan -", &spec("web", 2));
-    assert!(plan.contains("replace") && plan.contains("the plugins did not validate this spec"), "{plan}");
+    assert!(plan.contains("replace") && plan.contains("not checked by its plugins"), "{plan}");
     assert_eq!(evaluations(), before);
     let plan = log_in(&cluster, "--role operator", "olga")("group plan -", &spec("web", 2));
-    assert!(!plan.contains("did not validate") && evaluations() > before, "{plan}");
+    assert!(!plan.contains("not checked") && evaluations() > before, "{plan}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

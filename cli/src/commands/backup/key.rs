@@ -84,7 +84,7 @@ pub(super) async fn for_new_backup(
         None => {
             let beside = backup.with_file_name(KEY_FILE);
             let key = load(&beside, true)?;
-            report::warn(&format!(
+            report::note(&format!(
                 "the key is next to the backup, in {}; use --key-file to store it elsewhere",
                 beside.display()
             ));

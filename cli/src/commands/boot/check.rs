@@ -19,7 +19,7 @@ pub(crate) fn manager_setup(template: &Template) -> Result<Vec<String>, Failure>
     if let Some(key) = setup.options.keys().find(|it| served::check(&entries, &[format!("{it}=")]).is_err()) {
         return Err(Failure::new(format!("BootService.Manager.Options.{key}: none of the plugins has this option"))
             .cause(format!("the plugins are {}", entries.join(", ")))
-            .remedy("see the options in `infrakit plugin start --help`, or add the plugin to BootService.Manager.Plugins"));
+            .remedy("see the options in `infrakit plugin kinds KIND`, or add the plugin to BootService.Manager.Plugins"));
     }
     let kinds = entries.iter().filter_map(|it| it.split(':').next());
     let external = kinds.filter(|it| builtin::kind(it).is_none()).map(|kind| {

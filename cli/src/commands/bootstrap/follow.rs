@@ -24,7 +24,7 @@ pub(super) async fn declare(missing: &Declared, client: &Client, steps: &mut Ste
     if !missing.names().is_empty() {
         missing.create(client).await?;
         let what = if missing.objects.is_empty() { "groups" } else { "objects" };
-        steps.done(&format!("committed {what}: {}", missing.names().join(", ")));
+        steps.done(&format!("applied {what}: {}", missing.names().join(", ")));
     }
     Ok(())
 }

@@ -87,7 +87,7 @@ impl Outside {
         crate::following::discover(&context).await;
         steps.done(&grown);
         drop(steps);
-        let host = if context == contexts::DEFAULT { String::new() } else { format!("--host {context} ") };
+        let host = if contexts::is_current(&context) { String::new() } else { format!("--host {context} ") };
         output::done(
             global.output,
             &format!(

@@ -35,6 +35,7 @@ pub(super) async fn plan(files: &Files, detailed: bool, out: &Out, global: &Glob
     }
     let is_refused = groups.iter().any(|planned| planned.refused);
     let changes = groups.iter().any(planned::has_changes)
+        || plan.groups.as_ref().is_some_and(|it| !it.fields.is_empty())
         || plan.objects.iter().any(|it| !it.unchanged)
         || !takeovers::items(&plan.takeovers).is_empty()
         || !prune::items(&plan.pruned).is_empty();
@@ -102,17 +103,21 @@ impl Declared {
     }
 }
 
-async fn send(
+pub(super) async fn send(
     client: &Client,
     declared: &Declared,
     asked: &pb::ApplyObjectsRequest,
 ) -> Result<pb::ObjectsApplied, Failure> {
     let applied = request::apply(client, asked).await.map_err(|it| declared.placed(it))?;
     declared.findings().flat_map(|it| it.warnings).for_each(|it| report::warn(&it));
-    for committed in applied.groups.iter().flat_map(|it| &it.committed) {
+    applied.groups.iter().for_each(print_warnings);
+    Ok(applied)
+}
+
+fn print_warnings(reply: &pb::CommitReply) {
+    for committed in &reply.committed {
         committed.warnings.iter().for_each(|it| report::warn(&format!("{}: {it}", committed.group)));
     }
-    Ok(applied)
 }
 
 /// [`finish`] for a reply that has only groups.
@@ -122,6 +127,7 @@ pub(crate) async fn finish_commit(
     wait: &Wait,
     global: &Global,
 ) -> Result<u8, Failure> {
+    print_warnings(&reply);
     finish(client, &pb::ObjectsApplied { groups: Some(reply), ..Default::default() }, wait, global).await
 }
 
@@ -134,7 +140,7 @@ pub(crate) async fn finish(
 ) -> Result<u8, Failure> {
     let (timeout, pruned) = (duration(&wait.timeout)?, prune::items(&applied.pruned));
     if pruned.is_empty() || !wait.wait {
-        print_committed(applied, pruned, "to be pruned when the applied specs serve", global)?;
+        print_committed(applied, pruned, "to be pruned when the applied specs are ready", global)?;
         if wait.wait {
             wait_for_groups(client, applied, timeout).await?;
         }
@@ -208,15 +214,14 @@ fn print_committed(
     takeovers::print(&applied.takeovers)?;
     objects::print(objects, &[])?;
     for it in groups {
-        let replaced = match it.replaced {
-            _ if it.unchanged => "unchanged".to_owned(),
-            Some(before) if before == it.revision => format!("resized: {}", it.plan),
-            Some(before) => format!("committed revision {}, replacing {before}: {}", it.revision, it.plan),
-            None => format!("committed revision {}: {}", it.revision, it.plan),
-        };
-        output::line(&format!("{}: {replaced}", it.group))?;
+        let effect = planned::effect(&it.plan, "no member changes");
+        output::line(&match it.replaced {
+            _ if it.unchanged => format!("{}: unchanged", it.group),
+            Some(before) if before == it.revision => format!("{}: resized ({effect})", it.group),
+            _ => format!("{}: applied revision {} ({effect})", it.group, it.revision),
+        })?;
         if !it.waits.is_empty() {
-            report::warn(&format!("{}: committed, but not started yet: {}", it.group, it.waits));
+            report::note(&format!("{} starts later ({})", it.group, it.waits));
         }
     }
     all_pruned.iter().try_for_each(|it| {

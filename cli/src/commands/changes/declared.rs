@@ -9,7 +9,7 @@ use model::draft::{self, Draft, Spot};
 use model::objects::ObjectSpec;
 use model::objects::cluster::is_cluster;
 use model::objects::takeover::Takeover;
-use model::{GroupSpec, Revision};
+use model::{GroupSpec, ObjectKey, Revision};
 
 use super::prune::ApplySet;
 use crate::commands::cluster_spec::file::ClusterFile;
@@ -48,11 +48,10 @@ pub(crate) struct Files {
     named: Named,
     /// Accept groups whose plugins are not running
     ///
-    /// Once such a group is committed, the managers store it, but do not act on it until its plugins have
-    /// started and validated the spec.
+    /// The managers store such a spec, and roll it out once its plugins have started and validated it.
     #[arg(long)]
     pub(crate) allow_missing_plugins: bool,
-    /// Fail unless the group's current revision is N; use 0 to require that the group does not exist
+    /// Fail unless each object's current revision is N; use 0 to require that it does not exist
     #[arg(long, value_name = "N")]
     pub(crate) if_revision: Option<u64>,
     #[command(flatten)]
@@ -121,6 +120,10 @@ impl Named {
         Self { paths: Paths { files, file: Vec::new() }, recursive: false }
     }
 
+    pub(crate) fn recursive(self, recursive: bool) -> Self {
+        Self { recursive, ..self }
+    }
+
     /// The name and the text of every file, templates rendered.
     pub(crate) async fn texts(&self, reading: &Reading) -> Result<Vec<Text>, Failure> {
         self.texts_for(reading, false).await
@@ -141,6 +144,17 @@ impl Named {
     }
 }
 
+/// Explains why the output of `get -o yaml` cannot be applied, as kubectl's can.
+fn refuse_status(name: &str, bytes: &[u8]) -> Option<Failure> {
+    let document: serde_json::Value =
+        serde_json::from_str(&draft::to_json(name, bytes, draft::Yaml::V1_2).ok()?.json).ok()?;
+    (document["kind"] == "ObjectList").then(|| {
+        Failure::new(format!("{name} is a status report of `infrakit get`, not a spec file"))
+            .remedy("print the spec alone with `infrakit get OBJECT --spec`, or use `infrakit edit OBJECT`; nothing was changed")
+            .exit(report::INVALID_FILE)
+    })
+}
+
 /// The name of a file, for messages, and its bytes.
 pub(crate) type Text = (String, Vec<u8>);
 
@@ -153,7 +167,7 @@ impl Declared {
             if PlanFile::is_meant(bytes) {
                 return Err(Failure::new(format!("{name} is a saved plan, not a spec file"))
                     .remedy(format!(
-                        "commit the plan with `infrakit group commit --plan {name}`; nothing was changed"
+                        "apply the plan with `infrakit apply --plan {name}`; nothing was changed"
                     ))
                     .exit(report::INVALID_FILE));
             }
@@ -169,7 +183,7 @@ impl Declared {
                     declared.parts.extend(parts.into_iter().map(|parts| (name.clone(), parts)));
                 }
                 Err(wrong) => {
-                    let failure = Failure::from(wrong);
+                    let failure = refuse_status(name, bytes).unwrap_or_else(|| wrong.into());
                     problems = Some(match problems {
                         None => failure,
                         Some(before) => {
@@ -241,6 +255,13 @@ impl Declared {
             if_revision,
             ..groups.into()
         }
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = ObjectKey> {
+        self.objects
+            .iter()
+            .map(|it| it.key.clone())
+            .chain(self.specs.iter().map(|it| ObjectKey::group(&it.id)))
     }
 
     /// The names of the groups, and KIND/NAME of the other objects.

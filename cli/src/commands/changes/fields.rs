@@ -17,6 +17,10 @@ impl<'a> Fields<'a> {
         Self(all.chunk_by(|one, next| one.name == next.name).map(|it| (it[0].name.as_str(), it)).collect())
     }
 
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
     pub(super) fn print(&self, name: &str) -> Result<(), Failure> {
         self.0
             .get(name)

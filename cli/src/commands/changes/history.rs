@@ -1,10 +1,10 @@
 //! The revisions of every kind, and `rollout undo` for the kinds other than group.
 
-use api::fields::{Lists, differences};
 use api::{Client, proto as pb};
 
 use super::apply::finish;
-use super::request::{Wait, apply, is_object};
+use super::names::is_object;
+use super::request::{Wait, apply};
 use crate::commands::{client, request_id};
 use crate::global::Global;
 use crate::report::{self, Failure};
@@ -14,7 +14,7 @@ async fn of_object(client: &Client, name: &str) -> Result<Vec<pb::ObjectRevision
     Ok(client.call(async |c| c.objects().history(request.clone()).await).await?.revisions)
 }
 
-/// Oldest first, and without the specs. The summary of an object's revision names the fields that it changed.
+/// Oldest first, and without the specs.
 pub(crate) async fn revisions(client: &Client, name: &str) -> Result<Vec<pb::Accepted>, api::Error> {
     if !is_object(name) {
         let request = pb::HistoryRequest { group: name.to_owned(), revision: None };
@@ -23,10 +23,10 @@ pub(crate) async fn revisions(client: &Client, name: &str) -> Result<Vec<pb::Acc
     let mut previous = None;
     let row = |pb::ObjectRevision { revision, at_ms, by, note, spec }| {
         let spec = api::object_document(&spec.unwrap_or_default());
-        let changed = previous.iter().flat_map(|it| differences(it, &spec, Lists::ByPosition));
-        let summary = model::problem::excerpt(&Vec::from_iter(changed.map(|it| it.0)).join(", "));
+        let changes =
+            previous.as_ref().map(|it| diagnosis::why::changes::describe(it, &spec)).unwrap_or_default();
         previous = Some(spec);
-        pb::Accepted { revision, at_ms, by, note, summary, ..Default::default() }
+        pb::Accepted { revision, at_ms, by, note, changes, ..Default::default() }
     };
     Ok(of_object(client, name).await?.into_iter().map(row).collect())
 }

@@ -29,7 +29,7 @@ pub(crate) fn print(changes: &[pb::ObjectChange], fields: &[pb::FieldChange]) ->
             (true, ..) => format!("{}: unchanged", it.name),
             (_, 0, 0) => format!("{} (new)", it.name),
             (_, 0, stored) => format!("{} (at revision {stored}): changed", it.name),
-            (_, revision, _) => format!("{}: committed revision {revision}", it.name),
+            (_, revision, _) => format!("{}: applied revision {revision}", it.name),
         })?;
         fields.print(&it.name)?;
         it.actions.iter().try_for_each(|action| output::line(&format!("  {action}")))?;

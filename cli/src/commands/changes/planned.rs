@@ -1,4 +1,4 @@
-//! What groups will do, as `group plan` shows it: every action, or those of a large group by their steps.
+//! What groups will do, as `infrakit plan` shows it: every action, or those of a large group by their steps.
 
 use api::proto as pb;
 use kit::escape;
@@ -19,6 +19,30 @@ const SHORTEST_ID: usize = 12;
 
 pub(super) fn has_changes(planned: &pb::Planned) -> bool {
     planned.summary != "Noop" || !planned.actions.is_empty()
+}
+
+/// A summary in plain words. The API keeps the sentences of Docker's InfraKit, which programs compare.
+pub(super) fn effect(summary: &str, if_none: &str) -> String {
+    let verbs = [
+        ("Managing ", ""),
+        ("Adding ", "add "),
+        ("Terminating ", "remove "),
+        ("Performing a rolling update on ", "update "),
+    ];
+    let reword = |part: &str| {
+        let (verb, rest) = verbs.iter().find_map(|(old, new)| Some((new, part.strip_prefix(old)?)))?;
+        let (count, rest) = rest.split_once(" instances")?;
+        let rest = match rest.split_once("the group size to ") {
+            Some((_, size)) => format!(" for a size of {size}"),
+            None => rest.replace(" that are", ""),
+        };
+        Some(format!("{verb}{}{rest}", output::counted(count, "member")))
+    };
+    match summary {
+        "Noop" => if_none.to_owned(),
+        _ => Vec::from_iter(summary.split(", then ").map(|it| reword(it).unwrap_or_else(|| it.to_owned())))
+            .join(", then "),
+    }
 }
 
 pub(super) fn print(plan: &pb::ObjectsPlan, global: &Global) -> Result<(), Failure> {
@@ -44,10 +68,13 @@ pub(super) fn print(plan: &pb::ObjectsPlan, global: &Global) -> Result<(), Failu
     objects::print(&plan.objects, &groups.fields)?;
     let fields = Fields::of(&groups.fields);
     for planned in &groups.planned {
-        let text = text(planned, global.output);
+        let name = format!("group/{}", planned.group);
+        let summary =
+            effect(&planned.summary, if fields.has(&name) { "no member changes" } else { "unchanged" });
+        let text = text(&pb::Planned { summary, ..planned.clone() }, global.output);
         let mut parts = text.splitn(2, '\n');
         parts.next().into_iter().try_for_each(output::block)?;
-        fields.print(&format!("group/{}", planned.group))?;
+        fields.print(&name)?;
         parts.try_for_each(output::block)?;
         objects::print_data_loss(
             (planned.data_loss > 0).then(|| format!("{} of its instances", planned.data_loss)).as_slice(),
@@ -56,13 +83,14 @@ pub(super) fn print(plan: &pb::ObjectsPlan, global: &Global) -> Result<(), Failu
     for it in pruned {
         output::line(&match prune::group_name(it) {
             Some(name) => format!(
-                "{name} (at revision {}): Prune: destroy the group and its {} instances",
-                it.revision, it.instances
+                "{name} (at revision {}): Prune the group, and destroy its {}",
+                it.revision,
+                output::counted(it.instances, "instance")
             ),
             None if it.is_renamed => {
-                format!("{}: Prune: its successor takes over what it has created", it.name)
+                format!("{}: Prune it; its successor takes over what it has created", it.name)
             }
-            None => format!("{}: Prune: delete it, and what it has created", it.name),
+            None => format!("{}: Prune it, and delete what it has created", it.name),
         })?;
         objects::print_data_loss(&it.data_loss)?;
     }
@@ -94,10 +122,7 @@ fn text(planned: &pb::Planned, format: Format) -> String {
         lines.push(escape::line(&format!("  stray instances, left unchanged: {}{more}", some.join(", "))));
     }
     if !planned.not_validated.is_empty() {
-        lines.push(escape::line(&format!(
-            "  the plugins did not validate this spec: {}",
-            planned.not_validated
-        )));
+        lines.push(escape::line(&format!("  not checked by its plugins yet: {}", planned.not_validated)));
     }
     lines.join("\n")
 }
@@ -307,6 +332,25 @@ mod tests {
         let told = text(&plan, Format::Table);
         assert_eq!(told.matches("promotion").count(), 2, "{told}");
         assert!(told.contains("later"), "{told}");
+    }
+
+    #[test]
+    fn summaries_are_reworded() {
+        for (old, new) in [
+            ("Noop", "unchanged"),
+            ("Managing 1 instances", "1 member"),
+            (
+                "Terminating 2 instances to reduce the group size to 1, then Performing a rolling update on 1 instances",
+                "remove 2 members for a size of 1, then update 1 member",
+            ),
+            (
+                "Terminating 1 instances that are no longer in LogicalIDs",
+                "remove 1 member no longer in LogicalIDs",
+            ),
+            ("refused: why", "refused: why"),
+        ] {
+            assert_eq!(effect(old, "unchanged"), new);
+        }
     }
 
     #[test]

@@ -8,19 +8,19 @@ use clap::Args;
 use diagnosis::reads;
 
 use super::deletion;
-use super::request::key;
+use super::names::key;
+use crate::output::counted;
 use crate::report::{self, Failure};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Args)]
 pub(super) struct ApplySet {
-    /// The apply set that the groups belong to once committed: a set of groups that you apply together, and
-    /// that --prune cleans up
+    /// Record the objects as members of this apply set: a name for objects that you apply together, which --prune needs
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     applyset: Option<String>,
     /// Also delete every group or other object of the --applyset that the files no longer declare; the managers
-    /// do that once the applied specs serve, and `plan` only lists them
+    /// do that once the applied specs are ready, and `plan` only lists them
     #[arg(long, requires = "applyset")]
     pub(super) prune: bool,
 }
@@ -46,7 +46,7 @@ pub(super) fn object_names(pruned: &[pb::PrunedObject]) -> Vec<&str> {
 
 pub(super) async fn confirm(request: &pb::ApplyObjectsRequest, yes: bool) -> Result<(), Failure> {
     let describe = |it: &pb::PrunedObject| match group_name(it) {
-        Some(name) => format!("`{name}` ({} instances)", it.instances),
+        Some(name) => format!("`{name}` ({})", counted(it.instances, "instance")),
         None if it.data_loss.is_empty() => it.name.clone(),
         None => format!("{} (with the data of {})", it.name, it.data_loss.join(", ")),
     };

@@ -15,8 +15,17 @@ use crate::output;
 use crate::report::{Failure, REFUSED};
 
 /// What a plan has said already.
-pub(super) const ALREADY_SAID: [&str; 8] =
-    ["files", "file", "allow_missing_plugins", "if_revision", "yaml", "pretend", "prune", "recursive"];
+pub(super) const ALREADY_SAID: [&str; 9] = [
+    "files",
+    "file",
+    "allow_missing_plugins",
+    "if_revision",
+    "yaml",
+    "pretend",
+    "dry_run",
+    "prune",
+    "recursive",
+];
 
 #[derive(Args, Default)]
 pub(crate) struct Out {
@@ -64,9 +73,7 @@ impl Out {
         save(out, &plan)
             .map_err(|error| Failure::new(format!("cannot write {name}")).cause(error.to_string()))?;
         if !matches!(global.output, Format::Json | Format::Yaml) {
-            output::line(&format!(
-                "plan saved to {name}; commit it with `infrakit group commit --plan {name}`"
-            ))?;
+            output::line(&format!("plan saved to {name}; commit it with `infrakit apply --plan {name}`"))?;
         }
         Ok(())
     }

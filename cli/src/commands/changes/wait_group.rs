@@ -5,13 +5,16 @@ use std::time::{Duration, Instant};
 use api::{Client, Code, proto as pb};
 use tokio_stream::StreamExt;
 
+use super::deadline::Deadline;
 use super::request::{about, briefly};
 use crate::commands::watching;
 use crate::progress::Progress;
 use crate::report::{self, Failure};
 
+const LAST_STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The failure to report if the rollout to this revision has stopped or was rolled back.
-fn ended(name: &str, group: &pb::Group, revision: u64) -> Option<Failure> {
+async fn ended(client: &Client, name: &str, group: &pb::Group, revision: u64) -> Option<Failure> {
     let what = match group.phase.as_str() {
         _ if group.revision < revision => return None,
         "Paused" => "is paused",
@@ -19,7 +22,14 @@ fn ended(name: &str, group: &pb::Group, revision: u64) -> Option<Failure> {
         "RollingBack" | "RolledBack" if group.revision > revision => "was rolled back",
         _ => return None,
     };
-    let cause = group.waits.first().map_or_else(|| group.summary.clone(), |first| first.message.clone());
+    let mut cause = group.waits.first().map_or_else(|| group.summary.clone(), |first| first.message.clone());
+    // During a rollback, the waits are those of the rollback, and do not say why it began.
+    if group.phase.ends_with("Back")
+        && let Ok(rollout) = client.call(async |c| c.rollouts().status(about(name)).await).await
+        && !rollout.message.is_empty()
+    {
+        cause = rollout.message;
+    }
     Some(
         Failure::new(format!("the rollout of `{name}` to revision {revision} {what}"))
             .cause(cause)
@@ -28,13 +38,27 @@ fn ended(name: &str, group: &pb::Group, revision: u64) -> Option<Failure> {
     )
 }
 
+/// Follows a group's latest rollout to its end. It fails even if that rollout was rolled back before this call.
+pub(crate) async fn wait_for_rollout(
+    client: &Client,
+    name: &str,
+    deadline: impl Into<Deadline>,
+) -> Result<(), Failure> {
+    let rollout = client.call(async |c| c.rollouts().status(about(name)).await).await?;
+    // An automatic rollback is a revision of its own, and means that the rollout before it has failed.
+    let is_back =
+        matches!(rollout.phase.as_str(), "RollingBack" | "RolledBack") && rollout.reason != "ByOperator";
+    wait_for(client, name, rollout.revision - u64::from(is_back), deadline).await
+}
+
 /// Follows a group until it has converged at this revision or a later one.
 pub(crate) async fn wait_for(
     client: &Client,
     name: &str,
     revision: u64,
-    deadline: Duration,
+    deadline: impl Into<Deadline>,
 ) -> Result<(), Failure> {
+    let deadline: Deadline = deadline.into();
     let mut progress = Progress::new(name);
     let (mut last, mut last_error) = (None, None);
     let follow = async {
@@ -51,10 +75,10 @@ pub(crate) async fn wait_for(
                             ))
                             .cause(group.summary)
                             .remedy(format!(
-                                "the change is stored; run `infrakit group resume {name}` to apply it"
+                                "the change is stored; run `infrakit resume {name}` to apply it"
                             )));
                         }
-                        if let Some(ended) = ended(name, &group, revision) {
+                        if let Some(ended) = ended(client, name, &group, revision).await {
                             return Err(ended);
                         }
                         let there = group.converged && group.revision >= revision;
@@ -75,7 +99,7 @@ pub(crate) async fn wait_for(
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    let waited = watching(name, async { Ok(tokio::time::timeout(deadline, follow).await) }).await;
+    let waited = watching(name, async { Ok(tokio::time::timeout(deadline.remaining(), follow).await) }).await;
     let waited = waited.map_err(|failure| match last.as_ref().and_then(|group| group.waits.first()) {
         Some(wait) => Failure { cause: format!("{}; pending: {}", failure.cause, wait.message), ..failure },
         None => failure,
@@ -87,6 +111,17 @@ pub(crate) async fn wait_for(
             Ok(())
         }
         Err(_) => {
+            // A very short timeout expires before the first status arrives.
+            if last.is_none() {
+                let status = client.call(async |c| c.groups().describe(briefly(name)).await);
+                last = tokio::time::timeout(LAST_STATUS_TIMEOUT, status).await.ok().and_then(Result::ok);
+            }
+            if let Some(group) =
+                last.as_ref().filter(|it| it.converged && it.revision == revision && it.state != "Paused")
+            {
+                progress.done(&group.summary);
+                return Ok(());
+            }
             let (summary, waits) = last.map(|group| (group.summary, group.waits)).unwrap_or_default();
             // The timeout may fall into the retry of a call that keeps failing.
             let cause = match waits.first() {
@@ -96,13 +131,13 @@ pub(crate) async fn wait_for(
                 Some(_) | None => last_error,
             };
             progress.done("has not converged");
-            Err(Failure::new(format!("group `{name}` has not converged within {deadline:?}: {summary}"))
-                .cause(cause.unwrap_or_default())
-                .remedy(format!(
-                    "the managers keep working on the group; follow it with `infrakit group describe \
-                     {name} --watch`"
-                ))
-                .exit(report::DEADLINE))
+            Err(Failure::new(format!(
+                "group `{name}` has not converged within {:?}: {summary}",
+                deadline.timeout
+            ))
+            .cause(cause.unwrap_or_default())
+            .remedy(format!("the managers keep working on the group; follow it with `infrakit watch {name}`"))
+            .exit(report::DEADLINE))
         }
     }
 }

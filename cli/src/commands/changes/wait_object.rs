@@ -1,21 +1,22 @@
 //! Follows an object until it has converged, or is gone.
 
-use std::time::{Duration, Instant};
+use std::ops::ControlFlow;
+use std::time::Duration;
 
-use api::{Client, Code, proto as pb};
+use api::{Client, proto as pb};
 
+use super::deadline::Deadline;
+use super::names::key;
+use super::summaries;
 use crate::report::{self, Failure};
-use diagnosis::reads::object as get;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) async fn until_converged(
     client: &Client,
     name: &str,
     revision: u64,
-    timeout: Duration,
+    deadline: impl Into<Deadline>,
 ) -> Result<(), Failure> {
-    follow(client, name, timeout, |object| match object {
+    follow(client, name, deadline.into(), |object| match object {
         Some(it) if it.state == "Paused" => {
             Err(Failure::new(format!("{name} is paused, so it cannot converge"))
                 .remedy(format!("the change is stored; run `infrakit resume {name}` to apply it")))
@@ -27,7 +28,7 @@ pub(crate) async fn until_converged(
 }
 
 pub(crate) async fn until_deleted(client: &Client, name: &str, timeout: Duration) -> Result<(), Failure> {
-    follow(client, name, timeout, |object| Ok(object.is_none_or(|it| it.state != "Deleting"))).await
+    follow(client, name, timeout.into(), |object| Ok(object.is_none_or(|it| it.state != "Deleting"))).await
 }
 
 /// Prints the state of the resources that have not converged, because a group may be waiting for them.
@@ -39,34 +40,19 @@ pub(super) async fn note_open_resources(client: &Client, applied: &[pb::ObjectCh
     }
 }
 
-async fn follow(
+pub(super) async fn follow(
     client: &Client,
     name: &str,
-    timeout: Duration,
+    deadline: Deadline,
     is_done: impl Fn(Option<&pb::Object>) -> Result<bool, Failure>,
 ) -> Result<(), Failure> {
-    let (began, mut shown) = (Instant::now(), String::new());
-    loop {
-        let object = match get(client, name, true).await {
-            Err(error) if error.code == Code::NotFound => None,
-            other => Some(other?),
-        };
-        if is_done(object.as_ref())? {
-            return Ok(());
-        }
-        let summary = object.map(|it| it.summary).unwrap_or_default();
-        if began.elapsed() > timeout {
-            return Err(Failure::new(format!("{name} has not finished within {timeout:?}"))
-                .cause(summary)
-                .remedy(format!(
-                    "the managers keep working on it; `infrakit why {name}` shows what it waits for"
-                ))
-                .exit(report::DEADLINE));
-        }
-        if summary != shown {
-            report::note(&format!("{name}: {summary}"));
-            shown = summary;
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    let key = key(name)?;
+    let check = async || {
+        let object = summaries::find(client, &key).await?;
+        Ok(match is_done(object.as_ref())? {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(object.map_or("does not exist".to_owned(), |it| it.summary)),
+        })
+    };
+    deadline.poll(name, &format!("why {name}"), check).await
 }

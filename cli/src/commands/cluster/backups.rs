@@ -16,8 +16,8 @@ use crate::report::Failure;
 
 pub(super) fn store_of(file: &ClusterFile) -> Result<Store, Failure> {
     let absent = || {
-        file.invalid("the cluster has no field Backups")
-            .remedy("add one, such as `Backups: {To: s3://BUCKET}`")
+        file.invalid("backups are not configured: the cluster's file has no field Backups")
+            .remedy("add `Backups: {To: s3://BUCKET}`, and run `infrakit apply FILE`")
     };
     Store::open(file.cluster.backups.as_ref().ok_or_else(absent)?, access_key)
 }

@@ -82,7 +82,9 @@ pub(super) async fn run(args: CreateArgs, global: &Global) -> Result<(), Failure
         (Start::Again, Some(seed))
             if record.phase == Phase::HandingOver && !handover::revoke(&file, &seed.instance).await? =>
         {
-            report::note("the earlier attempt stays, because its first machine has started a manager");
+            report::note(
+                "continuing the earlier attempt instead of removing it, because its first machine has started a manager",
+            );
         }
         (Start::Again, _) => record.enter(&file.name, Phase::Discarding)?,
         (Start::Continue, _) => {}
@@ -296,8 +298,10 @@ impl Creation {
         let start = async {
             let seed = Seed::connect(file, account, &record.seed, *until, steps).await?;
             if seed.is_unusable().await? {
-                let failure = Failure::new("the first machine could not boot any more, and was removed")
-                    .cause("its boot token had expired, or its hand-over was cancelled");
+                let failure = Failure::new(
+                    "the first control-plane machine could no longer finish its boot, and was removed",
+                )
+                .cause("its boot token had expired, or the upload of the cluster's state was cancelled");
                 return Err(Stop::Discard(failure.remedy("run this command again")));
             }
             seed.check_address()?;

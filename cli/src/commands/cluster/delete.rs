@@ -105,14 +105,14 @@ pub(super) async fn run(args: DeleteArgs, global: &Global) -> Result<(), Failure
                 .problems()
                 .await?
                 .into_iter()
-                .map(|it| format!("a host that may not be reset: {}", it.what)),
+                .map(|it| format!("a host whose reset is not confirmed ({})", it.what)),
         );
     }
     session::forget(name, &mut record)?;
     if has_namesake || !namesake.is_empty() {
         return Err(Failure::new(format!("another cluster named `{name}` exists, and was not touched"))
             .cause(format!(
-                "it has {}; only the one that this machine knew is gone from this account",
+                "that cluster has {}; its ID differs from the cluster saved on this machine, which is gone from this account",
                 summary(&namesake)
             ))
             .remedy("check the credentials; to delete that cluster too, run the command again")

@@ -80,7 +80,7 @@ pub(super) async fn read(
     control_plane: &str,
 ) -> Result<(Growth, Vec<pb::Group>), api::Error> {
     let (mut status, mut groups) = (client.status().await?, Vec::new());
-    status.groups.retain(|it| it.flavor_plugin != model::objects::owned::NO_FLAVOR);
+    status.groups.retain(|it| !crate::commands::changes::summaries::is_owned(it));
     status.groups.retain(|it| it.id == control_plane || it.state != "Paused");
     for group in &status.groups {
         groups.push(reads::group(client, &group.id).await?);
@@ -119,7 +119,7 @@ fn show(group: &pb::Group, shown: &mut BTreeMap<String, String>, steps: &Steps) 
         let is_replaced = group.slots.iter().any(|it| it.slot == slot.slot && it.incoming && !slot.incoming);
         if has_failed_boot(slot) && slot.template_revision == group.target_revision && !is_replaced {
             return Err(Failure::new(format!("{member} did not boot")).cause(&slot.message).remedy(format!(
-                "see `infrakit instance logs {member}`; apply a corrected file, or run `infrakit instance replace {member}`"
+                "see `infrakit logs {member}`; apply a corrected file, or run `infrakit instance replace {member}`"
             )));
         }
         let step = match boot_step(slot) {

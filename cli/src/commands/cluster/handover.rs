@@ -163,7 +163,7 @@ impl<'a> Seed<'a> {
             Some((field, range)) => Err(Failure::new(format!(
                 "{field} ({range}) contains the first machine's address, {address}"
             ))
-            .remedy("set it to another range")),
+            .remedy("choose a range that does not overlap the machines' network")),
             None => Ok(()),
         }
     }
@@ -252,7 +252,7 @@ impl<'a> Seed<'a> {
         else {
             let _ = std::fs::remove_file(self.file.logins().known_hosts()?);
             return Err(Failure::new(format!(
-                "the machine at {} has no valid boot token, so it got no keys",
+                "the machine at {} has no valid boot token, so the cluster's keys were not uploaded to it",
                 self.remote.login.address
             ))
             .cause("another machine may answer at that address"));

@@ -77,9 +77,9 @@ pub(super) async fn run(args: RecoverArgs, global: &Global) -> Result<(), Failur
         repair::check_can_fence(&file, &others, args.hosts_are_off).await?;
         // The others may have the only usable data.
         if !others.is_empty() {
-            call(&survivor, "rehearse")
-                .await
-                .map_err(|it| it.remedy("correct that, or name another survivor; nothing was changed"))?;
+            call(&survivor, "rehearse").await.map_err(|it| {
+                it.remedy("fix this error, or choose another machine with --survivor; nothing was changed")
+            })?;
         }
         let ids = String::from_iter(others.iter().map(|it| format!(", destroys {}", it.id)));
         let effect = format!(
@@ -92,9 +92,11 @@ pub(super) async fn run(args: RecoverArgs, global: &Global) -> Result<(), Failur
         };
         let remaining = tear_down(&file, &account, &others, is_fenced, Instant::now() + time).await?;
         if account.control_plane_in(&remaining).len() > 1 {
-            return Err(Failure::new("the provider now lists another control-plane machine")
-                .remedy("run the command again")
-                .exit(report::CONFLICT));
+            return Err(Failure::new(
+                "the recovery stopped, because the provider now lists another control-plane machine",
+            )
+            .remedy("run the command again")
+            .exit(report::CONFLICT));
         }
         report::note(&format!("repairing the quorums on {}", survivor.id));
         call(&survivor, "recover")
@@ -108,7 +110,7 @@ pub(super) async fn run(args: RecoverArgs, global: &Global) -> Result<(), Failur
     let commands = session.save_all(&file, &mut record).await?;
     growth::run_test_workload(&file, &session.remote, &mut steps).await?;
     drop(steps);
-    output::done(global.output, &format!("cluster `{name}` is whole; try:\n{commands}"))
+    output::done(global.output, &format!("cluster `{name}` is ready; try:\n{commands}"))
 }
 
 /// A machine that cannot be reached may only be stopped, and may have newer data, so it is destroyed only if the operator names another.
@@ -126,7 +128,7 @@ fn choose(all: &[(String, Condition)], named: Option<&str>) -> Result<usize, Fai
             Condition::Voting => format!("{id}: it has the current data; only InfraKit lacks its quorum"),
             _ => format!("{id}: it has the cluster's data, but no quorum"),
         });
-        let what = named.map_or("the survivor has to be named".to_owned(), |it| format!("--survivor: `{it}` is not a machine with the latest data"));
+        let what = named.map_or("--survivor is required, to choose the machine whose data is kept".to_owned(), |it| format!("--survivor: `{it}` is not a machine with the latest data"));
         let failure = match all.iter().any(|(_, it)| *it == best) {
             true => Failure::new(what).remedy(
                 "start a majority of the machines and their managers if you can, which loses nothing; otherwise pass --survivor with one that has the latest data; nothing was changed",

@@ -176,7 +176,7 @@ pub(super) async fn run(name: &str) -> Result<(), Failure> {
             }
             Err(failure) if age < LIFETIME_SECONDS - RENEWAL_SECONDS => {
                 report::warn(&format!(
-                    "infrakit: {}; if that lasts, run `infrakit cluster login FILE`",
+                    "infrakit: {}; if this error persists, run `infrakit cluster login FILE`",
                     failure.what
                 ));
             }

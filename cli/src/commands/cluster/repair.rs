@@ -65,7 +65,7 @@ pub(super) async fn try_snapshot(
             remote.run(&script(file, &format!("snapshot={PATH}\ntry_snapshot"))).await
         };
         return trial.await.map(drop).map_err(|it| {
-            Failure::new("a trial restore has failed, so the running control plane stays").cause(it.cause).remedy(
+            Failure::new("a trial restore has failed, so the running control plane was not touched").cause(it.cause).remedy(
                 "choose another backup with --from; if that machine is at fault, switch it off; nothing was changed",
             )
         });

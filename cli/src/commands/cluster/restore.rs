@@ -128,7 +128,10 @@ async fn restore(mut file: ClusterFile, args: &RestoreArgs, global: &Global) -> 
 
 /// Checks that the file describes the cluster in the backup, and gives it the images and zones that the cluster had.
 fn match_file(file: &mut ClusterFile, state: &State) -> Result<(), Failure> {
-    let (object, _) = cluster_in(state).ok_or_else(|| Failure::new("the backup has no cluster"))?;
+    let (object, _) = cluster_in(state).ok_or_else(|| {
+        Failure::new("the backup contains no object of kind `cluster`")
+            .remedy("choose another backup with --from")
+    })?;
     let old = ClusterFile::new("the backup", &object.spec)?;
     if old.name != file.name {
         return Err(file.invalid(format!("metadata.name: the backup is of cluster `{}`", old.name)));
@@ -189,10 +192,13 @@ fn check_owner(file: &ClusterFile, id: &str, assets: &[Asset]) -> Result<(), Fai
     if foreign.is_empty() {
         return Ok(());
     }
-    Err(Failure::new(format!("another cluster named `{}` exists than the one in the backup", file.name))
-        .cause(format!("it has {}", summary(foreign)))
-        .remedy("delete that cluster first, or choose one of its backups with --from; nothing was changed")
-        .exit(report::CONFLICT))
+    Err(Failure::new(format!(
+        "another cluster named `{}` exists, and the backup was not taken from it",
+        file.name
+    ))
+    .cause(format!("it has {}", summary(foreign)))
+    .remedy("delete that cluster first, or choose one of its backups with --from; nothing was changed")
+    .exit(report::CONFLICT))
 }
 
 fn plan(file: &ClusterFile, backup: &LocalBackup, assets: &[Asset]) -> String {

@@ -118,9 +118,8 @@ async fn wait_for_seed(
             return Err(Failure::new(format!("timed out {step}")).cause(why).exit(report::DEADLINE));
         }
         // Every group begins like this, and it would read like an error.
-        let is_normal = why.contains("not accepted its spec yet")
-            && rejected_since.is_none()
-            && !why.contains("unavailable");
+        let is_normal =
+            why.contains("is not validated yet") && rejected_since.is_none() && !why.contains("unavailable");
         steps.explains(step, if is_normal { "" } else { why });
         sleep(POLL_INTERVAL).await;
     }

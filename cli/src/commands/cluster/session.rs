@@ -52,7 +52,9 @@ pub(super) async fn forward(remote: &Remote, ports: &[(u16, String)]) -> Result<
     for (port, _) in ports {
         while !is_listening(&format!("127.0.0.1:{port}")).await {
             if child.try_wait().map_err(cannot_start)?.is_some() || began.elapsed() > TUNNEL_TIMEOUT {
-                return Err(failure("ssh does not listen".to_owned()).exit(report::UNREACHABLE));
+                return Err(
+                    failure("ssh did not open the forwarded port".to_owned()).exit(report::UNREACHABLE)
+                );
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -149,7 +151,12 @@ impl Session {
             }
         }
         let command =
-            if is_default { "infrakit status".to_owned() } else { format!("infrakit --host {name} status") };
+            match is_default && contexts::is_current(contexts::DEFAULT) || contexts::is_current(&name) {
+                true => "infrakit status".to_owned(),
+                false => format!(
+                    "infrakit --host {name} status    # or select it with `infrakit context use {name}`"
+                ),
+            };
         record.context = Some(name);
         record.enter(&file.name, Phase::Running)?;
         home::remove_directory(&home::directory(&file.name)?.join("manager")).map(|()| command)
@@ -196,7 +203,7 @@ pub(super) async fn check_account(
     if saved_client(record).await.is_none() {
         if matches!(record.phase, Phase::Seeded | Phase::HandingOver | Phase::Running) {
             report::warn(&format!(
-                "the earlier cluster `{}` is not listed; if it is in another account or region, it still exists there",
+                "the provider does not list your earlier cluster `{}`; if it is in another account or region, it still exists there",
                 file.name
             ));
         }
@@ -223,7 +230,10 @@ pub(super) fn forget(name: &str, record: &mut Record) -> Result<(), Failure> {
     let written = record.kubeconfig.take().map_or(Ok(()), |it| Kubeconfigs::of(vec![it], name)?.remove());
     let results = [written, Kubeconfigs::open(name).and_then(Kubeconfigs::remove), docker::remove(name)];
     for failure in results.into_iter().filter_map(Result::err).filter(|_| record.context.is_some()) {
-        report::warn(&format!("an entry for the cluster may remain: {}", failure.what));
+        report::warn(&format!(
+            "cannot remove the cluster's kubeconfig entry or Docker context: {}",
+            failure.what
+        ));
     }
     *record = Record::default();
     record.enter(name, Phase::Absent)?;

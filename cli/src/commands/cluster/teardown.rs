@@ -76,7 +76,7 @@ pub(super) async fn destroy(
                 selected.iter().take(20).map(|it| format!("{} {}", it.plugin, it.instance.id)),
             );
             return Err(Failure::new(format!(
-                "timed out deleting `{}`; there remain {}",
+                "timed out deleting `{}` resources; the provider still lists {}",
                 first.plugin,
                 summary(&selected)
             ))

@@ -70,16 +70,16 @@ pub(super) async fn run(args: UpgradeArgs, global: &Global) -> Result<(), Failur
         let remote = file.logins().remote(machine, None)?;
         let probe = call(&file, &remote, "probe").await?;
         let architecture = probe.lines().find_map(Architecture::named);
-        let architecture = architecture
-            .ok_or_else(|| Failure::new(format!("`{}` has an unsupported architecture", machine.id)))?;
+        let architecture = architecture.ok_or_else(|| {
+            Failure::new(format!("machine `{}` has an unsupported CPU architecture", machine.id))
+        })?;
         let program = read_program(architecture)?;
         if probe.matches(&HEXLOWER.encode(&Sha256::digest(&program))).count() < 2 {
             if std::mem::take(&mut needs_backup) {
                 let taken = backups::take_on(&remote).await;
-                steps
-                    .done(&backups::describe(&taken.map_err(|it| {
-                        it.remedy("correct that, or pass --no-backup; nothing was changed")
-                    })?));
+                steps.done(&backups::describe(&taken.map_err(|it| {
+                    it.remedy("fix the backup error, or pass --no-backup; nothing was changed")
+                })?));
             }
             steps.waits(&format!("upgrading manager `{}`", node.name), "");
             remote.upload(program, "/usr/bin/infrakit.next").await?;
@@ -88,7 +88,7 @@ pub(super) async fn run(args: UpgradeArgs, global: &Global) -> Result<(), Failur
             call(&file, &remote, "upgrade").await.map_err(|it| {
                 Failure::new(format!("the upgrade of manager `{}` failed", node.name))
                     .cause(it.cause)
-                    .remedy("no further manager was changed; see `infrakit node ls`, and run the command again with a working program")
+                    .remedy("no further manager was changed; see `infrakit manager ls`, and run the command again with a working program")
             })?;
         }
         call(&file, &remote, "install_units").await?;
@@ -127,7 +127,7 @@ async fn settled_managers(client: &Client, file: &ClusterFile) -> Result<Vec<pb:
             (None, group) => group.map(|it| it.summary.clone()).unwrap_or_default(),
         };
         if began.elapsed() > SETTLE_TIMEOUT {
-            return Err(Failure::new("the control plane is not settled, so no manager is restarted now")
+            return Err(Failure::new("the control plane has not converged, so no manager is restarted now")
                 .cause(why)
                 .remedy(format!(
                     "see `infrakit why {}`, and run the command again afterwards",

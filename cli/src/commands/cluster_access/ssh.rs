@@ -172,10 +172,10 @@ impl Logins<'_> {
         if is_in_file || prints_it(Command::new("ssh-add").arg("-L")).await?.0 {
             return Ok(());
         }
-        Err(Failure::new("Access.SSHKey: its private key is neither usable as a file nor in your SSH agent")
+        Err(Failure::new("Access.SSHKey: found no usable private key, in a file or in your SSH agent")
             .cause(why.trim())
             .remedy(
-                "put it beside the public key, or run `ssh-add` if it has a passphrase; nothing was changed",
+                "put the private key beside the public key, or run `ssh-add` if it has a passphrase; nothing was changed",
             )
             .exit(report::INVALID_FILE))
     }

@@ -28,12 +28,12 @@ pub(crate) fn access_key() -> Result<AccessKey, Failure> {
 /// Checks what can be checked from this machine, and warns if the backups would be lost with the cluster.
 pub(crate) async fn check_storage(cluster: &str, spec: Option<&Backups>) -> Result<(), Failure> {
     match spec {
-        None => report::warn(
+        None => report::note(
             "the cluster takes no backups, so its data is lost with its control plane; add `Backups: {To: s3://BUCKET}`",
         ),
         Some(Backups { to: BackupLocation::Directory(path), .. }) => {
-            report::warn(&format!(
-                "no backup leaves the cluster, unless {path} is mounted from elsewhere on every control-plane machine, as it is on `docker`"
+            report::note(&format!(
+                "Backups.To is a directory, so the backups are lost with the control plane unless {path} is external storage on every control-plane machine, as it is on `docker`"
             ));
         }
         Some(spec) => _ = Store::open(spec, access_key)?.list(cluster).await?,

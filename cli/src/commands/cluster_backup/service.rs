@@ -95,7 +95,9 @@ pub(super) async fn save(
         && !is_left_out(Protection::BackupReadBack)
     {
         let _ = store.remove(name).await;
-        return Err(Failure::new("cannot read the new backup back").cause(failure.cause));
+        return Err(
+            Failure::new("cannot read the new backup from the storage to verify it").cause(failure.cause)
+        );
     }
     let clean_up = async {
         for expired in name.supersedes(&store.list(&name.cluster).await?, spec.keep, spec.keep_days) {

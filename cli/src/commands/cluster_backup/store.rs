@@ -31,7 +31,7 @@ pub(crate) enum Store {
 fn refused(error: spi::Error) -> Failure {
     let cause = error.message.split("; ").next().unwrap_or_default();
     Failure::new("cannot use the backup storage").cause(cause).remedy(
-        "check that the bucket exists, Backups.Endpoint and Region, and that the access key may list, read, write and delete there",
+        "check that the bucket exists, that Backups.Endpoint and Backups.Region are correct, and that the access key may list, read, write and delete there",
     )
 }
 

@@ -75,11 +75,11 @@ impl ClusterFile {
     pub(crate) fn refused(&self, error: spi::Error) -> Failure {
         match error.class {
             spi::Class::InvalidSpec => {
-                self.invalid(&error.message).remedy("correct that; nothing was changed")
+                self.invalid(&error.message).remedy("fix the file; nothing was changed")
             }
             _ => Failure::new(format!("cannot use the provider `{}`", self.kind()))
                 .cause(error.message)
-                .remedy("check its credentials and your connection; nothing was changed"),
+                .remedy("check the provider's credentials and your connection; nothing was changed"),
         }
     }
 
@@ -215,7 +215,7 @@ fn unsupported_fields(cluster: &Cluster, blueprint: &dyn Blueprint) -> Vec<Strin
         |key: &&String| ["token", "password", "secret", "api-key"].iter().any(|it| key.ends_with(it));
     for key in provider.options.keys().filter(is_credential) {
         problems.push(format!(
-            "Provider.Options.{key}: every viewer could read it; set the option's environment variable"
+            "Provider.Options.{key}: every viewer could read this secret; set the option's environment variable instead"
         ));
     }
     problems

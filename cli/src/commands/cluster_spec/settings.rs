@@ -85,8 +85,8 @@ impl ClusterFile {
         let mut all = PluginCredentials { variables: Texts::new(), files: self.plugin.files.clone() };
         for name in self.variable_names() {
             let unset = || {
-                Failure::usage(format!("the managers need the variable {name}"))
-                    .remedy("set it; nothing was changed")
+                Failure::usage(format!("the managers need the environment variable {name}"))
+                    .remedy("export it in this shell, and run the command again; nothing was changed")
             };
             all.variables.insert(name.to_owned(), variable(name).ok_or_else(unset)?);
         }

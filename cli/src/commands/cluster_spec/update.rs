@@ -19,7 +19,7 @@ pub(crate) async fn stored(client: &Client, name: &str) -> Result<(ClusterFile, 
     let path = format!("cluster/{name}");
     let object = diagnosis::reads::object(client, &path, false).await.map_err(|error| match error.code {
         Code::NotFound | Code::Invalid => not_logged_in(name)
-            .cause("the managers that answered do not have it; check --host and INFRAKIT_HOST"),
+            .cause("the managers that answered do not manage that cluster; check --host and INFRAKIT_HOST"),
         _ => error.into(),
     })?;
     Ok((ClusterFile::new(&path, &api::object_spec_from(&object.spec.unwrap_or_default())?)?, object.revision))
@@ -48,7 +48,9 @@ pub(crate) fn inherit(file: &mut ClusterFile, old: &ClusterFile) -> Result<(), F
         .zip(fixed_fields(&file.cluster, had_controller));
     if let Some(((field, was), (_, is))) = fields.into_iter().find(|(was, is)| was != is) {
         let failure = file.invalid(format!("{field} cannot change from `{was}` to `{is}`"));
-        return Err(failure.remedy("restore it, or create a cluster with another name; nothing was changed"));
+        return Err(failure.remedy(
+            "set the field back to its old value, or create a cluster with another name; nothing was changed",
+        ));
     }
     file.cluster.resolved = old.cluster.resolved.clone();
     Ok(())
@@ -80,12 +82,14 @@ impl ClusterUpdate {
         if file.cluster.access.ssh_key != old.cluster.access.ssh_key {
             file.cluster.resolved.remove(SSH_KEY);
         } else if file.public_key().is_ok_and(|it| Some(&it) != old.cluster.resolved.get(SSH_KEY)) {
-            report::warn("the file in Access.SSHKey has another key than the cluster, which keeps its own");
+            report::warn(
+                "the key file in Access.SSHKey differs from the cluster's key, and is ignored; to change the key, set Access.SSHKey to another path",
+            );
         }
         let from = &file.cluster.access.from;
         for lost in old.cluster.access.from.iter().filter(|old| !from.iter().any(|it| it.contains(*old))) {
             report::warn(&format!(
-                "{lost} loses its access; if that locks you out, correct the file and run `infrakit cluster login FILE --update-firewall`"
+                "Access.From no longer includes {lost}, which loses its access; if that locks you out, correct the file and run `infrakit cluster login FILE --update-firewall`"
             ));
         }
         let changes_hosts = file.plugin.files != old.plugin.files;

@@ -1,28 +1,28 @@
-//! `infrakit group diff`: what two specs of a group have in common, and what not.
+//! `infrakit diff`: compares stored specs with files, or two revisions of an object.
 
 use std::io::IsTerminal;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use api::fields::{Difference, Lists, differences};
 use api::{Client, Code, proto as pb, yaml};
 use clap::Args;
 use kit::escape;
-use model::Revision;
-use model::draft;
+use model::{ObjectKey, Revision};
 use serde_json::{Value, json};
 use similar::{ChangeTag, TextDiff};
 
-use crate::commands::changes::{about, group_name, history, is_object};
+use crate::commands::changes::{Declared, Named, group_name, history, is_object, key, summaries};
 use crate::commands::client;
-use crate::files::{self, Reading};
+use crate::commands::cluster_spec::update::{ClusterUpdate, client_of};
+use crate::files::Reading;
 use crate::global::Global;
 use crate::output;
 use crate::report::{self, Failure};
 
 #[derive(Args)]
 pub(crate) struct DiffArgs {
-    /// Group name or KIND/NAME; with --file, compare only this one
-    #[arg(required_unless_present = "file", value_parser = group_name)]
+    /// A spec file, or a group or KIND/NAME whose revisions are compared; with --file, the only object to compare
+    #[arg(required_unless_present = "file", value_name = "FILE|OBJECT")]
     name: Option<String>,
     /// Revision to compare from [default: the revision before B]
     #[arg(value_name = "A", conflicts_with = "file")]
@@ -30,9 +30,12 @@ pub(crate) struct DiffArgs {
     /// Revision to compare to [default: the latest revision]
     #[arg(value_name = "B")]
     to: Option<u64>,
-    /// Compare the stored specs with the groups and other objects in this file
+    /// Compare the stored specs with the groups and other objects in this file or directory (repeatable)
     #[arg(short, long, value_name = "FILE")]
-    file: Option<PathBuf>,
+    file: Vec<PathBuf>,
+    /// Also read the subdirectories of a directory
+    #[arg(short = 'R', long)]
+    recursive: bool,
     /// Exit with code 2 if there are differences
     #[arg(long)]
     detailed_exitcode: bool,
@@ -47,13 +50,19 @@ struct Pair {
     after: (String, Value),
 }
 
-pub(crate) async fn run(args: DiffArgs, global: &Global) -> Result<u8, Failure> {
-    let client = client(global).await?;
-    let pairs = match (&args.file, &args.name) {
-        (Some(file), _) => with_file(&client, file, &args).await?,
-        (None, name) => {
-            vec![revisions(&client, name.as_deref().unwrap_or_default(), args.from, args.to).await?]
+pub(crate) async fn run(mut args: DiffArgs, global: &Global) -> Result<u8, Failure> {
+    if let Some(word) = args.name.take() {
+        if args.file.is_empty() && args.from.is_none() && is_file(&word, global).await {
+            args.file.push(word.into());
+        } else {
+            args.name = group_name(&word).ok();
         }
+    }
+    let pairs = match &args.name {
+        Some(name) if args.file.is_empty() => {
+            vec![revisions(&client(global).await?, name, args.from, args.to).await?]
+        }
+        _ => with_files(&args, global).await?,
     };
     let items: Vec<Value> = pairs.iter().map(Pair::as_json).collect();
     if !output::object(global.output, "Diff", json!({ "items": items }))? {
@@ -65,6 +74,15 @@ pub(crate) async fn run(args: DiffArgs, global: &Global) -> Result<u8, Failure> 
     }
     let differs = pairs.iter().any(|pair| pair.before.1 != pair.after.1);
     Ok(if args.detailed_exitcode && differs { report::CHANGES } else { 0 })
+}
+
+/// An existing object takes precedence over a file or directory of the same name.
+async fn is_file(word: &str, global: &Global) -> bool {
+    let Ok(key) = key(word) else { return true };
+    let looks_so =
+        std::path::Path::new(word).exists() || [".yaml", ".yml", ".json"].iter().any(|it| word.ends_with(it));
+    let object = async { summaries::find(&client(global).await.ok()?, &key).await.ok()? };
+    looks_so && object.await.is_none()
 }
 
 /// Two revisions that are kept.
@@ -101,45 +119,43 @@ fn unknown(name: &str, kept: &[u64], what: String) -> Failure {
         .exit(report::NOT_FOUND)
 }
 
-/// What is stored of each group of a file, and the file.
-async fn with_file(client: &Client, path: &Path, args: &DiffArgs) -> Result<Vec<Pair>, Failure> {
+/// The stored spec of each object in the files, and the declared one.
+async fn with_files(args: &DiffArgs, global: &Global) -> Result<Vec<Pair>, Failure> {
     let mut pairs = Vec::new();
-    for path in files::expanded(path, false, false)? {
-        let (file, bytes) = args.reading.read(&path).await?;
-        let draft = draft::read(&file, &bytes, args.reading.version())?;
-        files::warn(&draft.warnings);
-        for spec in
-            draft.specs.iter().filter(|it| args.name.as_deref().is_none_or(|name| name == it.id.as_str()))
-        {
-            let group = spec.id.to_string();
-            let before = match client.call(async |c| c.groups().inspect(about(&group)).await).await {
-                Ok(stored) => (format!("revision {}", stored.revision), api::written_spec(stored)),
+    for text in Named::of(args.file.clone()).recursive(args.recursive).texts(&args.reading).await? {
+        let (file, mut declared) = (text.0.clone(), Declared::in_texts(&[text], &args.reading)?);
+        let client = match declared.cluster()? {
+            None => client(global).await?,
+            Some(cluster) => {
+                let client = client_of(&cluster.name, global).await?;
+                let expansion = Box::pin(ClusterUpdate::new(cluster, &client)).await?.file.expand()?;
+                declared = Declared::in_texts(&[expansion.text], &Reading::default())?;
+                client
+            }
+        };
+        let groups = declared
+            .specs
+            .iter()
+            .map(|it| (ObjectKey::group(&it.id), api::written_spec(api::spec(it, Revision(0)))));
+        let objects =
+            declared.objects.iter().map(|it| (it.key.clone(), api::object_document(&api::object_spec(it))));
+        for (key, after) in groups.chain(objects) {
+            let Ok(group) = group_name(&key.path());
+            if args.name.as_ref().is_some_and(|it| *it != group) {
+                continue;
+            }
+            let before = match summaries::spec(&client, &key).await {
+                Ok((revision, spec)) => (format!("revision {revision}"), spec),
                 Err(error) if error.code == Code::NotFound => ("not declared".to_owned(), Value::Null),
                 Err(error) => return Err(error.into()),
             };
-            let after = (file.clone(), api::written_spec(api::spec(spec, Revision(0))));
-            pairs.push(Pair { group, before, after });
-        }
-        for spec in
-            draft.objects.iter().filter(|it| args.name.as_ref().is_none_or(|name| *name == it.key.path()))
-        {
-            let before = match diagnosis::reads::object(client, &spec.key.path(), false).await {
-                Ok(it) => {
-                    (format!("revision {}", it.revision), api::object_document(&it.spec.unwrap_or_default()))
-                }
-                Err(error) if error.code == Code::NotFound => ("not declared".to_owned(), Value::Null),
-                Err(error) => return Err(error.into()),
-            };
-            let after = (file.clone(), api::object_document(&api::object_spec(spec)));
-            pairs.push(Pair { group: spec.key.path(), before, after });
+            pairs.push(Pair { group, before, after: (file.clone(), after) });
         }
     }
     match &args.name {
-        Some(name) if pairs.is_empty() => {
-            Err(Failure::new(format!("the file does not define group `{name}`"))
-                .remedy("pass a group that the file defines, or omit the name to compare all of its groups")
-                .exit(report::NOT_FOUND))
-        }
+        Some(name) if pairs.is_empty() => Err(Failure::new(format!("the file does not define `{name}`"))
+            .remedy("name an object that the file defines, or omit the name to compare all of them")
+            .exit(report::NOT_FOUND)),
         _ => Ok(pairs),
     }
 }

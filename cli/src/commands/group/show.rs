@@ -108,7 +108,7 @@ pub(crate) fn row(group: &pb::Group, format: Format) -> Vec<String> {
 
 /// The columns of the rows.
 pub(crate) fn header(format: Format) -> &'static [&'static str] {
-    let all = &["NAME", "READY", "UPDATED", "STATE", "REVISION", "COMMITTED", "INSTANCE", "FLAVOR", "BY"];
+    let all = &["NAME", "READY", "UPDATED", "STATE", "REVISION", "APPLIED", "INSTANCE", "FLAVOR", "BY"];
     if format == Format::Wide { all } else { &all[..6] }
 }
 

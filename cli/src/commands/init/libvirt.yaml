@@ -10,4 +10,4 @@
         </domain>
       Disk:
         Image: IMAGE # a qcow2 image with cloud-init, on libvirt's host
-      ConsoleLog: true # for `infrakit instance logs`
+      ConsoleLog: true # for `infrakit logs`

@@ -1,4 +1,4 @@
-  # Each member joins a Swarm as a worker, and is drained before it is destroyed. Its image must have Docker.
+  # Each member joins a Swarm as a worker, and is drained before it is destroyed. The boot script installs Docker if it is missing.
   Flavor:
     Plugin: swarm/worker
     Properties:

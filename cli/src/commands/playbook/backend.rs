@@ -32,7 +32,7 @@ pub(super) fn show(filled: &Filled, global: &Global) -> Result<u8, Failure> {
         Backend::Provision { plugin } => {
             format!("plugin `{plugin}` would provision an instance from this spec")
         }
-        Backend::Commit => "the groups in this spec would be committed".to_owned(),
+        Backend::Commit => "the groups in this spec would be applied".to_owned(),
     };
     let (what, text) = (filled.shown(&what), filled.shown(&filled.text));
     let files: Vec<String> = filled.files.iter().map(|file| filled.shown(&file.path)).collect();

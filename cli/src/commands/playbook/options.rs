@@ -61,7 +61,7 @@ pub(super) fn read(
     let common = Common::from_arg_matches(&matches).map_err(|error| wrong(&error))?;
     let wait = Wait::from_arg_matches(&matches).map_err(|error| wrong(&error))?;
     if wait.wait && !script.commits {
-        return Err(Failure::usage("--wait applies only to scripts that commit groups"));
+        return Err(Failure::usage("--wait applies only to scripts that apply groups"));
     }
     let given = |flag: &Flag| Some((flag.name.clone(), matches.get_one::<String>(&id(flag))?.clone()));
     Ok(Some(Invocation {

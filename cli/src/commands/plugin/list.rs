@@ -1,5 +1,7 @@
 //! `infrakit plugin ls`: the plugins of this machine, or of every manager.
 
+use std::collections::BTreeSet;
+
 use api::proto as pb;
 use diagnosis::reads::plugins_of_managers;
 use serde_json::json;
@@ -34,8 +36,38 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     Ok(code)
 }
 
-/// One row for each interface of each object, with the manager if it is one's.
+/// One row for each plugin.
+fn print_briefly(plugins: &[(Option<&str>, &pb::Plugin)]) -> Result<(), Failure> {
+    const MAIN_INTERFACES: [&str; 7] = ["Instance", "Flavor", "L4", "Group", "Metadata", "Event", "Resource"];
+    let or_dash = |words: Vec<&str>| {
+        Some(words.join(",")).filter(|it| !it.is_empty()).unwrap_or_else(|| "-".to_owned())
+    };
+    let row = |(manager, plugin): &(Option<&str>, &pb::Plugin)| {
+        let serves =
+            |name: &&str| plugin.objects.iter().any(|it| it.interface.split('/').next() == Some(name));
+        let types =
+            BTreeSet::from_iter(plugin.objects.iter().filter_map(|it| Some(it.name.split_once('/')?.1)));
+        let mut row = vec![plugin.name.clone()];
+        row.extend(manager.map(str::to_owned));
+        row.extend([
+            or_dash(vec![&plugin.version]),
+            if plugin.error.is_empty() { "Running".to_owned() } else { format!("Dead ({})", plugin.error) },
+            or_dash(MAIN_INTERFACES.into_iter().filter(serves).collect()),
+            or_dash(types.into_iter().collect()),
+        ]);
+        row
+    };
+    let mut header = vec!["NAME"];
+    header.extend(plugins.iter().any(|(manager, _)| manager.is_some()).then_some("MANAGER"));
+    header.extend(["VERSION", "STATUS", "SERVES", "TYPES"]);
+    output::table(Format::Table, &header, plugins.iter().map(row))
+}
+
+/// Except in the default format, one row for each interface of each object, with the manager if it is one's.
 fn print(plugins: Vec<(Option<&str>, &pb::Plugin)>, global: &Global) -> Result<(), Failure> {
+    if global.output == Format::Table {
+        return print_briefly(&plugins);
+    }
     let mut header = vec!["NAME", "INTERFACE", "VERSION", "PROTOCOL", "STATUS", "ADDRESS"];
     header.extend(plugins.iter().any(|(manager, _)| manager.is_some()).then_some("MANAGER"));
     let (mut rows, mut items) = (Vec::new(), Vec::new());

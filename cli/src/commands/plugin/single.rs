@@ -17,13 +17,10 @@ pub(super) const KINDS: [&str; 2] = ["manager", "group"];
 /// Variables that have no effect, and why.
 const WITHOUT_EFFECT: [(&str, &str); 8] = [
     ("INFRAKIT_MANAGER_GROUP", "the manager controls groups itself"),
-    ("INFRAKIT_MANAGER_CONTROLLERS", "groups are the only kind of object that the manager controls"),
+    ("INFRAKIT_MANAGER_CONTROLLERS", "the manager runs the controllers of all kinds itself"),
     ("INFRAKIT_MANAGER_METADATA", "the manager stores variables itself and serves them as `group/vars`"),
     ("INFRAKIT_MANAGER_COMMIT_SPECS_RETRY_INTERVAL", "groups wait for their plugins automatically"),
-    (
-        "INFRAKIT_STORE_DIR",
-        "specs in that directory are not read; import them once with `infrakit group commit`",
-    ),
+    ("INFRAKIT_STORE_DIR", "specs in that directory are not read; import them once with `infrakit apply`"),
     ("INFRAKIT_ADVERTISE", "use `infrakit manager start --advertise` instead"),
     ("INFRAKIT_GROUP_POLL_INTERVAL", "set `Healing.CheckEvery` in the group's spec instead"),
     ("INFRAKIT_GROUP_MAX_PARALLEL_NUM", "calls are rate-limited per plugin"),

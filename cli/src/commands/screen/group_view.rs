@@ -134,7 +134,7 @@ fn waits(screen: &GroupScreen, now: u64, width: usize) -> Vec<Line<'static>> {
     }
     let more = group.waits.len() as u64 - 1 + group.more_waits;
     if more > 0 {
-        lines.push(Line::from(format!("and {more} more; see `infrakit group describe {}`", group.id)));
+        lines.push(Line::from(format!("and {more} more; see `infrakit describe {}`", group.id)));
     }
     lines
 }

@@ -3,6 +3,8 @@
 use api::proto as pb;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
+use crate::commands::changes::summaries::is_owned;
+
 /// What the screen of all groups shows.
 pub(super) struct ListScreen {
     /// Those in trouble first.
@@ -47,7 +49,7 @@ impl ListScreen {
     }
 
     pub(super) fn hear(&mut self, told: Result<Vec<pb::Group>, String>) {
-        match told {
+        match told.map(|all| Vec::from_iter(all.into_iter().filter(|it| !is_owned(it)))) {
             Ok(groups) => {
                 self.groups = in_order_of_trouble(groups);
                 self.lost = None;

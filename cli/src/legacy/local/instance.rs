@@ -78,7 +78,14 @@ struct Destroy {
 impl Act for Destroy {
     async fn run(self, target: &Target) -> Result<u8, Failure> {
         let (plugin, ids) = (target.name.to_string(), self.ids);
-        let verb = InstanceVerb::Destroy { plugin, ids, keep_size: false, shrink: false, yes: true };
+        let verb = InstanceVerb::Destroy {
+            plugin,
+            ids,
+            keep_size: false,
+            shrink: false,
+            yes: true,
+            wait: Default::default(),
+        };
         instance::run(verb, &target.global).await
     }
 }

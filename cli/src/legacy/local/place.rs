@@ -30,12 +30,12 @@ pub(super) async fn plugins(global: &Global, within: Duration) -> Result<Vec<Fou
 /// Fails if the user has named managers, for the plugins of this machine may be those of another cluster.
 pub(super) fn refuse_managers(global: &Global) -> Result<(), Failure> {
     match other_host(global) {
-        Some(host) if !hosts::all()?.contains_key(host) => Err(Failure::usage(format!(
+        Some(host) if !hosts::all()?.contains_key(&host) => Err(Failure::usage(format!(
             "cannot use host `{host}`: this command calls plugins directly, so a remote host must be a \
              plugin proxy saved with `infrakit context set`"
         ))
         .remedy(
-            "use `infrakit group` or `infrakit var` for that cluster, or pass `-H local` to call the plugins on this machine",
+            "use `infrakit get`, `infrakit apply` or `infrakit var` for that cluster, or pass `-H local` to call the plugins on this machine",
         )),
         Some(_) | None => Ok(()),
     }

@@ -38,7 +38,7 @@ pub(crate) struct RemotebootArgs {
     /// machine, without boot data]
     #[arg(long = "machine", value_name = "MAC[=FILE]")]
     machines: Vec<String>,
-    /// Believe the MAC address that a machine behind a router states
+    /// Trust the MAC address that a machine reports when a router prevents verifying it
     #[arg(long)]
     routed: bool,
     /// Has no effect, because HTTP is always served

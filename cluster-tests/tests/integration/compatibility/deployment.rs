@@ -134,7 +134,7 @@ impl Deployment {
         self.managers[i].take().expect("it runs").kill();
     }
 
-    /// The entries of `node ls`.
+    /// The entries of `manager ls`.
     pub(super) fn nodes(&self) -> Vec<Value> {
         self.cli.json("node ls")["items"].as_array().cloned().unwrap_or_default()
     }

@@ -77,11 +77,16 @@ async fn unexpected_instance(deployment: &Deployment, json: &mut Recorder) {
     let has_strays =
         || json.cli.json("group describe odd")["strays"].as_array().is_some_and(|it| !it.is_empty());
     until("the instance is a stray", async || has_strays().then_some(())).await;
-    until("the group waits", async || reports("stuck", "not accepted").then_some(())).await;
+    until("the group waits", async || {
+        (reports("stuck", "not validated yet") || reports("stuck", "not accepted")).then_some(())
+    })
+    .await;
 }
 
 fn status(json: &mut Recorder) {
-    for command in ["status", "group ls", "node ls", "events", "doctor", "version", "ca show"] {
+    for command in
+        ["status", "group ls", "node ls", "events", "doctor", "version", "ca show", "whoami", "plugin kinds"]
+    {
         json.record(command, "");
     }
     for name in ["web", "stuck", "odd"] {
@@ -91,6 +96,8 @@ fn status(json: &mut Recorder) {
         json.record(command, "web");
     }
     json.record("why", "stuck");
+    json.record("get", "group/web");
+    json.record("delete", "group/web --dry-run");
     json.record("node inspect", "m0");
     json.record("group describe", "nosuch");
     json.record("group destroy-strays", "odd --yes");

@@ -47,7 +47,7 @@ async fn each_kind_works_with_each_generic_command() {
         check(0, &format!("explain {kind}"), "", "FIELD");
         check(0, "apply - --wait --applyset prod --note first", &spec("41"), "revision 1");
         check(2, "plan - --detailed-exitcode", &spec("42"), "  ~ properties");
-        check(2, "group diff --file - --detailed-exitcode", &spec("42"), "42");
+        check(2, "diff - --detailed-exitcode", &spec("42"), "42");
         let saved = check(0, "plan - --out -", &spec("42"), "PlanFile");
         check(0, "apply --plan - --wait", &saved, "revision 2");
         check(0, "plan - --applyset prod --prune", &group("other", 0, "v1"), "Prune");
@@ -60,11 +60,15 @@ async fn each_kind_works_with_each_generic_command() {
             (0, "rollout status NAME --wait", "Revision 3"),
             (0, "events NAME", "revision 3"),
             (0, "describe NAME -o json", "Converged"),
-            (0, "pause NAME", "paused"),
+            (0, "wait NAME --timeout 0", "converged"),
+            (0, "delete NAME --dry-run", "would be deleted"),
+            (0, "pause NAME --wait", "paused"),
+            (1, "wait NAME", "is paused"),
+            (0, "wait NAME --for=condition=Paused", "condition met"),
             (0, "get NAME", "Paused"),
             (0, "status", "Paused"),
             (0, "why NAME", "paused"),
-            (0, "resume NAME", "resumed"),
+            (0, "resume NAME --wait", "resumed"),
             (0, "protect NAME", "is on"),
             (6, "delete NAME --yes", "deletion protection"),
             (0, "unprotect NAME", "is off"),

@@ -49,7 +49,9 @@ pub(super) async fn run(file: &ClusterFile) -> Result<String, Failure> {
     if file.blueprint.features().hosts
         && let Some(problem) = account.problems().await?.pop()
     {
-        return Err(Failure::new("a host may not be reset").cause(problem.what));
+        return Err(
+            Failure::new("cannot confirm that every host in --spare-hosts was reset").cause(problem.what)
+        );
     }
     let store = store_of(file)?;
     let removed = store.remove_all(name).await;

@@ -66,7 +66,7 @@ pub(super) fn of(
     let (cluster, mut properties) = (&original.cluster, original.properties.clone());
     if !with_add_ons && matches!(cluster.orchestrator, Orchestrator::Kubernetes { has_cni: false, .. }) {
         return Err(Failure::usage("with `CNI: none`, the copy needs your add-ons").remedy(
-            "remove those that act outside the cluster from a copy of the file, and pass --with-add-ons",
+            "copy the file, remove the add-ons that act outside the cluster, and pass --with-add-ons",
         ));
     }
     // The copy must not page anyone, attach the original's volumes, or join through its address.
@@ -122,17 +122,19 @@ pub(super) fn of(
 /// The original's free hosts are its only way to heal, so the copy gets none of them.
 fn read_hosts(original: &ClusterFile, path: Option<&Path>) -> Result<Value, Failure> {
     const REMEDY: &str = "pass --spare-hosts with a list of other hosts: one for each machine, and one more";
-    let path = path.ok_or_else(|| Failure::usage("the copy needs hosts of its own").remedy(REMEDY))?;
+    let path = path.ok_or_else(|| {
+        Failure::usage("the drill's copy of the cluster needs hosts of its own").remedy(REMEDY)
+    })?;
     let invalid = |why: String| {
         Failure::new(format!("{}: {why}", path.display())).remedy(REMEDY).exit(report::INVALID_FILE)
     };
     let bytes = spi::read_limited(path, MAX_HOSTS_BYTES).map_err(home::cannot_use(path))?;
     if bytes.len() > MAX_HOSTS_BYTES {
-        return Err(invalid("it has more than 1 MiB".to_owned()));
+        return Err(invalid("the file is larger than 1 MiB".to_owned()));
     }
     let parsed = model::draft::to_json(&path.display().to_string(), &bytes, model::draft::Yaml::Unsaid)?;
-    let hosts: Vec<Value> =
-        serde_json::from_str(&parsed.json).map_err(|_| invalid("it is not a list".to_owned()))?;
+    let hosts: Vec<Value> = serde_json::from_str(&parsed.json)
+        .map_err(|_| invalid("the file is not a list of hosts".to_owned()))?;
     let key = |it: &Value| it["host_key"].as_str().and_then(spi::boot::public_key);
     let endpoint = |it: &Value| (it["address"].clone(), it["port"].as_u64().unwrap_or(22));
     let is_taken = |it: &&Value| {

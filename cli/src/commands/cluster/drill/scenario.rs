@@ -122,7 +122,10 @@ impl<'a> Scenario<'a> {
         let since = Instant::now();
         match self.until("the workload runs", async |it| it.workload.lost_writes(since).await).await {
             0 => Ok(outcome),
-            lost => Err(Failure::new(format!("{lost} acknowledged writes are lost"))),
+            lost => Err(Failure::new(format!(
+                "the test workload lost {}",
+                crate::output::counted(lost, "acknowledged write")
+            ))),
         }
     }
 
@@ -296,7 +299,7 @@ impl<'a> Scenario<'a> {
         for pool in self.file.cluster.pools() {
             self.machines(pool).await;
         }
-        Ok(format!("replaced {} machines", old.len()))
+        Ok(format!("replaced {}", crate::output::counted(old.len(), "machine")))
     }
 
     async fn destroy_control_plane(&mut self) -> Result<String, Failure> {

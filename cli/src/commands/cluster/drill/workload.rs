@@ -105,7 +105,7 @@ impl<'a> Workload<'a> {
         let expected = self.acknowledged.borrow().clone();
         self.call("has_replicas")
             .await
-            .map_err(|it| Failure { what: "it lacks a replica".to_owned(), ..it })?;
+            .map_err(|it| Failure { what: "a replica of the test workload is missing".to_owned(), ..it })?;
         if self.last_write.get() <= Some(since) {
             return Err(Failure::new("no write has succeeded yet"));
         }
