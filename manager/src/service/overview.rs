@@ -77,8 +77,13 @@ impl Overviews for Service {
             let target =
                 Target::from(state.owners.get(&id).cloned().unwrap_or_else(|| ObjectKey::group(&id)));
             let users = state.objects.values().filter(|it| it.spec.relations.uses.contains(&target));
-            let route =
-                RouteReport::worst(&service, &state, &target.key, users.map(|it| it.spec.key.clone()));
+            let route = RouteReport::worst(
+                &service.assessments,
+                &service.world,
+                &state,
+                &target.key,
+                users.map(|it| it.spec.key.clone()),
+            );
             Ok(builder.build(&service, group, owner, route, service.overviews.history.of(&id)))
         });
         let service = self.clone();

@@ -35,7 +35,7 @@ function groupAction(next, { name, revision }) {
   const request = {
     group: { path: path`/groups/${name}/${verb}` },
     rollout: { path: path`/groups/${name}/rollout/${verb}`, body: { ifRevision: revision } },
-    instance: { path: "/rpc/Members.Order", body: { member: subject, order: verb.toUpperCase() } },
+    instance: { path: "/rpc/Members.Order", body: { group: subject.startsWith(`${name}/`) ? "" : name, member: subject, order: verb.toUpperCase() } },
   }[noun];
   return actionButton({ label, effect, check, style: "primary", title: `${label} ${noun === "rollout" ? "of " : ""}${subject}`, command: () => next, ...request });
 }
@@ -46,7 +46,7 @@ function control(next, row) {
   const link = (text, href) => href !== location.hash && h("a.button", { href }, text);
   if (["why", "describe"].includes(verb) && subject?.includes("/")) return link(`Open ${subject}`, pageOf(subject));
   if (["plugin", "doctor"].includes(verb)) return link("Check the managers", "#/cluster");
-  // During a rollout, the failed instance may be a replacement, while GROUP/SLOT names the old member that still serves.
+  // During a rollout, the failed instance may have a broken spec, which another instance would have too.
   const isRolling = row.revision > 1 && !["Succeeded", "RolledBack"].includes(row.phase);
   if (verb === "instance" && subject === "replace" && isRolling) return link("Open the rollout", path`#/groups/${row.name}/rollout`);
   if (verb !== "resume") return row.kind === "group" && groupAction(next, row);

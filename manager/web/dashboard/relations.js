@@ -4,7 +4,7 @@ import { watch } from "./api.js";
 import { h } from "./dom.js";
 import { number, pageOf, path, query } from "./format.js";
 import { graph } from "./graph.js";
-import { badge, card, rowBadge, rowTone, toneOf } from "./widgets.js";
+import { badge, card, loaded, rowBadge, rowTone, toneOf } from "./widgets.js";
 
 // Enough for the groups and autoscalers of the largest `cluster`.
 const MAX_RELATED = 120;
@@ -17,7 +17,7 @@ export const idOf = (row) => `${row.kind}/${row.name}`;
 export const watchRelated = (name, signal, redraw, state) => watch(`/overview/watch${query({ name, related: true, limit: MAX_RELATED })}`, signal, redraw, state);
 
 // A leader that is older than 0.5.0 ignores the selection, and sends no counts.
-export const ownRow = ({ value }) => value?.healthCounts.Healthy !== undefined && value.rows[0];
+export const ownRow = ({ value, error }) => !error && value?.healthCounts.Healthy !== undefined && value.rows[0];
 
 // The rows of one kind that use `name` directly.
 export function usersOf({ value }, name, kind) {
@@ -45,11 +45,12 @@ function withResources(object, nodes, edges) {
 }
 
 // `resources` is the object itself, if it is of the kind `resource`.
-export function relationsCard({ value }, resources) {
+export function relationsCard(related, resources) {
+  const { value } = related;
   if (!ownRow({ value })) return null;
   const { rows, relations, matching } = value;
   const plain = [rows.map((it, at) => ({ ...nodeOf(it), isCurrent: at === 0 })), relations];
   const [nodes, edges] = resources ? withResources(resources, ...plain) : plain;
   const more = matching > rows.length && h("p.muted", `The nearest ${rows.length} of ${number(matching)} are shown.`);
-  return nodes.length > 1 && card("Relations", h("a.corner", { href: "#/graph" }, "Whole graph"), graph(nodes, edges), more);
+  return nodes.length > 1 && card("Relations", h("a.corner", { href: "#/graph" }, "Whole graph"), loaded(related, () => graph(nodes, edges)), more);
 }

@@ -125,7 +125,7 @@ export function eventList(events, { withGroup = true } = {}) {
       h("a.when", { href: `#/events?index=${it.index}`, title: "Permalink" }, time(it.atMs) || "at the start"),
       h(
         "div",
-        h("div.meta", h("strong", it.kind), withGroup && it.group && h("a", { href: path`#/groups/${it.group}` }, it.group), h("span", it.by)),
+        h("div.meta", h("strong", it.kind), withGroup && it.group && h("a", { href: pageOf(it.owner || `group/${it.group}`) }, it.owner || it.group), h("span", it.by)),
         h("p", prose(it.message)),
       ),
     );

@@ -17,7 +17,7 @@ use super::sites::{Ports, Sites};
 use super::wanted::{RouteConfig, Wanted, WantedBalancer, WantedEntry, resolved, route_of};
 use crate::controllers::context::{Context, GroupView};
 use crate::controllers::selector::{KeySelector, PerInstance};
-use crate::controllers::status::Progress;
+use crate::controllers::status::{Progress, RouteState};
 use crate::world::World;
 
 /// The check of the route's own port, or else one on a port that no route leads to.
@@ -142,6 +142,12 @@ impl Sources {
                     .for_each(|(name, it)| wanted.balancers.entry(name).or_default().0.push(it)),
                 Err(why) => {
                     wanted.unrouted.extend(it.members().cloned());
+                    for group in &it.groups {
+                        wanted
+                            .gaps
+                            .entry(group.clone())
+                            .or_insert_with(|| (RouteState::Unknown, why.clone()));
+                    }
                     unresolved.push(WantedEntry { routes: Vec::new(), is_incomplete: true, ..it });
                     wanted.notes.push(Progress::Converging.of(entry.balancer.as_str(), why));
                 }
@@ -230,6 +236,10 @@ impl Sources {
                     continue;
                 }
                 Some((Err(why), _)) => {
+                    wanted.gaps.insert(
+                        group.clone(),
+                        (RouteState::Degraded, format!("member {}: {why}", instance.id)),
+                    );
                     wanted.notes.push(Progress::Stalled.of(format!("member {}", instance.id), why))
                 }
                 None => {}

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use spi::{BalancerState, HealthCheck, Route};
 
 use super::record::Member;
-use crate::controllers::status::Item;
+use crate::controllers::status::{GroupRoutes, Item};
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Wanted {
@@ -23,6 +23,8 @@ pub(super) struct Wanted {
     /// The members of the entries whose load balancer is a resource that does not exist yet.
     pub(super) unrouted: BTreeSet<InstanceRef>,
     pub(super) notes: Vec<Item>,
+    /// The groups with a member or a load balancer that `balancers` lacks.
+    pub(super) gaps: GroupRoutes,
 }
 
 #[derive(Debug, Clone, PartialEq, Default)]

@@ -9,8 +9,6 @@ use model::objects::ObjectSpec;
 use model::problem::excerpt;
 use serde_json::Value;
 
-use super::documents::of_object;
-
 /// A problem if `new` lacks a field of `stored`, and has a new unknown field in the same map.
 pub(super) fn find(stored: &ObjectSpec, new: &ObjectSpec) -> Option<String> {
     if stored.document == new.document {
@@ -28,7 +26,7 @@ pub(super) fn find(stored: &ObjectSpec, new: &ObjectSpec) -> Option<String> {
         )
     };
     let parent = |path: &str| path.rsplit_once('.').map(|it| it.0.to_owned());
-    let (before, after) = (of_object(stored), of_object(new));
+    let [before, after] = [stored, new].map(|it| api::object_document(&api::object_spec(it)));
     let all = differences(&before, &after, Lists::ByPosition);
     // Field names are case-insensitive.
     let added =

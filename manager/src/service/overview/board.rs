@@ -69,7 +69,8 @@ impl BoardBuilder {
         rows.extend(state.objects.values().map(|it| Arc::new(row::of_object(service.brief_object(it)))));
         for (at, row) in rows.iter_mut().enumerate().filter(|_| !self.ignores_routes) {
             let users = graph.users[at].iter().map(|it| graph.keys[*it].clone());
-            let report = RouteReport::worst(service, state, &graph.keys[at], users);
+            let report =
+                RouteReport::worst(&service.assessments, &service.world, state, &graph.keys[at], users);
             if let Some(worse) = report.and_then(|it| it.applied_to(row)) {
                 *row = Arc::new(worse);
             }
@@ -112,14 +113,12 @@ impl BoardBuilder {
                 .iter()
                 .rev()
                 .take(MAX_EVENTS)
-                .map(|it| crate::service::events::shown(&service.replica.published().state, it))
+                .map(|it| crate::service::events::shown(state, it))
                 .collect(),
             ..Default::default()
         };
-        let (health, summary) = verdict(
-            &overview,
-            rows.iter().filter(|it| it.health == CHANGING || it.health == UNKNOWN).count() as u64,
-        );
+        let count = |health: &str| rows.iter().filter(|it| it.health == health).count() as u64;
+        let (health, summary) = verdict(&overview, count(CHANGING), count(UNKNOWN));
         (overview.health, overview.summary) = (health.to_owned(), summary);
         Board { overview, rows, order, graph }
     }
@@ -172,7 +171,7 @@ fn steady(node: pb::Node) -> pb::Node {
 }
 
 /// The cluster's health, and the sentence about it.
-fn verdict(overview: &pb::ClusterOverview, changing: u64) -> (&'static str, String) {
+fn verdict(overview: &pb::ClusterOverview, changing: u64, unknown: u64) -> (&'static str, String) {
     let counted = |count: u64, one: &str, many: &str| match count {
         0 => None,
         1 => Some(format!("1 {one}")),
@@ -193,6 +192,10 @@ fn verdict(overview: &pb::ClusterOverview, changing: u64) -> (&'static str, Stri
         match counted(changing, &format!("{one} is changing"), &format!("{many} are changing")) {
             _ if !problems.is_empty() => (ATTENTION, problems),
             Some(changing) => (CHANGING, changing),
+            None if unknown > 0 => (
+                CHANGING,
+                format!("The health of {} is unknown", counted(unknown, one, many).unwrap_or_default()),
+            ),
             None if overview.groups + overview.objects == 0 => {
                 (HEALTHY, "The cluster has no groups yet".to_owned())
             }

@@ -5,8 +5,9 @@ use model::objects::owned;
 use model::{ObjectKey, State};
 
 use super::row::{ATTENTION, CHANGING, UNKNOWN, rank};
+use crate::controllers::Assessments;
 use crate::controllers::status::RouteState;
-use crate::service::Service;
+use crate::plugins::Plugins;
 
 /// What one ingress reports about the routes to a group.
 #[derive(Clone, PartialEq)]
@@ -19,7 +20,8 @@ pub(super) struct RouteReport {
 impl RouteReport {
     /// The worst report of the ingresses among the `users` of a group or a pool. `None` if there is no ready member to serve.
     pub(super) fn worst(
-        service: &Service,
+        assessments: &Assessments,
+        world: &Plugins,
         state: &State,
         target: &ObjectKey,
         users: impl Iterator<Item = ObjectKey>,
@@ -28,18 +30,18 @@ impl RouteReport {
             let group = target.as_group().unwrap_or_else(|| owned::group_id(target, ""));
             state.group(&group).filter(|it| it.roster.ready() > 0)?;
             let object = state.objects.get(&ingress).filter(|it| !it.deleting)?;
-            let (state, reason) = match service.assessments.current_status(object) {
+            let (state, reason) = match assessments.current_status(object) {
                 _ if object.paused.is_some() => (RouteState::Unknown, "the ingress is paused".to_owned()),
                 None => (RouteState::Unknown, "the ingress has not been checked yet".to_owned()),
-                Some(it) => {
-                    it.routes.get(&group).cloned().unwrap_or_else(|| (RouteState::Unknown, it.summary()))
-                }
+                Some(it) => it.routes.get(&group).cloned().unwrap_or_else(|| {
+                    (RouteState::Unknown, "the ingress has not reported on this group".to_owned())
+                }),
             };
             Some(Self { state, ingress, reason })
         };
         let worst =
             users.filter(|it| it.kind.as_str() == "ingress").filter_map(report).max_by_key(|it| it.state)?;
-        Some(Self { reason: service.world.redact(&worst.reason), ..worst })
+        Some(Self { reason: world.redact(&worst.reason), ..worst })
     }
 
     /// The row with this report, if the report is worse than the row's own health.
