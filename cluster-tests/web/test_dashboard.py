@@ -189,10 +189,11 @@ def test_a_failed_rollout_offers_the_advised_button_on_every_page(shared, open_t
 
 def test_advice_is_followed_only_while_it_is_current(shared, open_tab):
     shared.apply(group("halted", 3, Healing={"Replace": False}))
-    (shared.dir / "lab/states" / shared.json("group", "describe", "halted")["slots"][0]["instance"]).write_text("stopped")
+    instance = shared.json("group", "describe", "halted")["slots"][0]["instance"]
+    (shared.dir / "lab/states" / instance).write_text("stopped")
     tab = open_tab(shared.link())
     tab.go("/groups/halted")
-    tab.act("Replace member", "infrakit instance replace halted/0")
+    tab.act("Replace member", f"infrakit instance replace {instance}")
     expect(tab.state).to_have_text("Converged")
     shared.run("group", "pause", "halted")
     tab.main.locator(".advice").get_by_role("button", name="Resume group", exact=True).click()

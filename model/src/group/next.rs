@@ -67,15 +67,16 @@ impl Next<'_> {
             Wait::Draining { by, .. } => format!("why {}", by.path()),
             Wait::ResourceMissing { resource } => format!("why {}", resource.key.path()),
             Wait::Ceiling => "var get infrakit/max-instances".to_owned(),
-            Wait::Unhealthy { slot, .. }
-            | Wait::Overdue { slot, replaced: false, .. }
-            | Wait::NotRunning { slot, .. }
+            Wait::Unhealthy { instance, .. }
+            | Wait::Overdue { instance, replaced: false, .. }
+            | Wait::NotRunning { instance, .. }
                 if Acts::for_the_end_of(wait) == Acts::Operator =>
             {
                 if let Some(cause) = waits.iter().find(stops_replacements) {
                     return self.after(cause);
                 }
-                format!("instance replace {group}/{slot}")
+                // During a rollout, GROUP/SLOT would name the old member, which still serves.
+                format!("instance replace {instance}")
             }
             Wait::Protected { instance } => format!("instance unprotect {instance}"),
             Wait::Drained { slot, .. } => format!("instance activate {group}/{slot}"),
@@ -115,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_command_is_given_only_when_it_does_what_is_meant() {
-        assert_eq!(next(&unhealthy(None)).as_deref(), Some("infrakit instance replace web/3"));
+        assert_eq!(next(&unhealthy(None)).as_deref(), Some("infrakit instance replace i-0"));
         assert_eq!(next(&unhealthy(Some(Timestamp(9)))), None, "the managers see to it");
         let protected = |id: &str| next(&Wait::Protected { instance: id.into() });
         assert_eq!(protected("i-0").as_deref(), Some("infrakit instance unprotect i-0"));
