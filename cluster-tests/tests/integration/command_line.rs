@@ -207,7 +207,7 @@ async fn what_is_done_is_told_and_can_be_read_by_people_and_programs() {
     let path = dir.display().to_string();
     let committed = shell.run(&["group", "commit", "--wait", &path]);
     let told = text(&committed.stdout);
-    assert!(told.starts_with("a: committed") && told.contains("\nb: committed"), "{told}");
+    assert!(told.starts_with("a: applied") && told.contains("\nb: applied"), "{told}");
     let names = |args: &[&str]| text(&shell.run(args).stdout);
     assert_eq!(names(&["-o", "name", "group", "ls"]), "a\nb\n");
     assert_eq!(names(&["group", "list", "-o", "name"]), "a\nb\n");
@@ -393,7 +393,7 @@ async fn whoever_stops_waiting_is_told_that_the_work_goes_on() {
     rustix::process::kill_process(pid, rustix::process::Signal::INT).expect("it runs");
     progress.read_to_string(&mut told).expect("it ends");
     assert_eq!(child.wait().expect("it ends").code(), Some(130), "{told}");
-    assert!(told.contains("the operation continues") && told.contains("describe web --watch"), "{told}");
+    assert!(told.contains("the operation continues") && told.contains("infrakit watch web"), "{told}");
     assert!(shell.groups().contains("\"name\":\"web\""), "{}", shell.groups());
 }
 

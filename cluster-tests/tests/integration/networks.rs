@@ -36,7 +36,7 @@ async fn a_founder_that_lost_its_disk_does_not_found_a_second_cluster() {
     let code = until("it does not stay", async || cluster.manager_mut(0).ended()).await;
     let log = cluster.manager(0).log();
     assert!(code == 1 && log.contains("has a manager registered at this address"), "{code}: {log}");
-    assert!(log.contains(&id) && log.contains("node rm") && log.contains("--join"), "{log}");
+    assert!(log.contains(&id) && log.contains("manager rm") && log.contains("--join"), "{log}");
     // Nobody leads any more, so nobody calls; but somebody answers where it is told to look.
     cluster.kill(1);
     cluster.manager(2).signal(Signal::STOP);
@@ -143,7 +143,7 @@ async fn a_follower_whose_disk_went_back_in_time_is_told_and_takes_no_part() {
     let code = until("it stops", async || cluster.manager_mut(back).ended()).await;
     let log = cluster.manager(back).log();
     assert!(
-        code == 1 && log.contains("has lost acknowledged data") && log.contains("node rm"),
+        code == 1 && log.contains("has lost acknowledged data") && log.contains("manager rm"),
         "{code}: {log}"
     );
     // The leader goes on, and everybody is told.

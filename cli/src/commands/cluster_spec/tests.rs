@@ -23,7 +23,7 @@ async fn expand(text: &str) -> Result<Draft, String> {
 #[tokio::test]
 async fn a_mistake_is_refused_with_its_field() {
     for (from, to, expected) in [
-        ("Size: 3", "Size: 4", "f:6:18: properties.ControlPlane.Size: 4 machines"),
+        ("Size: 3", "Size: 4", "f:6:18: properties.ControlPlane.Size: the size must be odd"),
         ("1.34.3", "1.34.3, PodSubnet: 10.0.0.0/8", "overlaps Provider.Network"),
         ("1.34.3", "1.34.3, ServiceSubnet: 10.245.0.0/16", "overlaps PodSubnet"),
         ("1.34.3", "1.34.3, CloudController: true", "CloudController: `digitalocean` does not support"),

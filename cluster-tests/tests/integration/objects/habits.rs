@@ -146,7 +146,7 @@ async fn a_wait_ends_only_when_the_change_is_complete() {
         &["instance replace web/0 --wait"][..],
         &["instance destroy web/0 --keep-size --yes --wait"],
         &["instance replace web/0", "wait web"],
-        &["pause web", "instance replace web/0", "resume web --wait"],
+        &["instance replace web/0", "pause web", "resume web --wait"],
     ] {
         let before = members(&cluster);
         lines.iter().for_each(|it| drop(run(&cluster, 0, it, "")));
@@ -237,9 +237,10 @@ async fn a_plan_reports_what_the_user_would_not_expect() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wait_that_begins_after_an_automatic_rollback_fails_too() {
     let cluster = Cluster::of(1).await;
-    let web = |image| group("web", 1, image) + "  Updating: {OnFailure: Rollback}\n";
-    apply(&cluster, &web("v1"));
-    let printed = run(&cluster, 1, "apply - --wait", &web("v2, simulator_state: failed"));
+    apply(&cluster, &group("web", 1, "v1"));
+    let broken = group("web", 1, "v2, simulator_state: failed")
+        + "  Updating: {OnFailure: Rollback, HealthyDeadline: 2s}\n";
+    let printed = run(&cluster, 1, "apply - --wait", &broken);
     assert!(!printed.split_once("was rolled back").unwrap().1.contains("will be replaced"), "{printed}");
     check(
         &cluster,

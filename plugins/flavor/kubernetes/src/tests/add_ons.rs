@@ -34,7 +34,10 @@ async fn a_wrong_add_on_is_refused_with_its_name() {
         (json!({"Manifest": "<html>"}), "no valid apiVersion"),
         (json!({"Manifest": MAP.replace("name: a", "name: ../a")}), "no valid metadata.name"),
         (json!({"Manifest": MAP.replace("name: a", "name: b, labels: [x]")}), "not a map"),
-        (json!({"Manifest": MAP.replace("name: a", "name: a, namespace: default")}), "`good` has ConfigMap"),
+        (
+            json!({"Manifest": MAP.replace("name: a", "name: a, namespace: default")}),
+            "also in the add-on `good`",
+        ),
     ] {
         let changes = json!({"AddOns": {"good": {"Manifest": MAP}, "wrong": source}});
         let message = Managers::new().validate(Role::ControlPlane, changes).await.unwrap_err().message;
