@@ -112,7 +112,12 @@ impl Boot {
     /// Runs the script. When this process dies, it goes on, and the next call waits for it.
     pub(super) async fn run(&self, prepared: &Prepared, peers: &str) -> Result<(), Failure> {
         let cannot = |error: io::Error| {
-            Failure::new("cannot run the boot script on this machine").cause(error.to_string())
+            Failure::new("cannot run the boot script on this machine").cause(error.to_string()).remedy(
+                format!(
+                    "check that {} is writable and has free space, and run the command again",
+                    self.directory.display()
+                ),
+            )
         };
         // A manager that finds this in place of a token is the first of its cluster.
         let joining = Joining { token: api::FIRST.to_owned(), managers: peers.to_owned() };
