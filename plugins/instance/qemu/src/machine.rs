@@ -279,7 +279,7 @@ impl Machine {
         while let Some(process) = self.process() {
             if began.elapsed() > ENDS_WITHIN * 2 {
                 return Err(Error::unsure(format!(
-                    "qemu: the process of {} did not exit after being killed",
+                    "qemu: the process of {} did not exit after being killed; check `dmesg` on its host for blocked I/O",
                     self.id
                 )));
             }
