@@ -258,6 +258,9 @@ impl Story {
             if self.first_level() < LEVEL && fault == self.plan.faults / 2 {
                 self.tell("every manager runs the newer program");
                 self.propose(&mut cluster, Change::Join { manager: founder(LEVEL), token: None }).await;
+                if self.first_level() < 3 {
+                    note_rollouts_put_on_trial(&cluster);
+                }
             }
             let wait = Duration::from_millis(raft::between(100, 2 * pause.as_millis() as u64));
             self.pass(&mut cluster, &mut damage, Instant::now() + wait).await;
@@ -516,4 +519,14 @@ fn digest(calls: &[Call], began: Option<Instant>) -> u64 {
         (began.map(|began| call.at - began), call.node, call.term, call.to_string()).hash(&mut hasher);
     }
     hasher.finish()
+}
+
+/// Before level 3, a rollout empties slots without regard to a trial. The trial's limit then has them refilled from the stable template.
+fn note_rollouts_put_on_trial(cluster: &Cluster) {
+    let Some(leader) = cluster.leader().and_then(|it| cluster.replica(it)) else { return };
+    for group in leader.published().state.groups.values().filter(|it| it.is_on_trial()) {
+        let members = group.roster.values().flat_map(|it| it.instances());
+        let ending = members.filter(|it| it.terminating.is_some()).map(|it| it.instance.clone());
+        cluster.provider().ended_before_trial.extend(ending);
+    }
 }
