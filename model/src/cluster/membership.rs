@@ -208,8 +208,8 @@ mod tests {
         assert_eq!(view.may_retire(&state, NodeId(1), false), Ok(()));
     }
 
-    /// Every small membership: whoever is given up may be removed by `manager rm` without --force, and if anybody may who
-    /// helps, the cluster tolerates as much afterwards as it can.
+    /// For up to seven voters, autopilot removes only managers that `manager rm` would remove without --force. Among those
+    /// removals, it chooses one that leaves the highest fault tolerance.
     #[test]
     fn autopilot_gives_up_whom_an_operator_may_remove_and_leaves_no_gain() {
         let mut given_up = 0;
