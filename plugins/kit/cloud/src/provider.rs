@@ -219,12 +219,18 @@ pub trait Provider: Send + Sync + 'static {
 
     /// Begins a change of power.
     async fn power(&self, machine: &Machine, _change: Power) -> Result<(), Error> {
-        Err(Error::invalid(format!("this plugin cannot start or stop `{}`", machine.id)))
+        Err(Error::invalid(format!(
+            "the plugin of instance `{}` does not support starting or stopping; do that at the provider",
+            machine.id
+        )))
     }
 
     /// The output of the serial console, as far as the provider has it.
     async fn console(&self, machine: &Machine) -> Result<Vec<u8>, Error> {
-        Err(Error::invalid(format!("this plugin cannot read the console of `{}`", machine.id)))
+        Err(Error::invalid(format!(
+            "the plugin of instance `{}` does not support console logs; read them at the provider",
+            machine.id
+        )))
     }
 
     /// Replaces references that can change, such as an image family, with their current values.

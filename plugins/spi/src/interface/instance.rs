@@ -146,19 +146,19 @@ pub trait Instances: Send + Sync + 'static {
     /// Starts a stopped instance; a running one is left alone. Idempotent, and creates nothing. Only for
     /// plugins that list `Start/0.1.0`.
     async fn start(&self, instance: &InstanceId) -> Result<(), Error> {
-        Err(Error::new(Class::InvalidSpec, format!("this plugin cannot start `{instance}`")))
+        Err(unsupported("start", instance))
     }
 
     /// Restarts an instance, with what it has on its disks; one that has stopped is started. Repeating it restarts it
     /// again. Only for plugins that list `Restart/0.1.0`.
     async fn restart(&self, instance: &InstanceId) -> Result<(), Error> {
-        Err(Error::new(Class::InvalidSpec, format!("this plugin cannot restart `{instance}`")))
+        Err(unsupported("restart", instance))
     }
 
     /// Stops an instance and keeps its disks. It succeeds once the instance has stopped, so that [`start`](Self::start) works
     /// afterwards. Idempotent: it is repeated until it succeeds. Only for plugins that list `Stop/0.1.0`.
     async fn stop(&self, instance: &InstanceId) -> Result<(), Error> {
-        Err(Error::new(Class::InvalidSpec, format!("this plugin cannot stop `{instance}`")))
+        Err(unsupported("stop", instance))
     }
 
     /// Lists every instance that has all these tags with exactly these values. A partial list must be an
@@ -216,7 +216,7 @@ pub trait Instances: Send + Sync + 'static {
 
     /// The log of an instance after `cursor`, or its end for an empty cursor. Only called on plugins that list `Logs/0.1.0`.
     async fn logs(&self, instance: &InstanceId, _cursor: &str) -> Result<LogChunk, Error> {
-        Err(Error::new(Class::InvalidSpec, format!("this plugin cannot read the log of `{instance}`")))
+        Err(unsupported("read the log of", instance))
     }
 
     /// Like [`describe`](Self::describe), but a zone that cannot be listed is reported instead of failing the whole listing. Only
@@ -302,4 +302,11 @@ pub(crate) fn has_state(item: &RawValue) -> Result<bool, String> {
     let read: listing::ReadDescribed<'_> = json::read_raw(item).map_err(|error| error.to_string())?;
     let Some(state) = read.state else { return Ok(false) };
     state::check(state).map(|()| true).map_err(|why| format!("{}: {why}", state.get()))
+}
+
+fn unsupported(action: &str, instance: &InstanceId) -> Error {
+    let message = format!(
+        "cannot {action} instance `{instance}`: its plugin does not support that; use the provider's own tools"
+    );
+    Error::new(Class::InvalidSpec, message)
 }
