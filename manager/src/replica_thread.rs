@@ -37,7 +37,7 @@ impl ReplicaThread {
             }
             Err(error) => drop(started.send(Err(error))),
         };
-        let failed = |error: std::io::Error| Error::new("a thread cannot be started", error, "");
+        let failed = |error: std::io::Error| Error::new("cannot start the Raft replica's thread", error, "");
         std::thread::Builder::new().name("replica".into()).spawn(run).map_err(failed)?;
         Ok(Self {
             handle: handle.await.expect("the thread reports success or failure").map_err(failed)?,

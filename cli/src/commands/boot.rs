@@ -88,7 +88,7 @@ pub(crate) async fn run(args: BootArgs) -> Result<u8, Failure> {
 
 fn read_data(directory: &Directory) -> Result<BootData, Failure> {
     serde_json::from_str(&directory.read(DATA)?)
-        .map_err(|it| Failure::new("the boot data is damaged").cause(it.to_string()))
+        .map_err(|it| Failure::new("the boot data in --state-dir is damaged").cause(it.to_string()))
 }
 
 /// `failed` is the name of the step that has failed.

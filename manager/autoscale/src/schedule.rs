@@ -33,7 +33,7 @@ impl Schedule {
             if cron.ever_occurs(now) { Ok(cron) } else { Err(wrong("never occurs")) }
         };
         if start.split_whitespace().eq(end.split_whitespace()) {
-            return Err("Start and End are the same".to_owned());
+            return Err("Start and End are the same; use two different cron expressions".to_owned());
         }
         Ok(Self { start: read("Start", start)?, end: read("End", end)? })
     }

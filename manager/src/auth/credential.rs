@@ -69,7 +69,9 @@ impl Credential {
             }
             Self::Bearer(id) => match state.tokens.get(id) {
                 None => Err(bad_token("the token is unknown or was revoked")),
-                Some(it) if it.role == Role::Manager => Err(bad_token("the token is for joining managers")),
+                Some(it) if it.role == Role::Manager => {
+                    Err(bad_token("the token is for joining managers and cannot be a bearer token"))
+                }
                 Some(it) if it.once => Err(bad_token("a single-use token cannot be a bearer token")),
                 Some(it) if it.expires.is_some_and(|end| now >= end) => {
                     Err(bad_token("the token has expired"))

@@ -63,7 +63,9 @@ struct Candidate {
 
 impl Candidate {
     fn new(token: Option<&JoinToken>, me: &Manager) -> Result<Self, Error> {
-        let no_key = |error: BadCertificate| Error::new("a certificate cannot be requested", error, "");
+        let no_key = |error: BadCertificate| {
+            Error::new("cannot prepare a certificate request to join the cluster", error, "")
+        };
         let tls = token.map(|token| tls::newcomer(token.authority)).transpose().map_err(no_key)?;
         let request = CertificateRequest::new().map_err(no_key)?;
         let application = Application {

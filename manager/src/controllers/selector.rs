@@ -68,7 +68,9 @@ impl KeySelector {
                 context["Properties"] = Value::String(context["Properties"].to_string());
             }
             match spec_template::render(template, &context)?.trim() {
-                "" | spec_template::NO_VALUE => Err("the key selector has no value for it".to_owned()),
+                "" | spec_template::NO_VALUE => {
+                    Err("the key selector has no value for this instance".to_owned())
+                }
                 key if key.len() > spi::LONGEST_ID || key.contains(char::is_control) => {
                     Err("the key selector's value is too long or has control characters".to_owned())
                 }

@@ -60,7 +60,9 @@ impl Listeners {
         raise_file_limit();
         let listen = config.listen.clone();
         let socket = authenticate::reserve(&listen).await.map_err(cannot_listen(&listen, "--listen"))?;
-        let bound = socket.local_addr().map_err(|error| Error::new("cannot listen", error, ""))?;
+        let bound = socket
+            .local_addr()
+            .map_err(|error| Error::new("cannot get the address of the --listen socket", error, ""))?;
         let address = config.advertise.clone().unwrap_or_else(|| bound.to_string());
         Ok(Self {
             network: NetworkSocket { socket: Bound::Reserved(socket), listen, bound, address },

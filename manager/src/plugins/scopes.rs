@@ -171,7 +171,10 @@ impl Plugins {
                 return Ok(result);
             }
         }
-        Err(Error::new(Class::Unavailable, "other calls keep changing the flavor's secrets"))
+        Err(Error::new(
+            Class::Unavailable,
+            "cannot store the flavor's secrets, because concurrent calls keep changing them",
+        ))
     }
 
     /// Returns false, and stores nothing, if the secrets have changed since the context was built.
@@ -212,7 +215,7 @@ impl Plugins {
             // A scope is named after its plugin, which may be the child of a `combo`.
             Err(flavor) => (flavor.plugin.lookup() == plugin
                 || flavor.properties.as_json().contains(&format!("\"{plugin}/")))
-            .then(|| format!("the flavor `{plugin}` may use it, and does not answer")),
+            .then(|| format!("the flavor `{plugin}` does not answer, and may still use the secret")),
         })
     }
 }

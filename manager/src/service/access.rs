@@ -116,7 +116,8 @@ impl Service {
         if before.tokens.get(&token).is_some_and(|it| it.login_rules.session.is_some()) {
             return Err(Error::new(
                 Code::Forbidden,
-                "a dashboard link cannot be exchanged for a certificate",
+                "a dashboard link cannot be exchanged for a certificate; log in with a token from \
+                 `infrakit token create`",
             ));
         }
         let fixed = before.tokens.get(&token).and_then(|it| it.login_rules.name.clone());

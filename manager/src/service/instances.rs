@@ -28,7 +28,7 @@ impl Service {
         if names.len() > MAX_NAMED_PLUGINS {
             return Err(Error::new(
                 Code::Invalid,
-                format!("the request exceeds the limit of {MAX_NAMED_PLUGINS} plugins"),
+                format!("the request exceeds the limit of {MAX_NAMED_PLUGINS} plugins; name fewer plugins"),
             ));
         }
         if names.is_empty() {

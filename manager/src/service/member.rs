@@ -111,7 +111,10 @@ impl Service {
         }
         Err(Error::new(
             Code::Conflict,
-            format!("`{}` is not known to be a missing instance with data", member.id),
+            format!(
+                "`{}` is not known to be a missing instance with data, so there is no data loss to confirm",
+                member.id
+            ),
         )
         .remedy(format!("`infrakit why {group}` shows its state; nothing was changed")))
     }

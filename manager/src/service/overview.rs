@@ -50,7 +50,7 @@ impl Overviews for Service {
             return Err(Error::new(Code::Invalid, "the scope must be `group`, `object` or empty").into());
         }
         if !request.health.is_empty() && row::rank(&request.health).is_none() {
-            let what = format!("the health must be {} or empty", row::HEALTHS.join(", "));
+            let what = format!("the `health` filter must be {} or empty", row::HEALTHS.join(", "));
             return Err(Error::new(Code::Invalid, what).into());
         }
         self.read().await?;

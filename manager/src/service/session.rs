@@ -186,7 +186,10 @@ impl Service {
             return Err(refused(&Refusal::Token(BadToken::Expired)));
         }
         if token.login_rules.only_resizes || token.login_rules.session.is_some() {
-            return Err(Error::new(Code::Forbidden, "this kind of token cannot open the dashboard"));
+            return Err(Error::new(
+                Code::Forbidden,
+                "this kind of token cannot open the dashboard; use a viewer, operator or admin token",
+            ));
         }
         self.session_rate.count(&id)?;
         let (user, lifetime) = (holder_name(&id, token), DEFAULT_LIFETIME.min(token.login_lifetime()));

@@ -37,7 +37,7 @@ impl Upstream {
 
     pub(crate) async fn call(&self, path: &'static str, message: Bytes) -> Result<Bytes, Error> {
         let reply = self.open(path, message).await?.message().await?;
-        reply.ok_or_else(|| Error::new(Code::Unavailable, "the call ended without a reply"))
+        reply.ok_or_else(|| Error::new(Code::Unavailable, "the manager's API call ended without a reply"))
     }
 }
 

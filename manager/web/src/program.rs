@@ -27,7 +27,8 @@ pub(crate) async fn serve(find: &Finder, name: &str, request: &Parts) -> Result<
     let digest_of = name.strip_suffix(".sha256");
     let path = find(token.unwrap_or_default(), digest_of.unwrap_or(name))?;
     let unreadable = |error: io::Error| {
-        Error::new(Code::Internal, "the manager cannot read the program").cause(error.to_string())
+        Error::new(Code::Internal, "the manager cannot read the program `infrakit` for new machines")
+            .cause(error.to_string())
     };
     if digest_of.is_some() {
         return Ok(reply::with_bytes("text/plain", digest(path).await.map_err(unreadable)?));

@@ -57,7 +57,7 @@ pub(crate) async fn fetch(client: &api::Client, exported: bool) -> Result<Key, a
     let bytes = reply
         .key
         .try_into()
-        .map_err(|_| api::Error::new(Code::Internal, "the managers sent an invalid key"))?;
+        .map_err(|_| api::Error::new(Code::Internal, "the managers sent a backup key of the wrong length"))?;
     Ok(Key::new(bytes))
 }
 

@@ -208,7 +208,7 @@ impl Declared {
             1 => Ok(Some(file)),
             _ if !file.cluster.groups.is_empty() => Ok(None),
             _ => Err(file
-                .invalid("a cluster is applied alone")
+                .invalid("a cluster is applied alone: the input must not declare other objects")
                 .remedy("apply the other objects with a second command; nothing was changed")),
         }
     }

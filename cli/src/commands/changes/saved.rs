@@ -98,8 +98,11 @@ pub(super) async fn commit(
     let mut request = plan.into_request(request_id());
     if !apply_set.is_empty() && apply_set != request.apply_set {
         if request.prune {
-            return Err(Failure::usage(format!("{name} prunes the apply set `{}`", request.apply_set))
-                .remedy("leave out --applyset; nothing was changed"));
+            return Err(Failure::usage(format!(
+                "{name} prunes the apply set `{}`, but --applyset names `{apply_set}`",
+                request.apply_set
+            ))
+            .remedy("leave out --applyset; nothing was changed"));
         }
         request.apply_set = apply_set;
     }

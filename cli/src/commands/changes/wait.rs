@@ -134,8 +134,10 @@ pub(crate) async fn run(args: WaitArgs, global: &Global) -> Result<u8, Failure> 
         _ => None,
     };
     if kind.is_some() != args.all && !keys.is_empty() {
-        return Err(Failure::usage("a kind alone needs --all, and --all takes only a kind")
-            .remedy("for example, run `infrakit wait groups --all` or `infrakit wait group/web`"));
+        return Err(Failure::usage(
+            "a kind without an object name needs --all, and --all cannot be used with object names",
+        )
+        .remedy("for example, run `infrakit wait groups --all` or `infrakit wait group/web`"));
     }
     keys.retain(|_| !args.all);
     keys.extend(declared.keys());

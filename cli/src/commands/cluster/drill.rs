@@ -111,8 +111,10 @@ pub(super) async fn run(args: DrillArgs, global: &Global) -> Result<u8, Failure>
 
 /// Ends at Ctrl-C, when a CI job is cancelled, or when the terminal closes.
 fn interruption() -> Result<impl Future<Output = ()>, Failure> {
-    let listen =
-        |kind| signal(kind).map_err(|it| Failure::new("cannot handle signals").cause(it.to_string()));
+    let listen = |kind| {
+        signal(kind)
+            .map_err(|it| Failure::new("cannot install the drill's signal handlers").cause(it.to_string()))
+    };
     let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
     let mut hangup = listen(SignalKind::hangup())?;
     // Under nohup, the output is no terminal, and the drill is meant to continue.
@@ -139,9 +141,8 @@ async fn check(file: &mut ClusterFile, global: &Global) -> Result<(Account, Stri
     super::backups::store_of(file)?.list(&file.name).await?;
     let account = Account::open(file).await?;
     if !account.list().await?.is_empty() {
-        return Err(
-            Failure::new(format!("the random name `{}` is taken", file.name)).remedy("run the command again")
-        );
+        return Err(Failure::new(format!("the drill's random cluster name `{}` is taken", file.name))
+            .remedy("run the command again"));
     }
     let declared = checks::run(file, &account, Default::default(), global).await?;
     let steps = Step::ALL.map(Step::name).join(", ");

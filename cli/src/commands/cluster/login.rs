@@ -103,7 +103,7 @@ pub(super) async fn update_credentials(source: &Source, global: &Global) -> Resu
     (file.cluster.resolved, file.plugin.files) = (applied.cluster.resolved, applied.plugin.files);
     let missed = file.credentials()?.distribute(&file, &client).await?;
     if !missed.is_empty() {
-        return Err(Failure::new("some managers keep the old credentials")
+        return Err(Failure::new("cannot update the provider credentials on some managers")
             .cause(missed.join("\n"))
             .remedy("run the command again, or replace those machines"));
     }

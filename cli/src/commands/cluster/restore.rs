@@ -134,7 +134,10 @@ fn match_file(file: &mut ClusterFile, state: &State) -> Result<(), Failure> {
     })?;
     let old = ClusterFile::new("the backup", &object.spec)?;
     if old.name != file.name {
-        return Err(file.invalid(format!("metadata.name: the backup is of cluster `{}`", old.name)));
+        return Err(file.invalid(format!(
+            "metadata.name: the backup is of cluster `{}`, and the file must use the same name",
+            old.name
+        )));
     }
     inherit(file, &old)?;
     // A backup is taken at the start of a renewal, whose image no machine has booted yet.
@@ -153,7 +156,7 @@ fn match_file(file: &mut ClusterFile, state: &State) -> Result<(), Failure> {
         let minor = |it: &str| it.split('.').nth(1).map(str::to_owned);
         if known.iter().all(|it| minor(it) != minor(version)) {
             let failure = file.invalid(format!(
-                "Kubernetes.Version: the backup is of {}",
+                "Kubernetes.Version: the backup is of {}, but the file has a different minor version",
                 Vec::from_iter(known).join(" and ")
             ));
             return Err(

@@ -43,7 +43,7 @@ fn read_forward(text: &str) -> Result<(u16, String, u16), &'static str> {
         let (member, port) = rest.rsplit_once(':')?;
         Some((local.parse().ok().filter(|it| *it > 0)?, member.to_owned(), port.parse().ok()?))
     };
-    read().ok_or("write it like 8080:prod-general/0:80")
+    read().ok_or("expected LOCAL_PORT:MEMBER:PORT, like 8080:prod-general/0:80")
 }
 
 async fn describe(client: &Client, member: &str) -> Result<Description, Failure> {

@@ -109,7 +109,7 @@ impl Logins<'_> {
         text += &match host_key {
             Some(key) => {
                 let key = spi::boot::public_key(key)
-                    .ok_or_else(|| Failure::new(format!("the host key of {address} is not valid")))?;
+                    .ok_or_else(|| Failure::new(format!("the SSH host key of {address} is not valid")))?;
                 let kind =
                     key.split(' ').next().unwrap_or_default().replace("ssh-rsa", "rsa-sha2-512,rsa-sha2-256");
                 format!(

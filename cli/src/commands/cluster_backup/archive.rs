@@ -71,7 +71,9 @@ pub(super) fn chunks_of<'a>(reader: impl AsyncRead + Unpin + 'a) -> Chunks<'a> {
         Ok((reader.read_buf(&mut data).await? > 0).then_some((data, reader)))
     });
     chunks
-        .map_err(|it: std::io::Error| Failure::new("cannot read the data").cause(it.to_string()))
+        .map_err(|it: std::io::Error| {
+            Failure::new("cannot read the data of the backup").cause(it.to_string())
+        })
         .boxed_local()
 }
 

@@ -97,8 +97,10 @@ impl ClusterUpdate {
             let members = members::of_group(client, group.as_str()).await?;
             if let Some(member) = members.iter().find(|it| file.blueprint.login(&file.cluster, it).is_none())
             {
-                let failure = file
-                    .invalid(format!("Provider.Hosts: the host of the member `{}` is missing", member.id));
+                let failure = file.invalid(format!(
+                    "Provider.Hosts: the host of the member `{}` is missing from the list",
+                    member.id
+                ));
                 return Err(failure.remedy("replace or destroy that member first; nothing was changed"));
             }
         }

@@ -98,8 +98,10 @@ fn declared(file: &str, bytes: &[u8]) -> Result<Vec<Declared>, Failure> {
     let draft = draft::read(file, bytes, Yaml::V1_1)?;
     files::warn(&draft.warnings);
     if !draft.takeovers.is_empty() {
-        return Err(Failure::usage(format!("{file} renames or imports, which this command cannot do"))
-            .remedy("use `infrakit apply`"));
+        return Err(Failure::usage(format!(
+            "{file} declares a rename or an import, which this command cannot apply"
+        ))
+        .remedy("use `infrakit apply`"));
     }
     let groups = draft.specs.iter().map(|spec| api::written_spec(api::spec(spec, Revision(0))));
     let objects = draft.objects.iter().map(|spec| api::object_document(&api::object_spec(spec)));

@@ -146,7 +146,7 @@ impl<'a> Importer<'a> {
                         Code::Conflict,
                         &name,
                         &instance,
-                        format!("it already has `{}`", current.id),
+                        format!("it already has the instance `{}`", current.id),
                         "import the instance under another name",
                     ));
                 }

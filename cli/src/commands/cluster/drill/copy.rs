@@ -65,9 +65,10 @@ pub(super) fn of(
 ) -> Result<ClusterFile, Failure> {
     let (cluster, mut properties) = (&original.cluster, original.properties.clone());
     if !with_add_ons && matches!(cluster.orchestrator, Orchestrator::Kubernetes { has_cni: false, .. }) {
-        return Err(Failure::usage("with `CNI: none`, the copy needs your add-ons").remedy(
-            "copy the file, remove the add-ons that act outside the cluster, and pass --with-add-ons",
-        ));
+        return Err(Failure::usage(
+            "with `CNI: none`, the drill's cluster needs your add-ons for its pod network",
+        )
+        .remedy("copy the file, remove the add-ons that act outside the cluster, and pass --with-add-ons"));
     }
     // The copy must not page anyone, attach the original's volumes, or join through its address.
     let mut foreign = vec!["Attachments", "Docker", "Endpoint", "SwarmJoinIP"];

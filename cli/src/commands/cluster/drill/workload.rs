@@ -61,7 +61,7 @@ impl<'a> Workload<'a> {
                 let turn = self.turn.replace(self.turn.get() + 1);
                 all.get(turn % all.len().max(1))
                     .cloned()
-                    .ok_or_else(|| Failure::new("there is no control plane"))?
+                    .ok_or_else(|| Failure::new("the drill's cluster has no control-plane machine"))?
             }
         };
         let remote = self.file.logins().remote(&machine, None)?;
