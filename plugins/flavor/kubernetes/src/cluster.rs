@@ -131,7 +131,10 @@ impl<'a> Cluster<'a> {
 
     /// How many members etcd must have before the healthy member of this Node leaves.
     pub(crate) fn members_needed(&self, node: &str) -> Result<usize, String> {
-        let group = self.topology.control_plane().ok_or("the size of the control plane is unknown")?;
+        let group = self.topology.control_plane().ok_or(
+            "the size of the control plane is unknown, because the cluster has no \
+             kubernetes/manager group",
+        )?;
         // A healthy member outside the group may only have been missing from the provider's listing.
         let is_extra = self.roster().is_some_and(|it| it.may_have_successor(node) || !it.may_have(node));
         Ok(group.size + usize::from(is_extra))

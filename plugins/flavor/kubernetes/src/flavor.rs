@@ -152,11 +152,12 @@ impl Cluster<'_> {
         let name = &self.properties.cluster;
         let ready = self.api().await.ok().map(|it| it.address).or(self.addresses().first().copied());
         let direct = |address| SocketAddr::new(address, network.port).to_string();
-        let current = network
-            .endpoint
-            .clone()
-            .or(ready.map(direct))
-            .ok_or_else(|| not_yet("the cluster has no control plane"))?;
+        let current = network.endpoint.clone().or(ready.map(direct)).ok_or_else(|| {
+            not_yet(
+                "the cluster has no control plane address for the kubeconfig; check its \
+                 kubernetes/manager group",
+            )
+        })?;
         let each = self.addresses().iter().map(|it| (format!("{name}@{it}"), direct(*it)));
         let servers: Vec<_> = std::iter::once((name.clone(), current)).chain(each).collect();
         let authority = self.key(KeyKind::Cluster)?;

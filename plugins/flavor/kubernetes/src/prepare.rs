@@ -68,7 +68,10 @@ impl Cluster<'_> {
             (Role::Worker, _) if is_dry_run => Step::JoinWorker,
             (Role::Worker, _) => self.admit_worker().await?,
             (Role::ControlPlane, None) if allocation.logical_ids().is_some() => {
-                return Err(Error::invalid("kubernetes: the instance's logical ID is not an IP address"));
+                return Err(Error::invalid(
+                    "kubernetes: the instance's logical ID is not an IP address; list only IP \
+                     addresses in the control plane's Allocation.LogicalIDs",
+                ));
             }
             (Role::ControlPlane, _) if is_dry_run => Step::JoinControlPlane,
             (Role::ControlPlane, None) if self.roster().is_none() => {

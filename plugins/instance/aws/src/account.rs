@@ -75,7 +75,10 @@ impl Account {
     /// Refuses to change a resource with these tags, unless it is in the plugin's namespace.
     pub(crate) fn check_namespace(&self, id: &str, tags: &Tags) -> Result<(), Error> {
         kit::tags::has_all(tags, &self.namespace).then_some(()).ok_or_else(|| {
-            Error::internal(format!("`{id}` lacks the tags of the option `namespace`, so it was not changed"))
+            Error::internal(format!(
+                "`{id}` lacks the tags of the option `namespace`, so it was not changed; it \
+                 may belong to another InfraKit installation"
+            ))
         })
     }
 

@@ -193,7 +193,12 @@ impl Api {
                 .filter(|(root, _)| *root == format!("{action}Response"))
                 .map(|(_, mut it)| it.get_mut(format!("{action}Result")).map(Value::take).unwrap_or(it)),
         };
-        Ok(read.ok_or_else(|| no_answer(format!("the response of {url} is not in the format of AWS")))?)
+        Ok(read.ok_or_else(|| {
+            no_answer(format!(
+                "the response of {url} is not in the format of AWS; check the option \
+                 `endpoint` and any HTTP proxy"
+            ))
+        })?)
     }
 
     /// The URL of a service, and the region that its requests are signed for.

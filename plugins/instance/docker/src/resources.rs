@@ -154,7 +154,10 @@ impl Instances for Resources {
                 ),
             )),
             (None, Err(error)) => Err(engine::unsure(error)),
-            (None, Ok(())) => Err(Error::unsure(format!("docker: `{name}` was created, but is not listed"))),
+            (None, Ok(())) => Err(Error::unsure(format!(
+                "docker: `{name}` was created, but is not listed by Docker Engine; another \
+                 client may have removed the network or volume"
+            ))),
         }
     }
 

@@ -195,7 +195,7 @@ impl Provider for Uploads {
             if !given.is_empty() && given != own {
                 return Err(refused(
                     field,
-                    format!("this plugin serves `{own}`"),
+                    format!("this plugin serves `{own}`, but the spec names `{given}`"),
                     "remove this field, or start another plugin with other values of the options `store` and `container`",
                 ));
             }

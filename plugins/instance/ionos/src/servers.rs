@@ -136,7 +136,9 @@ fn machine(server: Value) -> Machine {
         phase: match (state.as_str(), text(&properties["vmState"]).as_str()) {
             ("DESTROYING", _) => Phase::Deleting,
             _ if is_marked(&server) => Phase::Failed("its deletion has begun".into()),
-            ("FAILED", _) | (_, "CRASHED") => Phase::Failed("the server has failed".into()),
+            ("FAILED", _) | (_, "CRASHED") => {
+                Phase::Failed("the server has failed: IONOS Cloud reports it as FAILED or CRASHED".into())
+            }
             (_, "RUNNING") => Phase::Running,
             (_, "SHUTDOWN") => Phase::Stopping,
             ("BUSY" | "DEPLOYING", _) => Phase::Starting,
@@ -362,7 +364,14 @@ impl Provider for Servers {
         }
         // A server that is busy may have an earlier change of the names in the queue.
         if machine.raw["metadata"]["state"] == "BUSY" {
-            return Err(Error::new(spi::Class::Conflict, format!("the server `{}` is busy", machine.id)));
+            return Err(Error::new(
+                spi::Class::Conflict,
+                format!(
+                    "the server `{}` is busy with another IONOS Cloud request, so its tags cannot \
+                     be changed yet",
+                    machine.id
+                ),
+            ));
         }
         let collections = [self.path("volumes")?, self.of_server(&machine.id, "/nics")?];
         for ((kind, name), collection) in

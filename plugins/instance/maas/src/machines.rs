@@ -184,7 +184,13 @@ impl Machines {
             sleep(POWER_POLL_INTERVAL).await;
             let Ok(current) = self.get(&machine.id).await else { continue };
             let current = current.filter(|it| it.has_token(token(machine)));
-            let released = || Error::unsure(format!("`{}` was released during its restart", machine.id));
+            let released = || {
+                Error::unsure(format!(
+                    "the MAAS machine `{}` was released during its restart, so the plugin did not \
+                     power it on again",
+                    machine.id
+                ))
+            };
             went_off = current.ok_or_else(released)?.raw["power_state"] != "on";
         }
         while let Err(error) = self.switch(machine, "power_on", "user_data", user_data).await {

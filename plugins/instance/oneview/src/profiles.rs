@@ -91,7 +91,11 @@ fn machine(profile: Value, hardware: &Value) -> Machine {
         phase: match (state.as_str(), power.as_str()) {
             // The deletion can still fail, so the member must stay listed.
             ("Deleting", _) => Phase::Stopping,
-            ("CreateFailed", _) => Phase::Failed("the profile could not be applied".into()),
+            ("CreateFailed", _) => Phase::Failed(
+                "the profile could not be applied to the server (state CreateFailed); see the \
+                 server profile in OneView"
+                    .into(),
+            ),
             ("Creating", _) | (_, "PoweringOn" | "Resetting") => Phase::Starting,
             (_, "On") => Phase::Running,
             (_, "PoweringOff") => Phase::Stopping,
@@ -299,9 +303,9 @@ impl Provider for Profiles {
         match reported.filter(|it| it.class != Class::Conflict).or(failure) {
             Some(error) => Ok(Progress::Failed(error)),
             // `Pending` would mean that the task still runs, and the driver would not order the profile again.
-            None if has_ended && is_awaited => {
-                Err(Error::unsure("the task has ended, but OneView does not show the profile yet"))
-            }
+            None if has_ended && is_awaited => Err(Error::unsure(
+                "the creation task has ended, but OneView does not show the server profile yet",
+            )),
             None => Ok(Progress::Pending),
         }
     }

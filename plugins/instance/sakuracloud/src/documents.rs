@@ -96,7 +96,9 @@ pub(crate) fn machine(server: Value) -> Machine {
         id: text(&server["ID"]),
         tags: unpack(&text(&server["Description"])),
         phase: match status.as_str() {
-            _ if server["Availability"] == "failed" => Phase::Failed("the server has failed".into()),
+            _ if server["Availability"] == "failed" => Phase::Failed(
+                "the server has failed: Sakura Cloud reports its Availability as `failed`".into(),
+            ),
             _ if is_new(&server) => Phase::Starting,
             "up" => Phase::Running,
             "cleaning" => Phase::Stopping,

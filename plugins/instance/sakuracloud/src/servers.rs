@@ -200,7 +200,10 @@ impl Provider for Servers {
         } else if !documents::is_new(&machine.raw) {
             Ok(Progress::Done)
         } else if disks.iter().any(|it| it["Availability"] == "failed") {
-            Ok(Progress::Failed(Error::internal("the copy of the disk has failed")))
+            Ok(Progress::Failed(Error::internal(
+                "the copy of the disk has failed at Sakura Cloud, so the new server cannot \
+                 start; check the source archive or disk",
+            )))
         } else if disks.iter().any(|it| it["Availability"] != "available") {
             Ok(Progress::Pending)
         } else {

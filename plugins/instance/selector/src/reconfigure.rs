@@ -49,7 +49,12 @@ impl Reconfigure for Selectors {
         let selector = self.named(subtype)?;
         let it = selector.located(instance, call).await?;
         let client = selector.choices.serving(it.choice, RECONFIGURE).await.map_err(of_choice(it.choice))?;
-        let client = client.ok_or_else(|| Error::invalid(format!("`{instance}` cannot change in place")))?;
+        let client = client.ok_or_else(|| {
+            Error::invalid(format!(
+                "`{instance}` cannot change in place, because its underlying plugin does not \
+                 support in-place updates"
+            ))
+        })?;
         let (from, to) = (spec_for(it.choice, from)?, spec_for(it.choice, to)?);
         client
             .reconfigure(it.choice.name.subtype(), &it.id, &from, &to, &it.call)

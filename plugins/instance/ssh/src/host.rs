@@ -159,7 +159,13 @@ fn message(text: &str) -> String {
 
 fn parse(name: &str, text: &str) -> Result<HostReport, HostFailure> {
     let mut report = HostReport::default();
-    let damaged = || HostFailure::Command("/var/lib/infrakit-ssh/record is damaged".to_owned());
+    let damaged = || {
+        HostFailure::Command(
+            "/var/lib/infrakit-ssh/record is damaged, so the plugin cannot read whether \
+             the host is claimed"
+                .to_owned(),
+        )
+    };
     for (key, value) in text.lines().filter_map(|it| it.split_once(' ')) {
         match key {
             "record" => report.record = HostRecord::from_line(value).ok_or_else(damaged)?,

@@ -86,7 +86,10 @@ impl Vcenter {
     /// Calls a method, and returns its result, which may be missing.
     pub(crate) async fn call(&self, method: &str, this: &Xml, arguments: Vec<Xml>) -> Result<Xml, Error> {
         let request = request("", method, this, arguments);
-        let other = request.unanswered("the reply is not from vCenter");
+        let other = request.unanswered(
+            "the reply is not from vCenter; check that the plugin's URL points to a \
+             vCenter server",
+        );
         let envelope = Xml::parse(&self.0.send(request).await?.text()).unwrap_or_default();
         let response = envelope.at("Body").at(&format!("{method}Response"));
         if response.exists() { Ok(response.at("returnval").clone()) } else { Err(other) }

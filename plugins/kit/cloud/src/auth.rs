@@ -96,9 +96,9 @@ impl Ticket {
 
     /// From the reply of an OAuth 2 token endpoint.
     pub fn bearer(reply: &Reply) -> Result<Self, Error> {
-        let token = reply.body["access_token"]
-            .as_str()
-            .ok_or_else(|| unavailable("the reply to the login has no token"))?;
+        let token = reply.body["access_token"].as_str().ok_or_else(|| {
+            unavailable("the reply to the login has no token (the OAuth 2 field `access_token` is missing)")
+        })?;
         let lifetime = text(&reply.body["expires_in"]).parse().ok().map(Duration::from_secs);
         Ok(Self { header: "authorization", value: format!("Bearer {token}"), lifetime })
     }

@@ -173,7 +173,7 @@ impl Creations {
         match provider.find(order).await {
             Ok(Some(machine)) if machine.has_token(&order.token) => Ok(Created::with_steps(machine.id)),
             Ok(Some(other)) => Err(Error::internal(format!(
-                "{refusal}; the machine `{}` was not created for this request",
+                "{refusal}; the machine `{}` already exists, but was not created for this request",
                 other.id
             ))),
             Ok(None) if refusal.class == Class::Conflict => {

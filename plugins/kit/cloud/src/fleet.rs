@@ -142,7 +142,8 @@ impl Fleet {
                 Err(Error::internal(format!("the provider does not show the new machine `{id}` yet")))
             }
             Some(it) if !has_all(&it.tags, &self.namespace) => Err(Error::internal(format!(
-                "the machine `{id}` lacks the tags of the option `namespace`, so it was not changed"
+                "the machine `{id}` lacks the tags of the option `namespace`, so it was not \
+                 changed; it may belong to another InfraKit installation"
             ))),
             found => Ok(found),
         }

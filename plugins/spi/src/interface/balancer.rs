@@ -172,7 +172,8 @@ impl Object for Served {
 
     async fn answer(&self, method: &'static str, request: &Request, _: &Call) -> rpc::Result {
         let Params { r#type: name, port, route, health_check, backends, ids } = request.params()?;
-        let route = route.ok_or_else(|| Error::invalid("Route is missing"));
+        let route = route
+            .ok_or_else(|| Error::invalid("Route is missing from the request to the load balancer plugin"));
         match method {
             "Describe" => return rpc::done(&self.0.describe(&name).await?),
             "Features" => return rpc::done(&self.0.features(&name).await?),

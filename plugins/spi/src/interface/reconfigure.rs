@@ -55,7 +55,10 @@ pub trait Reconfigure: Send + Sync + 'static {
         _to: &InstanceSpec,
         _call: &Call,
     ) -> Result<(), Error> {
-        Err(Error::invalid(format!("`{instance}` cannot change in place")))
+        Err(Error::invalid(format!(
+            "`{instance}` cannot change in place, because its plugin does not support \
+             in-place updates"
+        )))
     }
 
     /// What [`Reconfigure::reconfigure`] would have to correct, with one phrase for each difference.

@@ -57,9 +57,11 @@ async fn download(source: &AddOnSource) -> Result<Value, LoadError> {
             "SHA256 does not match the downloaded file, which has {found}"
         )));
     }
-    str::from_utf8(response.body())
-        .map(Value::from)
-        .map_err(|_| LoadError::Invalid("the manifest is not text".into()))
+    str::from_utf8(response.body()).map(Value::from).map_err(|_| {
+        LoadError::Invalid(
+            "the manifest is not text (UTF-8); the URL must serve uncompressed YAML or JSON".into(),
+        )
+    })
 }
 
 async fn load(name: String, source: AddOnSource, salt: String) -> Loaded {

@@ -116,7 +116,11 @@ impl TargetGroups {
 
     async fn group_of(&self, port: u32) -> Result<String, Error> {
         let group = self.listener(port).await?.map(|it| it.group).filter(|it| !it.is_empty());
-        group.ok_or_else(|| Error::not_found(format!("port {port} forwards to no target group")))
+        group.ok_or_else(|| {
+            Error::not_found(format!(
+                "the load balancer has no listener on port {port} that forwards to a target group"
+            ))
+        })
     }
 
     async fn backends(&self, group: &str) -> Result<Vec<Backend>, Error> {

@@ -155,7 +155,10 @@ impl Ec2 {
         if has_type(&instance, kind) || has_had_time {
             return Ok(instance);
         }
-        Err(Error::unsure("EC2 lists no instance of this type for the idempotency token yet"))
+        Err(Error::unsure(
+            "the outcome of the launch is unknown: EC2 lists no instance of this type for \
+             the idempotency token yet",
+        ))
     }
 
     async fn launch_with(

@@ -54,8 +54,12 @@ impl Reconfigure for Changes {
         to: &InstanceSpec,
         _: &Call,
     ) -> Result<(), Error> {
-        let resources =
-            self.0.get(subtype).ok_or_else(|| Error::invalid(format!("{subtype} cannot change in place")))?;
+        let resources = self.0.get(subtype).ok_or_else(|| {
+            Error::invalid(format!(
+                "`{instance}` cannot change in place, because the plugin does not support \
+                 that for the resource type `{subtype}`"
+            ))
+        })?;
         let result =
             resources.change(instance.as_str(), &resources.requests(from)?, &resources.requests(to)?).await;
         resources.shared.inventory.listing.invalidate();

@@ -105,7 +105,8 @@ impl Inventory {
         let collection = self.definition.collection;
         match self.project.get(collection, id.as_str()).await? {
             Some(it) if !has_all(&tags_of(&it), &self.namespace) => Err(Error::internal(format!(
-                "the {} `{id}` lacks the tags of the option `namespace`, so it was not changed",
+                "the {} `{id}` lacks the tags of the option `namespace`, so it was not \
+                 changed; it may belong to another InfraKit installation",
                 collection.noun()
             ))),
             found => Ok(found),

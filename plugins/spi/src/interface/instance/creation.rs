@@ -54,8 +54,9 @@ impl TryFrom<CreationReply> for Creation {
     type Error = Error;
 
     fn try_from(reply: CreationReply) -> Result<Self, Error> {
-        let id =
-            bounds::id(reply.id).map_err(|why| Error::unsure(format!("invalid state of a creation: {why}")));
+        let id = bounds::id(reply.id).map_err(|why| {
+            Error::unsure(format!("the plugin reported an invalid state of a creation: {why}"))
+        });
         match (reply.status.as_str(), reply.error) {
             ("Pending", _) => id.map(Self::Pending),
             ("Done", _) => id.map(Self::Done),
