@@ -218,7 +218,7 @@ async fn a_rebuild_plans_a_rolling_update_and_a_broken_image_is_tried_once() {
     run(0, "plan --detailed-exitcode", false);
     build(b'+', 2);
     let plan = run(2, "plan --detailed-exitcode", false);
-    assert!(plan.contains("rolling update"), "{plan}");
+    assert!(plan.contains("update 2 members"), "{plan}");
     run(0, "apply --wait", true);
 
     build(b'-', 3);
