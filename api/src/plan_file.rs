@@ -170,7 +170,7 @@ impl PlanFile {
                     "the file has format {}; this version supports formats up to {FORMAT}",
                     head.format
                 ))
-                .remedy(format!("commit it with infrakit {}; nothing was changed", head.program)));
+                .remedy(format!("apply it with infrakit {}; nothing was changed", head.program)));
         }
         let read: PlanFile = serde_json::from_slice(bytes).map_err(unreadable)?;
         if read.digest != read.digest_of_all_else() {

@@ -107,9 +107,9 @@ def memory(_):
 def delete(cluster):
     """The steps are those of docs/swarm.md."""
     reply = infrakit("group", "destroy", cluster.group, "--yes", codes=range(1, 100))
-    check(f"group free {cluster.group}" in reply, reply)
+    check(f"delete group/{cluster.group} --orphan" in reply, reply)
     infrakit("group", "destroy", "workers", "--yes", "--wait", timeout=600)
-    infrakit("group", "free", cluster.group, "--yes")
+    infrakit("delete", f"group/{cluster.group}", "--orphan", "--yes")
     run(LAB, "Terminate", *ADDRESSES)
     until("the cloud is empty", lambda: not machines(), timeout=60)
     return "destroying the managers' group is refused, and the steps in that message leave no machine"

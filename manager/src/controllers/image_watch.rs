@@ -124,7 +124,7 @@ impl<C: Commits> ImageWatch<C> {
         };
         let has_seen_change = *watch.baseline.get_or_insert_with(|| found.clone()) != found;
         let held =
-            |why: &str| Ok(Some(format!("the image {found} {why}; to use it, commit the group's spec")));
+            |why: &str| Ok(Some(format!("the image {found} {why}; to use it, apply the group's spec")));
         match decision::decide(&found, current.digest.as_deref(), &history, &rolled_back, has_seen_change) {
             Decision::UpToDate => {}
             Decision::RolledBack => return held("was rolled back"),

@@ -10,7 +10,7 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
         Refusal::NotFound { .. } => error(Code::NotFound, "`infrakit get groups` lists the groups"),
         Refusal::Conflict { .. } => error(
             Code::Conflict,
-            "review the current spec with `infrakit group inspect` and try again; nothing was changed",
+            "review the current spec with `infrakit get NAME --spec` and try again; nothing was changed",
         ),
         Refusal::BeingDestroyed { .. } => {
             error(Code::Conflict, "wait until the group is gone; nothing was changed")
@@ -20,7 +20,7 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
         }
         Refusal::SizeOutOfRange { .. } => error(
             Code::Guarded,
-            "choose a size within the limits, or commit the group with other limits; nothing was changed",
+            "choose a size within the limits, or apply the group with other limits; nothing was changed",
         ),
         Refusal::NotInDoubt { .. } => {
             error(Code::Conflict, "check the group again with `infrakit describe`; nothing was changed")
@@ -68,7 +68,7 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
             error(Code::Conflict, "read the variable again with `infrakit var get`; nothing was changed")
         }
         Refusal::SecretInUse { .. } => {
-            error(Code::Guarded, "commit the group without the secret first; nothing was changed")
+            error(Code::Guarded, "apply the group without the secret first; nothing was changed")
         }
         Refusal::TooManySecrets { .. } => error(Code::Conflict, "remove some secrets; nothing was changed"),
         Refusal::TerraformLocked { .. } => error(
@@ -90,7 +90,7 @@ pub(super) fn refused(refusal: &Refusal) -> Error {
             &format!(
                 "to replace the only manager's machine, grow the group to 3 first. To move the managers, join new ones and \
                  remove these with `infrakit manager rm`. To delete the cluster, destroy its other groups, run \
-                 `infrakit group free {group}`, and delete the remaining machines at the provider. Nothing was changed"
+                 `infrakit delete group/{group} --orphan`, and delete the remaining machines at the provider. Nothing was changed"
             ),
         ),
         Refusal::LastVoter => error(Code::Guarded, "join another manager first; nothing was changed"),

@@ -78,7 +78,7 @@ fn resized(state: &State, request: &pb::ScaleRequest) -> Result<GroupSpec, Error
             Code::Conflict,
             format!("group `{name}` cannot be scaled, because it uses LogicalIDs instead of Size"),
         )
-        .remedy("change LogicalIDs in the spec and commit it; nothing was changed"));
+        .remedy("change LogicalIDs in the spec and apply it; nothing was changed"));
     }
     let allocation = Allocation::new(Some(request.size), Vec::new())
         .map_err(|wrong| api::refused_spec(name, &wrong[0]))?;

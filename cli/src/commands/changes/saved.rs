@@ -73,7 +73,7 @@ impl Out {
         save(out, &plan)
             .map_err(|error| Failure::new(format!("cannot write {name}")).cause(error.to_string()))?;
         if !matches!(global.output, Format::Json | Format::Yaml) {
-            output::line(&format!("plan saved to {name}; commit it with `infrakit apply --plan {name}`"))?;
+            output::line(&format!("plan saved to {name}; apply it with `infrakit apply --plan {name}`"))?;
         }
         Ok(())
     }

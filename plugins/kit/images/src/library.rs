@@ -162,7 +162,7 @@ impl Images {
         if let Some(digest) = wanted.digest.filter(|it| *it != current) {
             let what =
                 format!("the plugin has no copy of the image {digest}, and its source now has other content");
-            let remedy = "commit the spec without `digest` to use the current image, or copy the old image from the \
+            let remedy = "apply the spec without `digest` to use the current image, or copy the old image from the \
                           image-dir of the host that has it";
             return Err(self.refused("digest", what, remedy));
         }
