@@ -104,8 +104,20 @@ pub(crate) async fn begin(docker: &Docker, id: &str) -> Result<(), Error> {
 
 /// The exit code of what was killed.
 const KILLED: i64 = 137;
-/// How much later than its processes a container is told as stopped.
-const STOPS_WITHIN: Duration = Duration::from_millis(500);
+/// A busy engine reports a container as stopped this much later than its processes have ended.
+const STOP_REPORT_DELAY: Duration = Duration::from_secs(3);
+
+/// Whether the container has stopped, or is about to be reported as stopped.
+pub(crate) async fn has_stopped(docker: &Docker, id: &str) -> Result<bool, Error> {
+    let deadline = Instant::now() + STOP_REPORT_DELAY;
+    while started_at(docker, id).await?.is_some() {
+        if Instant::now() > deadline {
+            return Ok(false);
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    Ok(true)
+}
 
 /// Waits for the end of Init, as long as there is time.
 pub(crate) async fn wait(docker: &Docker, id: &str, until: Instant) -> Result<Boot, Error> {
@@ -138,11 +150,8 @@ pub(crate) async fn look(docker: &Docker, id: &str) -> Result<Boot, Error> {
         Err(error) if engine::status(&error) == Some(404) => None,
         Err(error) => return Err(engine::failed(error)),
     };
-    if code == Some(KILLED) {
-        // With its container, which is told as stopped a moment later, or alone.
-        tokio::time::sleep(STOPS_WITHIN).await;
-    }
-    let goes_on = started_at(docker, id).await?.is_some_and(|at| at == started);
+    let died_with_container = code == Some(KILLED) && has_stopped(docker, id).await?;
+    let goes_on = !died_with_container && started_at(docker, id).await?.is_some_and(|at| at == started);
     // It may have ended since the first look.
     match (exit_code(docker, id).await?, code) {
         (Some(code), _) => ended(docker, id, code).await,

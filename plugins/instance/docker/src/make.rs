@@ -198,9 +198,13 @@ async fn finish(
     }
     boot::put(docker, id, &spec.init).await?;
     network::start(docker, id).await?;
-    boot::begin(docker, id).await?;
-    match boot::wait(docker, id, until).await? {
-        // It goes on, and its state is told by listings.
+    let outcome = match boot::begin(docker, id).await {
+        Ok(()) => boot::wait(docker, id, until).await?,
+        Err(_) if boot::has_stopped(docker, id).await.unwrap_or(false) => Boot::CutOff,
+        Err(error) => return Err(error),
+    };
+    match outcome {
+        // Listings report the result of a script that is still running.
         Boot::Runs { .. } | Boot::Ended { code: 0, .. } => Ok(()),
         Boot::Ended { code, said } => Err(Error::internal(format!("docker: {}", boot::told(code, &said)))),
         Boot::Never | Boot::CutOff => {

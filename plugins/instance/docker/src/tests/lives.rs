@@ -19,9 +19,11 @@ async fn init_arrives_byte_for_byte_and_runs_inside() {
     assert_eq!(error.message, "docker: Init exited with code 3: first | why");
     assert!(error.class.is_refusal());
     assert_eq!(bench.all().await.len(), 1, "the failed one was removed");
-    let ending = InstanceSpec { init: "sleep 5".into(), ..running("sleep 1; exit 7", "") };
-    let error = bench.provision(&ending).await.expect_err("the container ends before Init");
-    assert_eq!(error.message, "docker: the container stopped before its Init script finished");
+    for command in ["exit 7", "until [ -e /begun ]; do sleep 0.1; done; exit 7"] {
+        let ending = InstanceSpec { init: "touch /begun; sleep 999".into(), ..running(command, "") };
+        let error = bench.provision(&ending).await.expect_err("the container ends before Init");
+        assert_eq!(error.message, "docker: the container stopped before its Init script finished");
+    }
     let sealed = InstanceSpec { init: "true".into(), ..spec(r#","HostConfig":{"ReadonlyRootfs":true}"#) };
     let error = bench.provision(&sealed).await.expect_err("nowhere to write Init to");
     assert_eq!(error.class, Class::InvalidSpec);
@@ -49,7 +51,8 @@ async fn init_outlives_the_call_and_the_plugin() {
     let bench = containers("slow").await;
     let soon = within(REST + Duration::from_secs(1));
     let slow = |end: &str, name: &str| {
-        with_token(InstanceSpec { init: format!("sleep 5; echo late; {end}"), ..spec("") }, name)
+        let init = format!("until [ -e /go ]; do sleep 0.1; done; echo late; {end}");
+        with_token(InstanceSpec { init, ..spec("") }, name)
     };
     let good = bench.containers.provision(&slow("exit 0", "good"), &soon).await.expect("an id");
     let state = bench.state(&good).await;
@@ -65,6 +68,9 @@ async fn init_outlives_the_call_and_the_plugin() {
     bench.docker.restart_container(cut.as_str(), None).await.expect("it restarts");
     // The plugin is started anew.
     let bench = Bench { containers: Containers::new(&bench.config), ..bench };
+    for id in [&good, &bad] {
+        bench.output(id, &["touch", "/go"]).await;
+    }
     assert_eq!(bench.provision(&slow("exit 0", "good")).await.expect("the same"), good);
     assert_eq!(bench.until(&good, Running).await.message, "");
     let state = bench.until(&bad, Failed).await;
