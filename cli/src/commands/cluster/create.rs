@@ -225,7 +225,7 @@ impl Creation {
             )
             .await?;
             self.record.enter(&self.file.name, Phase::Seeded)?;
-            self.steps.done(&format!("created the first machine, {}", self.record.seed));
+            self.steps.done(&format!("created the first machine, instance {}", self.record.seed));
         }
         // The cluster may have replaced its seed since an earlier run.
         let has_seed =

@@ -126,7 +126,7 @@ fn show(group: &pb::Group, shown: &mut BTreeMap<String, String>, steps: &Steps) 
             _ if slot.state == "Ready" => "ready".to_owned(),
             Some(step) => step.to_owned(),
             None if shown.contains_key(&slot.instance) => continue,
-            None => format!("created as {}", slot.instance),
+            None => format!("created as instance {}", slot.instance),
         };
         if group.desired <= MAX_SHOWN_MEMBERS
             && shown.insert(slot.instance.clone(), step.clone()).as_ref() != Some(&step)

@@ -30,6 +30,7 @@ const FUNCTIONS: &str = include_str!("handover.sh");
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// sshd blocks an address whose logins fail more often than this.
 const DENIAL_INTERVAL: Duration = Duration::from_secs(5);
+const SSH_START_TIME: Duration = Duration::from_secs(45);
 /// By then, a firewall is a likelier cause than a slow boot.
 const HINT_DELAY: Duration = Duration::from_secs(90);
 
@@ -128,7 +129,8 @@ impl<'a> Seed<'a> {
             if Instant::now() > until {
                 return Err(Failure::new(format!("timed out {STEP}")).cause(why).exit(report::DEADLINE));
             }
-            steps.explains(STEP, &why);
+            // Every machine refuses SSH while it starts.
+            steps.explains(STEP, if began.elapsed() > SSH_START_TIME { &why } else { "" });
             sleep(if why.contains("Permission denied") { DENIAL_INTERVAL } else { POLL_INTERVAL * 2 }).await;
         }
     }

@@ -120,6 +120,10 @@ impl Cluster<'_> {
         }
         let (status, message) = readiness(&node);
         if status != "True" {
+            // Every Node begins like this, and the kubelet's text reads like a failure.
+            if is_new && message.ends_with("cni plugin not initialized") {
+                return unhealthy(format!("the Node {name} is waiting for the CNI add-on to start"));
+            }
             return unhealthy(format!("the Node {name} is not Ready: {message}"));
         }
         if has_cloud_controller && unfinished_boot(&node).is_none() {
