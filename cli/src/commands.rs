@@ -9,6 +9,7 @@ mod cloud_config;
 pub(crate) mod cluster;
 mod cluster_access;
 mod cluster_backup;
+mod cluster_endpoint;
 pub(crate) mod cluster_spec;
 pub(crate) mod context;
 pub(crate) mod dev;

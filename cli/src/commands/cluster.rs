@@ -12,7 +12,6 @@ mod init;
 mod local_backup;
 mod login;
 mod recover;
-mod refresh;
 mod repair;
 mod restore;
 mod seed;
@@ -113,7 +112,7 @@ pub(crate) async fn run(verb: ClusterVerb, global: &Global) -> Result<u8, Failur
             Box::pin(super::cluster_backup::service::run(through_socket)).await
         }
         ClusterVerb::Delete(args) => Box::pin(delete::run(args, global)).await,
-        ClusterVerb::Refresh { name } => refresh::run(&name).await,
+        ClusterVerb::Refresh { name } => super::cluster_endpoint::run(&name).await,
     }
     .map(|()| 0)
 }

@@ -10,7 +10,6 @@ use model::Description;
 use tokio::process::Child;
 
 use super::account::Asset;
-use super::refresh::{self, host_and_port, is_listening};
 use crate::commands::addresses;
 use crate::commands::boot::manager::SOCKET;
 use crate::commands::cluster_access::docker;
@@ -18,6 +17,7 @@ use crate::commands::cluster_access::home::{self, Phase, Record, is_drill};
 use crate::commands::cluster_access::kubeconfig::Kubeconfigs;
 use crate::commands::cluster_access::ssh::{Remote, cannot_start};
 use crate::commands::cluster_backup::credentials::save_key;
+use crate::commands::cluster_endpoint::{self, host_and_port, is_listening};
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::contexts::{self, Context, ManagedCluster};
 use crate::report::{self, Failure};
@@ -129,8 +129,9 @@ impl Session {
         record.tunnel =
             self.tunnel.as_ref().map(|_| record.tunnel.map_or_else(free_ports, Ok)).transpose()?;
         let cluster = Some(ManagedCluster { id: record.id.clone(), control_plane: file.control_plane() });
-        let balancer =
-            refresh::load_balancer(&self.client, &file.name).await.map(|it| host_and_port(&it, MANAGER_PORT));
+        let balancer = cluster_endpoint::load_balancer(&self.client, &file.name)
+            .await
+            .map(|it| host_and_port(&it, MANAGER_PORT));
         let managers = match record.tunnel {
             Some([port, _]) => format!("127.0.0.1:{port}"),
             None => contexts::join([self.context.managers.as_str()].into_iter().chain(balancer.as_deref())),
@@ -165,7 +166,7 @@ impl Session {
     /// Also saves the kubeconfig entry or the Docker context, and the backup key. Returns the commands to try, as indented lines.
     pub(super) async fn save_all(&self, file: &ClusterFile, record: &mut Record) -> Result<String, Failure> {
         let status = self.save_context(file, record).await?;
-        let endpoint = refresh::renew(&self.client, &file.name, record).await?;
+        let endpoint = cluster_endpoint::renew(&self.client, &file.name, record).await?;
         let nodes = if file.cluster.is_kubernetes() {
             let configs = Kubeconfigs::open(&file.name)?;
             record.kubeconfig = Some(configs.path());

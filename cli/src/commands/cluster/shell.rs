@@ -7,13 +7,13 @@ use model::Description;
 use spi::Location;
 
 use super::account::Account;
-use super::refresh::host_and_port;
 use super::session::{self, Session, forward, free_ports};
 use super::source::Source;
 use crate::commands::client;
 use crate::commands::cluster_access::home::Record;
 use crate::commands::cluster_access::members;
 use crate::commands::cluster_access::ssh::cannot_start;
+use crate::commands::cluster_endpoint::host_and_port;
 use crate::commands::cluster_spec::update::stored;
 use crate::global::Global;
 use crate::output;

@@ -29,7 +29,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Where kubectl or Docker connects to.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Endpoint {
+pub(crate) struct Endpoint {
     /// `HOST:PORT`.
     address: String,
     /// In seconds since the Unix epoch.
@@ -39,23 +39,23 @@ pub(super) struct Endpoint {
     kubeconfig: Value,
 }
 
-pub(super) fn host_and_port(host: &str, port: u16) -> String {
+pub(crate) fn host_and_port(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-pub(super) async fn is_listening(address: &str) -> bool {
+pub(crate) async fn is_listening(address: &str) -> bool {
     matches!(tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::TcpStream::connect(address)).await, Ok(Ok(_)))
 }
 
 /// The address of the APIs' load balancer, if the cluster has one.
-pub(super) async fn load_balancer(client: &Client, name: &str) -> Option<String> {
+pub(crate) async fn load_balancer(client: &Client, name: &str) -> Option<String> {
     let items = diagnosis::reads::object(client, &format!("resource/{name}"), false).await.ok()?.items;
     let instance = items.into_iter().find(|it| it.name == LOAD_BALANCER)?.instance;
     blueprint::public_address(spi::descriptions_from_json(&[instance]).ok()?.first()?)
 }
 
 /// Chooses an endpoint that answers, and gets a new certificate.
-pub(super) async fn renew(client: &Client, name: &str, record: &Record) -> Result<Endpoint, Failure> {
+pub(crate) async fn renew(client: &Client, name: &str, record: &Record) -> Result<Endpoint, Failure> {
     let (file, _) = stored(client, name).await?;
     let logins = Logins { identities: record.identities.clone(), ..file.logins() };
     let (is_kubernetes, machines) =
@@ -117,7 +117,7 @@ impl Endpoint {
     }
 
     /// Returns a command that uses the entry.
-    pub(super) fn save_kubeconfig(&self, name: &str, configs: Kubeconfigs) -> Result<String, Failure> {
+    pub(crate) fn save_kubeconfig(&self, name: &str, configs: Kubeconfigs) -> Result<String, Failure> {
         let context = configs.save(
             name,
             &self.address,
@@ -149,7 +149,7 @@ impl Endpoint {
     }
 }
 
-pub(super) async fn run(name: &str) -> Result<(), Failure> {
+pub(crate) async fn run(name: &str) -> Result<(), Failure> {
     model::objects::cluster::check_name(name).map_err(Failure::usage)?;
     let mut endpoint: Endpoint =
         serde_json::from_str(&home::read(&home::directory(name)?.join(CACHE))?).unwrap_or_default();
