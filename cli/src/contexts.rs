@@ -183,8 +183,23 @@ pub(crate) fn update(name: &str, loaded: &Context, change: impl FnOnce(&mut Cont
     write(&path, &context)
 }
 
+/// Also updates `default` if that is a copy of a managed cluster's context, or the reverse. The unused copy would otherwise miss a replaced control plane.
+pub(crate) fn save_discovered(name: &str, loaded: &Context, discovered: &Discovered) {
+    save_discovered_in(name, loaded, discovered);
+    if loaded.cluster.is_none() {
+        return;
+    }
+    for other in names().unwrap_or_default().iter().filter(|it| *it != name) {
+        if let Ok(Some(context)) = load(other)
+            && context.credentials == loaded.credentials
+        {
+            save_discovered_in(other, &context, discovered);
+        }
+    }
+}
+
 /// Like [`update`], for a change that the user has not asked for. It never waits, and leaves a file that is not writable as it is.
-pub(crate) fn save_discovered(name: &str, loaded: &Context, discovered: &Discovered) -> Option<()> {
+fn save_discovered_in(name: &str, loaded: &Context, discovered: &Discovered) -> Option<()> {
     let lock = File::open(dir().ok()?).ok()?;
     if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
         return None;

@@ -102,7 +102,29 @@ pub(crate) async fn renew(client: &Client, name: &str, record: &Record) -> Resul
     endpoint.save(name).map(|()| endpoint)
 }
 
+async fn renew_with_saved_login(name: &str) -> Result<Endpoint, Failure> {
+    let record = Record::load(name)?;
+    let saved = record.context.as_deref().unwrap_or_default();
+    let context = contexts::load(saved)?
+        .ok_or_else(|| Failure::new(format!("there is no context for cluster `{name}`")))?;
+    renew(&following::client(saved, context)?.with_deadline(CALL_TIMEOUT), name, &record).await
+}
+
+/// kubectl reads its server's address before it runs `cluster refresh`, so its first call after a rollout would go to a destroyed
+/// machine. A failure here is left for that `cluster refresh` to report.
+pub(crate) async fn renew_after_rollout(name: &str) {
+    if Endpoint::load(name).is_ok_and(|it| !it.kubeconfig.is_null())
+        && let Ok(new) = Box::pin(renew_with_saved_login(name)).await
+    {
+        let _ = new.update_kubeconfigs(name);
+    }
+}
+
 impl Endpoint {
+    fn load(name: &str) -> Result<Self, Failure> {
+        Ok(serde_json::from_str(&home::read(&home::directory(name)?.join(CACHE))?).unwrap_or_default())
+    }
+
     fn save(&self, name: &str) -> Result<(), Failure> {
         contexts::write_privately(&home::directory(name)?.join(CACHE), &json!(self).to_string())
     }
@@ -151,18 +173,10 @@ impl Endpoint {
 
 pub(crate) async fn run(name: &str) -> Result<(), Failure> {
     model::objects::cluster::check_name(name).map_err(Failure::usage)?;
-    let mut endpoint: Endpoint =
-        serde_json::from_str(&home::read(&home::directory(name)?.join(CACHE))?).unwrap_or_default();
+    let mut endpoint = Endpoint::load(name)?;
     let age = Timestamp::now().as_second() - endpoint.renewed_at;
     if !(0..RENEWAL_SECONDS).contains(&age) || !endpoint.still_listens(name).await {
-        let renewed = async {
-            let record = Record::load(name)?;
-            let saved = record.context.as_deref().unwrap_or_default();
-            let context = contexts::load(saved)?
-                .ok_or_else(|| Failure::new(format!("there is no context for cluster `{name}`")))?;
-            renew(&following::client(saved, context)?.with_deadline(CALL_TIMEOUT), name, &record).await
-        };
-        match renewed.await {
+        match renew_with_saved_login(name).await {
             Ok(new) => {
                 if let Err(failure) = new.update_kubeconfigs(name) {
                     report::warn(&format!("infrakit: cannot update the kubeconfig: {}", failure.what));

@@ -133,7 +133,10 @@ def upgrade(cluster):
     cluster.client("create", "configmap", "kept")
     before, began = cluster.identities(), time.monotonic()
     cluster.apply(new)
-    until("kubectl follows the new control plane", cluster.check_whole, 120, 3)
+    # The first calls must succeed, and `apply` has not used the default context.
+    LAPTOP.show("infrakit", "status")
+    cluster.client("version")
+    until("the cluster is whole", cluster.check_whole, 120, 3)
     versions = set(cluster.client("get", "nodes", "-o", "jsonpath={..kubeletVersion}").split())
     check(versions == {f"v{KUBERNETES_VERSION}"} and not before & cluster.identities(), f"the nodes have {versions}")
     cluster.client("get", "configmap", "kept")

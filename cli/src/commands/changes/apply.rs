@@ -10,7 +10,7 @@ use super::request::{self, Consent, Wait};
 use super::saved::Out;
 use super::wait_group::wait_for;
 use super::{objects, planned, prune, takeovers, wait_object};
-use crate::commands::{client, duration};
+use crate::commands::{client, cluster_endpoint, duration};
 use crate::files::Reading;
 use crate::global::Global;
 use crate::output;
@@ -62,10 +62,14 @@ pub(super) async fn commit(
         asked.if_pruned = request::plan(&client, &asked).await.map_err(|it| declared.placed(it))?.pruned;
         prune::confirm(&asked, consent.yes).await?;
     }
-    if let Some(update) = cluster {
+    if let Some(update) = &cluster {
         Box::pin(update.prepare(&client, consent.yes)).await?;
     }
-    finish(&client, &send(&client, &declared, &asked).await?, wait, global).await
+    let code = finish(&client, &send(&client, &declared, &asked).await?, wait, global).await?;
+    if let Some(update) = cluster.filter(|_| wait.wait) {
+        cluster_endpoint::renew_after_rollout(&update.file.name).await;
+    }
+    Ok(code)
 }
 
 /// Applies the specs of one text.

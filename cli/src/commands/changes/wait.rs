@@ -13,7 +13,7 @@ use super::wait_group::{wait_for, wait_for_rollout};
 use super::wait_object::{self, follow};
 use super::{names, summaries};
 use crate::commands::cluster_spec::update::client_of;
-use crate::commands::{client, duration};
+use crate::commands::{client, cluster_endpoint, duration};
 use crate::files::Reading;
 use crate::global::Global;
 use crate::output;
@@ -159,6 +159,9 @@ pub(crate) async fn run(args: WaitArgs, global: &Global) -> Result<u8, Failure> 
     let mut lines = Vec::new();
     for key in &keys {
         lines.push(format!("{}: {}", key.path(), args.goal.reach(&client, key, deadline).await?));
+    }
+    if let Some(name) = cluster.as_ref().and_then(|it| it.strip_prefix("cluster/")) {
+        cluster_endpoint::renew_after_rollout(name).await;
     }
     output::done(global.output, &lines.join("\n")).map(|()| 0)
 }
