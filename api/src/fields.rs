@@ -40,7 +40,12 @@ fn compare<'a>(field: Difference<'a>, lists: Lists, found: &mut Vec<Difference<'
         (path, Some(Value::Array(before)), Some(Value::Array(after)))
             if lists == Lists::ByPosition && before.len().max(after.len()) <= MAX_DIFFERENCES =>
         {
-            for at in 0..before.len().max(after.len()) {
+            // The items after a removed or added item have only moved.
+            let prefix = before.iter().zip(after).take_while(|(old, new)| old == new).count();
+            let from_end = before[prefix..].iter().rev().zip(after[prefix..].iter().rev());
+            let suffix = from_end.take_while(|(old, new)| old == new).count();
+            let (before, after) = (&before[..before.len() - suffix], &after[..after.len() - suffix]);
+            for at in prefix..before.len().max(after.len()) {
                 compare((format!("{path}[{at}]"), before.get(at), after.get(at)), lists, found);
             }
         }
@@ -51,6 +56,13 @@ fn compare<'a>(field: Difference<'a>, lists: Lists, found: &mut Vec<Difference<'
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_removed_or_added_item_is_the_only_difference() {
+        let (long, short) = (serde_json::json!(["a", "b", "c"]), serde_json::json!(["a", "c"]));
+        assert_eq!(differences(&long, &short, Lists::ByPosition), [("[1]".to_owned(), long.get(1), None)]);
+        assert_eq!(differences(&short, &long, Lists::ByPosition), [("[1]".to_owned(), None, long.get(1))]);
+    }
 
     #[test]
     fn a_long_path_is_not_repeated_for_each_item() {
