@@ -61,7 +61,9 @@ pub(crate) fn explain(failure: Failure) -> Failure {
                 .to_owned()
         }
         Some(_) => {
-            "run `infrakit cluster login FILE`, with --update-firewall if your address has changed".to_owned()
+            "run `infrakit cluster login FILE`, with --update-firewall if your address has changed, or \
+             `infrakit cluster restore FILE` if the control plane is lost"
+                .to_owned()
         }
         None => format!(
             "if the managers' addresses have changed, run `infrakit context update {name} HOST:PORT` with a current one"

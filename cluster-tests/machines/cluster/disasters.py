@@ -96,6 +96,8 @@ def restore(cluster):
     (LAPTOP.home / "backup.key").write_text(key)
     (LAPTOP.home / "backup.key").chmod(0o600)
     lose(cluster.servers())
+    advice = LAPTOP.show(*command(cluster, "login"), succeeds=False)
+    check("cluster restore" in advice, f"the failed login does not lead to a restore: {advice}")
     began = time.monotonic()
     LAPTOP.show(*command(cluster, "restore", "--yes", "--key-file=backup.key"))
     seconds = time.monotonic() - began

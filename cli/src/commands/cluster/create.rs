@@ -140,7 +140,8 @@ impl Start {
                 return Err(Failure::new(format!("a cluster named `{name}` exists, at least in part"))
                     .cause(format!("the provider lists {}", summary(assets)))
                     .remedy(format!(
-                        "run `infrakit cluster login {path}` or `infrakit cluster delete {path}`, or use another name; nothing was changed"
+                        "run `infrakit cluster login {path}` or `infrakit cluster delete {path}`, or use another name; if its \
+                         control plane is lost, run `infrakit cluster restore {path}`; nothing was changed"
                     ))
                     .exit(report::CONFLICT));
             }
@@ -197,6 +198,9 @@ impl Creation {
                 return Err(Failure::new("interrupted").remedy(self.next_steps()).exit(report::INTERRUPTED));
             }
         };
+        if let Some(backup) = &self.backup {
+            self.steps.done(&format!("restored {}", backup.name));
+        }
         drop(self.steps);
         output::done(
             global.output,

@@ -6,6 +6,7 @@ use api::Client;
 use clap::Args;
 use futures_util::future::join_all;
 use model::Description;
+use model::objects::cluster::BackupLocation;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -134,6 +135,10 @@ pub(super) async fn run(args: DeleteArgs, global: &Global) -> Result<(), Failure
     } else {
         format!("`{}` lists no cluster named `{name}`", file.kind())
     };
+    if let Some(BackupLocation::Bucket { name: bucket, .. }) = file.cluster.backups.as_ref().map(|it| &it.to)
+    {
+        report::note(&format!("the backups in the bucket `{bucket}` are kept"));
+    }
     match remaining.is_empty() {
         true => output::line(&format!("{result}; nothing of it remains there")),
         false => output::block(&format!("{result}; these remain:\n  {}", remaining.join("\n  "))),

@@ -207,7 +207,7 @@ fn check_owner(file: &ClusterFile, id: &str, assets: &[Asset]) -> Result<(), Fai
 fn plan(file: &ClusterFile, backup: &LocalBackup, assets: &[Asset]) -> String {
     let (fenced, kept): (Vec<_>, Vec<_>) = assets.iter().partition(|it| it.name() == file.control_plane());
     format!(
-        "verified {}, taken {}\ndestroyed, as the old control plane: {}\nkept: {}\ncreated: a new control plane, and whatever else is missing",
+        "verified {}, taken {}\nto destroy, as the old control plane: {}\nto keep: {}\nto create: a new control plane, and whatever else is missing",
         backup.name,
         output::ago(backup.managers.head.at.0),
         summary(fenced),

@@ -73,10 +73,16 @@ pub(super) struct Session {
 impl Session {
     /// Uses the first machine whose manager works.
     pub(super) async fn open(file: &ClusterFile, control_plane: &[Description]) -> Result<Self, Failure> {
-        let mut last =
-            Failure::new(format!("the provider lists no control-plane machine of cluster `{}`", file.name))
-                .remedy("check that the credentials and the location are those of the cluster")
-                .exit(report::NOT_FOUND);
+        let mut last = Failure::new(format!(
+            "the provider lists no control-plane machine of cluster `{}`",
+            file.name
+        ))
+        .remedy(format!(
+            "check that the credentials and the location are those of the cluster; if its machines are \
+                     lost, rebuild it from a backup with `infrakit cluster restore {}`",
+            file.path
+        ))
+        .exit(report::NOT_FOUND);
         for machine in control_plane {
             match Self::on(file, machine).await {
                 Ok(session) => return Ok(session),

@@ -74,7 +74,8 @@ pub(super) async fn run(args: UpgradeArgs, global: &Global) -> Result<(), Failur
             Failure::new(format!("machine `{}` has an unsupported CPU architecture", machine.id))
         })?;
         let program = read_program(architecture)?;
-        if probe.matches(&HEXLOWER.encode(&Sha256::digest(&program))).count() < 2 {
+        let is_current = probe.matches(&HEXLOWER.encode(&Sha256::digest(&program))).count() >= 2;
+        if !is_current {
             if std::mem::take(&mut needs_backup) {
                 let taken = backups::take_on(&remote).await;
                 steps.done(&backups::describe(&taken.map_err(|it| {
@@ -93,7 +94,10 @@ pub(super) async fn run(args: UpgradeArgs, global: &Global) -> Result<(), Failur
         }
         call(&file, &remote, "install_units").await?;
         upload_other_programs(&remote, architecture).await?;
-        steps.done(&format!("manager `{}` runs the new program", node.name));
+        steps.done(&match is_current {
+            true => format!("manager `{}` already runs this program", node.name),
+            false => format!("upgraded manager `{}` from {}", node.name, node.version),
+        });
     }
     drop(steps);
     output::done(global.output, &format!("the control plane of cluster `{name}` runs InfraKit {VERSION}"))
