@@ -127,7 +127,7 @@ fn read(properties: &str) -> serde_json::Result<Written<'_>> {
 }
 
 fn of_child(name: &PluginName) -> impl Fn(Error) -> Error + '_ {
-    move |error| Error::new(error.class, format!("combo: {}", error.message_from(name)))
+    move |error| Error::new(error.class, error.message_from(name))
 }
 
 impl Combo {
@@ -230,11 +230,7 @@ impl Flavors for Combo {
                 failures.push(error.message_from(&child.name));
             }
         }
-        if failures.is_empty() {
-            Ok(())
-        } else {
-            Err(Error::new(class, format!("combo: {}", failures.join(", "))))
-        }
+        if failures.is_empty() { Ok(()) } else { Err(Error::new(class, failures.join(", "))) }
     }
 
     /// Whether each child that changes can.

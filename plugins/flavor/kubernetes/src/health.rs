@@ -121,7 +121,7 @@ impl Cluster<'_> {
         let (status, message) = readiness(&node);
         if status != "True" {
             // Every Node begins like this, and the kubelet's text reads like a failure.
-            if is_new && message.ends_with("cni plugin not initialized") {
+            if is_new && message.contains("cni plugin not initialized") {
                 return unhealthy(format!("the Node {name} is waiting for the CNI add-on to start"));
             }
             return unhealthy(format!("the Node {name} is not Ready: {message}"));

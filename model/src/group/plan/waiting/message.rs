@@ -46,7 +46,12 @@ impl fmt::Display for Wait {
                 write!(f, "Checking whether plugin call {intent} took effect{}.", because(message))
             }
             Wait::Backoff { slot, message, .. } => {
-                write!(f, "An operation on slot {slot} failed and will be retried{}.", because(message))
+                // This is also how an ordinary drain waits for its workloads.
+                write!(
+                    f,
+                    "An operation on slot {slot} has not completed, and will be retried{}.",
+                    because(message)
+                )
             }
             Wait::Health { slot, instance, message } => {
                 write!(
