@@ -102,10 +102,10 @@ pub(crate) async fn begin(docker: &Docker, id: &str) -> Result<(), Error> {
     docker.start_exec(&exec, Some(options)).await.map(drop).map_err(engine::failed)
 }
 
-/// The exit code of what was killed.
-const KILLED: i64 = 137;
-/// A busy engine reports a container as stopped this much later than its processes have ended.
-const STOP_REPORT_DELAY: Duration = Duration::from_secs(3);
+/// The exit codes of an exec that could not enter its container, or was killed.
+const INTERRUPTED: [i64; 3] = [126, 128, 137];
+/// A busy engine reports a container as stopped this much later than its processes have ended. It must be less than `REST`.
+const STOP_REPORT_DELAY: Duration = Duration::from_secs(2);
 
 /// Whether the container has stopped, or is about to be reported as stopped.
 pub(crate) async fn has_stopped(docker: &Docker, id: &str) -> Result<bool, Error> {
@@ -150,7 +150,8 @@ pub(crate) async fn look(docker: &Docker, id: &str) -> Result<Boot, Error> {
         Err(error) if engine::status(&error) == Some(404) => None,
         Err(error) => return Err(engine::failed(error)),
     };
-    let died_with_container = code == Some(KILLED) && has_stopped(docker, id).await?;
+    let died_with_container =
+        code.is_some_and(|it| INTERRUPTED.contains(&it)) && has_stopped(docker, id).await?;
     let goes_on = !died_with_container && started_at(docker, id).await?.is_some_and(|at| at == started);
     // It may have ended since the first look.
     match (exit_code(docker, id).await?, code) {
