@@ -183,18 +183,14 @@ pub(crate) fn update(name: &str, loaded: &Context, change: impl FnOnce(&mut Cont
     write(&path, &context)
 }
 
-/// Also updates `default` if that is a copy of a managed cluster's context, or the reverse. The unused copy would otherwise miss a replaced control plane.
+/// Also updates the copies of a managed cluster's context, such as `default`. An unused copy would miss a replaced control plane.
 pub(crate) fn save_discovered(name: &str, loaded: &Context, discovered: &Discovered) {
     save_discovered_in(name, loaded, discovered);
     if loaded.cluster.is_none() {
         return;
     }
     for other in names().unwrap_or_default().iter().filter(|it| *it != name) {
-        if let Ok(Some(context)) = load(other)
-            && context.credentials == loaded.credentials
-        {
-            save_discovered_in(other, &context, discovered);
-        }
+        save_discovered_in(other, loaded, discovered);
     }
 }
 
