@@ -75,6 +75,10 @@ fn key(path: &str) -> String {
             parts.remove(0);
         }
     }
+    // These fields of a cluster hold the properties of its flavor plugin.
+    if let ["cluster", flavor @ ("kubernetes" | "swarm"), "properties", _, ..] = parts[..] {
+        parts.splice(..3, [flavor]);
+    }
     parts.join(".")
 }
 

@@ -113,7 +113,7 @@ pub(crate) enum InstanceVerb {
     /// as ready, and is not restarted or replaced when unhealthy.
     ///
     /// The request is rejected while too many other members are unavailable. The group's flavor plugin must
-    /// support maintenance (the interface `Maintenance/0.1.0`), as the `swarm` plugin does.
+    /// support draining, as `kubernetes` and `swarm` do.
     Drain(Members),
     /// Return a member to service after `instance drain`
     Activate(Members),

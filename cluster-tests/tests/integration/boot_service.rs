@@ -134,6 +134,7 @@ async fn a_failed_step_is_named_with_its_last_lines_also_by_the_next_leader() {
         .await;
     shows(&cluster, "instance logs web/0", "exit status: 7").await;
 
+    shows(&cluster, "why web", "`infrakit logs INSTANCE`").await;
     cluster.expect(0, "group free web --yes");
     until("the group is released", async || cluster.describe("web").await.is_none().then_some(())).await;
     cluster.commit(&spec_with(script)).await.expect("the spec is valid");

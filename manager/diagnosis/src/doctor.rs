@@ -66,7 +66,8 @@ fn managers(status: &pb::ClusterStatus, findings: &mut Vec<Finding>) {
     if voters.len() == 1 {
         findings.push(warning(
             "a single-manager cluster cannot tolerate a manager failure",
-            "add two managers with `infrakit manager start --join`",
+            "set ControlPlane.Size to 3 in the cluster file; without such a file, add two managers with \
+             `infrakit manager start --join`",
         ));
     } else if borne == 0 {
         findings.push(warning(
@@ -162,7 +163,7 @@ fn groups(status: &pb::ClusterStatus, owners: &Owners, findings: &mut Vec<Findin
         if group.state == "Paused" {
             findings.push(warning(
                 format!("{subject} is paused, with {} of {} members ready", group.ready, group.desired),
-                format!("run `infrakit group resume {}` to resume it", group.id),
+                format!("run `infrakit resume {}` to resume it", group.id),
             ));
             continue;
         }

@@ -141,7 +141,7 @@ impl Start {
                     .cause(format!("the provider lists {}", summary(assets)))
                     .remedy(format!(
                         "run `infrakit cluster login {path}` or `infrakit cluster delete {path}`, or use another name; if its \
-                         control plane is lost, run `infrakit cluster restore {path}`; nothing was changed"
+                         control plane is lost and it has backups, run `infrakit cluster restore {path}`; nothing was changed"
                     ))
                     .exit(report::CONFLICT));
             }

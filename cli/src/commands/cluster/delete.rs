@@ -135,7 +135,9 @@ pub(super) async fn run(args: DeleteArgs, global: &Global) -> Result<(), Failure
     } else {
         format!("`{}` lists no cluster named `{name}`", file.kind())
     };
-    if let Some(BackupLocation::Bucket { name: bucket, .. }) = file.cluster.backups.as_ref().map(|it| &it.to)
+    if exists
+        && let Some(BackupLocation::Bucket { name: bucket, .. }) =
+            file.cluster.backups.as_ref().map(|it| &it.to)
     {
         report::note(&format!("the backups in the bucket `{bucket}` are kept"));
     }

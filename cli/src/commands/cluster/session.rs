@@ -79,7 +79,7 @@ impl Session {
         ))
         .remedy(format!(
             "check that the credentials and the location are those of the cluster; if its machines are \
-                     lost, rebuild it from a backup with `infrakit cluster restore {}`",
+             lost and it has backups, run `infrakit cluster restore {}`",
             file.path
         ))
         .exit(report::NOT_FOUND);

@@ -40,6 +40,9 @@ pub(super) fn lines(steps: &[Step], now: u64, width: Option<u16>) -> String {
         if let Some(advice) = advice(step, is_blocked, now) {
             row("", "", advice);
         }
+        if step.r#type == "Wait" && step.message.contains("its boot step `") {
+            row("", "", "`infrakit logs INSTANCE` shows more of the boot log.");
+        }
         if !step.next.is_empty() {
             row("", "", &format!("Next step: {}", step.next));
         }

@@ -31,6 +31,7 @@ async fn each_kind_works_with_each_generic_command() {
     apply(&cluster, &group("web", 1, "v1").replace("Size: 1", "Min: 1, Max: 99"));
     // A `cluster` cannot be applied without its machines, nor paused or deleted by the generic commands.
     assert!(run(&cluster, 0, "explain cluster", "").contains("ControlPlane"));
+    assert!(run(&cluster, 0, "explain cluster.Kubernetes.Properties.Install", "").contains("Checksums"));
     for kind in model::objects::KINDS.iter().map(|it| it.name).filter(|it| *it != "cluster").chain(["group"])
     {
         let spec = |number| {
