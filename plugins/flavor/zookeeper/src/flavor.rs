@@ -150,7 +150,7 @@ impl Members {
             let id = id.ok_or_else(|| {
                 Error::invalid(
                     "zookeeper: cannot assign a server ID (myid) to a new member: the ensemble already uses \
-                 every ID that is available for its position in LogicalIDs",
+                 every ID that is available for its position in LogicalIDs; remove unused servers from the ensemble",
                 )
             })?;
             Ok::<_, Error>(Server { id, address, votes })

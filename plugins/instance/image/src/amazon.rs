@@ -141,7 +141,11 @@ impl Registry for Ec2 {
             None => {}
             Some("available") => return Ok(xml::text(&image, "imageId")),
             Some("pending") => return Ok(None),
-            Some(other) => return Err(Error::internal(format!("the AMI has the state `{other}`"))),
+            Some(other) => {
+                return Err(Error::internal(format!(
+                    "EC2 reports the new AMI as `{other}` instead of `available`; check Register.Source"
+                )));
+            }
         }
         let task = match &import.task {
             Some(known) => known.clone(),
