@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 /// How long the server is asked to wait for an operation at once.
 const WAITS_FOR: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// A listing has about 10 KB per instance.
 const MAX_RESPONSE: usize = 256 << 20;
 
@@ -152,6 +153,11 @@ impl Incus {
             let told = timeout_at(until, self.call(Method::GET, &path, None, None)).await.ok()?;
             let operation = match told {
                 Ok(told) => serde_json::from_value::<Operation>(told.said).ok()?,
+                // Some servers report the end of `WAITS_FOR` like this. The operation is still running.
+                Err(error) if error.message.eq_ignore_ascii_case("incus: context deadline exceeded") => {
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                    continue;
+                }
                 Err(error) => return failure(&error).map(Err),
             };
             match operation.status_code {
@@ -167,9 +173,8 @@ impl Incus {
 fn failure(error: &Error) -> Option<String> {
     let why = error.message.strip_prefix("incus: ").unwrap_or(&error.message);
     // These are about the wait: an operation is forgotten some seconds after its end, or with the server.
-    let is_about_the_wait = ["Operation not found", "context deadline exceeded", "context canceled"]
-        .iter()
-        .any(|it| why.eq_ignore_ascii_case(it));
+    let is_about_the_wait =
+        ["Operation not found", "context canceled"].iter().any(|it| why.eq_ignore_ascii_case(it));
     (error.class != Class::Unavailable && !is_about_the_wait).then(|| why.to_owned())
 }
 
@@ -229,5 +234,27 @@ mod tests {
             let (done, ()) = tokio::join!(incus.done(asked, Instant::now() + ANSWERS_WITHIN), serve);
             assert_eq!(done, is_failure.then(|| Err(error.to_owned())), "{error}");
         }
+    }
+
+    #[tokio::test]
+    async fn an_operation_is_followed_beyond_one_wait() {
+        use std::io::{BufRead, BufReader, Write};
+
+        let dir = tempfile::tempdir().unwrap();
+        let incus = Incus { sockets: vec![dir.path().join("socket")], project: "default".into() };
+        let listener = std::os::unix::net::UnixListener::bind(incus.socket()).unwrap();
+        std::thread::spawn(move || {
+            for (status, body) in [
+                (500, r#"{"error_code": 500, "error": "context deadline exceeded"}"#),
+                (200, r#"{"metadata": {"status_code": 200}}"#),
+            ] {
+                let (mut stream, _) = listener.accept().unwrap();
+                BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty).unwrap();
+                write!(stream, "HTTP/1.1 {status} -\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+                    .unwrap();
+            }
+        });
+        let asked = Answer { said: Value::Null, operation: "/1.0/operations/a".into(), etag: None };
+        assert_eq!(incus.done(asked, Instant::now() + Duration::from_secs(60)).await, Some(Ok(())));
     }
 }
