@@ -233,7 +233,9 @@ async fn what_is_too_large_to_be_replicated_is_refused_and_holds_up_nobody() {
     let script = "x".repeat(500 << 10);
     let text: Vec<String> =
         (0..30).map(|n| group(&format!("g{n}"), 1, "v1").replace("echo hi", &script)).collect();
-    let refused = Cluster::commit_all_by(&cluster.client(), &text).await;
+    // An unoptimized manager on a busy host needs half a minute to validate so much.
+    let client = cluster.client().with_deadline(Duration::from_secs(120));
+    let refused = Cluster::commit_all_by(&client, &text).await;
     let error = refused.expect_err("it cannot be sent");
     assert!(error.code == api::Code::Invalid && error.what.contains("too large"), "{error:?}");
     assert!(error.remedy.contains("nothing was changed"), "{error:?}");

@@ -289,8 +289,10 @@ async fn data_directories_are_taken_up(release: &str, at_least: usize) {
     assert!(names.len() >= at_least, "{names:?}");
     let told = futures_util::stream::iter(names).map(async |name| {
         let dir = unpack(release, &name);
-        // One that fails stops none of the others.
-        let why = AssertUnwindSafe(is_brought_to_its_end(dir)).catch_unwind().await.err()?;
+        // Each fixture needs a thread: its blocking commands would make the calls of the others time out.
+        let runtime = tokio::runtime::Handle::current();
+        let check = move || runtime.block_on(AssertUnwindSafe(is_brought_to_its_end(dir)).catch_unwind());
+        let why = tokio::task::spawn_blocking(check).await.expect("its panic is caught").err()?;
         let why = why.downcast::<String>().map_or_else(|_| "it panicked".to_owned(), |it| *it);
         Some(format!("{name}: {why}"))
     });
