@@ -26,8 +26,8 @@ pub const KIND: Kind = Kind {
 /// How often a file is read. It is asked, because file systems from elsewhere do not report changes.
 const EVERY: Duration = Duration::from_millis(250);
 
-/// How many events are published before subscribers are waited for.
-const AT_ONCE: usize = 256;
+/// Each batch waits up to a second for the subscribers. With small batches, a stalled subscriber's queue takes longer to overflow.
+const BATCH_SIZE: usize = 64;
 
 fn make(setup: &Setup) -> Result<Plugin, NotMade> {
     let given = setup.options.get("path").map(String::as_str).unwrap_or_default();
@@ -57,7 +57,7 @@ fn topic(path: &Path) -> String {
 async fn follow(mut tail: Tail, topic: String, events: Events) {
     loop {
         let lines = tail.read();
-        for some in lines.chunks(AT_ONCE) {
+        for some in lines.chunks(BATCH_SIZE) {
             for line in some {
                 let (kind, id) = ("line".to_owned(), topic.clone());
                 let event = Event { topic: topic.clone(), kind, id, message: String::new() };
