@@ -181,8 +181,10 @@ fn follow(plugin: &Plugin, request: &Request<Incoming>, mut until: watch::Receiv
                 loop {
                     match subscription.recv().await {
                         Ok(event) => return Some((event, subscription)),
-                        // A slow reader loses events, and gets the next ones.
-                        Err(RecvError::Lagged(_)) => {}
+                        // Waiting for a stalled subscriber would stop all the others.
+                        Err(RecvError::Lagged(count)) => {
+                            tracing::warn!(count, "a subscriber read too slowly and missed events");
+                        }
                         Err(RecvError::Closed) => return None,
                     }
                 }
