@@ -68,12 +68,19 @@ impl Error {
     }
 
     /// The message after the name of the plugin that it came from. The name appears once, although many messages begin with it.
+    /// `combo` only passes its flavors' errors on, so a message that names one of them stays as it is.
     ///
     /// ```
     /// let error = spi::Error::invalid("swarm: no quorum");
     /// assert_eq!(error.message_from(&"swarm/worker".into()), "swarm/worker: no quorum");
+    /// assert_eq!(error.message_from(&"combo".into()), "swarm: no quorum");
+    /// assert_eq!(spi::Error::invalid("no reply: EOF").message_from(&"combo".into()), "combo: no reply: EOF");
     /// ```
     pub fn message_from(&self, plugin: &model::PluginName) -> String {
+        let names_source = self.message.split(' ').next().is_some_and(|it| it.ends_with(':'));
+        if plugin.lookup() == "combo" && names_source {
+            return self.message.clone();
+        }
         let rest = self.message.strip_prefix(plugin.lookup()).and_then(|it| it.strip_prefix(": "));
         format!("{plugin}: {}", rest.unwrap_or(&self.message))
     }
