@@ -383,6 +383,9 @@ async fn a_group_that_asks_for_starts_needs_a_plugin_that_can_start() {
     assert!(!needs(stage.plugins.validate(&spec).await));
     spec.healing.start = true;
     assert!(needs(stage.plugins.validate(&spec).await));
+    spec.template.instance.plugin = "unreachable".into();
+    let rejections = stage.plugins.validate(&spec).await;
+    assert!(rejections.iter().any(|it| it.absent && !it.message.contains("Healing.Start")), "{rejections:?}");
 }
 
 #[tokio::test]

@@ -13,16 +13,11 @@ impl Plugins {
     pub(crate) async fn validate_among(&self, spec: &GroupSpec, submitted: &[GroupSpec]) -> Vec<Rejection> {
         let instance = &spec.template.instance;
         let by_instance = async {
-            let known = if spec.healing.start {
-                self.able(&instance.plugin, interface::INSTANCE, interface::START).await.map_err(|error| {
-                    spi::Error {
-                        message: format!("{}, but Healing.Start requires it", error.message),
-                        ..error
-                    }
-                })?
-            } else {
-                self.plugin(&instance.plugin, interface::INSTANCE).await?
-            };
+            let known = self.plugin(&instance.plugin, interface::INSTANCE).await?;
+            if spec.healing.start && !known.hello.serves(interface::START, instance.plugin.subtype()) {
+                let lacks = known.hello.lacks(interface::START, instance.plugin.subtype());
+                return Err(spi::Error::invalid(format!("{lacks}, but Healing.Start requires it")));
+            }
             self.has_major(&instance.plugin, spec.majors.instance).await?;
             let instance = &self.for_slot(&spec.template, &Slot::Ordinal(0))?.instance;
             known
