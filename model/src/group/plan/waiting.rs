@@ -32,9 +32,9 @@ pub enum Wait {
     /// A call to a plugin, such as a request to create an instance, timed out or its response was lost. The
     /// leading manager checks which instances exist to find out whether the call took effect.
     Settling { intent: IntentId, until: Timestamp, message: String },
-    /// An operation for one member, such as creating, restarting or draining it, failed and will be retried
-    /// after a delay. The message identifies the member by its slot (its position in the group). If it keeps
-    /// failing, fix the error in the message.
+    /// An operation for one member, such as creating, restarting or draining it, has not succeeded yet and
+    /// will be retried after a delay. The message identifies the member by its slot (its position in the
+    /// group). If the wait persists, fix the cause in the message.
     Backoff { slot: Slot, until: Timestamp, message: String },
     /// A member has not passed its health checks yet, and the group waits for that member before it
     /// continues. If the wait persists, check the member and its health check.
