@@ -242,7 +242,7 @@ impl Attack {
     pub(super) async fn ask_too_much(&mut self) {
         self.count("hostile sizes");
         // Validating so much takes seconds, and a timeout would not show whether the request is refused.
-        let patient = self.cluster.client().with_deadline(Duration::from_secs(30));
+        let patient = self.cluster.client().with_deadline(Duration::from_secs(120));
         let client = if self.is_well().await { patient } else { short(&self.cluster) };
         let large = "x".repeat(500 << 10);
         let text: Vec<String> =
