@@ -40,8 +40,8 @@ pub(crate) struct Written {
     /// machine that will become the first manager. Defaults to the plugin's `host` option.
     #[serde(rename = "Docker")]
     docker: Option<WrittenAddress>,
-    /// The size of one member, for an autoscaler. It is used only while the group has no member that can
-    /// run tasks.
+    /// The size of one member, for an autoscaler. It is used until the autoscaler has measured a ready
+    /// member.
     #[serde(rename = "Capacity", skip_serializing_if = "Option::is_none")]
     capacity: Option<Capacity>,
     /// The NVIDIA GPUs of each member. The boot script announces them to the Swarm as generic resources of

@@ -122,13 +122,12 @@ fn template(role: Role, properties: &Properties, nodes: &[workloads::Node]) -> w
         let platform = [OS, ARCHITECTURE].into_iter().filter_map(|key| example.labels.get_key_value(key));
         template.labels.extend(platform.map(|(key, value)| (key.clone(), value.clone())));
     }
-    if member.is_none() {
-        let capacity = &properties.capacity;
-        template.capacity = capacity.amounts();
-        template.labels.extend(
-            capacity.architecture.iter().map(|it| label("", ARCHITECTURE, placement::spellings(it)[0])),
-        );
-    }
+    // This is needed even if members have joined: the autoscaler measures only those that are ready and have the current template.
+    let capacity = &properties.capacity;
+    template.capacity = capacity.amounts();
+    template
+        .labels
+        .extend(capacity.architecture.iter().map(|it| label("", ARCHITECTURE, placement::spellings(it)[0])));
     template.capacity.extend(properties.gpus.iter().map(|it| (GPU.to_owned(), it.count.into())));
     template.labels.extend([label("", ROLE, role.as_str())]);
     template.labels.extend(properties.labels.iter().map(|(key, value)| label(ENGINE_LABELS, key, value)));

@@ -86,7 +86,7 @@ fn labels_that_a_new_member_would_not_have_are_the_nodes_own() {
 }
 
 #[test]
-fn the_template_has_the_declared_size_until_a_member_shows_its_own() {
+fn the_template_has_the_declared_size_with_and_without_members() {
     let nodes = vec![fake::manager("m", "m", true), with_gpus("a", 2)];
     let plain = read(PLAIN, &[], nodes.clone(), Vec::new()).template;
     assert_eq!(plain.capacity, Amounts::new());
@@ -98,7 +98,7 @@ fn the_template_has_the_declared_size_until_a_member_shows_its_own() {
     assert!(empty.labels.contains_key("engine.labels.gpu.model"));
 
     let running = read(DECLARED, &["a"], nodes, Vec::new()).template;
-    assert_eq!((running.capacity, running.labels[ARCHITECTURE].as_str()), (amounts(&[(GPU, 2)]), "x86_64"));
+    assert_eq!(running, empty, "a member that has joined may still be booting, or have an earlier template");
 }
 
 #[test]
