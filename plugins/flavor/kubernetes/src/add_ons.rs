@@ -90,13 +90,12 @@ impl Cluster<'_> {
         all.keys().map(String::as_str).zip(loaded).collect()
     }
 
-    pub(crate) async fn invalid_add_ons(&self) -> Vec<Problem> {
-        let (mut loaded, all) = (self.load_add_ons(true).await, &self.properties.fields.add_ons);
-        // A file that has vanished since it was declared must not block other changes.
-        let stored = self.shared.add_ons.stored.get(&self.properties.cluster).unwrap_or_default();
-        // Nor may it block a restore, which starts with the cluster's keys and without its record.
+    /// A file that has vanished since it was declared must block neither other changes nor a restore.
+    pub(crate) async fn invalid_add_ons(&self, unchanged: &BTreeSet<String>) -> Vec<Problem> {
+        let mut loaded = self.load_add_ons(true).await;
+        // A restore starts with the cluster's keys and without its record.
         let is_restore = self.record.is_none() && self.key(KeyKind::Cluster).is_ok();
-        loaded.retain(|(name, it)| it.is_ok() || !is_restore && stored.get(*name) != all.get(*name));
+        loaded.retain(|(name, it)| it.is_ok() || !is_restore && !unchanged.contains(*name));
         problems_in(&loaded)
     }
 
@@ -104,7 +103,6 @@ impl Cluster<'_> {
         let Some(clients) = self.clients().ok().filter(|_| !self.context.read_only) else {
             return Vec::new();
         };
-        self.shared.add_ons.stored.insert(&self.properties.cluster, self.properties.fields.add_ons.clone());
         let memory = self.shared.add_ons.clusters.get(&clients.id).unwrap_or_default();
         self.shared.add_ons.clusters.insert(&clients.id, memory.clone());
         let (mut progress, loaded) = (memory.lock().await, self.load_add_ons(false).await);

@@ -79,7 +79,8 @@ impl Cluster<'_> {
             );
             return problems;
         }
-        let (missing, invalid) = tokio::join!(self.missing_add_ons(), self.invalid_add_ons());
+        let unchanged = own.map(topology::unchanged_add_ons).unwrap_or_default();
+        let (missing, invalid) = tokio::join!(self.missing_add_ons(), self.invalid_add_ons(&unchanged));
         problems.extend(missing.into_iter().chain(invalid));
         let voters = self.last_voters();
         if allocation.logical_ids().is_some()

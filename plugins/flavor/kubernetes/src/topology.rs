@@ -1,5 +1,6 @@
 //! The groups of one cluster, and the rules between them: one control plane, and Kubernetes' version skew policy.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use model::Problem;
@@ -7,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use spi::{Peer, Scope};
 
 use crate::cluster_settings::ClusterSettings;
+use crate::machine::short_hash;
 use crate::properties::{Properties, Role, addresses, problem};
 use crate::roster::Roster;
 use crate::version::Version;
@@ -22,6 +24,9 @@ struct Summary {
     settings: ClusterSettings,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     image_repository: Option<String>,
+    /// For each add-on with a URL, a hash of the URL and its checksum. The URL may contain a password.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    add_on_files: BTreeMap<String, String>,
 }
 
 pub(crate) fn scope_name(cluster: &str) -> String {
@@ -29,11 +34,15 @@ pub(crate) fn scope_name(cluster: &str) -> String {
 }
 
 pub(crate) fn scope(role: Role, properties: &Properties) -> Scope {
+    let files = properties.fields.add_ons.iter().filter(|(_, it)| !it.url.is_empty());
     let summary = serde_json::to_value(Summary {
         role,
         version: properties.version,
         settings: ClusterSettings::of(properties),
         image_repository: properties.image_repository().map(str::to_owned),
+        add_on_files: files
+            .map(|(name, it)| (name.clone(), short_hash(&format!("{} {}", it.url, it.sha256))))
+            .collect(),
     })
     .unwrap_or_default();
     let mut scope = Scope::new(scope_name(&properties.cluster), summary);
@@ -184,6 +193,12 @@ pub(crate) fn identity_problem(own: &Peer, role: Role, cluster: &str) -> Option<
 /// The settings of the templates that the group's members have.
 pub(crate) fn running_settings(own: &Peer) -> Vec<ClusterSettings> {
     summaries(&own.running, None).map(|(_, it)| it.settings).collect()
+}
+
+/// The names of the add-ons whose URL and checksum are the same as in a member's template.
+pub(crate) fn unchanged_add_ons(own: &Peer) -> BTreeSet<String> {
+    let files = |scopes| BTreeSet::from_iter(summaries(scopes, None).flat_map(|(_, it)| it.add_on_files));
+    files(&own.target).intersection(&files(&own.running)).map(|(name, _)| name.clone()).collect()
 }
 
 fn skew(control_plane: &Group, workers: &Group, version: Version) -> Option<Problem> {

@@ -10,7 +10,6 @@ use super::manifest::ObjectId;
 use super::progress::Progress;
 use super::readiness::Workloads;
 use super::sources::Sources;
-use crate::properties::AddOnSource;
 use crate::watch::Mirrors;
 
 /// After this long without a review, another leader may have changed the objects.
@@ -18,8 +17,6 @@ const MEMORY_LIFETIME: Duration = Duration::from_secs(40);
 
 pub(crate) struct AddOnMemory {
     pub(super) sources: Sources,
-    /// By cluster, as of its latest review.
-    pub(super) stored: Memo<BTreeMap<String, AddOnSource>>,
     pub(super) workloads: Mirrors<Workloads>,
     pub(super) clusters: Memo<Arc<tokio::sync::Mutex<ClusterProgress>>>,
 }
@@ -28,7 +25,6 @@ impl Default for AddOnMemory {
     fn default() -> Self {
         Self {
             sources: Sources::default(),
-            stored: Memo::new(MEMORY_LIFETIME),
             workloads: Mirrors::default(),
             clusters: Memo::new(MEMORY_LIFETIME),
         }

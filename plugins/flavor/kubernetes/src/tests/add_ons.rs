@@ -48,6 +48,33 @@ async fn a_wrong_add_on_is_refused_with_its_name() {
 }
 
 #[tokio::test]
+async fn a_vanished_file_blocks_no_other_change_even_under_a_new_leader() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = server.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = server.accept().await {
+            assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+            stream.write_all(b"HTTP/1.0 404 Not Found\r\n\r\n").await.unwrap();
+        }
+    });
+    let changes = |file: &str| json!({"AddOns": {"a": {"URL": format!("http://{address}/{file}"), "SHA256": "a".repeat(64)}}});
+    let scopes = |file| {
+        vec![crate::topology::scope(
+            Role::ControlPlane,
+            &Properties::read(&properties(changes(file))).unwrap(),
+        )]
+    };
+    let mut managers = Managers::new().established().await;
+    managers.peers[0].running = scopes("old");
+    for (file, is_refused) in [("old", false), ("new", true)] {
+        managers.peers[0].target = scopes(file);
+        let result = managers.validate(Role::ControlPlane, changes(file)).await;
+        assert_eq!(result.err().map(|it| it.message.contains("returns 404")), is_refused.then_some(true));
+    }
+}
+
+#[tokio::test]
 async fn moving_an_entry_from_kube_add_ons_replaces_no_machine() {
     let (flavor, _) = Managers::new().flavor(Role::ControlPlane);
     let old = properties(json!({"KubeAddOns": [{"Manifest": MAP}]}));
