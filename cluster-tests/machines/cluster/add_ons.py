@@ -101,7 +101,8 @@ def change_add_ons(cluster):
 
     for source, error in [(data | {"SHA256": "a" * 64}, data["SHA256"]), (data | {"URL": data["URL"] + "x"}, "404"), (published([]), "0 objects")]:
         cluster.write(with_add_ons(cluster, data=source))
-        check(error in LAPTOP.show("infrakit", "apply", cluster.file, succeeds=False), f"the error lacks {error}")
+        output = LAPTOP.show("infrakit", "apply", cluster.file, succeeds=False)
+        check(error in output and f"{cluster.file}: invalid AddOns.data" in output, f"the error lacks {error}, or the field")
 
     cluster.write(with_add_ons(cluster, app={"Manifest": [deployment("next", "busybox:missing"), SECRET, MOVED]}))
     cluster.infrakit("apply", cluster.file)

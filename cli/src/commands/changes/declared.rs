@@ -12,6 +12,7 @@ use model::objects::takeover::Takeover;
 use model::{GroupSpec, ObjectKey, Revision};
 
 use super::prune::ApplySet;
+use crate::commands::cluster_spec::expand::RENDERED_SUFFIX;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::commands::cluster_spec::update::{ClusterUpdate, client_of};
 use crate::commands::{boot, client, request_id};
@@ -295,6 +296,16 @@ impl Declared {
     pub(super) fn placed(&self, error: api::Error) -> Failure {
         let line = |it: &pb::Objection| {
             let (file, spots) = self.parts.get(it.item as usize)?;
+            // The author of a cluster file has seen neither the rendered text nor its list of flavors.
+            if let Some(file) = file.strip_suffix(RENDERED_SUFFIX).filter(|_| it.flavor)
+                && let Some((_, field)) = it.path.split_once(".Properties.")
+            {
+                let group = &self.specs[it.item as usize].id;
+                return Some(kit::escape::line(&format!(
+                    "{file}: invalid {field} for `{group}`: {}",
+                    it.cause
+                )));
+            }
             let (place, path) = spots[usize::from(it.flavor)].of_property(&it.path);
             let says = if it.absent { "does not answer" } else { "rejected the properties" };
             Some(kit::escape::line(&format!(

@@ -19,6 +19,8 @@ const FLANNEL: &str = include_str!("flannel.yaml");
 
 /// Keys in `Resolved`.
 pub(crate) const SSH_KEY: &str = "SSHKey";
+/// Follows the path of a cluster file in the name of its expanded text.
+pub(crate) const RENDERED_SUFFIX: &str = " (rendered)";
 pub(crate) const CANNOT_START: &str = "CannotStartMachines";
 const LAYOUT_KEY: &str = "Layout";
 const RUNS_PODS: &str = "ControlPlaneRunsPods";
@@ -154,7 +156,7 @@ impl ClusterFile {
             .map(|it| format!("{}\n", api::yaml::write(it).trim_end()));
         let text = Vec::from_iter(texts).join("---\n");
         Ok(Expansion {
-            text: (format!("{} (rendered)", self.path), text.into_bytes()),
+            text: (format!("{}{RENDERED_SUFFIX}", self.path), text.into_bytes()),
             warnings: layout.warnings,
         })
     }
