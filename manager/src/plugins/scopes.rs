@@ -96,6 +96,11 @@ impl Plugins {
         }
         let mut peer = Peer::new(spec.id.as_str(), spec.allocation.clone(), scopes.remove(0));
         (peer.running, peer.submitted) = (scopes.concat(), submitted);
+        if let Some(group) = stored.filter(|_| submitted)
+            && let Ok(Ok(scopes)) = timeout(PEER_TIMEOUT, self.scopes(&group.spec.template.flavor)).await
+        {
+            peer.previous = scopes;
+        }
         peer.rolling = stored.is_some_and(|it| !it.phase.is_complete());
         peer.destroying = stored.is_some_and(|it| it.lifecycle == Lifecycle::Destroying);
         Ok(peer)

@@ -56,6 +56,9 @@ pub struct Peer {
     pub allocation: Allocation,
     /// The scopes of its latest spec. During a plan or a commit, that is the submitted spec.
     pub target: Vec<Scope>,
+    /// The scopes of the stored spec that a submitted one would replace. Empty if there is none, or if its flavor does not answer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub previous: Vec<Scope>,
     /// The scopes of the templates of its members that are ready or have been.
     pub running: Vec<Scope>,
     /// The latest spec is being planned or committed. Otherwise it is stored, and rejecting it would stop its group's healing.
@@ -94,6 +97,7 @@ impl Peer {
             group: group.into(),
             allocation,
             target,
+            previous: Vec::new(),
             running: Vec::new(),
             submitted: true,
             rolling: false,

@@ -195,10 +195,10 @@ pub(crate) fn running_settings(own: &Peer) -> Vec<ClusterSettings> {
     summaries(&own.running, None).map(|(_, it)| it.settings).collect()
 }
 
-/// The names of the add-ons whose URL and checksum are the same as in a member's template.
+/// The names of the add-ons whose URL and checksum are the same as in the stored spec.
 pub(crate) fn unchanged_add_ons(own: &Peer) -> BTreeSet<String> {
     let files = |scopes| BTreeSet::from_iter(summaries(scopes, None).flat_map(|(_, it)| it.add_on_files));
-    files(&own.target).intersection(&files(&own.running)).map(|(name, _)| name.clone()).collect()
+    files(&own.target).intersection(&files(&own.previous)).map(|(name, _)| name.clone()).collect()
 }
 
 fn skew(control_plane: &Group, workers: &Group, version: Version) -> Option<Problem> {

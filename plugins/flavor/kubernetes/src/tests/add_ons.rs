@@ -66,7 +66,7 @@ async fn a_vanished_file_blocks_no_other_change_even_under_a_new_leader() {
         )]
     };
     let mut managers = Managers::new().established().await;
-    managers.peers[0].running = scopes("old");
+    managers.peers[0].previous = scopes("old");
     for (file, is_refused) in [("old", false), ("new", true)] {
         managers.peers[0].target = scopes(file);
         let result = managers.validate(Role::ControlPlane, changes(file)).await;
