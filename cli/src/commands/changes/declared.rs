@@ -297,12 +297,15 @@ impl Declared {
         let line = |it: &pb::Objection| {
             let (file, spots) = self.parts.get(it.item as usize)?;
             // The author of a cluster file has seen neither the rendered text nor its list of flavors.
-            if let Some(file) = file.strip_suffix(RENDERED_SUFFIX).filter(|_| it.flavor)
-                && let Some((_, field)) = it.path.split_once(".Properties.")
-            {
-                let group = &self.specs[it.item as usize].id;
+            if let Some(file) = file.strip_suffix(RENDERED_SUFFIX).filter(|_| !it.absent) {
+                let what = match it.path.split_once(".Properties.") {
+                    _ if !it.flavor => format!("provider setting {}", it.path),
+                    Some((_, field)) => field.to_owned(),
+                    None => "setting".to_owned(),
+                };
+                let (what, group) = (what.trim_end(), &self.specs[it.item as usize].id);
                 return Some(kit::escape::line(&format!(
-                    "{file}: invalid {field} for `{group}`: {}",
+                    "{file}: invalid {what} for `{group}`: {}",
                     it.cause
                 )));
             }
