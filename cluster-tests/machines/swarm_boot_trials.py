@@ -306,8 +306,9 @@ def mirror_and_proxy(cluster: StockSwarm) -> str:
 def bad_option(cluster: StockSwarm) -> str:
     """A manager whose plugins cannot start must not take the place of one that works."""
     before = machines()
-    next_machine("apply", "-", text=replaced(cluster.spec, "aws.types", "aws.typo"))
-    until("`why` has the cause", lambda: re.search("`start the manager` failed.*aws.typo", " ".join(why("managers").split())), 300)
+    # `apply` checks the names of options, but only the plugin checks their values.
+    next_machine("apply", "-", text=replaced(cluster.spec, "aws.types: ec2-instance", "aws.types: typo"))
+    until("`why` has the cause", lambda: re.search("`start the manager` failed.*unknown type `typo`", " ".join(why("managers").split())), 300)
     infrakit("apply", "-", text=cluster.spec)
     cluster.until_whole()
     check(machines() == before, "a machine was replaced")
