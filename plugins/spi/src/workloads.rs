@@ -25,7 +25,7 @@ pub const PODS: &str = "pods";
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Snapshot {
-    /// A new member as the flavor's properties declare it. What they leave open is taken from existing members.
+    /// A new member as the flavor's properties declare it. The capacity and labels of measured members take precedence.
     pub template: Node,
     /// All nodes of the orchestrator, including those of other groups.
     pub nodes: Vec<Node>,

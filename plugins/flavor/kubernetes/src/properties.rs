@@ -81,7 +81,7 @@ pub(crate) struct Fields {
     /// The Nodes get the taint `nvidia.com/gpu=present:NoSchedule`, unless `Taints` has a taint with that key.
     #[serde(rename = "GPUs")]
     gpus: Option<Gpus>,
-    /// What a new Node offers to pods. An autoscaler uses it while the group has no working member to measure. Changing it
+    /// What a new Node offers to pods. An autoscaler uses it while it has no measurement of a working member. Changing it
     /// replaces no machine.
     capacity: Capacity,
     /// Additions to the configuration that kubeadm gets.
