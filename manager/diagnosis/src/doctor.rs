@@ -12,7 +12,7 @@ use api::{Client, proto as pb};
 
 use crate::phrases::{NO_LEADER, describe_outage, describe_strays, remedy_for_strays, without_slot};
 use crate::reads;
-use finding::{bad, good, reported, warning};
+use finding::{bad, good, of_check, of_flavors, reported, warning};
 use owners::Owners;
 
 /// The timeout of each call that a check makes.
@@ -23,10 +23,11 @@ pub async fn diagnose(client: &Client, status: &pb::ClusterStatus, with_plugins:
     let (client, mut findings) = (&client.clone().with_deadline(CALL_TIMEOUT), Vec::new());
     managers(status, &mut findings);
     if status.outage.is_none() {
-        let objects = reads::objects(client, "").await.unwrap_or_default();
-        groups(status, &Owners::read(client, &status.groups, &objects).await, &mut findings);
+        let objects = reads::objects(client, "").await;
+        let owners = Owners::read(client, &status.groups, objects.as_deref().unwrap_or_default()).await;
+        groups(status, &owners, &mut findings);
         findings.extend(flavors(client).await);
-        findings.extend(stalled_objects(&objects));
+        findings.extend(of_check("the objects other than groups", objects.map(|it| stalled_objects(&it))));
         findings.extend(leftovers::find(client, status).await);
     }
     each_manager::check(client, status, with_plugins, &mut findings).await;
@@ -198,10 +199,8 @@ fn stalled_objects(objects: &[pb::Object]) -> Vec<Finding> {
     objects.iter().flat_map(finding).collect()
 }
 
-/// What the flavors report about the systems that they run. The managers of earlier releases have no such check.
+/// What the flavors report about the systems that they run.
 async fn flavors(client: &Client) -> Vec<Finding> {
     let reply = client.call(async |c| c.flavors().diagnose(pb::DiagnoseFlavorsRequest {}).await).await;
-    let finding =
-        |it: &pb::FlavorFinding| reported(&format!("group `{}`: {}", it.group, it.what), &it.remedy);
-    reply.unwrap_or_default().findings.iter().map(finding).collect()
+    of_check("the systems that run on the groups", reply.map(|it| of_flavors(&it.findings)))
 }

@@ -7,7 +7,7 @@ use api::proto::Finding;
 use api::{Client, proto as pb};
 use futures_util::future::join_all;
 
-use super::finding::{bad, good, of_plugin, warning};
+use super::finding::{bad, good, of_check, of_plugin, warning};
 use crate::reads::plugins_of_managers;
 
 pub(super) async fn check(
@@ -40,12 +40,13 @@ pub(super) async fn check(
         .extend(join_all(reachable.iter().map(|node| providers(client, node))).await.into_iter().flatten());
 }
 
-/// A manager that cannot be asked has been reported already, and one of an older release has no such check.
+/// What a manager's plugins report about their credentials and permissions.
 async fn providers(client: &Client, node: &pb::Node) -> Vec<Finding> {
     let request = pb::InspectNodeRequest { manager: node.id.to_string() };
-    let reply =
-        client.call(async |c| c.nodes().diagnose_plugins(request.clone()).await).await.unwrap_or_default();
-    reply.findings.iter().map(|it| of_plugin(it, &format!(" of manager `{}`", node.name))).collect()
+    let reply = client.call(async |c| c.nodes().diagnose_plugins(request.clone()).await).await;
+    let place = format!(" of manager `{}`", node.name);
+    let findings = reply.map(|it| it.findings.iter().map(|it| of_plugin(it, &place)).collect());
+    of_check(&format!("the provider credentials{place}"), findings)
 }
 
 /// Any manager can become the leader, so each needs every plugin that a group uses.
