@@ -20,6 +20,7 @@ mod input;
 mod legacy;
 mod lint;
 mod manual;
+mod origin;
 mod output;
 mod progress;
 #[cfg(all(test, feature = "default"))]

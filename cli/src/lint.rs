@@ -6,6 +6,8 @@ use model::draft::Spot;
 use model::{Allocation, GroupSpec, Opaque, PluginName, Problem};
 use serde_json::Value;
 
+use crate::origin::Origin;
+
 /// Properties that hold scripts or commands, in which `${NAME}` belongs to a shell. Compared in lower case, without `_` and `-`.
 const SCRIPT_KEYS: [&str; 9] =
     ["init", "cmd", "command", "entrypoint", "test", "shell", "script", "inline", "userdata"];
@@ -22,9 +24,10 @@ pub(crate) struct Findings {
 /// Checks a group, whose instance plugin and flavor are at `spots` in `file`.
 pub(crate) fn group(spec: &GroupSpec, file: &str, spots: &[Spot; 2]) -> Findings {
     let mut findings = Findings::default();
-    for (part, spot) in [&spec.template.instance, &spec.template.flavor].into_iter().zip(spots) {
+    for (part, is_flavor) in [(&spec.template.instance, false), (&spec.template.flavor, true)] {
         let properties: Value = serde_json::from_str(part.properties.as_json()).unwrap_or_default();
-        let mut checker = Checker { file, spot, findings: &mut findings };
+        let origin = Origin { file, group: &spec.id, spots, is_flavor };
+        let mut checker = Checker { origin, findings: &mut findings };
         // The value of a reference to a resource is not known yet.
         match model::objects::reference::all_in(part.properties.as_json()).next() {
             Some(_) => checker.findings.unchecked.push(part.plugin.to_string()),
@@ -40,8 +43,7 @@ pub(crate) fn group(spec: &GroupSpec, file: &str, spots: &[Spot; 2]) -> Findings
 }
 
 struct Checker<'a> {
-    file: &'a str,
-    spot: &'a Spot,
+    origin: Origin<'a>,
     findings: &'a mut Findings,
 }
 
@@ -51,8 +53,8 @@ fn join(path: &str, key: &str) -> String {
 
 impl Checker<'_> {
     fn line(&self, below: &str, problem: Problem) -> String {
-        let (place, path) = self.spot.of_property(&join(below, &problem.path));
-        kit::escape::line(&format!("{}:{place}: {}", self.file, Problem { path, ..problem }))
+        let path = self.origin.of_property(&join(below, &problem.path));
+        kit::escape::line(&Problem { path, ..problem }.to_string())
     }
 
     /// Checks the properties of one plugin, which are at `path` within those of the group's part.

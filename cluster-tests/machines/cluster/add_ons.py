@@ -102,7 +102,7 @@ def change_add_ons(cluster):
     for source, error in [(data | {"SHA256": "a" * 64}, data["SHA256"]), (data | {"URL": data["URL"] + "x"}, "404"), (published([]), "0 objects")]:
         cluster.write(with_add_ons(cluster, data=source))
         output = LAPTOP.show("infrakit", "apply", cluster.file, succeeds=False)
-        check(error in output and f"{cluster.file}: invalid AddOns.data" in output, f"the error lacks {error}, or the field")
+        check(error in output and f"{cluster.file}: AddOns.data" in output, f"the error lacks {error}, or the field")
 
     cluster.write(with_add_ons(cluster, app={"Manifest": [deployment("next", "busybox:missing"), SECRET, MOVED]}))
     cluster.infrakit("apply", cluster.file)

@@ -12,13 +12,13 @@ use model::objects::takeover::Takeover;
 use model::{GroupSpec, ObjectKey, Revision};
 
 use super::prune::ApplySet;
-use crate::commands::cluster_spec::expand::RENDERED_SUFFIX;
 use crate::commands::cluster_spec::file::ClusterFile;
 use crate::commands::cluster_spec::update::{ClusterUpdate, client_of};
 use crate::commands::{boot, client, request_id};
 use crate::files::{self, Reading};
 use crate::global::Global;
 use crate::lint::{self, Findings};
+use crate::origin::Origin;
 use crate::report::{self, Failure};
 
 /// Spec files and directories.
@@ -221,9 +221,9 @@ impl Declared {
     }
 
     fn check_managers(&self) -> Result<(), Failure> {
-        for (spec, (file, [_, flavor])) in self.specs.iter().zip(&self.parts) {
-            let placed =
-                |text: &str| format!("{file}:{}: {text}", flavor.of_property(model::boot::PROPERTY).0);
+        for (spec, (file, spots)) in self.specs.iter().zip(&self.parts) {
+            let origin = Origin { file, group: &spec.id, spots, is_flavor: true };
+            let placed = |text: &str| format!("{}: {text}", origin.line_of(model::boot::PROPERTY));
             let warnings = boot::check::manager_setup(&spec.template).map_err(|it| {
                 api::Error::new(api::Code::Invalid, placed(&it.what)).cause(it.cause).remedy(it.remedy)
             })?;
@@ -296,25 +296,14 @@ impl Declared {
     pub(super) fn placed(&self, error: api::Error) -> Failure {
         let line = |it: &pb::Objection| {
             let (file, spots) = self.parts.get(it.item as usize)?;
-            // The author of a cluster file has seen neither the rendered text nor its list of flavors.
-            if let Some(file) = file.strip_suffix(RENDERED_SUFFIX).filter(|_| !it.absent) {
-                let what = match it.path.split_once(".Properties.") {
-                    _ if !it.flavor => format!("provider setting {}", it.path),
-                    Some((_, field)) => field.to_owned(),
-                    None => "setting".to_owned(),
-                };
-                let (what, group) = (what.trim_end(), &self.specs[it.item as usize].id);
-                return Some(kit::escape::line(&format!(
-                    "{file}: invalid {what} for `{group}`: {}",
-                    it.cause
-                )));
-            }
-            let (place, path) = spots[usize::from(it.flavor)].of_property(&it.path);
-            let says = if it.absent { "does not answer" } else { "rejected the properties" };
-            Some(kit::escape::line(&format!(
-                "{file}:{place}: {path}: plugin `{}` {says}: {}",
-                it.plugin, it.cause
-            )))
+            let origin =
+                Origin { file, group: &self.specs[it.item as usize].id, spots, is_flavor: it.flavor };
+            let verdict = match (it.absent, origin.is_cluster_file()) {
+                (true, _) => format!("plugin `{}` does not answer: ", it.plugin),
+                (false, true) => String::new(),
+                (false, false) => format!("plugin `{}` rejected the properties: ", it.plugin),
+            };
+            Some(kit::escape::line(&format!("{}: {verdict}{}", origin.of_property(&it.path), it.cause)))
         };
         let lines: Vec<String> = error.objections.iter().filter_map(line).collect();
         let absent = error.objections.iter().filter(|it| it.absent).map(|it| it.plugin.as_str());

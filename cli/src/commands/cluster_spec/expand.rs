@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::file::ClusterFile;
 use super::settings::{VARIABLES, variable};
+use crate::origin::RENDERED_SUFFIX;
 use crate::report::{self, Failure};
 
 const LAYOUT: &str = "1";
@@ -19,8 +20,6 @@ const FLANNEL: &str = include_str!("flannel.yaml");
 
 /// Keys in `Resolved`.
 pub(crate) const SSH_KEY: &str = "SSHKey";
-/// Follows the path of a cluster file in the name of its expanded text.
-pub(crate) const RENDERED_SUFFIX: &str = " (rendered)";
 pub(crate) const CANNOT_START: &str = "CannotStartMachines";
 const LAYOUT_KEY: &str = "Layout";
 const RUNS_PODS: &str = "ControlPlaneRunsPods";

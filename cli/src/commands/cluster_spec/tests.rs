@@ -47,6 +47,21 @@ async fn a_mistake_is_refused_with_its_field() {
 }
 
 #[tokio::test]
+async fn a_warning_names_the_field_and_the_group_instead_of_a_line_of_the_expanded_text() {
+    let text =
+        FILE.replace("{Size: 2}", r#"{Size: 2, Labels: {tier: "${TIER}"}, Properties: {image: "${IMAGE}"}}"#);
+    let draft = expand(&text).await.unwrap();
+    let file = format!("prod.yaml{}", crate::origin::RENDERED_SUFFIX);
+    let warnings = crate::lint::group(&draft.specs[1], &file, &draft.parts[1]).warnings;
+    for start in [
+        "prod.yaml: the provider's setting image of `prod-general`: `${IMAGE}` is not expanded",
+        "prod.yaml: Labels.tier of `prod-general`: `${TIER}` is not expanded",
+    ] {
+        assert!(warnings.iter().any(|it| it.starts_with(start)), "{warnings:?}");
+    }
+}
+
+#[tokio::test]
 async fn sizes_and_other_pools_change_no_template() {
     let before = expand(FILE).await.unwrap();
     let changed =
