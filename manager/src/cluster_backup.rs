@@ -36,6 +36,13 @@ pub struct LastBackup {
 }
 
 impl LastBackup {
+    /// The record of a backup of `state`, which began at `at`.
+    pub fn new(name: String, spec: &Backups, bytes: u64, at: Timestamp, state: &State) -> Self {
+        let control_plane = cluster_in(state).and_then(|(_, it)| state.group(it.groups.first()?));
+        let revision = control_plane.map_or(0, |it| it.revision.0);
+        Self { name, location: location(spec), at_ms: at.0, bytes, revision }
+    }
+
     pub(crate) fn of(state: &State) -> Option<Self> {
         serde_json::from_str(&state.variables.get(VARIABLE)?.value).ok()
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::{Client, proto as pb};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use manager::cluster_backup::{LastBackup, VARIABLE, cluster_in, location};
+use manager::cluster_backup::{LastBackup, VARIABLE, cluster_in};
 use model::State;
 use model::failpoints::{Protection, is_left_out};
 use model::objects::cluster::Backups;
@@ -65,13 +65,8 @@ async fn take() -> Result<LastBackup, Failure> {
         true => of_etcd(&secret(&state, &format!("kubernetes.{}.etcd-ca", name.cluster))?).await?,
         false => of_swarm()?,
     };
-    let last = LastBackup {
-        bytes: save(&store, spec, &name, &key, seal(&key, encoded, snapshot)).await?,
-        name: name.to_string(),
-        location: location(spec),
-        at_ms: head.at.0,
-        revision: cluster.groups.first().and_then(|it| state.group(it)).map_or(0, |it| it.revision.0),
-    };
+    let bytes = save(&store, spec, &name, &key, seal(&key, encoded, snapshot)).await?;
+    let last = LastBackup::new(name.to_string(), spec, bytes, head.at, &state);
     let request = pb::SetVariableRequest {
         request_id: request_id(),
         key: VARIABLE.to_owned(),
