@@ -191,7 +191,7 @@ impl Entry {
                 }
                 Err(_) => {
                     result = Err(Error::invalid(format!(
-                        "the IP address of `{id}` is not known; set SourceKeySelector to a template that gives it"
+                        "the IP address of `{id}` is not known; set SourceKeySelector to a template that returns the backend's IP address"
                     )))
                 }
             }

@@ -105,7 +105,7 @@ impl BootService {
         let Some(value) = found.pop() else { return Ok(None) };
         if !found.is_empty() {
             return Err(Error::invalid(
-                "BootService is set for several flavors; keep one, which covers all of them",
+                "BootService is set for several flavors; set it on only one flavor; it then applies to all of them",
             ));
         }
         let read: Self = crate::properties::read(value, &|_, _| None)

@@ -73,7 +73,7 @@ impl Fence {
             let known = newest.get(cluster).copied().unwrap_or_default();
             if (*lineage, *term) < known {
                 let why = format!(
-                    "the call is from a former leader (term {term}); the current leader has term {}",
+                    "the call is from a former leader (term {term}) of the InfraKit managers; the current leader has term {}",
                     known.1
                 );
                 return Err(Error::new(Class::Conflict, why));

@@ -72,7 +72,7 @@ pub(crate) fn can_share_port(
     };
     route_table::on_port(table, request.site.port).find(stays_different).map_or(Ok(()), |(_, other)| {
         Err(Error::invalid(format!(
-            "another route on the port has the LoadBalancerProtocol {}; use the same, or another port",
+            "another route on the port has the LoadBalancerProtocol {}; use the same protocol, or another LoadBalancerPort",
             other.route.load_balancer_protocol
         )))
     })

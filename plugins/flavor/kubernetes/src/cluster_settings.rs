@@ -47,7 +47,7 @@ impl ClusterSettings {
             "the API servers would reject the tokens of all running pods, whose issuer is {}",
             excerpt(lost)
         );
-        let remedy = "keep networking.dnsDomain and the flag service-account-issuer, or repeat that flag to list this issuer too";
+        let remedy = "leave networking.dnsDomain and the flag service-account-issuer unchanged, or repeat that flag to list the old issuer too";
         Some(problem("Kubeadm.ClusterConfiguration", what, remedy))
     }
 
@@ -62,7 +62,7 @@ impl ClusterSettings {
             return Some(problem(
                 "Kubeadm.ClusterConfiguration.etcd",
                 what,
-                "keep the flag quota-backend-bytes until etcd answers",
+                "leave the flag quota-backend-bytes unchanged until etcd responds",
             ));
         };
         let needed = database_size.saturating_mul(2);

@@ -31,7 +31,7 @@ pub(crate) async fn get(url: &str, limit: usize, timeout: Duration) -> Result<ht
             None => return Ok(response),
         };
     }
-    Err("it redirects too often".to_owned())
+    Err("the server redirects too often".to_owned())
 }
 
 /// Other failures prove nothing, because the machines may have other routes, certificates and permissions than the managers.

@@ -52,7 +52,7 @@ impl Flavor {
     fn cluster(&self, properties: &Opaque) -> Result<Cluster<'_>, Error> {
         let properties = Properties::read(properties)?;
         let context = self.context.as_deref().ok_or_else(|| {
-            not_yet("this call needs the cluster's keys, which only the managers have; use `infrakit apply` or `infrakit bootstrap`")
+            not_yet("this call needs the cluster's keys, which only the InfraKit managers have; use `infrakit apply` or `infrakit bootstrap`")
         })?;
         Cluster::new(self.role, properties, context, &self.shared)
     }

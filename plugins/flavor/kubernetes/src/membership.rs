@@ -129,7 +129,7 @@ impl Membership {
             return Err(format!("{other} must be healthy first: {trouble}"));
         }
         match self.0.len() {
-            1 => Err("it has the only etcd member, and the cluster's data would be lost; grow the control plane to 3 machines first".into()),
+            1 => Err("the machine has the only etcd member, and the cluster's data would be lost; grow the control plane to 3 machines first".into()),
             count if count < wanted => Err(format!("etcd has {count} of {wanted} members, and the missing ones must join first")),
             _ => Ok(()),
         }

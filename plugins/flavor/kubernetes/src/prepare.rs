@@ -75,7 +75,7 @@ impl Cluster<'_> {
             }
             (Role::ControlPlane, _) if is_dry_run => Step::JoinControlPlane,
             (Role::ControlPlane, None) if self.roster().is_none() => {
-                return Err(not_yet("the members of the control plane are unknown"));
+                return Err(not_yet("the members of the control plane are unknown, because the InfraKit managers did not report them to the plugin"));
             }
             (Role::ControlPlane, _) => {
                 let is_seed = address.is_none() && !spec.tags.contains_key(tags::INTENT);
@@ -246,7 +246,7 @@ impl Cluster<'_> {
         }
         if version.minor > control_plane.oldest().minor {
             return Err(not_yet(format!(
-                "a worker with {version} must wait until the whole control plane has been upgraded"
+                "a worker with Kubernetes {version} must wait until the whole control plane has been upgraded"
             )));
         }
         if !self.properties.fields.skip_manager_validation {

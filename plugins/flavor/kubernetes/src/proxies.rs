@@ -52,7 +52,7 @@ async fn outdated(api: &ApiServer, addresses: &[IpAddr]) -> Result<(Vec<Node>, V
 
 fn lags(node: &Node) -> String {
     format!(
-        "the local proxy of the Node {} does not have the control plane's current addresses",
+        "the local API server proxy of the Node {} does not have the control plane's current addresses",
         node.name_any()
     )
 }

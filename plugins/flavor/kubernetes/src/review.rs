@@ -208,7 +208,7 @@ impl Cluster<'_> {
         };
         let all = join_all(membership.healthy().map(validity).collect::<Vec<_>>()).await;
         if let Some(((_, until), node)) = all.into_iter().flatten().filter(|(it, _)| is_due(now, *it)).min() {
-            let remedy = "the managers replace the machine once the group is healthy, unless it is protected or the only one; \
+            let remedy = "InfraKit replaces the machine once the group is healthy, unless it is protected or the only control-plane machine; \
                  otherwise run `kubeadm certs renew all` on it";
             review
                 .findings
@@ -246,7 +246,7 @@ impl Cluster<'_> {
             *by_group.entry(node.labels().get(GROUP_LABEL).cloned().unwrap_or_default()).or_default() += 1;
         }
         review.findings.extend(by_group.into_iter().map(|(group, count)| {
-            let what = format!("the local proxies of {count} machines of group `{group}` have outdated control-plane addresses");
+            let what = format!("the local API server proxies of {count} machines of group `{group}` have outdated control-plane addresses");
             Finding::bad(what, format!("run `infrakit rollout restart {group}`"))
         }));
         Ok(())

@@ -114,7 +114,7 @@ impl Roster {
         }
         // The managers' state may have been restored from a backup that is older than the cluster.
         self.entries().find_map(|it| it.instance.as_ref()).map_or(Ok(()), |it| {
-            Err(format!("the member `{it}` may run a cluster of which the managers have no record; destroy it, or restore a later backup"))
+            Err(format!("the member `{it}` may run a cluster of which the managers have no record; destroy that member, or restore a later backup of the InfraKit managers' state"))
         })
     }
 

@@ -160,7 +160,7 @@ impl<'a> Drain<'a> {
                 return Err(Error::new(
                     Class::Conflict,
                     format!(
-                        "swarm: the nodes {} all have this instance's link label, so the node to drain \
+                        "swarm: the nodes {} all have this instance's link label (which matches a node to its instance), so the node to drain \
                          cannot be identified; if the machine rejoined, its old node will be reported \
                          down within a minute; otherwise remove the instance's node manually; nothing was \
                          changed",
@@ -178,7 +178,7 @@ impl<'a> Drain<'a> {
         }
         match node.state {
             State::Unknown => {
-                self.pause(format!("{} has not reported to the new leader yet", name(node))).await;
+                self.pause(format!("{} has not reported to the new leader of the Swarm yet", name(node))).await;
                 return Ok(());
             }
             State::Ready => {

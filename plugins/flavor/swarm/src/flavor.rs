@@ -525,7 +525,7 @@ impl Flavors for Nodes {
         let known = self.engines.of(&read)?;
         let who = Who::is(instance);
         if who == Who::Nobody {
-            let left = "the instance has no link tag, so its node, if any, cannot be identified and is not \
+            let left = "the instance has no link tag (the tag that matches it to a Swarm node), so its node, if any, cannot be identified and is not \
                  removed from the Swarm";
             tracing::warn!(instance = %instance.id, "{left}");
             return Ok(());

@@ -114,7 +114,7 @@ impl Properties {
         };
         wrong.extend(written.installation.iter().flat_map(Installation::problems));
         if written.installation.is_some() && (written.boot_service.is_none() || script.is_some()) {
-            wrong.push("Engine: only the built-in boot steps use it; set BootService on this flavor, and do not set InitScriptTemplateURL".to_owned());
+            wrong.push("Engine: this field works only with the built-in boot script; set BootService on this flavor, and do not set InitScriptTemplateURL".to_owned());
         }
         let mut labels = written.labels.clone().unwrap_or_default();
         wrong.extend(labels.iter().filter_map(|(key, value)| wrong_label(key, value)));

@@ -66,7 +66,7 @@ impl Order {
     pub fn refuse_address(&self) -> Result<(), Error> {
         let refuse = |it| {
             Error::invalid(format!(
-                "this plugin cannot give a machine the address {it}; use names as LogicalIDs"
+                "this plugin cannot give a machine the address {it}; use names as LogicalIDs, not IP addresses"
             ))
         };
         self.address().map(refuse).map_or(Ok(()), Err)

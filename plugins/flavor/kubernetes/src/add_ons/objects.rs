@@ -101,7 +101,7 @@ impl ObjectClient {
                 if id.is("batch", "Job") && status.message.contains("field is immutable") =>
             {
                 api.delete(&id.name, &DeleteParams::background()).await.map_err(explain)?;
-                Err("it has changed, and is being created again".to_owned())
+                Err("the Job is immutable and its manifest has changed, so it was deleted and is being created again".to_owned())
             }
             // Server-side apply does not remove the defaults of the earlier strategy.
             Err(kube::Error::Api(status))

@@ -106,7 +106,7 @@ impl Install {
         let candidates = service.architecture.as_ref().map_or(Architecture::ALL, std::slice::from_ref);
         let missing = candidates.iter().find(|it| self.checksums.is_empty() && !is_built_in(it))?.as_str();
         let what = format!(
-            "InfraKit has no checksums for {version} on {missing}, so such machines trust the mirror"
+            "InfraKit has no checksums for {version} on {missing}, so such machines trust the mirror that they download Kubernetes from"
         );
         Some(problem("Version", what, "set Install.Checksums"))
     }
